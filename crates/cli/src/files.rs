@@ -6,6 +6,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -46,9 +47,20 @@ pub fn open(name: &str) -> io::Result<Interruptible> {
 }
 
 /// Creates a file. A named pipe blocks this until it has a reader.
-pub fn create(name: &Path) -> io::Result<File> {
+pub fn create(name: &Path, mode: u32) -> io::Result<File> {
     let name = name.to_owned();
-    interrupt::run(|| File::create(name)).ok_or_else(interrupted)?
+    let open =
+        move || File::options().write(true).create(true).truncate(true).mode(mode).open(name);
+    interrupt::run(open).ok_or_else(interrupted)?
+}
+
+/// Fsyncs standard output if it is redirected to a regular file.
+///
+/// # Errors
+/// The data may not have reached the disk.
+pub fn sync_stdout() -> io::Result<()> {
+    let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
 }
 
 /// A file whose reads and writes fail after a signal.

@@ -1,7 +1,7 @@
 //! Parses the options before the command, which say how to connect. As in zkCli, unknown options
 //! are ignored, and the first token without a hyphen is the command.
 
-use crate::commands::CommonOptions;
+use crate::commands::{self, CommonOptions};
 use crate::credentials::{self, Credentials, CredentialsError};
 use crate::failure::Failure;
 use crate::session::Target;
@@ -47,6 +47,8 @@ pub struct Invocation {
     pub command: Vec<String>,
     /// Message for an option without its value, which ends the options.
     pub usage_error: Option<String>,
+    /// The other options before the command.
+    unknown_options: Vec<String>,
 }
 
 impl Invocation {
@@ -64,6 +66,7 @@ impl Invocation {
             wants_help: false,
             command: Vec::new(),
             usage_error: None,
+            unknown_options: Vec::new(),
         };
         let mut tokens = tokens.into_iter();
         while let Some(token) = tokens.next() {
@@ -90,7 +93,7 @@ impl Invocation {
                 "--json" => invocation.is_json = true,
                 "--help" => invocation.wants_help = true,
                 _ if token.starts_with("-D") => invocation.properties.define(&token[2..]),
-                _ if token.starts_with('-') => {}
+                _ if token.starts_with('-') => invocation.unknown_options.push(token),
                 _ => {
                     invocation.command.push(token);
                     invocation.command.extend(tokens);
@@ -110,6 +113,20 @@ impl Invocation {
     pub fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
         self.properties = self.properties.after(Properties::of_environment(variable));
         self
+    }
+
+    /// Checks that no safeguard such as `--dry-run` would be ignored as an unknown option.
+    ///
+    /// # Errors
+    /// One of our own command options precedes the command.
+    pub fn reject_misplaced_options(&self) -> Result<(), Failure> {
+        let command = self.command.first().map(String::as_str);
+        for option in &self.unknown_options {
+            if commands::is_extension_option(option, command) {
+                return Err(invalid(format!("{option} must follow its command; nothing was run")));
+            }
+        }
+        Ok(())
     }
 
     /// Returns how to connect.

@@ -32,6 +32,7 @@ mod text;
 mod tokens;
 mod top;
 
+pub use files::sync_stdout;
 pub use text::{escape_controls, for_terminal, permissions};
 
 use console::Console;
@@ -62,6 +63,9 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
         console.line(&help);
         console.flush();
         return 0;
+    }
+    if let Err(failure) = invocation.reject_misplaced_options() {
+        return fail(&console, &failure);
     }
     if let Some(usage_error) = &invocation.usage_error {
         console.error(usage_error);

@@ -47,6 +47,7 @@ pub fn print(
     }
     writeln!(out, "{}", export::end(count))?;
     out.flush()?;
+    oxkeeper_cli::sync_stdout()?;
 
     let time = exported_state
         .time_ms

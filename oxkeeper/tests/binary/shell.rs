@@ -4,6 +4,7 @@ use oxkeeper_testkit::launcher::{LOOPBACK_ONLY, Server};
 use oxkeeper_testkit::ports::free_port;
 use serde_json::{Value, json};
 use std::fs::{self, File};
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -109,6 +110,71 @@ fn create_adds_only_the_missing_parents() {
         ("create -p /z//y", 1, "empty node name"),
         ("ls /", 0, "[a, zookeeper]"),
     ]);
+}
+
+#[test]
+fn parents_of_a_znode_with_an_acl_inherit_the_nearest_acl_or_get_the_given_one() {
+    let fixture = Fixture::new();
+    fixture.write("ops", b"ops:secret");
+    let acl_of = |path: &str| {
+        let text = fixture.cli(&format!("--auth-file ops --json getAcl {path}"), 0);
+        text.parse::<Value>().unwrap()["acl"].clone()
+    };
+
+    for (top, acl, options, model) in [
+        ("/private", "auth::cdrwa", "--auth-file ops", "/private"),
+        ("/masked", "auth::cdrwa,world:anyone:cr", "", "/masked/a/b/c"),
+        ("/unreadable", "auth::cdrwa,world:anyone:c", "", "/unreadable/a/b/c"),
+    ] {
+        fixture.cli(&format!("--auth-file ops create {top} data {acl}"), 0);
+        fixture.cli(&format!("{options} create -p {top}/a/b/c data ip:127.0.0.1:cr"), 0);
+        for parent in ["a", "a/b"] {
+            assert_eq!(acl_of(&format!("{top}/{parent}")), acl_of(model), "{top}");
+        }
+        assert_ne!(acl_of(&format!("{top}/a")), acl_of("/"));
+    }
+
+    fixture.cli("--auth-file ops create -p /private/open/a", 0);
+    assert_eq!(acl_of("/private/open"), acl_of("/"));
+}
+
+#[test]
+fn extension_options_before_the_command_are_rejected() {
+    let fixture = Fixture::new();
+    fixture.write("stdin", b"import a.json /b\n");
+    fixture.expect(&[
+        ("create /a", 0, "Created"),
+        ("export /a a.json", 0, "Exported"),
+        ("--dry-run import a.json /b", 2, "--dry-run must follow its command"),
+        ("--dry-run", 2, "must follow"),
+        ("-dry-run=true import a.json /b", 2, "must follow"),
+        ("--dry-run deleteall /a", 2, "must follow"),
+        ("--keep-acls import a.json /b", 2, "must follow"),
+        ("-fn import a.json /b", 2, "must follow"),
+        ("-p create /b", 2, "must follow"),
+        ("--unknown -z tree /a", 0, "/a"),
+        ("--unknown -s -p ls /", 0, "[a, zookeeper]"),
+    ]);
+}
+
+#[test]
+fn export_is_closed_to_other_users_unless_it_replaces_an_open_file() {
+    let fixture = Fixture::new();
+    let path = |name: &str| fixture.directory.path().join(name);
+    let mode = || fs::metadata(path("a.json")).unwrap().permissions().mode() & 0o777;
+    fixture.write("other", b"kept");
+    symlink("other", path("a.json.unfinished")).unwrap();
+
+    fixture.cli("export / a.json", 0);
+    assert_eq!(mode() & 0o007, 0);
+    assert_eq!(fs::read(path("other")).unwrap(), b"kept");
+
+    for earlier in [0o600, 0o644] {
+        fs::set_permissions(path("a.json"), fs::Permissions::from_mode(earlier)).unwrap();
+        fixture.cli("export / a.json", 0);
+        assert_eq!(mode(), earlier);
+    }
+    fixture.cli("export / /dev/null", 0);
 }
 
 #[test]

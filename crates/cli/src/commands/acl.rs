@@ -15,6 +15,11 @@ pub(super) fn parse(context: &Context<'_>, acl: &str) -> Vec<Acl> {
     acl
 }
 
+/// Returns whether the server has hidden the password hash, as it does without ADMIN permission.
+pub(super) fn is_masked(entry: &Acl) -> bool {
+    entry.scheme == "digest" && entry.id.ends_with(":x")
+}
+
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let (acl, stat) = context.session.call(path, |zk| zk.get_acl(path))?;

@@ -41,8 +41,7 @@ impl Node {
     /// Returns an id of the ACL whose hash the server has masked. It does so for a client that may
     /// read a znode, but lacks the permission ADMIN.
     pub(super) fn masked_id(&self) -> Option<&str> {
-        let is_masked = |entry: &&Acl| entry.scheme == "digest" && entry.id.ends_with(":x");
-        self.acl.iter().find(is_masked).map(|entry| entry.id.as_str())
+        self.acl.iter().find(|entry| super::acl::is_masked(entry)).map(|entry| entry.id.as_str())
     }
 
     /// Parses a line.

@@ -296,6 +296,27 @@ pub fn find(name: &str) -> Option<&'static Command> {
     ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).find(|command| command.name == name)
 }
 
+/// Returns whether a token is a command's option that zkCli does not have. Single letters count
+/// only for the given command, since their meaning depends on it.
+pub fn is_extension_option(token: &str, command: Option<&str>) -> bool {
+    let option = token.trim_start_matches('-');
+    let name = option.split_once('=').map_or(option, |(name, _)| name);
+    let mut switches = ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).flat_map(|row| row.switches);
+    if switches.any(|switch| switch.name == name) {
+        return true;
+    }
+
+    let Some(command) = command.and_then(find) else { return false };
+    // The last token serves as the value of an option that needs one.
+    let tokens = [command.name, token, "0"].map(str::to_owned);
+    let Ok(parsed) = command.options.parse(&tokens) else { return false };
+    if EXTENSION_COMMANDS.iter().any(|row| row.name == command.name) {
+        command.options.rows.iter().any(|row| parsed.has(row.name))
+    } else {
+        command.name == "create" && parsed.has("p")
+    }
+}
+
 /// Returns whether the output of a command may go into a file that must contain nothing else.
 pub fn has_raw_output(tokens: &[String]) -> bool {
     let command = tokens.first().map(String::as_str);

@@ -8,6 +8,7 @@ mod clickhouse;
 mod import;
 mod plan;
 mod report;
+mod target;
 mod window;
 
 pub(super) use import::import;
@@ -25,9 +26,9 @@ use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;
 use serde_json::json;
-use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use target::Target;
 use window::RequestWindow;
 
 pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
@@ -97,7 +98,7 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         None => (Box::new(Lines(context)) as Box<dyn Write>, None),
     };
     context.session.summarize_changes(match &target {
-        Some(Target { renamed: Some(_), .. }) => format!("Nothing was written to {name}"),
+        Some(target) if target.is_atomic() => format!("Nothing was written to {name}"),
         _ => format!("The export to {name} is incomplete"),
     });
     let mut exporter = Exporter {
@@ -126,7 +127,7 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let count = exporter.count;
     exporter.line(export::end(count))?;
     out.flush()
-        .and_then(|()| target.map_or(Ok(()), Target::keep))
+        .and_then(|()| target.map_or_else(files::sync_stdout, Target::keep))
         .map_err(|error| file_failure("write", name, &error))?;
     drop(progress);
     context.session.summarize_changes(format!("The export to {name} is complete"));
@@ -137,51 +138,6 @@ pub(super) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         );
     }
     Ok(())
-}
-
-/// The file of an export. An existing file is replaced only when the new one is complete.
-struct Target {
-    file: File,
-    /// Temporary and final name; `None` if the file is written in place, such as a pipe.
-    renamed: Option<(PathBuf, PathBuf)>,
-}
-
-impl Target {
-    fn create(name: &Path) -> io::Result<(File, Self)> {
-        let earlier = fs::metadata(name).ok();
-        if earlier.as_ref().is_none_or(fs::Metadata::is_file) {
-            // Replace the target of a symbolic link, not the link.
-            let place = fs::canonicalize(name).unwrap_or_else(|_| name.to_owned());
-            let mut temporary = place.clone().into_os_string();
-            temporary.push(".unfinished");
-            // The directory may not be writable, even if the file is.
-            if let Ok(file) = File::create(&temporary) {
-                if let Some(earlier) = earlier {
-                    file.set_permissions(earlier.permissions())?;
-                }
-                return Ok((
-                    file.try_clone()?,
-                    Self { file, renamed: Some((temporary.into(), place)) },
-                ));
-            }
-        }
-        let file = files::create(name)?;
-        Ok((file.try_clone()?, Self { file, renamed: None }))
-    }
-
-    fn keep(mut self) -> io::Result<()> {
-        let Some((temporary, place)) = self.renamed.take() else { return Ok(()) };
-        self.file.sync_all()?;
-        fs::rename(temporary, place)
-    }
-}
-
-impl Drop for Target {
-    fn drop(&mut self) {
-        if let Some((temporary, _)) = &self.renamed {
-            let _ = fs::remove_file(temporary);
-        }
-    }
 }
 
 /// Writes to the console.

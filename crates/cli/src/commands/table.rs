@@ -74,7 +74,7 @@ const CREATE: &[CliOption] = &[
     flag("s", "Append a ten-digit sequence number to the name"),
     flag("c", "Create a container, which the server deletes after its last child"),
     value("t", "Let the znode expire after this many ms without changes or children"),
-    flag("p", "Create missing parents: persistent, without data, and with the open ACL"),
+    flag("p", "Create missing parents: open, or with the nearest ancestor's ACL if acl is given"),
 ];
 const REMOVE_WATCHES: &[CliOption] = &[
     flag("c", "Remove the watch on the children"),

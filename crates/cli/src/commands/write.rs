@@ -59,7 +59,8 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     let create = || context.session.create(path, data, &acl, mode, ttl_ms.unwrap_or(-1));
     let mut result = create();
     if options.has("p") && result.as_ref().is_err_and(|error| error.is(ErrorCode::NO_NODE)) {
-        result = create_parents(context.session, path).and_then(|()| create());
+        let explicit_acl = options.operands.get(3).map(|_| acl.as_slice());
+        result = create_parents(context.session, path, explicit_acl).and_then(|()| create());
     }
     let created = result.inspect_err(|error| {
         if error.is(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) {
@@ -76,14 +77,45 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     Ok(())
 }
 
-/// Creates the missing ancestors of a path. It searches from the bottom, because creating one that
-/// exists may fail with `NoAuth` instead of `NodeExists`.
-fn create_parents(session: &Session, path: &str) -> CallResult<()> {
-    let create =
-        |parent| match session.create(parent, None, &Acl::open(), CreateMode::PERSISTENT, -1) {
-            Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
-            _ => Ok(()),
-        };
+/// Creates the missing ancestors of a path. With an explicit ACL they inherit that of the nearest
+/// ancestor, because an open parent would let anyone replace the protected znode.
+fn create_parents(session: &Session, path: &str, explicit_acl: Option<&[Acl]>) -> CallResult<()> {
+    let Some(explicit_acl) = explicit_acl else {
+        return create_parents_with(session, path, &Acl::open());
+    };
+
+    let inherited = nearest_acl(session, path)?;
+    match create_parents_with(session, path, inherited.as_deref().unwrap_or(explicit_acl)) {
+        // The ancestor's ACL may have a scheme that the server no longer accepts.
+        Err(error) if error.is(ErrorCode::INVALID_ACL) && inherited.is_some() => {
+            create_parents_with(session, path, explicit_acl)
+        }
+        result => result,
+    }
+}
+
+/// Returns the ACL of the nearest existing ancestor, unless it is unreadable or masked.
+fn nearest_acl(session: &Session, path: &str) -> CallResult<Option<Vec<Acl>>> {
+    for (end, _) in path.rmatch_indices('/') {
+        let ancestor = &path[..end.max(1)];
+        match session.call(ancestor, |zk| zk.get_acl(ancestor)) {
+            Ok((acl, _)) if acl.iter().any(super::acl::is_masked) => break,
+            Ok((acl, _)) => return Ok(Some(acl)),
+            Err(error) if error.is(ErrorCode::NO_NODE) => {}
+            Err(error) if error.is(ErrorCode::NO_AUTH) => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(None)
+}
+
+/// Searches from the bottom, because creating an ancestor that exists may fail with `NoAuth`
+/// instead of `NodeExists`.
+fn create_parents_with(session: &Session, path: &str, acl: &[Acl]) -> CallResult<()> {
+    let create = |parent| match session.create(parent, None, acl, CreateMode::PERSISTENT, -1) {
+        Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
+        _ => Ok(()),
+    };
     let mut missing = Vec::new();
     for (end, _) in path.rmatch_indices('/').filter(|(end, _)| *end > 0) {
         match create(&path[..end]) {

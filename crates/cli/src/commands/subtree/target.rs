@@ -1,0 +1,100 @@
+//! The file that `export` writes. An existing file is replaced only when the new one is complete.
+
+use crate::files;
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+/// Before the umask. An export has data that ACLs protect, and password hashes.
+const NEW_FILE_MODE: u32 = 0o660;
+
+pub(super) struct Target {
+    file: File,
+    path: PathBuf,
+    /// `None` if the file is written in place, such as a pipe.
+    temporary: Option<PathBuf>,
+}
+
+impl Target {
+    pub(super) fn create(name: &Path) -> io::Result<(File, Self)> {
+        let earlier = fs::metadata(name).ok();
+        // Replace the target of a symbolic link, not the link.
+        let path = fs::canonicalize(name).unwrap_or_else(|_| name.to_owned());
+        let mode = if earlier.is_some() { 0o600 } else { NEW_FILE_MODE };
+
+        // The directory may not be writable, even if the file is.
+        if earlier.as_ref().is_none_or(Metadata::is_file)
+            && let Ok((file, temporary)) = create_temporary(&path, mode)
+        {
+            let target = Self { file, path, temporary: Some(temporary) };
+            if let Some(earlier) = &earlier {
+                copy_access(earlier, &target.file)?;
+            }
+            return Ok((target.file.try_clone()?, target));
+        }
+
+        let file = files::create(name, mode)?;
+        Ok((file.try_clone()?, Self { file, path, temporary: None }))
+    }
+
+    /// Returns whether the destination stays unchanged until [`Self::keep`].
+    pub(super) fn is_atomic(&self) -> bool {
+        self.temporary.is_some()
+    }
+
+    /// Makes the file durable under its final name.
+    pub(super) fn keep(mut self) -> io::Result<()> {
+        if !self.file.metadata()?.is_file() {
+            return Ok(());
+        }
+
+        self.file.sync_all()?;
+        if let Some(temporary) = &self.temporary {
+            fs::rename(temporary, &self.path)?;
+            self.temporary = None;
+        }
+        sync_parent(&self.path)
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        if let Some(temporary) = &self.temporary {
+            let _ = fs::remove_file(temporary);
+        }
+    }
+}
+
+fn create_temporary(path: &Path, mode: u32) -> io::Result<(File, PathBuf)> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".unfinished");
+
+    // A leftover may have a wider mode, or be a link.
+    let _ = fs::remove_file(&temporary);
+    let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
+    Ok((file, temporary.into()))
+}
+
+/// Copies the group and the mode. A different group gets only the access that everyone had.
+fn copy_access(earlier: &Metadata, file: &File) -> io::Result<()> {
+    let mut mode = earlier.mode() & 0o777;
+    if fchown(file, None, Some(earlier.gid())).is_err() {
+        mode &= 0o707 | (mode << 3);
+    }
+    file.set_permissions(Permissions::from_mode(mode))
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    match File::open(parent.unwrap_or(Path::new("."))).and_then(|parent| parent.sync_all()) {
+        // A write-only directory cannot be opened.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            rustix::fs::sync();
+            Ok(())
+        }
+        // Some network file systems have no fsync for directories.
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
+        result => result,
+    }
+}
