@@ -65,6 +65,8 @@ pub struct AdminConfig {
     pub snapshot_enabled: bool,
     /// oxkeeper.admin.snapshot.requireAuth.
     pub snapshot_requires_auth: bool,
+    /// oxkeeper.admin.requireAuth.
+    pub requires_auth: bool,
     /// admin.restore.enabled.
     pub restore_enabled: bool,
     /// oxkeeper.console.enabled.

@@ -47,7 +47,8 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         line: "admin.enableServer=false",
         reason: "has no AdminServer, but Oxkeeper opens one on port 8080, which Ambari, Spark or \
                  HBase REST may need. The console, /metrics and the HTTP probes need it, so enable \
-                 it after the migration, or now by setting a free admin.serverPort instead",
+                 it after the migration, or now by setting a free admin.serverPort instead. When \
+                 you do, add oxkeeper.admin.requireAuth=true",
         is_configured: |config| {
             is_set(config, "admin.enableServer") || is_set(config, "admin.serverPort")
         },
@@ -63,7 +64,8 @@ const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         releases: Release(3, 4, 0)..Release(3, 9, 0),
         line: "admin.restore.enabled=false",
         reason: "has no AdminServer command that replaces all data, but Oxkeeper enables one by \
-                 default. Keep it disabled until the ACL of / is restricted",
+                 default. Keep it disabled until the ACL of / is restricted. To protect the other \
+                 modifying commands, add oxkeeper.admin.requireAuth=true",
         is_configured: |it| it.operator.admin.is_none() || is_set(it, "admin.restore.enabled"),
     },
 ];

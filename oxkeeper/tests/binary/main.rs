@@ -1,5 +1,6 @@
 //! Tests that run the `oxkeeper` binary.
 
+mod admin_authorization;
 mod certs;
 mod diagnostics;
 mod identifiers;

@@ -219,6 +219,12 @@ impl AdminServer {
         {
             return refuse(status, error);
         }
+        if action == Action::Change
+            && let Err((status, error)) =
+                authorization::authorize_if_required(&self.config, attached.as_deref(), request)
+        {
+            return refuse(status, error);
+        }
         match (command, serving) {
             (AdminCommand::Snapshot, Some(attached)) => self.snapshot(attached, request),
             (AdminCommand::Restore, Some(_)) => match attached {

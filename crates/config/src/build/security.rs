@@ -164,11 +164,11 @@ impl Loader {
         for (name, is_enabled) in
             [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)]
         {
-            if is_open && is_enabled && !admin.snapshot_requires_auth {
+            if is_open && is_enabled && !admin.snapshot_requires_auth && !admin.requires_auth {
                 self.warn(format!(
                     "the AdminServer command {name} bypasses the authentication required of \
                      clients: it accepts any user and password unless / has an ACL. Set an ACL on \
-                     /, or admin.{name}.enabled=false"
+                     /, oxkeeper.admin.requireAuth=true, or admin.{name}.enabled=false"
                 ));
             }
         }

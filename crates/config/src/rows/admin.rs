@@ -58,6 +58,13 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin_mut().restore_enabled = v.bool())),
     }
 
+    /// Restricts every AdminServer request that changes something, and `snapshot`, to the super
+    /// user and to users named in the ACL of `/`. (Oxkeeper only.)
+    "oxkeeper.admin.requireAuth" => {
+        scope: FileOrProperty, kind: StrictBool, default: "false", secure_when: True,
+        status: Supported(Set(|c, v| c.operator.admin_mut().requires_auth = v.bool())),
+    }
+
     /// Restricts the `snapshot` and `restore` commands to the super user and to users named in the
     /// ACL of `/`. Otherwise a `world:anyone` entry admits any password. (Oxkeeper only.)
     "oxkeeper.admin.snapshot.requireAuth" => {

@@ -139,8 +139,7 @@ pub fn authorize_command(attached: &AttachedServer, request: &Request) -> Result
         .filter(|_| authorization.matches(' ').count() < 2)
         .ok_or(AUTH_FAILED)?;
     let admin = attached.services.config.operator.admin.as_ref();
-    let requires_identity = admin.is_some_and(|admin| admin.snapshot_requires_auth)
-        && !ids.iter().any(|identity| &*identity.scheme == "super");
+    let requires_identity = admin.is_some_and(|admin| admin.snapshot_requires_auth);
     has_on_root(attached, &ids, &ALL_PERMISSIONS, requires_identity)
 }
 
@@ -177,18 +176,40 @@ pub fn authorize_with_permissions(
     has_on_root(attached, ids, permissions, is_only_address(ids))
 }
 
+/// Authorises a change that needs permissions on `/` only under `oxkeeper.admin.requireAuth`.
+///
+/// # Errors
+/// As [`authorize_operator`], if that option is set.
+pub fn authorize_if_required(
+    config: &AdminConfig,
+    attached: Option<&AttachedServer>,
+    request: &Request,
+) -> Result<(), Refusal> {
+    if !config.requires_auth {
+        return Ok(());
+    }
+    let attached = attached.ok_or((503, super::NOT_SERVING))?;
+    authorize_operator(attached, request, &mut Vec::new())
+}
+
 /// Returns whether authentication proves nothing but the address, which every caller has.
 fn is_only_address(ids: &[Identity]) -> bool {
     ids.iter().all(|identity| &*identity.scheme == "ip")
 }
 
-/// Checks permissions on `/`. With `requires_identity`, entries for `world` do not count.
+/// Checks permissions on `/`. With `requires_identity` or `oxkeeper.admin.requireAuth`, entries for
+/// `world` do not count.
 fn has_on_root(
     attached: &AttachedServer,
     ids: &[Identity],
     permissions: &[i32],
     requires_identity: bool,
 ) -> Result<(), Refusal> {
+    let admin = attached.services.config.operator.admin.as_ref();
+    let is_super_user = ids.iter().any(|identity| &*identity.scheme == "super");
+    let requires_identity =
+        !is_super_user && (requires_identity || admin.is_some_and(|admin| admin.requires_auth));
+
     let (tree, schemes) = (attached.dispatcher.tree(), &attached.services.schemes);
     let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
     let has = |perm| {

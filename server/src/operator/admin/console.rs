@@ -64,7 +64,10 @@ pub fn handle(
     let client_admin = &attached.client_admin;
     match (request.method.as_str(), route) {
         ("POST", Some(Route::Node)) if config.console_edit => {
-            znode::edit(attached, ids, request, body)
+            match authorization::authorize_if_required(config, Some(attached), request) {
+                Ok(()) => znode::edit(attached, ids, request, body),
+                Err((status, error)) => refuse(status, error),
+            }
         }
         ("POST", Some(Route::Node)) => refuse(
             403,

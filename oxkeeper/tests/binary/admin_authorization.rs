@@ -1,0 +1,73 @@
+//! `oxkeeper.admin.requireAuth`.
+
+use oxkeeper_testkit::launcher::Server;
+use oxkeeper_testkit::ports::free_port;
+use oxkeeper_testkit::{wait_for_ok, wait_until};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
+const MODIFYING_REQUESTS: &[&str] = &[
+    "GET /commands/stat_reset",
+    "GET /commands/crst",
+    "GET /commands/observer_connection_stat_reset",
+    "GET /commands/set_trace_mask?traceMask=1",
+    "GET /commands/snapshot?streaming=false",
+    "POST /commands/restore",
+    "POST /commands/shed_connections",
+    "POST /api/log_level?level=info",
+    "POST /api/move_leader",
+    "POST /api/disconnect?session=0x1",
+    "POST /api/end_session?session=0x1",
+    "POST /api/node?do=create&path=/a",
+];
+
+fn status(port: u16, request: &str, authorization: Option<&str>) -> u16 {
+    let header = authorization.map_or(String::new(), |it| format!("Authorization: {it}\r\n"));
+    let text =
+        format!("{request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n{header}\r\n");
+    let mut stream = wait_for_ok("the AdminServer", || TcpStream::connect(("127.0.0.1", port)));
+    stream.write_all(text.as_bytes()).unwrap();
+
+    let line = BufReader::new(stream).lines().next().unwrap().unwrap();
+    line.split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+fn run(line: &str) -> String {
+    let output = Command::new(BINARY).args(line.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
+#[test]
+fn every_modifying_request_needs_an_explicit_grant() {
+    let directory = tempfile::tempdir().unwrap();
+    let port = free_port().unwrap();
+    let options = format!(
+        "clientPortAddress=127.0.0.1\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n\
+         oxkeeper.admin.requireAuth=true\noxkeeper.console.edit=true\n\
+         oxkeeper.endSession.enabled=true\nDigestAuthenticationProvider.superDigest={}\n",
+        run("digest super:secret")
+    );
+    let server = Server::start(BINARY, directory.path(), &options).unwrap();
+    let acl = format!("world:anyone:cdrwa,digest:{}:cdrwa", run("digest ops:secret"));
+    run(&format!("cli -server {} setAcl / {acl}", server.address));
+    wait_until("readiness", || status(port, "GET /readyz", None) == 200);
+
+    for request in MODIFYING_REQUESTS {
+        assert_eq!(status(port, request, None), 401, "{request}");
+        for stranger in ["digest ops:wrong", "ip"] {
+            assert_eq!(status(port, request, Some(stranger)), 403, "{request} as {stranger}");
+        }
+        for operator in ["digest ops:secret", "digest super:secret"] {
+            let status = status(port, request, Some(operator));
+            assert!(!matches!(status, 401 | 403), "{request} as {operator}: {status}");
+        }
+    }
+
+    for request in ["GET /commands/mntr", "GET /metrics", "GET /api/log_level", "GET /api/overview"]
+    {
+        assert_eq!(status(port, request, None), 200, "{request}");
+    }
+}
