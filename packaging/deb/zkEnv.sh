@@ -201,6 +201,19 @@ split_flags() {
 
 ZOOBINDIR="${ZOOBINDIR:-/usr/share/zookeeper/bin}"
 
+if [ "$EUID" = 0 ] && [ -e /usr/share/oxkeeper/as-root.sh ]; then
+  . /usr/share/oxkeeper/as-root.sh
+else
+  may_source() { :; }
+  may_signal() { :; }
+  check_start() { :; }
+fi
+
+# Whether to read a file. One that the service user creates after this check is not read.
+has_settings() {
+  [ -e "$1" ] && may_source "$1"
+}
+
 given_directory="$ZOOCFGDIR"
 given_file="$ZOOCFG"
 if [ "$#" -gt 1 ] && [ "$1" = "--config" ]; then
@@ -214,16 +227,21 @@ if [[ "${0##*/} $*" =~ ^zkServer\.sh\ preflight(\ --members)?$ ]] && [ -z "$give
   echo "oxkeeper: checking as the current user; run this as root to check with the user and the sandbox of the service" >&2
 fi
 ZOOCFGDIR="${given_directory:-/etc/zookeeper/conf}"
-eval "$(settings_command "$ZOOCFGDIR/environment" environment)"
-eval "$(settings_command /etc/default/zookeeper default)"
-if [ -r "$ZOOCFGDIR/zookeeper-env.sh" ]; then
-  . "$ZOOCFGDIR/zookeeper-env.sh"
+if has_settings "$ZOOCFGDIR/environment"; then
+  eval "$(settings_command "$ZOOCFGDIR/environment" environment)"
 fi
-if [ -r "$ZOOCFGDIR/java.env" ]; then
-  . "$ZOOCFGDIR/java.env"
+if has_settings /etc/default/zookeeper; then
+  eval "$(settings_command /etc/default/zookeeper default)"
 fi
+for settings_name in zookeeper-env.sh java.env; do
+  if has_settings "$ZOOCFGDIR/$settings_name" && find_settings "$ZOOCFGDIR/$settings_name" "$settings_name"; then
+    . "$settings"
+  fi
+done
 # Written at an installation over Apache ZooKeeper's packages.
-eval "$(settings_command /etc/default/oxkeeper takeover)"
+if has_settings /etc/default/oxkeeper; then
+  eval "$(settings_command /etc/default/oxkeeper takeover)"
+fi
 # Lines that end as on Windows.
 ZOOCFG="${ZOOCFG%$'\r'}"
 ZOO_LOG_DIR="${ZOO_LOG_DIR%$'\r'}"
@@ -245,3 +263,18 @@ if [ ! -x "$OXKEEPER" ]; then
   echo "Error: $OXKEEPER not found; install oxkeeper-bin, or set OXKEEPER." 1>&2
   exit 1
 fi
+
+case "${0##*/} $1" in
+  "zkServer.sh start" | "zkServer.sh start-foreground" | "zkServer.sh restart") check_start "$2" ;;
+  "zkServer.sh stop")
+    # zkServer.sh signals whatever the PID file names, and reports success even for another user's server, which keeps running.
+    kill() {
+      if [ "$1" = -0 ]; then
+        builtin kill "$@"
+      elif may_signal "$1" && ! builtin kill "$1" && grep -q -s -F QuorumPeerMain "/proc/$1/cmdline"; then
+        echo "FAILED TO STOP"
+        exit 1
+      fi
+    }
+    ;;
+esac

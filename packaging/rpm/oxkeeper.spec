@@ -59,7 +59,8 @@ Conflicts: zookeeper-native
 
 %description libs
 The libraries libzookeeper_mt.so.2 and libzookeeper_st.so.2. Programs that were
-linked with the originals run on them without recompiling.
+linked with the originals of ZooKeeper 3.5 or later run on them without
+recompiling. Programs built with 3.4 may need changes or a rebuild.
 
 %package devel
 Summary: Development files for the C client of Oxkeeper
@@ -100,16 +101,15 @@ getent group zookeeper >/dev/null || groupadd -r zookeeper || :
 getent passwd zookeeper >/dev/null || useradd -r -g zookeeper -d /var/lib/zookeeper -s /sbin/nologin -c ZooKeeper zookeeper || :
 
 %post
-# The service reads these as its own user. A file with another group than root keeps it, since another server may depend on it.
-find -L /etc/zookeeper/conf/environment /etc/zookeeper/conf/zookeeper-env.sh /etc/zookeeper/conf/java.env /etc/default/zookeeper \
-  -maxdepth 0 -type f -gid 0 ! -perm /o+r -exec chgrp zookeeper {} \; -exec chmod g+r {} \; 2>/dev/null || :
+# The empty environment files are not in the package, since rpm would adopt or replace existing ones.
+/usr/share/oxkeeper/prepare-settings || :
 
 # This runs last: the version or the ZooKeeper package that is being replaced is removed after %%post.
 %posttrans
 for directory in /var/lib/zookeeper /var/log/zookeeper; do
   mkdir -p "$directory" || continue
   # A directory with another owner or with files may belong to a server that runs as another user.
-  if [ "$(stat -L -c %%u "$directory")" = 0 ] &&
+  if [ "$(stat -L -c %%u "$directory")" = 0 ] && /usr/share/oxkeeper/service-user is-safe "$directory" &&
     [ -z "$(find "$directory/" -mindepth 1 -maxdepth 1 ! -name lost+found ! -name myid -print -quit)" ]; then
     { chown zookeeper:zookeeper "$directory" && chmod 750 "$directory"; } || :
   fi
@@ -158,6 +158,12 @@ if [ "$(readlink /usr/lib/systemd/system/zookeeper.service)" = oxkeeper.service 
 fi
 if [ "$1" = 0 ] && [ "$(readlink /etc/zookeeper/conf 2>/dev/null)" = conf_oxkeeper ]; then
   rm -f /etc/zookeeper/conf
+fi
+# The placeholders of prepare-settings protect a directory that stays.
+own=/etc/zookeeper/conf_oxkeeper
+if [ "$1" = 0 ] && [ -d "$own" ] && [ ! -L "$own" ] && [ -z "$(find "$own" -mindepth 1 ! \( -type f -empty -uid 0 \) -print -quit)" ]; then
+  rm -f "$own/zookeeper-env.sh" "$own/java.env"
+  rmdir "$own" /etc/zookeeper 2>/dev/null || :
 fi
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload >/dev/null 2>&1 || :

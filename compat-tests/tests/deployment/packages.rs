@@ -8,6 +8,7 @@ mod migration;
 mod purge;
 mod reloads;
 mod root;
+mod service_user;
 mod source;
 
 use std::fs;
@@ -266,12 +267,16 @@ fn scripts_pass_shellcheck() {
     );
     let systemd_files = entries(&packaging.join("systemd"), "").into_iter();
     files.extend(systemd_files.filter(|file| file.extension().is_none()));
-    files.extend(["deb/zkEnv.sh", "deb/purge-zookeeper"].map(|name| packaging.join(name)));
+    files.extend(
+        ["deb/zkEnv.sh", "deb/purge-zookeeper", "systemd/as-root.sh"]
+            .map(|name| packaging.join(name)),
+    );
     files.push(workspace().join("compat-tests/qemu/oxkeeper"));
     let test_scripts = [
         "clients/hbase/hbase-daemon.sh",
         "deployment/migration_guide/manager.sh",
         "deployment/packages/purge.sh",
+        "deployment/packages/service_user.sh",
     ];
     files.extend(test_scripts.map(|name| workspace().join("compat-tests/tests").join(name)));
     for file in files {
@@ -292,6 +297,7 @@ fn install_scripts_under(root: &Path) {
         &bin,
         &root.join("etc/zookeeper/conf_mine"),
         &root.join("etc/default"),
+        &root.join("usr/share/oxkeeper"),
         &root.join("var/log/zookeeper"),
     ] {
         fs::create_dir_all(directory).expect("writable");
@@ -301,6 +307,8 @@ fn install_scripts_under(root: &Path) {
         ("deb/zkEnv.sh", "zkEnv.sh"),
         ("deb/oxkeeper/preinst", "preinst"),
         ("deb/oxkeeper/postinst", "postinst"),
+        ("systemd/prepare-settings", "../../oxkeeper/prepare-settings"),
+        ("systemd/service-user", "../../oxkeeper/service-user"),
     ] {
         let script = fs::read_to_string(workspace().join("packaging").join(from)).expect("there");
         let script = script.replace("/usr/bin/oxkeeper", text(&oxkeeper_binary()));
@@ -317,6 +325,7 @@ fn install_scripts_under(root: &Path) {
             },
         );
         fs::write(bin.join(name), below).expect("writable");
+        run_ok("chmod", &["755", text(&bin.join(name))]);
     }
 }
 
@@ -426,7 +435,6 @@ fn postinst_opens_no_port_and_keeps_settings(
         fs::write(stubs.join(name), "#!/bin/sh\nexit 0\n").expect("writable");
         run_ok("chmod", &["755", text(&stubs.join(name))]);
     }
-    fs::create_dir(root.join("usr/share/oxkeeper")).expect("writable");
     fs::copy(stubs.join("getent"), root.join("usr/share/oxkeeper/find-zookeeper")).expect("copy");
     let mut command = Command::new("sh");
     command.arg(root.join("usr/share/zookeeper/bin/postinst")).args(arguments);

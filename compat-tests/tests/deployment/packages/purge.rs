@@ -25,6 +25,11 @@ fn check(_case: &str, customisation: &str, steps: &str) {
         "{}\n{customisation}\nstate >before\n{steps}\nstate >after\ndiff before after",
         include_str!("purge.sh")
     );
+    run_in_overlay(&script);
+}
+
+/// Runs a Bash script that must succeed, in a directory with a copy of `packaging`.
+pub(super) fn run_in_overlay(script: &str) {
     let mut command = Command::new("unshare");
     command.args(["--mount", "--net", "sh", "-ec", ENTER, "sh"]);
     command.arg(workspace().join("packaging")).arg(script);

@@ -51,6 +51,7 @@ echo /etc/default/zookeeper >zookeeperd/DEBIAN/conffiles
 build zookeeperd zookeeperd 3.8.0
 
 cp packaging/deb/oxkeeper/* new/DEBIAN
+cp packaging/systemd/{prepare-settings,service-user} new/usr/share/oxkeeper
 # The real search would find the servers of other tests.
 ln -s /bin/true new/usr/share/oxkeeper/find-zookeeper
 cp -a new old

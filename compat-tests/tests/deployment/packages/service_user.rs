@@ -1,0 +1,19 @@
+//! Root runs no file of the service user, and changes no permissions through one. The scenarios are
+//! the functions of `service_user.sh`.
+
+use oxkeeper_compat_tests::cases;
+
+fn check(_case: &str, function: &str) {
+    super::purge::run_in_overlay(&format!("{}\n{function}", include_str!("service_user.sh")));
+}
+
+cases!(
+    root_distrusts_the_service_user,
+    check,
+    [
+        first_installation("first_installation"),
+        upgrade_keeps_files_and_links("upgrade_keeps_files_and_links"),
+        indirect_control("indirect_control"),
+        pid_and_log_files("pid_and_log_files"),
+    ]
+);
