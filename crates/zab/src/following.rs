@@ -415,6 +415,9 @@ impl Following {
                 _ => "timed out synchronising with the leader",
             });
         }
+        if self.is_lease_overdue(now_ms, shared) {
+            return Err("no lease within syncLimit; the observer master may follow another leader");
+        }
         if let Stage::Connecting { attempts, retry_ms } = self.stage
             && self.link.is_none()
             && now_ms >= retry_ms

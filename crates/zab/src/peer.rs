@@ -29,6 +29,7 @@ use crate::vote::PeerState;
 use bytes::Bytes;
 use lease::failure_detection::Suspicions;
 use lease::isolation::Isolation;
+use lease::lapse::LeaseLapse;
 use log::{info, warn};
 use oxkeeper_proto::{EpochStarts, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use std::collections::VecDeque;
@@ -75,6 +76,7 @@ pub struct Peer {
     is_retired: bool,
     pauses: LeaderPauses,
     isolation: Isolation,
+    lease_lapse: LeaseLapse,
     /// The epoch of the last role in which clients were served, and whether that role had a lease.
     served: Option<(i64, bool)>,
     masters: ObserverMasterSelector,
@@ -109,6 +111,7 @@ impl Peer {
             is_retired: false,
             pauses: LeaderPauses::default(),
             isolation: Isolation::default(),
+            lease_lapse: LeaseLapse::default(),
             served: None,
             masters: ObserverMasterSelector::default(),
             requests: RequestEncoder::default(),
@@ -163,6 +166,7 @@ impl Peer {
             is_retired: false,
             pauses: LeaderPauses::default(),
             isolation: Isolation::default(),
+            lease_lapse: LeaseLapse::default(),
             served: None,
             masters: ObserverMasterSelector::default(),
             requests: RequestEncoder::default(),
@@ -221,6 +225,7 @@ impl Peer {
         self.after_role_change(now_ms);
         if is_tick {
             self.update_isolation(now_ms);
+            self.update_lease_lapse(now_ms);
         }
     }
 

@@ -164,8 +164,8 @@ impl Obstacle {
                  restore each of them, and start them again. See docs/runbooks/cannot-join.md"
             ),
             Self::Unreachable(sid) => format!(
-                "correct the host and the first port in the line server.{sid}, and open that port \
-                 in the firewalls between all members"
+                "check that the host in the line server.{sid} resolves on this server (DNS), that \
+                 the host and the first port are correct, and that no firewall blocks that port"
             ),
             Self::RejectedByLeader(sid) => format!(
                 "see the log of server {sid} for the reason. Give each server a unique id in \

@@ -39,6 +39,20 @@ impl Following {
         self.flags.grants_leases
     }
 
+    /// Returns whether an observer behind an observer master has had no grant for `syncLimit`.
+    ///
+    /// `observer-gets-lease`: an observer's election can end with an outdated leader. The master
+    /// synchronises it regardless, never names its own leader, and keeps the connection alive.
+    pub(super) fn is_lease_overdue(&self, now_ms: u64, shared: &Shared) -> bool {
+        let expects_grants = self.uses_observer_master() && self.is_serving() && self.is_leased();
+        if !expects_grants {
+            return false;
+        }
+
+        let granted_ms = shared.leases.lock().heard_ms(self.leader);
+        now_ms >= granted_ms + shared.ticks_ms(shared.options.sync_limit)
+    }
+
     /// Whether [`Self::renew_lease`] is needed ten times a second.
     pub(super) fn needs_ticks(&self) -> bool {
         self.flags.grants_leases || self.flags.has_frequent_pings

@@ -2,3 +2,4 @@
 
 pub(super) mod failure_detection;
 pub(super) mod isolation;
+pub(super) mod lapse;

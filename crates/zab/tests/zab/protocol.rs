@@ -4,6 +4,7 @@
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
 
 mod cumulative;
+mod observer_lease;
 
 use bytes::Bytes;
 use oxkeeper_proto::clickhouse::Features;
