@@ -3,6 +3,7 @@
 //! starting a server.
 
 use crate::operator::limits;
+use crate::peers::listen::my_id_advice;
 use crate::peers::security::LinkSecurity;
 use crate::peers::{loopback, tls_probe};
 use crate::sasl;
@@ -169,6 +170,10 @@ pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
                         .next()
                         .ok_or(io::ErrorKind::AddrNotAvailable)?,
                 )
+                .map_err(|error| {
+                    let advice = my_id_advice(&error, ensemble.my_id);
+                    io::Error::new(error.kind(), format!("{error}{advice}"))
+                })
             };
             ports.check(
                 "the election port",

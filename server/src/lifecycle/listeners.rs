@@ -81,6 +81,10 @@ fn bind(
             std::io::ErrorKind::AddrInUse => {
                 format!("; stop the process that listens on this port, or change {option}")
             }
+            std::io::ErrorKind::AddrNotAvailable if config.ensemble.is_some() => format!(
+                "; the address is not assigned to this machine, so check {option}Address, myid \
+                 and the server.N line that myid selects"
+            ),
             std::io::ErrorKind::AddrNotAvailable => {
                 format!("; the address is not assigned to this machine, so check {option}Address")
             }

@@ -599,6 +599,7 @@ impl ElectionLinks {
     }
 
     fn handle_listen_events(&mut self) {
+        let mut advice = String::new();
         for event in self.listeners.take_events() {
             match event {
                 ListenEvent::Bound { address, bound_to } => {
@@ -610,7 +611,8 @@ impl ElectionLinks {
                     super::loopback::log_warning(&address.host, bound_to.ip(), &self.hosts);
                 }
                 ListenEvent::Failed { address, error } => {
-                    error!("Cannot listen on the election address {address}: {error}")
+                    advice = super::listen::my_id_advice(&error, self.me);
+                    error!("Cannot listen on the election address {address}: {error}{advice}")
                 }
             }
         }
@@ -619,7 +621,7 @@ impl ElectionLinks {
                 self.listeners.configured().map(HostPort::to_string).collect();
             let message = format!(
                 "the election port cannot be bound after {} attempts \
-                 (zookeeper.electionPortBindRetry): {}",
+                 (zookeeper.electionPortBindRetry): {}{advice}",
                 self.bind_retries,
                 addresses.join(", ")
             );

@@ -36,6 +36,18 @@ pub enum ListenEvent {
     Failed { address: HostPort, error: io::Error },
 }
 
+/// Returns the advice to append to a bind error if a member's own address is not local, which is
+/// typical of a cloned host. Empty for other errors.
+pub fn my_id_advice(error: &io::Error, my_id: oxkeeper_zab::Sid) -> String {
+    if error.kind() != io::ErrorKind::AddrNotAvailable {
+        return String::new();
+    }
+    format!(
+        "; myid is {my_id}, but the address in server.{my_id} is not assigned to this machine. \
+         Correct myid or that line; behind NAT, set quorumListenOnAllIPs=true"
+    )
+}
+
 /// Warns that an unidentified connection was evicted by a new one.
 pub fn warn_evicted(address: SocketAddr) {
     static REPLACED: SharedLogLimiter = SharedLogLimiter::new();

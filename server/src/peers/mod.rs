@@ -15,7 +15,7 @@ mod election_thread;
 mod handshakes;
 pub mod link;
 pub mod links;
-mod listen;
+pub(crate) mod listen;
 pub mod loopback;
 mod names;
 mod packet_queue;

@@ -173,3 +173,11 @@ fn each_port_in_use_is_reported() {
         [(1, format!("clientPort {free} conflicts with admin.serverPort: change one of them"))]
     );
 }
+
+#[test]
+fn foreign_election_address_points_to_myid() {
+    // The address is reserved for documentation, and is only bound.
+    let config = load("cloned", &MEMBERS.replace("127.0.0.1:1:0", "192.0.2.1:2888:3888"));
+    let problems = problems(check_ports(&config));
+    assert!(matches!(&problems[..], [(14, text)] if text.contains("myid is 1")), "{problems:?}");
+}
