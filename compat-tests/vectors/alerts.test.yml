@@ -25,6 +25,9 @@ tests:
       - { series: 'max_file_descriptor_count{job="zookeeper", instance="a"}', values: "1000x40" }
       - { series: 'connection_rejected{job="zookeeper", instance="a"}', values: "0+5x40" }
       - { series: 'election_time_count{job="zookeeper", instance="a"}', values: "0+1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="b", kind="elections"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="connection-limit"}', values: "1x40" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="disk-errors"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="clock"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="writes-stalled"}', values: "1x40" }
       - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="vote-waits"}', values: "1x40" }
@@ -66,7 +69,9 @@ tests:
           - { labels: '{alertname="ZooKeeperDigestsDiffer"}', value: 1 }
           - { labels: '{alertname="ZooKeeperFilesRunOut"}', value: 1 }
           - { labels: '{alertname="ZooKeeperConnectionsRefused"}', value: 1 }
-          - { labels: '{alertname="ZooKeeperElectionsRepeat"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperElectionsRepeat"}', value: 2 }
+          - { labels: '{alertname="ZooKeeperConnectionLimit"}', value: 1 }
+          - { labels: '{alertname="ZooKeeperDiskErrors"}', value: 1 }
           - { labels: '{alertname="ZooKeeperWritesStalled"}', value: 1 }
           - { labels: '{alertname="ZooKeeperMemberWaits"}', value: 9 }
           - { labels: '{alertname="ZooKeeperDiskLow"}', value: 2 }
@@ -104,3 +109,13 @@ tests:
       - expr: count by (alertname) (ALERTS)
         eval_time: 18m
         exp_samples: []
+  - interval: 30s
+    name: a rolling restart, in which b is stopped and c runs ZooKeeper
+    input_series:
+      - { series: 'election_time_count{job="zookeeper", instance="a"}', values: "1x20 2 3 4 5 6x15" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="a", kind="elections"}', values: "0x40" }
+      - { series: 'election_time_count{job="zookeeper", instance="b"}', values: "1x20 2 3 4 5 6x8 stale" }
+      - { series: 'oxkeeper_findings{job="zookeeper", instance="b", kind="elections"}', values: "0x33 stale" }
+      - { series: 'election_time_count{job="zookeeper", instance="c"}', values: "_x7 1x13 2 3 4x17" }
+    alert_rule_test:
+      - { alertname: ZooKeeperElectionsRepeat, eval_time: 18m, exp_alerts: [] }

@@ -59,10 +59,21 @@ groups:
         expr: increase(connection_rejected{job="zookeeper"}[5m]) > 10
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} is rejecting client connections" }
-      - alert: ZooKeeperElectionsRepeat
-        expr: increase(election_time_count{job="zookeeper"}[15m]) > 3
+      - alert: ZooKeeperConnectionLimit
+        expr: oxkeeper_findings{job="zookeeper", kind="connection-limit"} > 0
+        for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} has run leader election {{ $value }} times in 15 minutes" }
+        annotations: { summary: "{{ $labels.instance }} has reached maxClientCnxns or maxCnxns. Its log names the refused clients" }
+      - alert: ZooKeeperDiskErrors
+        expr: oxkeeper_findings{job="zookeeper", kind="disk-errors"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} cannot write to a data directory, and may fail in the next election. See its /api/health" }
+      # The health check ignores planned leadership transfers. ZooKeeper has only the counter, where increase() extrapolates 3 to a little more.
+      - alert: ZooKeeperElectionsRepeat
+        expr: oxkeeper_findings{job="zookeeper", kind="elections"} > 0 or (increase(election_time_count{job="zookeeper"}[15m]) > 3.5 unless on(namespace, instance) max_over_time(oxkeeper_findings{job="zookeeper", kind="elections"}[15m]))
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has lost its leader more than 3 times in 15 minutes" }
       - alert: ZooKeeperWritesStalled
         expr: oxkeeper_findings{job="zookeeper", kind="writes-stalled"} > 0
         for: 30s

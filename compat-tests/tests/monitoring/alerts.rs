@@ -124,7 +124,7 @@ fn each_alert_fires() {
 #[test]
 fn each_health_check_has_an_alert_and_is_documented() {
     /// They are notes, or another metric has the alert.
-    const WITHOUT_OWN_ALERT: [Kind; 9] = [
+    const WITHOUT_OWN_ALERT: [Kind; 8] = [
         Kind::Stopping,
         Kind::Starting,
         Kind::DiskFull,
@@ -133,7 +133,6 @@ fn each_health_check_has_an_alert_and_is_documented() {
         Kind::CatchingUp,
         Kind::ReadOnly,
         Kind::MemberMissing,
-        Kind::Elections,
     ];
     let read = |path: &str| std::fs::read_to_string(workspace().join(path)).expect("a file");
     let rules = read("packaging/prometheus/zookeeper.rules.yml");

@@ -1,6 +1,7 @@
 //! Injects faults and checks that every monitoring interface reports them: four-letter commands,
 //! probes, metrics, tools, the console, the log and the systemd status. Needs root.
 
+mod disk_errors;
 mod false_alarms;
 mod limits;
 mod waiting;
@@ -177,6 +178,7 @@ impl MonitoredServer {
         const NOT_SERVING: &str = "not currently serving";
         let name = kind.split(':').next().expect("a name");
         let metric = format!("oxkeeper_findings{{kind=\"{name}\"}} 1.0");
+        let id = format!(" [{name}]\n");
         let [srvr, mntr, monitor, quorumz, service, status] = match clients {
             ClientAccess::ReadWrite => {
                 ["Mode: ", "zk_oxkeeper_serving\t1", "serving\" : 1", "200 ", ", but ", "0 "]
@@ -200,6 +202,8 @@ impl MonitoredServer {
             (Log, &format!("Health: {text}")),
             (Service, service),
             (Status, text),
+            (Status, &id),
+            (Log, &id),
             // Of a server that does not serve, `top` shows the worst finding only.
             (Top, if matches!(clients, ClientAccess::Refused) { service } else { text }),
             (Console, text),
@@ -617,6 +621,22 @@ fn full_disk_is_reported() {
         ],
         || {},
     );
+}
+
+#[test]
+fn reached_connection_limit_is_reported() {
+    let directory = TemporaryDirectory::new();
+    let options = Options::test_defaults().line("maxClientCnxns", "3");
+    let (server, monitored) = start_standalone(&directory, options);
+    const REACHED: Expectations = &[
+        (Readyz, "200 ok, standalone\nwarning: the limit maxClientCnxns=3 refuses connections"),
+        (Metrics, "oxkeeper_findings{kind=\"connection-limit\"} 1.0"),
+        (Log, "raise maxClientCnxns [connection-limit]"),
+    ];
+    let mut leaked = Vec::new();
+    monitored.expect("a client leaks connections", REACHED, || {
+        leaked.push(std::net::TcpStream::connect(server.address()));
+    });
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub struct Health {
 /// Something that is wrong with a server or its ensemble.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Finding {
+    /// The ID of the health check.
+    pub kind: String,
     /// `critical`, `warning` or `note`.
     pub severity: String,
     /// What is wrong, in a few words.
@@ -40,6 +42,7 @@ impl Health {
     pub fn read(answer: &str) -> Option<Self> {
         let response = api::Health::read(answer)?;
         let finding = |finding: &api::Finding| Finding {
+            kind: text(&finding.kind),
             severity: text(&finding.severity),
             what: text(&finding.what),
             remedy: text(&finding.remedy),
@@ -67,7 +70,7 @@ fn text(text: &str) -> String {
 }
 
 /// Returns a line for each finding, with the servers that report it: what is wrong, for how long,
-/// and what to do. Servers that say the same of their ensemble are quoted once.
+/// what to do, and the check's ID. Servers that say the same of their ensemble are quoted once.
 pub fn lines<'a>(
     reported: impl Iterator<Item = (&'a str, &'a Finding)>,
 ) -> Vec<(&'a Finding, String)> {
@@ -82,11 +85,12 @@ pub fn lines<'a>(
         (
             finding,
             format!(
-                "{}, for {} ({}): {}",
+                "{}, for {} ({}): {} [{}]",
                 finding.what,
                 duration::coarse(finding.age.as_millis() as u64),
                 servers.join(", "),
-                finding.remedy
+                finding.remedy,
+                finding.kind
             ),
         )
     };
@@ -141,20 +145,22 @@ mod tests {
 
     #[test]
     fn identical_findings_of_several_servers_are_merged() {
-        let finding = |what: &str, seconds| Finding {
+        let finding = |kind: &str, what: &str, seconds| Finding {
+            kind: kind.to_owned(),
             what: what.to_owned(),
             remedy: "start it".to_owned(),
             age: Duration::from_secs(seconds),
             ..Finding::default()
         };
-        let (one, other) = (finding("server 2 is missing", 240), finding("the disk is full", 7200));
+        let one = finding("member-missing", "server 2 is missing", 240);
+        let other = finding("disk-full", "the disk is full", 7200);
         let lines = lines([("a:1", &one), ("b:2", &other), ("b:2", &one)].into_iter());
         let texts: Vec<&str> = lines.iter().map(|(_, text)| text.as_str()).collect();
         assert_eq!(
             texts,
             [
-                "server 2 is missing, for 4 min (a:1, b:2): start it",
-                "the disk is full, for 2 h (b:2): start it"
+                "server 2 is missing, for 4 min (a:1, b:2): start it [member-missing]",
+                "the disk is full, for 2 h (b:2): start it [disk-full]"
             ]
         );
     }

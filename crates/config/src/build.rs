@@ -252,6 +252,7 @@ impl Loader {
             Some(SocketAddr::V6(address)) => address.scope_id(),
             _ => 0,
         };
+        config.storage.is_fsync_threshold_set = self.has_value(rows::FSYNC_WARNING_THRESHOLD);
         config.storage.new_member_votes =
             self.has_value(rows::DB_AUTOCREATE) && self.get(rows::DB_AUTOCREATE);
         let data_dir = data_dir?;

@@ -274,6 +274,8 @@ pub struct StorageOptions {
     pub force_sync: bool,
     /// fsync.warningthresholdms.
     pub fsync_warning_threshold_ms: i64,
+    /// Whether fsync.warningthresholdms is set, even if to its default.
+    pub is_fsync_threshold_set: bool,
     /// snapshot.compression.method.
     pub snapshot_compression: SnapshotCompression,
     /// snapshot.trust.empty.

@@ -167,6 +167,7 @@ impl ClientPort {
             Ok(admission) => admission,
             Err(refusal) => {
                 record_refusal(refusal, peer, recorder);
+                services.health.refused_connections.record(&self.limits, peer.ip(), now_ms);
                 stream.abort();
                 return AcceptOutcome::Refused;
             }

@@ -369,11 +369,13 @@ impl Handshaker {
                 },
             ..
         } = pending;
-        let admission = match limits_after_handshake.map(|limits| limits.admit(peer.ip())) {
+        let admission = match limits_after_handshake.map(|it| (it.admit(peer.ip()), it)) {
             None => admission,
-            Some(Ok(counted)) => counted,
-            Some(Err(refusal)) => {
+            Some((Ok(counted), _)) => counted,
+            Some((Err(refusal), limits)) => {
                 record_refusal(refusal, peer, &self.recorder);
+                let now_ms = self.services.now().mono_ms;
+                self.services.health.refused_connections.record(&limits, peer.ip(), now_ms);
                 return Ok(());
             }
         };

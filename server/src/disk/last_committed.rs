@@ -5,6 +5,7 @@
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
 use log::warn;
+use oxkeeper_monitor::health::DiskWrite;
 use oxkeeper_proto::Milestone;
 
 /// Writes a record if it differs from the last one. Returns the record that is on the disk now.
@@ -29,7 +30,9 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
     let (epochs, lost_log) = (store.epochs(), store.lost_log().unwrap_or_default());
     drop(store);
     let server = services.config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0);
-    match epochs.record_committed(server, committed, &begins, lost_log) {
+    let outcome = epochs.record_committed(server, committed, &begins, lost_log);
+    services.health.disk_writes.record(DiskWrite::EpochRecord, &outcome);
+    match outcome {
         Ok(()) => Some(committed),
         Err(error) => {
             warn!("Cannot record the last committed zxid in oxkeeper.epochs: {error}");

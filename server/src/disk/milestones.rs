@@ -1,10 +1,14 @@
-//! A background thread that checks the data files, and persists the last committed zxid and the
-//! durable end of the log. It runs every 10 s, and whenever the server starts serving.
+//! A background thread that checks the data files and directories, retries a failed snapshot, and
+//! persists the last committed zxid and the durable end of the log. It runs every 10 s, and
+//! whenever the server starts serving.
 
 use crate::disk::integrity::{CheckDepth, SharedIntegrityChecker};
 use crate::disk::last_committed::record;
+use crate::disk::write_probe;
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::system::clock;
 use crate::system::locks::unpoisoned;
+use oxkeeper_monitor::health::DiskWrite;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
@@ -15,13 +19,25 @@ const MAX_UNRECORDED_BYTES: u64 = 256 << 10;
 /// Runs until the other end of the channel has been dropped. Each message causes a record at once.
 pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &Receiver<()>) {
     let durable_end = unpoisoned(dispatcher.services.store.lock()).durable_end();
+    let writes = &dispatcher.services.health.disk_writes;
     let mut last = None;
     while requests.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
         // A reload holds the lock, and checks the files itself. Health reports a failure.
-        if let Ok(files) = files.try_lock() {
-            let _ = files.check_and_repair(CheckDepth::Quick);
+        if let Ok(files) = files.try_lock()
+            && files.check_and_repair(CheckDepth::Quick).is_ok()
+        {
+            files.snapshots().retry_failed(dispatcher);
         }
+
+        // Another thread may have failed to write the record. Only a success clears that warning.
+        if writes.is_failing(DiskWrite::EpochRecord) {
+            last = None;
+        }
+
+        writes.set_writing_since(Some(clock::now_ms()));
         last = record(dispatcher, last);
         durable_end.record(MAX_UNRECORDED_BYTES);
+        writes.record(DiskWrite::Probe, &write_probe::run(&dispatcher.services));
+        writes.set_writing_since(None);
     }
 }

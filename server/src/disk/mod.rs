@@ -15,3 +15,4 @@ pub mod session_notes;
 pub mod snapshots;
 pub mod streaming;
 pub mod transaction_writer;
+mod write_probe;

@@ -4,16 +4,19 @@
 use crate::disk::pacing::Pacer;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
+use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use log::{error, info};
+use oxkeeper_monitor::health::DiskWrite;
 use oxkeeper_monitor::metrics::{Recorder, Summary};
 use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::is_no_space;
 use oxkeeper_store::snapshot::SnapshotFile;
 use oxkeeper_tree::{Tree, View};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -27,6 +30,10 @@ const WRITE_THROTTLE_PERCENT: [u32; 3] = [200, 100, 25];
 const READ_THROTTLE_PERCENT: [u32; 3] = [800, 400, 100];
 /// How long a request waits for a running snapshot to finish.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The pause before a retry is at least this multiple of the failed attempt's duration.
+const RETRY_PAUSE_FACTOR: u64 = 10;
+/// The free space that a retry leaves for the transaction log.
+const RETRY_LOG_SPACE_BYTES: u64 = 4 << 20;
 
 /// A written snapshot.
 pub type WrittenSnapshot = (Zxid, PathBuf);
@@ -59,6 +66,8 @@ struct SnapshotState {
     urgency: AtomicU32,
     /// The tree is about to be replaced, so the snapshot is given up.
     is_cancelled: AtomicBool,
+    /// The earliest time to retry the last snapshot, if it has failed.
+    retry_at_ms: AtomicU64,
 }
 
 /// A handle for requesting snapshots. The thread exits when the last handle is dropped.
@@ -104,6 +113,15 @@ impl SnapshotRequests {
         drop(tree);
         self.submit(job);
         true
+    }
+
+    /// Retries a failed snapshot. The next regular one, which would clear the warning, may be days
+    /// away.
+    pub fn retry_failed(&self, dispatcher: &Dispatcher) {
+        let has_failed = dispatcher.services.health.disk_writes.is_failing(DiskWrite::Snapshot);
+        if has_failed && clock::now_ms() >= self.state.retry_at_ms.load(Ordering::SeqCst) {
+            self.begin_optional(dispatcher, RETRY_LOG_SPACE_BYTES);
+        }
     }
 
     pub fn is_running(&self) -> bool {
@@ -213,6 +231,15 @@ impl SnapshotThread {
         let written = self.write(dispatcher, &mut view, zxid, digest, log_space_bytes);
         let replaced_znodes = dispatcher.tree_for_writing().end_view(view);
         drop(replaced_znodes);
+
+        let pause_ms = started.elapsed().as_millis() as u64 * RETRY_PAUSE_FACTOR;
+        self.state.retry_at_ms.store(clock::now_ms() + pause_ms, Ordering::SeqCst);
+        // A snapshot that was cancelled, or has left its space to the log, shows no fault.
+        let has_yielded = log_space_bytes.is_some() && written.as_ref().is_err_and(is_no_space);
+        if !has_yielded && !self.state.is_cancelled.load(Ordering::SeqCst) {
+            dispatcher.services.health.disk_writes.record(DiskWrite::Snapshot, &written);
+        }
+
         if let Some(done) = done {
             let Services { config, data, .. } = &*dispatcher.services;
             let path = data.current_path(&config.snapshot_path(zxid));
@@ -233,8 +260,8 @@ impl SnapshotThread {
                 recorder.observe(Summary::SnapshotTime, elapsed_ms);
                 crate::disk::last_committed::record(dispatcher, None);
             }
-            // ZooKeeper exits here. Nothing is lost, though: the earlier log stays, and the next
-            // snapshot is tried.
+            // ZooKeeper exits here. Nothing is lost, though: the earlier log stays, health reports
+            // the failure, and the snapshot is retried.
             Err(error) => {
                 error!(
                     "Failed to write snapshot {zxid}: {error}. The transaction logs are retained"

@@ -3,14 +3,20 @@
 //! `operator::health` evaluates them.
 
 mod clock;
+mod connections;
+mod disk_writes;
+mod fsync_median;
 mod learner_lag;
 mod limits;
 mod progress;
 
 use crate::system::locks::unpoisoned;
 use clock::ClockLog;
+use connections::RefusedConnections;
+use disk_writes::DiskWrites;
+use fsync_median::FsyncMedian;
 use learner_lag::LagTracker;
-use oxkeeper_config::EnsembleConfig;
+use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_monitor::health::{
     ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, FsyncFacts, Health,
     HealthHistory, PeerContact, TlsMismatch, assess,
@@ -41,6 +47,8 @@ pub struct HealthObservations {
     pub started_ms: u64,
     pub pause_tracker: PauseTracker,
     pub limits: LimitObservations,
+    pub refused_connections: RefusedConnections,
+    pub disk_writes: DiskWrites,
     commits: Mutex<CommitProgress>,
     /// The transactions up to this zxid are replayed history, and not traffic.
     replayed_through: AtomicI64,
@@ -57,6 +65,7 @@ pub struct HealthObservations {
     /// 0 while no fsync is running.
     sync_began_ms: AtomicU64,
     syncs: Mutex<FsyncFacts>,
+    fsync_median: Mutex<FsyncMedian>,
     clock: Mutex<ClockLog>,
     learner_lags: Mutex<LagTracker>,
     tls_mismatches: Mutex<BTreeMap<Sid, TlsMismatch>>,
@@ -80,6 +89,8 @@ impl HealthObservations {
             started_ms: now_ms,
             pause_tracker: PauseTracker::new(now_ms),
             limits: LimitObservations::default(),
+            refused_connections: RefusedConnections::default(),
+            disk_writes: DiskWrites::default(),
             commits: Mutex::default(),
             replayed_through: AtomicI64::new(if is_serving { i64::MIN } else { i64::MAX }),
             backlog_until_ms: AtomicU64::new(0),
@@ -96,6 +107,7 @@ impl HealthObservations {
             directory_problem: Mutex::default(),
             sync_began_ms: AtomicU64::new(0),
             syncs: Mutex::default(),
+            fsync_median: Mutex::default(),
             clock: Mutex::default(),
             learner_lags: Mutex::default(),
             tls_mismatches: Mutex::default(),
@@ -132,6 +144,7 @@ impl HealthObservations {
             waiting: peer.waiting(now_ms),
             is_stalled: peer.is_stalled(),
             is_isolated: peer.is_isolated(),
+            lease_lapsed_since_ms: peer.lease_lapsed_since_ms(now_ms),
             last_proposed: last_sent,
         }
     }
@@ -163,9 +176,17 @@ impl HealthObservations {
         *unpoisoned(self.directory_problem.lock()) = problem;
     }
 
-    pub fn fsyncs(&self, threshold_ms: u64) -> FsyncFacts {
+    pub fn fsyncs(&self, config: &ServerConfig, now_ms: u64) -> FsyncFacts {
+        let threshold_ms = config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs();
+        let is_median_slow = !config.storage.is_fsync_threshold_set
+            && unpoisoned(self.fsync_median.lock()).is_slow(now_ms);
         let running_since_ms = load_time(&self.sync_began_ms);
-        FsyncFacts { threshold_ms, running_since_ms, ..*unpoisoned(self.syncs.lock()) }
+        FsyncFacts {
+            threshold_ms,
+            running_since_ms,
+            is_median_slow,
+            ..*unpoisoned(self.syncs.lock())
+        }
     }
 
     pub fn clock(&self, now: Now) -> ClockFacts {
@@ -331,7 +352,9 @@ impl HealthObservations {
 
     /// Records the end of an fsync; `slow_ms` is its duration if it was slow.
     pub fn fsync_finished(&self, now_ms: u64, slow_ms: Option<u64>) {
-        self.sync_began_ms.store(0, Ordering::Relaxed);
+        let began_ms = self.sync_began_ms.swap(0, Ordering::Relaxed);
+        unpoisoned(self.fsync_median.lock()).record(now_ms, now_ms.saturating_sub(began_ms));
+
         // Ignore an fsync that only seems slow because the process was paused.
         let was_awake = |slow_ms: &u64| self.pause_tracker.since_ms(now_ms) + slow_ms <= now_ms;
         let Some(slow_ms) = slow_ms.filter(was_awake) else { return };

@@ -71,11 +71,14 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         disk_full_since_ms: observations.disk_full_since_ms(),
         file_corruption: observations.file_corruption(),
         directory_problem: observations.directory_problem(),
+        disk_errors: observations.disk_writes.errors(),
+        connection_limits: observations
+            .refused_connections
+            .reached_limits(now.mono_ms, audience.sees_clients(services)),
         is_log_blocked: dispatcher.services.log_gate.is_blocked(),
         write_pending_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),
-        fsyncs: observations
-            .fsyncs(config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs()),
+        fsyncs: observations.fsyncs(config, now.mono_ms),
         clock: observations.clock(now),
         certificates: super::certificates::active_certificates(),
         unenforced_security: config.security.unenforced.clone(),
@@ -170,17 +173,18 @@ impl HealthReporter {
                 known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
             let is_active = is_named || active.iter().any(|finding| key(finding) == *known);
             if !is_active {
-                info!("Health: resolved: {what}");
+                info!("Health: resolved: {what} [{}]", known.0.name());
             }
             is_active
         });
         for finding in active {
             if self.reported.get(&key(finding)).is_none_or(|(known, _)| *known < finding.severity) {
                 warn!(
-                    "Health: {} since {}: {}",
+                    "Health: {} since {}: {} [{}]",
                     finding.message,
                     format_time(finding.since_ms),
-                    finding.remedy
+                    finding.remedy,
+                    finding.kind.name()
                 );
                 self.reported.insert(key(finding), (finding.severity, finding.message.clone()));
             }

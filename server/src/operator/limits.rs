@@ -37,7 +37,7 @@ pub enum Audience<'a> {
 }
 
 impl Audience<'_> {
-    fn sees_clients(self, services: &Services) -> bool {
+    pub fn sees_clients(self, services: &Services) -> bool {
         match self {
             Self::Operator => true,
             Self::Client(ids) => services.schemes.admits(ids),

@@ -432,7 +432,10 @@ mod tests {
         );
         assert_eq!(commands(&lines[4]), "b:2181 no answer Connection refused");
         assert!(
-            lines.iter().any(|line| line == "server 2 is missing, for 4 min (a:2181): start it"),
+            lines
+                .iter()
+                .any(|line| line
+                    == "server 2 is missing, for 4 min (a:2181): start it [member-missing]"),
             "{lines:?}"
         );
         assert!(lines.iter().any(|line| commands(line) == "/d 1 0"), "{lines:?}");

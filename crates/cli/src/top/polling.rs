@@ -491,6 +491,7 @@ pub(super) mod tests {
         sample.read_cons(CONS);
         sample.read_wchs("3 connections watching 4 paths\nTotal watches:9\n");
         sample.findings = vec![Finding {
+            kind: "member-missing".to_owned(),
             severity: "warning".to_owned(),
             what: "server 2 is missing".to_owned(),
             remedy: "start it".to_owned(),

@@ -35,8 +35,9 @@ options! {
         status: Supported(Set(|c, v| c.storage.force_sync = v.bool())),
     }
 
-    /// An fsync that takes longer is logged as a warning.
-    "fsync.warningthresholdms" => {
+    /// An fsync that takes longer is logged as a warning, and fails the health check `slow-syncs`.
+    /// Unless this option is set, a median above 500 ms for a minute also fails that check.
+    "fsync.warningthresholdms" as FSYNC_WARNING_THRESHOLD: i64 => {
         scope: FileOrEitherProperty, kind: LONG, default: "1000", unit: "ms",
         status: Supported(Set(|c, v| c.storage.fsync_warning_threshold_ms = v.int())),
     }

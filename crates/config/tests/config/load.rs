@@ -182,9 +182,11 @@ fn options_set_their_config_fields() {
         ("txnLogSizeLimitInKb=1", "", |c| c.storage.txn_log_size_limit_bytes == Some(1024)),
         ("forceSync=no", "", |c| !c.storage.force_sync),
         ("fsync.warningthresholdms=20", "-Dfsync.warningthresholdms=30", |c| {
-            c.storage.fsync_warning_threshold_ms == 20
+            c.storage.fsync_warning_threshold_ms == 20 && c.storage.is_fsync_threshold_set
         }),
-        ("", "-Dfsync.warningthresholdms=30", |c| c.storage.fsync_warning_threshold_ms == 30),
+        ("", "-Dfsync.warningthresholdms=30", |c| {
+            c.storage.fsync_warning_threshold_ms == 30 && c.storage.is_fsync_threshold_set
+        }),
         ("", "-Dfsync.warningthresholdms=30 -Dzookeeper.fsync.warningthresholdms=40", |c| {
             c.storage.fsync_warning_threshold_ms == 40
         }),

@@ -1,13 +1,17 @@
 //! The health checks. Turns [`Facts`] about the server into findings, each with a severity, a
 //! description and a remedy, and tracks how long each problem has lasted.
 
+pub(super) mod connections;
+pub(super) mod disk_errors;
 mod joining;
 mod lag;
 mod limits;
 mod membership;
 mod versions;
 
-use super::facts::{ClockFacts, EnsembleFacts, Facts, FileCorruption, PeerContact, Repair};
+use super::facts::{
+    ClockFacts, EnsembleFacts, Facts, FileCorruption, FsyncFacts, PeerContact, Repair,
+};
 use super::{DisplayRole, Finding, Health, Kind, MemberHealth, MemberState, Serving, Severity};
 use super::{certificates, clickhouse};
 use oxkeeper_base::duration::precise as duration;
@@ -144,6 +148,8 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(reactors(facts));
     drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
+    drafts.extend(disk_errors::finding(facts));
+    drafts.extend(facts.connection_limits.iter().map(connections::finding));
     drafts.extend(clock(facts));
     drafts.extend(lag::findings(facts, &members));
     drafts.extend(sasl_without_jaas(facts));
@@ -194,10 +200,11 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         .collect();
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.kind, finding.member));
     let service = &facts.service;
+    let lacks_lease = facts.ensemble.as_ref().is_some_and(|it| it.lease_lapsed_since_ms.is_some());
     let serving = match service {
         _ if service.is_stopping => Serving::None,
         _ if service.is_read_only => Serving::Reads,
-        _ if !service.is_serving => Serving::None,
+        _ if !service.is_serving || lacks_lease => Serving::None,
         _ if facts.disk_full_since_ms.is_some() || facts.is_log_blocked || is_stalled => {
             Serving::Reads
         }
@@ -514,6 +521,12 @@ fn disk(facts: &Facts) -> Vec<DraftFinding> {
             DraftFinding::new(Kind::SlowSyncs, Severity::Warning, message, remedy)
                 .since(fsyncs.first_ms),
         );
+    } else if fsyncs.is_median_slow {
+        let message = format!(
+            "the median fsync of the transaction log took over {} ms in the last minute",
+            FsyncFacts::MAX_MEDIAN_MS
+        );
+        drafts.push(DraftFinding::new(Kind::SlowSyncs, Severity::Warning, message, remedy));
     }
     drafts
 }
@@ -611,7 +624,8 @@ fn missing_member(facts: &Facts, ensemble: &EnsembleFacts, member: &MemberHealth
         let remedy = "check that server's health for the cause and the fix";
         return DraftFinding::new(Kind::MemberOutside, Severity::Warning, message, remedy);
     }
-    let remedy = format!("start it, or check its health and the network connection to {address}");
+    let remedy =
+        format!("start it, or check its health, DNS and the network connection to {address}");
     DraftFinding::new(
         Kind::MemberMissing,
         Severity::Warning,
@@ -669,7 +683,7 @@ fn others(
 
 #[cfg(test)]
 mod tests {
-    use super::super::facts::{FsyncFacts, LearnerLag, OwnLag, ServiceFacts};
+    use super::super::facts::{LearnerLag, OwnLag, ServiceFacts};
     use super::*;
     use oxkeeper_proto::Zxid;
     use oxkeeper_replica::request::Now;
@@ -701,6 +715,8 @@ mod tests {
             disk_full_since_ms: None,
             file_corruption: None,
             directory_problem: None,
+            disk_errors: disk_errors::DiskErrors::default(),
+            connection_limits: Vec::new(),
             is_log_blocked: false,
             write_pending_since_ms: None,
             usages: Vec::new(),
@@ -762,6 +778,7 @@ mod tests {
                 .then_some(Waiting { step: JoinStep::Electing, obstacle: None }),
             is_stalled: false,
             is_isolated: false,
+            lease_lapsed_since_ms: None,
             last_proposed: Zxid::new(1, 7),
         };
         let service = ServiceFacts {
@@ -1034,6 +1051,28 @@ mod tests {
     }
 
     #[test]
+    fn server_without_a_lease_is_neither_healthy_nor_ready() {
+        for (role, kind) in [
+            (Role::Observing, Kind::LeaderUnreachable),
+            (Role::Following, Kind::LeaderUnreachable),
+            (Role::Leading, Kind::NoQuorum),
+        ] {
+            let facts = changed(member(role), |_, ensemble| {
+                ensemble.lease_lapsed_since_ms = Some(seconds_ago(10));
+            });
+            assert_eq!(found(&facts), [(kind, Severity::Critical, None)]);
+            assert!(!assess(&facts, &mut HealthHistory::default()).is_ready());
+        }
+    }
+
+    #[test]
+    fn slow_median_fsync_is_a_warning() {
+        let mut facts = standalone_facts();
+        facts.fsyncs.is_median_slow = true;
+        assert_eq!(found(&facts), [(Kind::SlowSyncs, Severity::Warning, None)]);
+    }
+
+    #[test]
     fn leaderless_member_reports_the_reason() {
         let gone = PeerContact { changed_ms: seconds_ago(20), ..PeerContact::default() };
         let isolated = changed(member(Role::Looking), |facts, ensemble| {
@@ -1135,6 +1174,7 @@ mod tests {
             ensemble.waiting = Some(Waiting { step: JoinStep::Electing, obstacle });
         });
         assert_eq!(found(&blocked), [(Kind::LeaderUnreachable, Severity::Critical, Some(3))]);
+        assert!(assess(&blocked, &mut HealthHistory::default()).findings[0].remedy.contains("DNS"));
         let gone = changed(blocked, |_, ensemble| {
             ensemble.contacts.insert(Sid(3), PeerContact::default());
         });

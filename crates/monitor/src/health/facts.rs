@@ -2,7 +2,7 @@
 //! milliseconds, except for certificate dates.
 
 use super::certificates::CertificateStatus;
-use super::{Kind, TlsMismatch};
+use super::{DiskErrors, Kind, ReachedLimit, TlsMismatch};
 use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
@@ -81,6 +81,10 @@ pub struct Facts {
     pub file_corruption: Option<FileCorruption>,
     /// Why a restart might not reach the data files.
     pub directory_problem: Option<DirectoryProblem>,
+    /// Failing writes to the data directories.
+    pub disk_errors: DiskErrors,
+    /// The connection limits that refuse clients.
+    pub connection_limits: Vec<ReachedLimit>,
     /// Whether writes are stopped because the log is lost or not writable.
     pub is_log_blocked: bool,
     /// Since when a write has waited while none was committed here.
@@ -155,6 +159,8 @@ pub struct EnsembleFacts {
     pub is_stalled: bool,
     /// This server hears neither a leader nor a quorum, and refuses new clients.
     pub is_isolated: bool,
+    /// Since when this server has lacked a lease, if it refuses all clients after `syncLimit`.
+    pub lease_lapsed_since_ms: Option<u64>,
     /// The last transaction that this server has sent to its learners.
     pub last_proposed: Zxid,
 }
@@ -208,6 +214,13 @@ pub struct FsyncFacts {
     pub last_ms: u64,
     /// The longest of them.
     pub longest_ms: u64,
+    /// The median has been above [`Self::MAX_MEDIAN_MS`] for a minute.
+    pub is_median_slow: bool,
+}
+
+impl FsyncFacts {
+    /// The limit on the median, unless `fsync.warningthresholdms` is set.
+    pub const MAX_MEDIAN_MS: u64 = 500;
 }
 
 /// What is known of the clock.

@@ -12,6 +12,8 @@ mod quorum_tls;
 mod text;
 mod units;
 
+pub use assess::connections::ReachedLimit;
+pub use assess::disk_errors::{DiskErrors, DiskWrite};
 pub use assess::{
     FORMER_MEMBER_REMEDY, HOSTNAME_REMEDY, HealthHistory, JAAS_REMEDY, assess,
     former_member_message, hostname_mismatch_text,
@@ -60,7 +62,8 @@ kinds! {
     HistoryDiffers  "history-differs" "The leader lacks transactions that this server has \
                                        committed.";
     EpochPromised   "epoch-promised" "This server has accepted a later epoch than the leader's.";
-    LeaderUnreachable "leader-unreachable" "The quorum port of the elected server does not answer.";
+    LeaderUnreachable "leader-unreachable" "The elected server does not answer on its quorum \
+                                            port, or grants no lease.";
     LinkRefused     "link-refused"   "The leader closes this server's quorum connections.";
     AddressDiffers  "address-differs" "A later configuration has this member at another address.";
     AwaitingDisk    "awaiting-disk"  "This server cannot vote until its transaction log is \
@@ -78,6 +81,8 @@ kinds! {
     MemberDiffers   "member-differs" "The configuration of another member has other voters.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
     OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";
+    ConnectionLimit "connection-limit" "`maxClientCnxns` or `maxCnxns` refuses clients.";
+    DiskErrors      "disk-errors"    "Snapshots or other writes to a data directory fail.";
     SlowSyncs       "slow-syncs"     "Transaction log fsyncs are slow.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
     Certificate     "certificate"    "A certificate or CRL expires soon or is invalid, or its \

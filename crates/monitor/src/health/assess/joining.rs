@@ -4,7 +4,7 @@
 
 use super::{CRITICAL_DURATION_MS, DraftFinding, age_ms, grace_period_ms};
 use crate::health::{Facts, Kind, MemberHealth, MemberState, Severity};
-use oxkeeper_zab::{JoinStep, Obstacle, Sid};
+use oxkeeper_zab::{JoinStep, Obstacle, Role, Sid};
 
 /// A synchronisation that takes longer is worth a look.
 const LONG_CATCH_UP_MS: u64 = 60_000;
@@ -15,6 +15,9 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
         let (message, remedy) =
             ("the server is shutting down", "wait for it to exit before starting it again");
         return vec![DraftFinding::new(Kind::Stopping, Severity::Note, message, remedy)];
+    }
+    if let Some(draft) = lapsed_lease(facts) {
+        return vec![draft];
     }
     if facts.service.is_serving && facts.ensemble.as_ref().is_some_and(|it| it.is_isolated) {
         let message = "no quorum: the other servers are not responding; refusing new clients";
@@ -40,7 +43,7 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
         let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
         let message = format!("no quorum: {} missing", servers(&missing));
         let remedy = if ensemble.tls_mismatches.is_empty() {
-            "start the missing servers, or check the network between the servers"
+            "start the missing servers, or check DNS and the network between the servers"
         } else {
             "correct the quorum TLS settings"
         };
@@ -61,6 +64,19 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
         drafts.push(DraftFinding { kind, ..draft });
     }
     drafts.into_iter().map(|draft| draft.since(facts.service.since_ms)).collect()
+}
+
+fn lapsed_lease(facts: &Facts) -> Option<DraftFinding> {
+    let ensemble = facts.ensemble.as_ref()?;
+    let since_ms = ensemble.lease_lapsed_since_ms?;
+
+    let (kind, message) = if ensemble.role == Role::Leading || ensemble.is_isolated {
+        (Kind::NoQuorum, "no quorum: this server's lease is not renewed; refusing all clients")
+    } else {
+        (Kind::LeaderUnreachable, "this server gets no lease from the leader; refusing all clients")
+    };
+    let remedy = "check the health of the voters, and the network between the servers";
+    Some(DraftFinding::new(kind, Severity::Critical, message, remedy).since(since_ms))
 }
 
 fn kind(obstacle: Obstacle) -> Kind {

@@ -1,0 +1,85 @@
+//! The health check `disk-errors`. A server keeps serving as long as it can append to its open
+//! log, but needs new files in the next election.
+
+use super::{DraftFinding, waited_ms};
+use crate::health::{Facts, Kind, Repair, Severity};
+use std::collections::BTreeMap;
+
+/// A write of a few bytes that takes longer is reported as hung.
+const HUNG_MS: u64 = 30_000;
+
+/// A write whose failure does not stop the server. The first failing one is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskWrite {
+    /// A temporary file in each data directory.
+    Probe,
+    /// The last committed zxid.
+    EpochRecord,
+    /// A snapshot.
+    Snapshot,
+}
+
+/// The state of these writes.
+#[derive(Clone, Debug, Default)]
+pub struct DiskErrors {
+    /// The error of each write whose last attempt has failed.
+    pub failures: BTreeMap<DiskWrite, String>,
+    /// When the periodic small writes began, while they are in progress.
+    pub writing_since_ms: Option<u64>,
+}
+
+pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
+    // `disk-full` and `files-damaged` name the cause, and have better advice.
+    let is_corrupt = facts.file_corruption.as_ref().is_some_and(|it| it.repair != Repair::Done);
+    if is_corrupt || facts.disk_full_since_ms.is_some() || facts.directory_problem.is_some() {
+        return None;
+    }
+
+    let errors = &facts.disk_errors;
+    let is_hung = errors.writing_since_ms.is_some_and(|ms| waited_ms(facts, ms) > HUNG_MS);
+    let message = match errors.failures.first_key_value() {
+        Some((DiskWrite::Probe, error)) => format!("a data directory is not writable: {error}"),
+        Some((DiskWrite::EpochRecord, error)) => {
+            format!("oxkeeper.epochs cannot be written to dataDir: {error}")
+        }
+        Some((DiskWrite::Snapshot, error)) => {
+            format!("snapshots cannot be written to dataDir: {error}")
+        }
+        // Synchronising with a leader can keep the files busy for longer.
+        None if is_hung && facts.service.is_serving => "a write to a data directory hangs".into(),
+        None => return None,
+    };
+    let remedy = "check the mount, its free space and the kernel log before you stop any other \
+                  server; this one keeps retrying";
+    Some(DraftFinding::new(Kind::DiskErrors, Severity::Warning, message, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::standalone_facts;
+    use super::*;
+
+    #[test]
+    fn failed_write_is_a_warning_unless_the_disk_is_known_to_be_full() {
+        for write in [DiskWrite::Probe, DiskWrite::EpochRecord, DiskWrite::Snapshot] {
+            let mut facts = standalone_facts();
+            facts.disk_errors.failures.insert(write, "EIO".to_owned());
+            let draft = finding(&facts).expect("a finding");
+            assert_eq!(draft.severity, Severity::Warning);
+            assert!(draft.message.ends_with("EIO"));
+
+            facts.disk_full_since_ms = Some(1);
+            assert!(finding(&facts).is_none());
+        }
+    }
+
+    #[test]
+    fn hung_write_is_reported_unless_the_process_was_paused() {
+        let mut facts = standalone_facts();
+        facts.disk_errors.writing_since_ms = Some(facts.now.mono_ms - HUNG_MS - 1);
+        assert!(finding(&facts).is_some());
+
+        facts.unpaused_since_ms = facts.now.mono_ms - HUNG_MS;
+        assert!(finding(&facts).is_none());
+    }
+}

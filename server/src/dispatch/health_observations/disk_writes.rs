@@ -1,0 +1,31 @@
+//! Remembers which writes to the data directories fail, each until its next success.
+
+use crate::system::locks::unpoisoned;
+use oxkeeper_monitor::health::{DiskErrors, DiskWrite};
+use std::io;
+use std::sync::Mutex;
+
+#[derive(Default)]
+pub struct DiskWrites(Mutex<DiskErrors>);
+
+impl DiskWrites {
+    pub fn record<T>(&self, write: DiskWrite, outcome: &io::Result<T>) {
+        let mut errors = unpoisoned(self.0.lock());
+        match outcome {
+            Ok(_) => errors.failures.remove(&write),
+            Err(error) => errors.failures.insert(write, error.to_string()),
+        };
+    }
+
+    pub fn is_failing(&self, write: DiskWrite) -> bool {
+        unpoisoned(self.0.lock()).failures.contains_key(&write)
+    }
+
+    pub fn set_writing_since(&self, since_ms: Option<u64>) {
+        unpoisoned(self.0.lock()).writing_since_ms = since_ms;
+    }
+
+    pub fn errors(&self) -> DiskErrors {
+        unpoisoned(self.0.lock()).clone()
+    }
+}
