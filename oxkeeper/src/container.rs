@@ -13,6 +13,7 @@ use crate::locate::{self, StatusTarget};
 use crate::{four_letter, security, to_exit_code};
 use oxkeeper_config::{PartialConfig, environment};
 use oxkeeper_datadir::Failure;
+use oxkeeper_datadir::initialize::{create_directories, sync_parent};
 use oxkeeper_driver::Properties;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -268,25 +269,24 @@ fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure>
     }
     let failed = |error: io::Error| Failure::of_file(file, &error);
     if let Some(directory) = file.parent() {
-        fs::create_dir_all(directory).map_err(failed)?;
+        create_directories(directory).map_err(failed)?;
     }
+
     // Only the owner may read a file with passwords.
     let mode = if text.contains("password") || file.ends_with(security_settings::JAAS_FILE) {
         0o600
     } else {
         0o666
     };
-    File::options()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(file)
-        .and_then(|mut file| file.write_all(text.as_bytes()))
-        .map_err(failed)?;
+    let mut created =
+        File::options().write(true).create_new(true).mode(mode).open(file).map_err(failed)?;
+    created.write_all(text.as_bytes()).map_err(failed)?;
     if needs_chown {
         chown(file, Some(USER), Some(USER)).map_err(failed)?;
     }
-    Ok(())
+
+    // A power cut could leave an empty file, which no later start would write again.
+    created.sync_all().and_then(|()| sync_parent(file)).map_err(failed)
 }
 
 /// Recursively changes the owner to the server's user. Symlinks are not followed.

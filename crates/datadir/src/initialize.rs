@@ -1,6 +1,8 @@
 //! Creates empty data directories, as zkServer-initialize.sh does.
 
 use crate::Failure;
+use oxkeeper_store::store::{INITIALIZE, check_no_log_writer};
+use oxkeeper_store::{Directories, Disk as _, RealDisk};
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
@@ -40,6 +42,8 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
              re-initialization)"
         )));
     }
+
+    // Both directories are checked before anything is deleted in either.
     for (path, _) in directories() {
         let lock = path.join("version-2/oxkeeper.lock");
         if is_in_use(&lock) {
@@ -48,18 +52,23 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
                 path.display()
             )));
         }
-        for name in ["myid", "version-2"] {
+    }
+    let log = log.unwrap_or(data);
+    check_no_log_writer(&Directories { data: data.into(), log: log.into() })?;
+
+    for (path, _) in directories() {
+        for name in ["myid", "version-2", INITIALIZE] {
             remove(&path.join(name))?;
         }
         let version = path.join("version-2");
-        fs::create_dir_all(&version).map_err(|error| Failure::of_file(&version, &error))?;
+        create_directories(&version).map_err(|error| Failure::of_file(&version, &error))?;
     }
+
     let my_id_file = data.join("myid");
     match my_id {
         Some(id) => {
             writeln!(out, "Using myid of {id}")?;
-            fs::write(&my_id_file, format!("{id}\n"))
-                .map_err(|error| Failure::of_file(&my_id_file, &error))?;
+            create_file(&my_id_file, &format!("{id}\n"))?;
         }
         None => writeln!(
             out,
@@ -67,20 +76,44 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
             my_id_file.display()
         )?,
     }
-    // Java's script puts this file into dataDir only, while servers look for it beside the logs.
-    for (path, _) in directories() {
-        let initialize = path.join("initialize");
-        fs::File::options()
-            .create(true)
-            .append(true)
-            .open(&initialize)
-            .map_err(|error| Failure::of_file(&initialize, &error))?;
-    }
-    Ok(())
+
+    // Java's script puts this file into dataDir, but servers consume it beside the logs. One that
+    // stayed in dataDir would excuse the missing logs if zoo.cfg ever lost its dataLogDir.
+    create_file(&log.join(INITIALIZE), "")
+}
+
+/// Creates a directory and its missing parents durably.
+///
+/// # Errors
+/// Those of the file system.
+pub fn create_directories(directory: &Path) -> io::Result<()> {
+    let directory = Path::new(".").join(directory);
+    let missing: Vec<&Path> = directory.ancestors().take_while(|path| !path.exists()).collect();
+    fs::create_dir_all(&directory)?;
+    missing.into_iter().try_for_each(sync_parent)
+}
+
+/// Makes the name of a new file or directory durable.
+///
+/// # Errors
+/// Those of the file system.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    RealDisk.sync_directory(parent.unwrap_or(Path::new(".")))
+}
+
+fn create_file(path: &Path, text: &str) -> Result<(), Failure> {
+    let create = || {
+        let mut file = fs::File::create_new(path)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        sync_parent(path)
+    };
+    create().map_err(|error| Failure::of_file(path, &error))
 }
 
 fn is_in_use(lock: &Path) -> bool {
-    lock.exists() && matches!(oxkeeper_store::Disk::lock(&oxkeeper_store::RealDisk, lock), Ok(None))
+    lock.exists() && matches!(RealDisk.lock(lock), Ok(None))
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
@@ -94,5 +127,56 @@ fn remove(path: &Path) -> Result<(), Failure> {
             Err(Failure::of_file(path, &error))
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn force(root: &Path, my_id: &str) -> Result<(), Failure> {
+        let data = root.join("data");
+        let log = root.join("log");
+        let request = Request { data: &data, log: Some(&log), my_id: Some(my_id), force: true };
+        initialize(&request, &mut io::sink())
+    }
+
+    #[test]
+    fn the_marker_is_only_where_the_server_consumes_it() {
+        let root = tempfile::tempdir().unwrap();
+        force(root.path(), "1").unwrap();
+        fs::File::create_new(root.path().join("data/initialize")).unwrap();
+
+        force(root.path(), "1").unwrap();
+        assert!(root.path().join("log/initialize").exists());
+        assert!(!root.path().join("data/initialize").exists());
+    }
+
+    #[test]
+    fn force_deletes_nothing_while_the_newest_log_is_open_for_writing() {
+        let root = tempfile::tempdir().unwrap();
+        force(root.path(), "1").unwrap();
+        let logs = root.path().join("log/version-2");
+        let _older = fs::File::create(logs.join("log.f")).unwrap();
+        let writer = fs::File::create(logs.join("log.10")).unwrap();
+        let _reader = fs::File::open(logs.join("log.10")).unwrap();
+
+        let failure = force(root.path(), "2").unwrap_err();
+        assert!(failure.message.contains("log.10 is open for writing"), "{failure}");
+        assert_eq!(fs::read(root.path().join("data/myid")).unwrap(), b"1\n");
+
+        drop(writer);
+        force(root.path(), "2").unwrap();
+    }
+
+    #[test]
+    fn a_hard_linked_copy_of_an_open_log_is_not_in_use() {
+        let root = tempfile::tempdir().unwrap();
+        force(root.path(), "1").unwrap();
+        let original = root.path().join("original");
+        let _writer = fs::File::create(&original).unwrap();
+        fs::hard_link(original, root.path().join("log/version-2/log.1")).unwrap();
+
+        force(root.path(), "2").unwrap();
     }
 }

@@ -67,6 +67,12 @@ impl From<io::Error> for Failure {
     }
 }
 
+impl From<oxkeeper_store::OpenError> for Failure {
+    fn from(error: oxkeeper_store::OpenError) -> Self {
+        Self::unexpected(error.to_string())
+    }
+}
+
 /// Receives the number of bytes that long work has just read or copied.
 pub type OnProgress<'a> = &'a dyn Fn(u64);
 

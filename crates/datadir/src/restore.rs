@@ -524,6 +524,7 @@ pub fn write(
     allowed: AllowedContent,
 ) -> Result<PathBuf, Failure> {
     let disk = RealDisk::shared();
+    oxkeeper_store::store::check_no_log_writer(to)?;
     check_target(&disk, to)?;
     let mut locks = Vec::new();
     for directory in [to.snapshots(), to.logs()] {

@@ -7,7 +7,7 @@
 //! by itself.
 
 pub use calls::{
-    birth_time, evict, in_memory, is_only_open_handle, next_data, path_of,
+    birth_time, evict, in_memory, is_only_open_handle, is_open_for_writing, next_data, path_of,
     reports_errors_per_handle, write_back,
 };
 
@@ -103,20 +103,37 @@ mod calls {
     /// Whether this is the only open handle of a file in the whole system. Also `false` if that is
     /// unknown: the file belongs to another user, or its file system has no leases.
     pub fn is_only_open_handle(file: &File) -> bool {
+        // The system grants a write lease only to the single opener of a file.
+        probe_lease(file, libc::F_WRLCK).is_ok()
+    }
+
+    /// Whether a process on this machine has a file open for writing. `file` must be read-only.
+    /// Also `false` if that is unknown, as for [`is_only_open_handle`].
+    pub fn is_open_for_writing(file: &File) -> bool {
+        // NFS, CIFS and SMB2 give the same error whenever their server has not delegated the file.
+        const NETWORK_FILE_SYSTEMS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
+        let is_local = rustix::fs::fstatfs(file)
+            .is_ok_and(|found| !NETWORK_FILE_SYSTEMS.contains(&(found.f_type as u32)));
+
+        is_local
+            && probe_lease(file, libc::F_RDLCK)
+                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    /// Takes a lease, and releases it at once.
+    fn probe_lease(file: &File, kind: libc::c_int) -> io::Result<()> {
         // SAFETY: the calls take a descriptor, which `file` keeps open, and numbers.
         unsafe {
             // If somebody opens the file while the lease is held, the system sends a signal. By
             // default that is SIGIO, which ends the process. SIGURG is ignored.
-            if libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG) != 0 {
-                return false;
+            if libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG) != 0
+                || libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, kind) != 0
+            {
+                return Err(io::Error::last_os_error());
             }
-            // The system grants a write lease only to the single opener of a file.
-            let is_granted = libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_WRLCK) == 0;
-            if is_granted {
-                libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_UNLCK);
-            }
-            is_granted
+            libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_UNLCK);
         }
+        Ok(())
     }
 
     /// Returns the current path of an open file or directory, and whether it was deleted there.
@@ -183,6 +200,11 @@ mod calls {
 
     /// Returns `false`, since other handles are unknown.
     pub fn is_only_open_handle(_file: &File) -> bool {
+        false
+    }
+
+    /// Returns `false`, since other handles are unknown.
+    pub fn is_open_for_writing(_file: &File) -> bool {
         false
     }
 

@@ -55,6 +55,8 @@ pub enum OpenError {
     Directory(String),
     /// Another server has the directory open.
     InUse(PathBuf),
+    /// Another process has this log open for writing.
+    LogInUse(PathBuf),
     /// Logs and snapshots are in each other's directory: dataDir or dataLogDir was changed.
     Misplaced(String),
     /// The history is corrupt.
@@ -68,6 +70,13 @@ impl fmt::Display for OpenError {
         match self {
             Self::Directory(reason) | Self::Misplaced(reason) => f.write_str(reason),
             Self::InUse(path) => write!(f, "{} is in use by another server", path.display()),
+            Self::LogInUse(log) => write!(
+                f,
+                "{} is in use by another server: {} is open for writing. Stop that ZooKeeper or \
+                 Oxkeeper first, or use a copy of its data",
+                log.parent().unwrap_or(log).display(),
+                log.file_name().unwrap_or_default().display()
+            ),
             Self::Corrupt(corrupt) => corrupt.fmt(f),
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
         }

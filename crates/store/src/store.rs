@@ -8,6 +8,7 @@ pub mod purge;
 mod reload;
 mod truncate;
 
+pub use locks::check_no_log_writer;
 pub use reload::ReplaySize;
 
 use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode};

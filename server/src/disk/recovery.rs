@@ -12,6 +12,7 @@ use oxkeeper_ledger::{ReplayOutcome, ReplayTarget};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
 use oxkeeper_replica::request::Now;
+use oxkeeper_store::store::check_no_log_writer;
 use oxkeeper_store::{DiskRef, LogHandoff, Opened, Store};
 use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
 use oxkeeper_zab::Tail;
@@ -67,6 +68,7 @@ pub fn recover_after_restore(
 /// # Errors
 /// The files cannot be read, are corrupt, or belong to a running server.
 pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
+    check_no_log_writer(&config.directories())?;
     recover_after_reload(config, metrics, now, &[], None, &LogHandoff::default())
 }
 

@@ -27,9 +27,10 @@ impl Failure {
 impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Self {
         let exit_code = match error {
-            OpenError::Directory(_) | OpenError::InUse(_) | OpenError::Misplaced(_) => {
-                EXIT_UNABLE_TO_ACCESS_DATADIR
-            }
+            OpenError::Directory(_)
+            | OpenError::InUse(_)
+            | OpenError::LogInUse(_)
+            | OpenError::Misplaced(_) => EXIT_UNABLE_TO_ACCESS_DATADIR,
             OpenError::Corrupt(_) | OpenError::Io(..) => EXIT_UNEXPECTED_ERROR,
         };
         Self { exit_code, message: error.to_string() }

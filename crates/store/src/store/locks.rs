@@ -1,9 +1,39 @@
 //! The locks that keep a second server or a restore out of the data directories.
 
-use crate::disk::{Directories, DiskRef, Identity, Lock};
+use crate::disk::{Directories, Disk as _, DiskRef, Identity, Lock, RealDisk};
 use crate::names;
 use crate::recovery::OpenError;
+use oxkeeper_kernel::files::is_open_for_writing;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+/// Detects a running ZooKeeper, which takes no lock, before its files are replaced. It would
+/// continue to acknowledge writes into a log that no longer has a name.
+///
+/// # Errors
+/// [`OpenError::LogInUse`] if the newest log is known to be open for writing.
+pub fn check_no_log_writer(directories: &Directories) -> Result<(), OpenError> {
+    // The other server may have no dataLogDir.
+    for directory in [directories.logs(), directories.snapshots()] {
+        if let Some(log) = newest_log(&directory).filter(|log| has_writer(log)) {
+            return Err(OpenError::LogInUse(log));
+        }
+    }
+    Ok(())
+}
+
+fn newest_log(directory: &Path) -> Option<PathBuf> {
+    let entries = RealDisk.list(directory).ok()?;
+    let logs = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
+    Some(directory.join(&logs.max_by_key(|entry| names::log_zxid(&entry.name))?.name))
+}
+
+fn has_writer(log: &Path) -> bool {
+    let Ok(file) = File::open(log) else { return false };
+    // The writer of a hard-linked log may be using another directory, of which this is a copy.
+    file.metadata().is_ok_and(|metadata| metadata.nlink() == 1) && is_open_for_writing(&file)
+}
 
 /// Each directory, its lock, and the identity of the locked file.
 pub(super) struct DirectoryLocks(Vec<(PathBuf, Lock, Option<Identity>)>);
