@@ -39,8 +39,7 @@ impl LockingDisk {
         if let Some(file) = self.held_locks().into_iter().find(is_wanted) {
             return Ok(file);
         }
-        let file =
-            File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = RealDisk::open_lock_file(path)?;
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         let file = Arc::new(file);
         unpoisoned(self.locks.lock()).push(Arc::downgrade(&file));

@@ -1,10 +1,14 @@
 //! The machine's file system, seen from the working directory or from an open directory.
 
 use super::{
-    Disk, DiskFile, DiskRef, Entry, FileId, FileRef, Identity, Lock, OpenMode, is_no_space, release,
+    Disk, DiskFile, DiskRef, Entry, FileId, FileRef, Identity, Lock, OpenMode, is_no_space,
+    is_permission_denied, release,
 };
 use crate::names;
-use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, openat, renameat, statat, unlinkat};
+use rustix::fs::{
+    Access, AtFlags, CWD, Dir, FileType, FlockOperation, Mode, OFlags, accessat, flock, openat,
+    renameat, statat, unlinkat,
+};
 use rustix::io::Errno;
 use std::num::NonZeroU64;
 use std::ops::Range;
@@ -22,6 +26,11 @@ impl RealDisk {
     /// Returns a shared reference to it.
     pub fn shared() -> DiskRef {
         Arc::new(Self)
+    }
+
+    /// Opens or creates a file for `flock`, as [`Disk::lock`] does.
+    pub fn open_lock_file(path: &Path) -> io::Result<fs::File> {
+        open_lock_file(&Self, path)
     }
 }
 
@@ -174,16 +183,34 @@ impl<T: Root> Disk for T {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        let file = match self.open_file(path, OFlags::RDWR | OFlags::CREATE) {
+        let file = match open_lock_file(self, path) {
             Err(error) if is_no_space(&error) => return Ok(Some(Lock::unavailable(path, &error))),
             file => file?,
         };
-        match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+        let try_shared = || flock(&file, FlockOperation::NonBlockingLockShared);
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Lock::new(file))),
             Err(Errno::WOULDBLOCK) => Ok(None),
+            // NFS gives a read-only file no exclusive lock, but still reveals that of a server.
+            Err(Errno::BADF) if try_shared() == Err(Errno::WOULDBLOCK) => Ok(None),
             // NFS without its lock service, for instance.
             Err(error) => Ok(Some(Lock::unavailable(path, &error.into()))),
         }
+    }
+}
+
+/// A start as root leaves a lock file that the service user can only read, which is enough for
+/// `flock`. A directory that is not writable remains an error.
+fn open_lock_file(root: &impl Root, path: &Path) -> io::Result<fs::File> {
+    let is_directory_writable = || {
+        let directory = path.with_file_name(".");
+        accessat(root.descriptor(), directory, Access::WRITE_OK, AtFlags::empty()).is_ok()
+    };
+    match root.open_file(path, OFlags::RDWR | OFlags::CREATE) {
+        Err(error) if is_permission_denied(&error) && is_directory_writable() => {
+            root.open_file(path, OFlags::RDONLY).map_err(|_| error)
+        }
+        opened => opened,
     }
 }
 

@@ -2,7 +2,8 @@
 //! between two files, and copies these into backups.
 
 use super::{SessionActivity, SessionLogEntry, lines};
-use crate::disk::{DiskRef, FileRef, OpenMode, read_full};
+use crate::disk::atomic_file::write_atomically;
+use crate::disk::{DiskRef, FileRef, OpenMode, is_permission_denied, read_full};
 use crate::names::{OLD_SESSION_LOG, SESSIONS};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::SessionId;
@@ -128,6 +129,11 @@ impl Writer {
         let file = match self.disk.open(&path, OpenMode::ReadWrite) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.disk.open(&path, OpenMode::Create)?
+            }
+            // A start as root has left the file. A copy belongs to this user.
+            Err(error) if is_permission_denied(&error) => {
+                write_atomically(&self.disk, &self.directory, SESSIONS, &self.disk.read(&path)?)?;
+                self.disk.open(&path, OpenMode::ReadWrite)?
             }
             opened => opened?,
         };

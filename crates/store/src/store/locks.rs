@@ -71,8 +71,10 @@ fn lock(disk: &DiskRef, directory: &Path) -> Result<Lock, OpenError> {
         Ok(Some(lock)) => Ok(lock),
         Ok(None) => Err(OpenError::InUse(directory.to_owned())),
         Err(error) => Err(OpenError::Directory(format!(
-            "Cannot write to directory {}: {error}",
-            directory.display()
+            "Cannot write to directory {}: {}: {error}. Check the owner and permissions of the \
+             directory and its files",
+            directory.display(),
+            names::LOCK
         ))),
     }
 }
