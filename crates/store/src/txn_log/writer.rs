@@ -48,7 +48,7 @@ pub struct LogOptions {
     /// `txnLogSizeLimitInKb` in bytes: a file that is longer after an fsync, padding included, is
     /// followed by another.
     pub size_limit_bytes: Option<u64>,
-    /// `forceSync`: whether [`TxnLog::sync`] fsyncs at all.
+    /// `forceSync`: whether [`TxnLog::sync`] fsyncs. A roll always does.
     pub force_sync: bool,
     /// The size of the reserve file, which is removed when the disk is full; 0 for none.
     pub reserve_bytes: u64,
@@ -165,8 +165,6 @@ pub struct TxnLog {
     /// The first zxid of the file that this log has put into that record.
     recorded: Option<Zxid>,
     durable_end: Arc<DurableEnd>,
-    /// Without `force_sync`, the files that were written since the log was last closed.
-    unsynced: Vec<LogPrefix>,
 }
 
 struct OpenLog {
@@ -181,7 +179,12 @@ struct OpenLog {
     indexed_offset: u64,
     /// The offset of the next record.
     position: u64,
+    /// The end of the records that [`TxnLog::sync`] has reported.
     durable_position: u64,
+    /// The end of the fsynced records, which is earlier only without `force_sync`.
+    fsynced_position: u64,
+    /// Without `force_sync`, write-back was requested for the records before this position.
+    written_back_until: u64,
     /// The number of records before `position`.
     records: u64,
     /// The length of the file.
@@ -198,6 +201,44 @@ struct OpenLog {
     /// Whether the next append tries to begin another file.
     is_due_to_roll: bool,
     has_failed_to_roll: bool,
+}
+
+impl OpenLog {
+    /// Returns all its records, of which the last has this zxid.
+    fn prefix(&self, last: Option<Zxid>) -> LogPrefix {
+        LogPrefix {
+            log: self.first,
+            last: last.unwrap_or(self.first),
+            end: self.position,
+            identity: self.id.map(|id| (id, self.hash)),
+        }
+    }
+
+    /// Makes its records and its name durable. A failure is final: see [`SyncError`].
+    fn fsync(
+        &mut self,
+        disk: &DiskRef,
+        directory: &Path,
+        failed: &OnceLock<String>,
+    ) -> Result<(), SyncError> {
+        // The fsync of a file does not make its name durable. Without the fsync of the directory a
+        // power cut could lose a new log with all its acknowledged records.
+        let mut outcome = self.file.sync_data();
+        if outcome.is_ok() && !self.is_name_durable {
+            outcome = disk.sync_directory(directory);
+        }
+        if let Err(error) = outcome {
+            let _ = failed.set(sync_failure(&self.path, &error));
+        }
+
+        // An fsync of the helper may have failed meanwhile.
+        if let Some(reason) = failed.get() {
+            return Err(SyncError(reason.clone()));
+        }
+        self.is_name_durable = true;
+        self.fsynced_position = self.position;
+        Ok(())
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -233,7 +274,6 @@ impl TxnLog {
             log_directory: None,
             recorded: None,
             durable_end: DurableEnd::new(disk, directory),
-            unsynced: Vec::new(),
         }
     }
 
@@ -318,6 +358,8 @@ impl TxnLog {
         if self.current.as_ref().is_some_and(|current| !current.is_due_to_roll) {
             return Ok(false);
         }
+        self.fsync_before_roll()?;
+
         let error = match self.begin_file(first, payloads, bytes) {
             Ok(()) => return Ok(true),
             Err(error @ AppendError::Fatal(_)) => return Err(error),
@@ -404,6 +446,8 @@ impl TxnLog {
                     indexed_offset: 0,
                     position: records_end,
                     durable_position: 0,
+                    fsynced_position: 0,
+                    written_back_until: 0,
                     records: payloads.len() as u64,
                     size,
                     fill_state: Arc::new(Mutex::new(FillState {
@@ -556,21 +600,7 @@ impl TxnLog {
         // A file that the record names must survive a power cut, also without `forceSync`.
         let must_sync = self.options.force_sync || current.is_to_be_recorded;
         if must_sync && current.durable_position < current.position {
-            // The fsync of a file does not make its name durable. Without the fsync of the
-            // directory a power cut could lose a new log with all its acknowledged records. A
-            // failure of either is final: see `SyncError`.
-            let mut outcome = current.file.sync_data();
-            if outcome.is_ok() && !current.is_name_durable {
-                outcome = self.disk.sync_directory(&self.directory);
-            }
-            if let Err(error) = outcome {
-                let _ = self.failed.set(sync_failure(&current.path, &error));
-            }
-            // An fsync of the helper may have failed meanwhile.
-            if let Some(reason) = self.failed.get() {
-                return Err(SyncError(reason.clone()));
-            }
-            current.is_name_durable = true;
+            current.fsync(&self.disk, &self.directory, &self.failed)?;
             // The record comes before the first acknowledgement, so that a start after any crash
             // knows that there are logs. Later files are not recorded: that would make each roll
             // wait for the disk of the snapshots.
@@ -586,17 +616,8 @@ impl TxnLog {
             "first-sync-counts: records count only in a file whose name is durable"
         );
         current.durable_position = current.position;
-        let prefix = LogPrefix {
-            log: current.first,
-            last: self.last.unwrap_or(current.first),
-            end: current.position,
-            identity: current.id.map(|id| (id, current.hash)),
-        };
         if self.options.force_sync {
-            self.durable_end.advance(prefix);
-        } else {
-            self.unsynced.pop_if(|earlier| earlier.log == prefix.log);
-            self.unsynced.push(prefix);
+            self.durable_end.advance(current.prefix(self.last));
         }
         self.last_durable = self.last;
         self.index.set_end(self.last, current.position, current.size);
@@ -609,9 +630,8 @@ impl TxnLog {
 
     /// Fsyncs and ends the current file. The next append begins another.
     pub fn roll(&mut self) -> Result<Synced, SyncError> {
-        // This file must be durable before the next one exists, or a power cut could leave a hole
-        // between them.
         let synced = self.sync()?;
+        self.fsync_before_roll()?;
         self.leave_file();
         Ok(synced)
     }
@@ -619,8 +639,22 @@ impl TxnLog {
     /// Like [`TxnLog::roll`], but continues the current file if the next cannot be created.
     pub fn roll_if_possible(&mut self) -> Result<(), SyncError> {
         self.sync()?;
+        self.fsync_before_roll()?;
         if let Some(current) = &mut self.current {
             current.is_due_to_roll = true;
+        }
+        Ok(())
+    }
+
+    /// Makes the current file durable before the next one exists, also without `force_sync`.
+    /// Otherwise a power cut could leave a gap between them, which recovery refuses.
+    fn fsync_before_roll(&mut self) -> Result<(), SyncError> {
+        let Some(current) = &mut self.current else { return Ok(()) };
+        if current.fsynced_position < current.position {
+            current.fsync(&self.disk, &self.directory, &self.failed)?;
+        }
+        if !self.options.force_sync {
+            self.durable_end.advance(current.prefix(self.last));
         }
         Ok(())
     }

@@ -376,6 +376,26 @@ fn force_sync_off_syncs_nothing() {
 }
 
 #[test]
+fn each_kind_of_roll_fsyncs_the_old_log_once_without_force_sync() {
+    let check = |size_limit_bytes, roll: fn(&mut oxkeeper_store::TxnLog)| {
+        let disk = SimDisk::new();
+        let mut log =
+            started(&disk, LogOptions { force_sync: false, size_limit_bytes, ..options() });
+        let before = disk.counts().syncs;
+        common::log_each(&mut log, 1..=1, 100);
+        roll(&mut log);
+        common::log_each(&mut log, 2..=2, 100);
+        assert!(disk.counts().syncs <= before + 2, "the old log and its directory");
+
+        disk.lose_unsynced();
+        assert_eq!(open(&disk).unwrap().last_zxid, Zxid(1));
+    };
+    check(None, |log| assert!(log.roll().is_ok()));
+    check(None, |log| log.roll_if_possible().unwrap());
+    check(Some(1), |_| {});
+}
+
+#[test]
 fn the_slow_fsync_warning_matches_zookeeper() {
     let (synced, elapsed) =
         (Synced { through: None, file_bytes: 67108880 }, Duration::from_millis(1001));

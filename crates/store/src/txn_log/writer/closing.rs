@@ -9,36 +9,33 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-/// Fsyncs the logs that `forceSync=no` has left unsynced. It can run on another thread while
+/// Fsyncs the log that `forceSync=no` has left unsynced. It can run on another thread while
 /// appends continue, so that a later [`TxnLog::close_file`] has little to wait for.
 pub struct LogFlush {
     disk: DiskRef,
     directory: PathBuf,
-    names: Vec<String>,
+    path: Option<PathBuf>,
     failed: Arc<OnceLock<String>>,
 }
 
 impl LogFlush {
-    /// Fsyncs the files, oldest first, and their directory.
+    /// Fsyncs the file and its directory.
     ///
     /// # Errors
-    /// A file cannot be opened, or an fsync has failed. The latter is final for the log.
+    /// The file cannot be opened, or an fsync has failed. The latter is final for the log.
     pub fn run(self) -> io::Result<()> {
         let fail =
             |path: &Path, error: &io::Error| drop(self.failed.set(sync_failure(path, error)));
-        let mut has_synced = false;
-        for name in &self.names {
-            let path = self.directory.join(name);
-            match self.disk.open(&path, OpenMode::Read) {
-                // It was purged.
-                Err(error) if is_missing(&error) => continue,
-                file => file?.sync_data().inspect_err(|error| fail(&path, error))?,
+        if let Some(path) = &self.path {
+            match self.disk.open(path, OpenMode::Read) {
+                // It was rolled and purged.
+                Err(error) if is_missing(&error) => {}
+                file => {
+                    file?.sync_data().inspect_err(|error| fail(path, error))?;
+                    let synced = self.disk.sync_directory(&self.directory);
+                    synced.inspect_err(|error| fail(&self.directory, error))?;
+                }
             }
-            has_synced = true;
-        }
-        if has_synced {
-            let synced = self.disk.sync_directory(&self.directory);
-            synced.inspect_err(|error| fail(&self.directory, error))?;
         }
         self.failed.get().map_or(Ok(()), |reason| Err(io::Error::other(reason.clone())))
     }
@@ -47,11 +44,11 @@ impl LogFlush {
 impl TxnLog {
     /// Returns the work that makes everything up to the last [`TxnLog::sync`] durable.
     pub fn flush_task(&self) -> LogFlush {
-        let logs = self.unsynced.iter().map(|prefix| names::log_name(prefix.log));
+        let unsynced = self.current.as_ref().filter(|it| it.fsynced_position < it.durable_position);
         LogFlush {
             disk: self.disk.clone(),
             directory: self.directory.clone(),
-            names: logs.map(|name| format!("{}{name}", self.prefix)).collect(),
+            path: unsynced.map(|current| current.path.clone()),
             failed: self.failed.clone(),
         }
     }
@@ -67,19 +64,8 @@ impl TxnLog {
         // after a crash in the other order it would trust records that are only in the page cache.
         // Without the mark, the next start is merely slower.
         self.sync()?;
-        // Only the writer's own descriptor still reports an error that somebody else has seen.
-        if let Some(current) = self.current.as_ref().filter(|_| !self.options.force_sync)
-            && let Err(error) = current.file.sync_data()
-        {
-            let reason = self.failed.get_or_init(|| sync_failure(&current.path, &error));
-            return Err(SyncError(reason.clone()));
-        }
-        if let Err(error) = self.flush_task().run() {
-            self.check()?;
-            log::warn!("Cannot flush the transaction log: {error}");
-        } else if let Some(newest) = std::mem::take(&mut self.unsynced).pop() {
-            self.durable_end.advance(newest);
-        }
+        self.fsync_before_roll()?;
+
         if matches!(*lock(&self.next), NextFile::Ready { .. }) {
             // Otherwise the next start removes it.
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));

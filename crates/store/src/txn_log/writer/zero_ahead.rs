@@ -33,6 +33,8 @@ const SATURATED_BYTES: u64 = 48 << 10;
 /// it.
 const CACHED_BYTES: u64 = 8 << 20;
 const EVICTED_BYTES: u64 = 2 << 20;
+/// The steps in which a log is written back without `force_sync`.
+const WRITE_BACK_BYTES: u64 = 2 << 20;
 /// The helper records the durable end after this much log, which bounds what a start rewrites.
 const MAX_UNRECORDED_BYTES: u64 = 32 << 20;
 
@@ -71,6 +73,7 @@ enum Task {
     Fill(FillTask),
     Begin(CreateTask),
     Evict { file: FileRef, until: u64 },
+    WriteBack { file: FileRef, until: u64 },
     Record(Arc<DurableEnd>),
 }
 
@@ -83,6 +86,8 @@ impl ZeroAhead {
             Task::Fill(filling) => filling.run(),
             Task::Begin(beginning) => beginning.run(),
             Task::Evict { file, until } => file.evict_range(0..until),
+            // A call that does not wait leaves any write error for the log's own fsync to report.
+            Task::WriteBack { file, until } => file.write_back(0..until, false),
             Task::Record(durable_end) => {
                 durable_end.record(MAX_UNRECORDED_BYTES);
                 Ok(())
@@ -191,6 +196,11 @@ impl TxnLog {
         if self.durable_end.unrecorded_bytes() > MAX_UNRECORDED_BYTES {
             return Some(ZeroAhead(Task::Record(self.durable_end.clone())));
         }
+        if !self.options.force_sync
+            && let Some(task) = self.prepare_roll()
+        {
+            return Some(task);
+        }
         if self.backlog_bytes >= SATURATED_BYTES {
             return self.prepare_cache();
         }
@@ -220,6 +230,14 @@ impl TxnLog {
         let (path, fill_state) = (current.path.clone(), current.fill_state.clone());
         let (disk, failed) = (self.disk.clone(), self.failed.clone());
         Some(ZeroAhead(Task::Fill(FillTask { disk, path, fill_state, until, failed })))
+    }
+
+    /// Has unsynced records written back, so that the fsync at the next roll has little to wait for.
+    fn prepare_roll(&mut self) -> Option<ZeroAhead> {
+        let current = self.current.as_mut()?;
+        let until = current.position / WRITE_BACK_BYTES * WRITE_BACK_BYTES;
+        (std::mem::replace(&mut current.written_back_until, until) < until)
+            .then(|| ZeroAhead(Task::WriteBack { file: current.file.clone(), until }))
     }
 
     /// Has old records of a saturated log dropped from the page cache. The next ones then get the
