@@ -46,6 +46,7 @@ impl ServerConfig {
             autocreate_directories: self.storage.data_dir_autocreate,
             autocreate_database: self.storage.db_autocreate,
             trust_empty_snapshot: self.storage.trust_empty_snapshot,
+            is_member: self.ensemble.is_some(),
         }
     }
 

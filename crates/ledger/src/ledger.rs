@@ -428,6 +428,7 @@ fn lock(store: &Mutex<Store>) -> MutexGuard<'_, Store> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_proto::Standing;
     use oxkeeper_store::disk::sim::SimDisk;
     use oxkeeper_store::names::Compression;
     use oxkeeper_store::{Directories, DiskRef, OpenOptions};
@@ -525,6 +526,44 @@ mod tests {
         ledger.append(&[created(Zxid::new(1, 1))]).expect("there is room");
         ledger.sync().expect("syncs");
         ledger
+    }
+
+    #[test]
+    fn a_member_with_a_corrupt_snapshot_before_an_election_has_no_vote_until_snap() {
+        let sim = SimDisk::new();
+        let disk: DiskRef = Arc::new(sim.clone());
+        let mut ledger = with_one_transaction(&disk);
+        let options = ledger.options.clone();
+        let last = Zxid::new(2, 1);
+        let writer = ledger.store().snapshot_writer(Zxid::new(1, 1), Compression::None).unwrap();
+        write_tree_snapshot(&mut Tree::new(options.tree), writer, SnapshotEnd::default()).unwrap();
+        ledger.step(DiskStep::SaveAccepted(2), None, Zxid::ZERO).unwrap();
+        ledger.append(&[created(Zxid::new(1, 2)), created(last)]).unwrap();
+        ledger.close().unwrap();
+        sim.corrupt_byte("/data/version-2/snapshot.100000001".as_ref(), 100, |byte| byte ^ 4);
+
+        let start = |is_member| {
+            let open_options = OpenOptions { is_member, ..OpenOptions::default() };
+            crate::open(&disk, &Directories::single("/data"), &open_options, options.tree)
+        };
+        assert!(matches!(start(false), Err(OpenError::Corrupt(_))));
+
+        // Neither an aborted SNAP nor a restart gives the vote back.
+        for end in [DiskStep::AbandonSnapshot, DiskStep::CommitEpoch(2)] {
+            let store = start(true).unwrap().store;
+            let durable = crate::load_durable_state(&store, Sid(1), false).unwrap();
+            assert!(durable.standing == Standing::Gap && durable.has_diverged);
+
+            let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options.clone()).unwrap();
+            ledger.step(DiskStep::InstallSnapshot(Zxid::ZERO), None, last).unwrap();
+            ledger.step(end, None, Zxid::ZERO).unwrap();
+            let writer = ledger.store().snapshot_writer(last, Compression::None);
+            assert_eq!(writer.is_err(), end == DiskStep::AbandonSnapshot);
+        }
+
+        let durable =
+            crate::load_durable_state(&start(true).unwrap().store, Sid(1), false).unwrap();
+        assert!(durable.standing == Standing::Whole && !durable.has_diverged);
     }
 
     /// Otherwise a short history would win the next election by its epoch.

@@ -42,7 +42,8 @@ pub fn load_durable_state(
         }
         Standing::New | Standing::Whole => {}
     }
-    Ok(DurableState {
+
+    let mut durable = DurableState {
         last_zxid: found.last,
         accepted: epochs.accepted,
         current: epochs.current,
@@ -58,5 +59,18 @@ pub fn load_durable_state(
             logged.snapshot_zxid,
             logged.epoch_starts.clone(),
         ),
-    })
+    };
+
+    // The file itself is the evidence, so each start finds it until a SNAP sets it aside.
+    if let Some(zxid) = found.corrupt_snapshot {
+        warn!(
+            "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {} with the \
+             transaction logs leads to the same state. This server cannot vote until it has \
+             received a snapshot from the leader. Only if the other servers can never form a \
+             quorum: move the corrupt snapshot out of version-2 and restart this server.",
+            logged.snapshot_zxid
+        );
+        durable.mark_diverged();
+    }
+    Ok(durable)
 }

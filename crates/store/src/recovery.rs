@@ -103,6 +103,8 @@ pub struct OpenOptions {
     pub autocreate_database: bool,
     /// `zookeeper.snapshot.trust.empty`: replay logs without a snapshot on an empty tree.
     pub trust_empty_snapshot: bool,
+    /// Whether a leader can replace the data. If so, [`History::corrupt_snapshot`] is no error.
+    pub is_member: bool,
 }
 
 impl Default for OpenOptions {
@@ -111,6 +113,7 @@ impl Default for OpenOptions {
             autocreate_directories: true,
             autocreate_database: true,
             trust_empty_snapshot: false,
+            is_member: false,
         }
     }
 }
@@ -326,7 +329,23 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
         .collect::<Result<Vec<_>, _>>()?;
     failed.retain(|zxid| !unfinished.contains(zxid));
     let covered_index = handoff.skip_covered(&mut files, base);
-    let mut history = validate_logs(base, &failed, &files)?;
+    let mut history = validate_logs(base, &files)?;
+
+    for zxid in failed {
+        if covers_snapshot(&history.epochs, zxid) {
+            history.notes.push(format!(
+                "Cannot read snapshot {zxid}; recovering the same state from an older snapshot and \
+                 the transaction log"
+            ));
+        } else if options.is_member
+            && !foreign.iter().any(|name| names::snapshot_zxid(name) == Some(zxid))
+        {
+            history.corrupt_snapshot.get_or_insert(zxid);
+        } else {
+            return Err(uncovered_snapshot_error(zxid, base, history.last).into());
+        }
+    }
+
     history.index_entries.extend(covered_index);
     history.unfinished = unfinished
         .into_iter()

@@ -205,6 +205,7 @@ impl Store {
                     last_mark,
                     index_entries,
                     unfinished,
+                    corrupt_snapshot,
                     epochs,
                     ..
                 },
@@ -223,6 +224,7 @@ impl Store {
                 is_empty,
                 is_initialized,
                 unfinished,
+                corrupt_snapshot: corrupt_snapshot.filter(|_| !is_initialized),
                 missing_log,
                 ..StartupFindings::default()
             },
@@ -310,14 +312,22 @@ impl Store {
         zxid: Zxid,
         compression: Compression,
     ) -> io::Result<SnapshotWriter> {
+        // A newer snapshot would hide the corrupt one, and the next start would trust this tree.
+        if let Some(corrupt) = self.found.corrupt_snapshot {
+            return Err(io::Error::other(format!(
+                "snapshot {corrupt} is corrupt, and the leader has not replaced the data yet"
+            )));
+        }
+
         self.inventory.later_snapshots().insert(zxid);
         SnapshotWriter::create(&self.disk, &self.directories.snapshots(), zxid, compression)
     }
 
-    /// The newest snapshot that looks complete, opened. Its body and the log behind it
-    /// ([`Store::read_log`]) make a state.
+    /// Opens the newest snapshot that looks complete, except those that the start could not load.
+    /// Its body and the log behind it ([`Store::read_log`]) make a state.
     pub fn newest_snapshot(&self) -> io::Result<Option<(Zxid, SnapshotReader)>> {
-        self.open_snapshot(self.newest_snapshot_file(|_| true)?)
+        let base = Some(self.inventory.base_zxid());
+        self.open_snapshot(self.newest_snapshot_file(|it| names::snapshot_zxid(&it.name) <= base)?)
     }
 
     /// Opens the newest snapshot that this process has written or started with, for a learner.
@@ -402,7 +412,7 @@ impl Store {
         };
         let files =
             needed.iter().map(open).collect::<io::Result<Vec<LogFile>>>().map_err(io_error)?;
-        let history = recovery::validate_logs(after, &[], &files)?;
+        let history = recovery::validate_logs(after, &files)?;
         Ok(Replay::new(after, files, &history))
     }
 

@@ -123,6 +123,7 @@ pub fn log(bytes: &[u8]) {
         autocreate_directories: true,
         autocreate_database: true,
         trust_empty_snapshot: true,
+        is_member: false,
     };
     for first in [1u64, 0x1_0000_0001] {
         let name = format!("log.{first:x}");
@@ -174,6 +175,7 @@ pub fn snapshot(bytes: &[u8]) {
                 autocreate_directories: true,
                 autocreate_database: true,
                 trust_empty_snapshot: false,
+                is_member: false,
             },
         );
     }

@@ -214,7 +214,11 @@ impl Member {
         let (mut files, mut known) = ConfigFiles::read(disk, sid, options.auto_reconfig);
         let (store, mut tree, mut recovery) = server_parts::open_until(
             disk,
-            &OpenOptions { autocreate_database: !disables_autocreate, ..OpenOptions::default() },
+            &OpenOptions {
+                autocreate_database: !disables_autocreate,
+                is_member: true,
+                ..OpenOptions::default()
+            },
             handoff.and_then(State::applied).map(|at| ReplayTarget { at, may_have_tail: true }),
         )?;
         let start = |error: &dyn std::fmt::Display| ExitReason::Recovery(error.to_string());

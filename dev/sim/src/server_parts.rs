@@ -111,7 +111,8 @@ pub fn open_until(
         }
         None => Tree::new(tree_options()),
     };
-    let is_incomplete = opened.store.startup_findings().unfinished.is_some();
+    let found = opened.store.startup_findings();
+    let is_incomplete = found.unfinished.or(found.corrupt_snapshot).is_some();
     let mut start = Recovery {
         is_incomplete,
         has_orphans: false,

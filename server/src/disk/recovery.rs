@@ -124,8 +124,9 @@ pub fn recover_after_reload(
     recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
     // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so write one first
     // (`snapshot-before-log`). Deleting orphans logs no transaction, so that needs a snapshot too
-    // (`removed-without-a-record`).
-    if needs_snapshot || !orphaned.is_empty() {
+    // (`removed-without-a-record`), unless the leader is going to replace the tree.
+    let awaits_snap = recovered.store.startup_findings().corrupt_snapshot.is_some();
+    if needs_snapshot || (!orphaned.is_empty() && !awaits_snap) {
         write_first_snapshot(config, &mut recovered, &recorder)
             .map_err(Failure::with_context("cannot write the initial snapshot"))?;
     }

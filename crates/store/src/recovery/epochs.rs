@@ -187,8 +187,9 @@ impl EpochFiles {
             reason,
             // The first log of a DIFF would replace the evidence of missing logs, and after a crash
             // in the middle the member would count as whole. A snapshot arrives as a whole.
+            // A DIFF would also keep a tail that an unfinished snapshot was to replace.
             has_hole: found.missing.is_some()
-                || (standing == Standing::Gap && found.missing_log.is_some()),
+                || (standing == Standing::Gap && found.missing_log.or(found.unfinished).is_some()),
             last_committed,
             epoch_starts: new.epoch_starts,
         })

@@ -45,6 +45,8 @@ pub struct History {
     pub last_mark: Mark,
     /// The last file with records.
     pub tail: Option<Tail>,
+    /// A newer snapshot that cannot be read, and whose state the logs do not prove.
+    pub corrupt_snapshot: Option<Zxid>,
     /// An unfinished snapshot beyond the end of the log, which shows that there was more or was to
     /// be. A Java member leaves one behind when it is killed while it receives its leader's.
     pub unfinished: Option<Zxid>,
@@ -101,10 +103,8 @@ const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2
                           runbook corrupt-data.md first.";
 
 /// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or
-/// equal name, and all later ones. `failed` are later snapshots that cannot be read; without them
-/// the history is proven only if the log runs through their zxids. Reads each log once, through a
-/// window.
-pub fn validate_logs(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<History, OpenError> {
+/// equal name, and all later ones. Reads each log once, through a window.
+pub fn validate_logs(base: Zxid, logs: &[LogFile]) -> Result<History, OpenError> {
     let mut history = History::default();
     let epoch_starts =
         if base == Zxid::ZERO { EpochStarts::for_empty_history() } else { EpochStarts::default() };
@@ -155,17 +155,8 @@ pub fn validate_logs(base: Zxid, failed: &[Zxid], logs: &[LogFile]) -> Result<Hi
     history.last = chain.last;
     (history.epoch_starts, history.last_mark, history.digest_at_base) =
         (chain.epoch_starts, chain.last_mark, chain.digest_at_base);
-    let epochs = chain.epochs;
-    for zxid in failed {
-        if !covers_snapshot(&epochs, *zxid) {
-            return Err(uncovered_snapshot_error(*zxid, base, history.last).into());
-        }
-        history.notes.push(format!(
-            "Cannot read snapshot {zxid}; recovering the same state from an older snapshot and the \
-             transaction log"
-        ));
-    }
-    (history.epochs, history.index_entries) = (epochs, chain.index_entries);
+    history.epochs = chain.epochs;
+    history.index_entries = chain.index_entries;
     Ok(history)
 }
 

@@ -28,6 +28,9 @@ pub struct StartupFindings {
     pub is_allowed_by_operator: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
+    /// A corrupt snapshot whose state the logs do not prove, until a leader has replaced the data
+    /// or the operator has accepted it.
+    pub corrupt_snapshot: Option<Zxid>,
     /// A committed transaction whose log file is missing, although later logs exist.
     pub missing: Option<Zxid>,
     /// The first zxid of a log that the log directory must have, and lacks

@@ -64,6 +64,7 @@ impl Store {
         self.durable_end.withdraw();
         adopt(&self.disk, &self.directories, last, label_prefix)?;
         self.inventory.logs.reset(last);
+        self.found.corrupt_snapshot = None;
         self.read_back.clear();
         // The old snapshots are set aside, and the new one was received and loaded.
         let entries = self.disk.list(&self.directories.snapshots())?.into_iter();

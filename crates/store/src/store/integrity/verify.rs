@@ -119,7 +119,7 @@ fn read_logs(
         Ok(file.until(end.filter(|(of, _)| of == log).map(|(_, end)| end)))
     };
     let files = logs.iter().map(open).collect::<io::Result<Vec<_>>>()?;
-    validate_logs(base, &[], &files).map_err(|error| match error {
+    validate_logs(base, &files).map_err(|error| match error {
         OpenError::Corrupt(corrupt) => io::Error::other(corrupt.reason),
         error => io::Error::other(error),
     })
