@@ -5,6 +5,8 @@
 //! `OXKEEPER_KILL_CYCLES` sets the number of cycles (CI: 100), `OXKEEPER_SEED` the load. kill -9
 //! does not test fsync: `fsync.rs` and the simulator do.
 
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -154,4 +156,47 @@ fn a_second_server_on_the_same_port_or_directory_does_not_start() {
     let mut load = Load::new(2, 8, 9);
     load.run(server.address(), |progress| wait_for_replies(progress, 100));
     load.verify(server.address());
+}
+
+#[test]
+fn a_start_is_refused_while_another_process_has_the_log_open_for_writing() {
+    let mut load = Load::new(2, 8, 10);
+    let mut server = Server::start(Subject::Oxkeeper, &Options::test_defaults());
+    load.run(server.address(), |progress| wait_for_replies(progress, 100));
+    server.kill();
+
+    let log = server.data_directory().join("version-2/log.1");
+    let writer = fs::File::options().write(true).open(&log).expect("the only log");
+    server.spawn();
+    assert_eq!(server.wait_for_exit().code(), Some(3), "{}", server.log_tail());
+
+    drop(writer);
+    server.restart();
+    load.verify(server.address());
+}
+
+#[test]
+fn the_service_user_starts_after_a_start_as_root() {
+    const NOBODY: u32 = 65534;
+    let mut load = Load::new(2, 8, 11);
+    let mut server = Server::start(Subject::Oxkeeper, &options());
+    load.run(server.address(), |progress| wait_for_replies(progress, 100));
+    server.kill();
+
+    // The build directory may be private.
+    let binary = server.directory.join("oxkeeper");
+    fs::copy(oxkeeper_compat_tests::subject::oxkeeper_binary(), &binary).expect("a copy");
+    server.binary = Some(binary);
+    server.user = Some(NOBODY);
+    server.spawn();
+    assert_eq!(server.wait_for_exit().code(), Some(3), "the directory is not writable");
+
+    let files = server.data_directory().join("version-2");
+    chown(&files, Some(NOBODY), None).expect("root");
+    server.restart();
+    load.run(server.address(), |progress| wait_for_replies(progress, 100));
+    load.verify(server.address());
+    oxkeeper_testkit::wait_until("the session log is continued", || {
+        fs::metadata(files.join("oxkeeper.sessions")).is_ok_and(|file| file.uid() == NOBODY)
+    });
 }
