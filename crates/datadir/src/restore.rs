@@ -524,8 +524,8 @@ pub fn write(
     allowed: AllowedContent,
 ) -> Result<PathBuf, Failure> {
     let disk = RealDisk::shared();
-    oxkeeper_store::store::check_no_log_writer(to)?;
     check_target(&disk, to)?;
+    oxkeeper_store::store::check_no_log_writer(to)?;
     let mut locks = Vec::new();
     for directory in [to.snapshots(), to.logs()] {
         let create_error = |error: std::io::Error| Failure::of_file(&directory, &error);
