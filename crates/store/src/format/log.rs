@@ -10,7 +10,10 @@
 //! digest. These are pure functions of bytes. Whether corruption is harmless also depends on the
 //! neighbouring files, which [`crate::recovery`] reads.
 
+mod survey;
+
 pub use super::log_bytes::FILE_HEADER;
+pub use survey::{Survey, survey};
 
 use super::log_bytes::{LogBytes, MAX_UNVERIFIED_BYTES, WINDOW_BYTES};
 use oxkeeper_proto::zxid::Zxid;
