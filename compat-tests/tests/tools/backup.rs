@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::path::Path;
 use std::process::Command;
 
@@ -25,9 +26,7 @@ fn commands(section: &str) -> Vec<String> {
     let end = page[begin..].find("\n## ").map_or(page.len(), |length| begin + length);
     let lines = page[begin..end].lines().map(|line| line.trim().to_owned());
     lines
-        .filter(|line| {
-            ["oxkeeper ", "systemctl ", "chown "].iter().any(|begin| line.starts_with(begin))
-        })
+        .filter(|line| ["oxkeeper ", "systemctl "].iter().any(|begin| line.starts_with(begin)))
         .collect()
 }
 
@@ -77,7 +76,6 @@ fn documented_procedure_restores_a_standalone_server() {
         match command.as_str() {
             "systemctl stop oxkeeper" => drop(server.terminate()),
             "systemctl start oxkeeper" => server.restart(),
-            _ if command.starts_with("chown ") => {}
             _ => drop(run_command(&command, &server.configuration(), &backup, restore_zxid)),
         }
     }
@@ -99,6 +97,54 @@ fn documented_procedure_restores_a_standalone_server() {
         new.restart();
         assert_eq!(count(&new, &["kept", "lost", "after"]), expected);
     }
+}
+
+#[test]
+fn root_restores_for_the_directory_owner_and_changes_nothing_through_symlinks() {
+    const SERVICE: u32 = 65534;
+    let directory = TemporaryDirectory::new();
+    let at = |name: &str| directory.path.join(name);
+    let stat = |name: &str| fs::metadata(at(name)).expect("it exists");
+    let chmod = |name: &str, mode| {
+        fs::set_permissions(at(name), fs::Permissions::from_mode(mode)).expect("chmod")
+    };
+    let server = Server::start_in(Subject::Oxkeeper, &Options::test_defaults(), &at("server"));
+    let oxkeeper = |command: &str| run_command(command, &server.configuration(), &at("backup"), 0);
+    write(&server, "kept", 3);
+
+    // The group that may read the source is not that of the copies.
+    chmod(".", 0o755);
+    chmod("server", 0o750);
+    chown(at("server"), None, Some(SERVICE)).expect("needs root");
+    oxkeeper("oxkeeper backup --from server/data --to backup --once");
+    assert_eq!(stat("backup/version-2/log.1").mode() & 0o077, 0);
+
+    for name in ["data", "logs"] {
+        fs::create_dir(at(name)).expect("writable");
+        chown(at(name), Some(SERVICE), Some(SERVICE)).expect("needs root");
+    }
+    let restore = "oxkeeper restore --from backup --to data --log-dir logs --move-aside";
+    oxkeeper(restore);
+    for name in ["data", "logs", "data/version-2", "logs/version-2"] {
+        for entry in fs::read_dir(at(name)).expect("readable").flatten() {
+            let file = entry.metadata().expect("it exists");
+            assert_eq!((file.uid(), file.gid()), (SERVICE, SERVICE), "{entry:?}");
+        }
+    }
+
+    fs::write(at("unrelated"), "kept").expect("writable");
+    fs::remove_file(at("data/version-2/oxkeeper.lock")).expect("the lock");
+    for name in ["oxkeeper.lock", "oxkeeper.tmp.oxkeeper.adopting"] {
+        symlink(at("unrelated"), at("data/version-2").join(name)).expect("writable");
+    }
+    oxkeeper(restore);
+    assert_eq!((stat("unrelated").uid(), stat("unrelated").len()), (0, 4));
+
+    chmod("backup/version-2", 0o755);
+    symlink(at("backup"), at("data/link")).expect("writable");
+    let output = oxkeeper("oxkeeper backup --from server/data --to data/link --once");
+    assert!(output.contains("was not restricted"), "{output}");
+    assert_eq!(stat("backup/version-2").mode() & 0o777, 0o755);
 }
 
 /// Sends half of an upload and then stops.
@@ -199,7 +245,6 @@ fn documented_procedure_restores_an_ensemble() {
                     }
                 }
                 "systemctl start oxkeeper" => ensemble.start_all(),
-                _ if command.starts_with("chown ") => {}
                 _ => {
                     let output = ensemble.all_members().into_iter().map(|index| {
                         let output = run_command(

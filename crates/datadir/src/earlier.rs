@@ -3,6 +3,8 @@
 //! `earlier-2` and so on.
 
 use crate::Failure;
+use crate::access::CopyDisk;
+use oxkeeper_store::disk::Disk as _;
 use oxkeeper_store::names;
 use std::fs::{self, File};
 use std::io;
@@ -32,7 +34,12 @@ pub fn directories(backup: &Path) -> Vec<PathBuf> {
 ///
 /// # Errors
 /// A file cannot be written. [`finish`] completes an interrupted move.
-pub fn set_aside(backup: &Path, copied: &[String], moved: &[String]) -> Result<PathBuf, Failure> {
+pub(crate) fn set_aside(
+    disk: CopyDisk,
+    backup: &Path,
+    copied: &[String],
+    moved: &[String],
+) -> Result<PathBuf, Failure> {
     let unfinished = backup.join(UNFINISHED);
     let number = directories(backup).last().map_or(1, |last| number_of(last) + 1);
     let directory = backup.join(format!("{PREFIX}{number}"));
@@ -42,13 +49,14 @@ pub fn set_aside(backup: &Path, copied: &[String], moved: &[String]) -> Result<P
             _ => {}
         }
         let version = unfinished.join(names::VERSION_DIRECTORY);
-        fs::create_dir_all(&version)?;
+        disk.create_directories(&version)?;
         for name in copied {
             let (from, to) = (backup.join(names::VERSION_DIRECTORY).join(name), version.join(name));
             // Snapshots never change, so that a hard link is enough. Logs may grow.
             if !names::is_standard_snapshot_name(name) || fs::hard_link(&from, &to).is_err() {
-                fs::copy(&from, &to)?;
-                File::open(&to)?.sync_all()?;
+                let mut copy = disk.create(&to)?;
+                io::copy(&mut File::open(&from)?, &mut copy)?;
+                copy.sync_all()?;
             }
         }
         fs::write(unfinished.join(MOVING), moved.join("\n"))?;

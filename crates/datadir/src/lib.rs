@@ -6,9 +6,11 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 pub mod archive;
 pub mod backup;
 pub mod comparer;
+mod corruption;
 pub mod earlier;
 pub mod formatter;
 pub mod initialize;

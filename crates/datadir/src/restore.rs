@@ -7,6 +7,8 @@ mod time;
 
 pub use snapshot_file::SnapshotFile;
 
+use crate::access::{CopyDisk, Owner, Readers};
+use crate::corruption::survey_live_log;
 use crate::snapshot::{Snapshot, exact_from, load_from_disk, verify};
 use crate::{Calendar, Failure, OnProgress, earlier};
 use oxkeeper_proto::Zxid;
@@ -23,7 +25,9 @@ use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use std::fs;
 use std::io::Write as _;
 use std::num::NonZeroU32;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use time::Timeline;
 
@@ -54,9 +58,27 @@ pub struct Restored {
     pub digests_matched: u64,
     /// Messages for the operator.
     pub notes: Vec<String>,
+    skipped: Option<SkippedRecords>,
+    /// Who may read the files that it comes from.
+    readers: Readers,
+}
+
+/// Valid records that a replay could not reach, because they follow a corrupt one.
+struct SkippedRecords {
+    /// The last transaction before the corruption.
+    after: Zxid,
+    message: String,
 }
 
 impl Restored {
+    /// Checks that the replay has skipped no valid record.
+    ///
+    /// # Errors
+    /// Transactions that belong to the state follow a corrupt record.
+    pub fn check_complete(&self) -> Result<(), Failure> {
+        self.skipped.as_ref().map_or(Ok(()), |skipped| Err(Failure::unexpected(&skipped.message)))
+    }
+
     /// Removes all sessions and their ephemeral znodes. A client whose session survived a restore
     /// would not notice that its locks and cached data have changed.
     pub fn expire_sessions(&mut self) {
@@ -171,6 +193,7 @@ pub fn build_with_progress(
             restore_from(&disk, from, (file, &snapshots), &logs, wanted, ignore_digests, progress);
         match attempt.map_err(|failure| fail(&failure.message, Vec::new()))? {
             Attempt::Done(mut restored) => {
+                restored.skipped.take_if(|skipped| point == Point::Zxid(skipped.after));
                 notes.append(&mut restored.notes);
                 let may_be_meant = |earlier: &&EarlierHistory| match point {
                     Point::End => restored.zxid < earlier.last,
@@ -277,6 +300,8 @@ fn restore_from(
         transactions: 0,
         digests_matched: 0,
         notes: Vec::new(),
+        skipped: None,
+        readers: Readers::of_directories(from).unwrap_or(Readers::Owner),
     };
     replay(disk, from, logs, (wanted, exact), &mut restored, &mut mismatch, progress)?;
     if restored.zxid < exact {
@@ -401,6 +426,13 @@ fn replay(
         if is_done {
             break;
         }
+
+        let is_continued =
+            logs.get(index + 1).is_some_and(|next| next.zxid <= restored.zxid.next());
+        if scanned.end != LogEnd::Clean && !is_continued && restored.skipped.is_none() {
+            restored.skipped = skipped_records(&from.logs().join(&log.name), restored.zxid)?;
+        }
+
         let is_followed = logs.get(index + 1).is_some_and(|next| follows(restored.zxid, next.zxid));
         match scanned.end {
             LogEnd::Corrupt(reason) if !is_followed => {
@@ -413,7 +445,7 @@ fn replay(
                     return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
                 }
             }
-            LogEnd::Torn { .. } if index + 1 == logs.len() => {
+            LogEnd::Torn { .. } if index + 1 == logs.len() && restored.skipped.is_none() => {
                 restored
                     .notes
                     .push(format!("{} ends with an interrupted write, which is ignored", log.name));
@@ -422,6 +454,20 @@ fn replay(
         }
     }
     Ok(())
+}
+
+/// Searches a log whose replay has stopped at `after` for later transactions.
+fn skipped_records(log: &Path, after: Zxid) -> Result<Option<SkippedRecords>, Failure> {
+    let found = survey_live_log(log, None).map_err(|error| Failure::of_file(log, &error))?;
+    let Some(reason) = found.corruption() else { return Ok(None) };
+    let Some(last) = found.last.filter(|last| *last > after) else { return Ok(None) };
+
+    let message = format!(
+        "{} is corrupt: {reason}; valid records follow, up to zxid {last}. The last restorable \
+         zxid is {after}",
+        log.display()
+    );
+    Ok(Some(SkippedRecords { after, message }))
 }
 
 /// A history that the source of the backup has abandoned.
@@ -523,7 +569,7 @@ pub fn write(
     to: &Directories,
     allowed: AllowedContent,
 ) -> Result<PathBuf, Failure> {
-    let disk = RealDisk::shared();
+    let disk: DiskRef = Arc::new(CopyDisk { readers: restored.readers, owner: Owner::Directory });
     check_target(&disk, to)?;
     oxkeeper_store::store::check_no_log_writer(to)?;
     let mut locks = Vec::new();
@@ -585,6 +631,8 @@ pub fn write(
     let directory = to.snapshots();
     let to_failure = |error: std::io::Error| Failure::of_file(&directory, &error);
     let unfinished = directory.join(format!("{}restored", names::TEMPORARY_PREFIX));
+    // An interrupted restore may have left one with another owner.
+    let _ = fs::remove_dir_all(&unfinished);
     disk.create_directories(&unfinished).map_err(to_failure)?;
     let written = write_snapshot(restored, &disk, &unfinished);
     let replaced = written.and_then(|path| {
@@ -598,7 +646,28 @@ pub fn write(
         Ok(directory.join(path.file_name().unwrap_or_default()))
     });
     let _ = fs::remove_dir_all(&unfinished);
-    replaced
+
+    let snapshot = replaced?;
+    restored.notes.extend(owner_warning(&snapshot, &to.data));
+    Ok(snapshot)
+}
+
+/// Warns if the server seems to run as another user than the owner of the restored snapshot.
+fn owner_warning(snapshot: &Path, data_directory: &Path) -> Option<String> {
+    let owner = fs::metadata(snapshot).ok()?.uid();
+    let directory = fs::metadata(data_directory).ok()?;
+    let is_doubtful = match directory.uid() {
+        0 => owner == 0 && directory.mode() & 0o022 != 0,
+        user => owner != user,
+    };
+
+    is_doubtful.then(|| {
+        format!(
+            "{} is owned by uid {owner}. If the server runs as another user, change the owner of \
+             version-2 and its files before you start it",
+            snapshot.display()
+        )
+    })
 }
 
 /// Refuses a dataDir whose logs would stay where they are, and undo the restore.

@@ -1,6 +1,7 @@
 //! Prints, repairs and truncates transaction logs as Java's TxnLogToolkit does, and verifies them
 //! by stricter rules.
 
+use crate::corruption::survey_live_log;
 use crate::txn_text::line;
 use crate::{Calendar, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_proto::Zxid;
@@ -497,6 +498,25 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         scan.valid_end == 0
             || scan.valid_end >= FILE_HEADER.len() + verdict.records * RECORD_OVERHEAD_BYTES
     );
+    Ok(verdict)
+}
+
+/// Does the same as [`verify`], but also rejects an interrupted write that valid records follow.
+/// A server would start without those records.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn verify_strictly(path: &Path) -> Result<Verdict, Failure> {
+    let mut verdict = verify(path)?;
+    if verdict.problem.is_some() || verdict.note.is_none() {
+        return Ok(verdict);
+    }
+
+    let found = survey_live_log(path, None).map_err(|error| Failure::of_file(path, &error))?;
+    if let (Some(reason), Some(last), Some(_)) = (found.corruption(), found.last, found.resumed) {
+        verdict.problem = Some(format!("{reason}; valid records follow, up to zxid {last}"));
+        verdict.note = None;
+    }
     Ok(verdict)
 }
 

@@ -118,7 +118,7 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
     for file in texts(matches, "file") {
         let path = Path::new(&file);
         let done = if matches.get_flag("verify") {
-            txnlog::verify(path).and_then(|verdict| {
+            txnlog::verify_strictly(path).and_then(|verdict| {
                 let range = verdict
                     .zxids
                     .map_or(String::new(), |(first, last)| format!(", zxid {first} to {last}"));
@@ -226,6 +226,16 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
         for note in &pass.notes {
             eprintln!("{note}");
         }
+
+        // A backup that fails the check keeps its older states.
+        if is_once {
+            let progress = Progress::bytes("Verifying");
+            let notes = shipping.verify(&LocalZone::new(), &|bytes| progress.add(bytes))?;
+            drop(progress);
+            for note in notes {
+                eprintln!("{note}");
+            }
+        }
         if let Some(retain) = retain.filter(|_| !pass.snapshots.is_empty()) {
             shipping.retain(retain, &LocalZone::new())?;
         }
@@ -273,6 +283,13 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
     for note in &restored.notes {
         eprintln!("{note}");
     }
+    if let Err(failure) = restored.check_complete() {
+        if matches.get_flag("check") {
+            return Err(failure);
+        }
+        eprintln!("{failure}");
+    }
+
     let at =
         restored.time_ms.map_or(String::new(), |time_ms| format!(" of {}", local.date(time_ms)));
     say!(

@@ -5,6 +5,7 @@
 //! of the file tells the two apart.
 
 use super::{Point, Restored, with_notes};
+use crate::access::Readers;
 use crate::{Failure, archive, snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
@@ -78,6 +79,8 @@ impl SnapshotFile {
             transactions: 0,
             digests_matched: 0,
             notes,
+            skipped: None,
+            readers: Readers::of_path(path).unwrap_or(Readers::Owner),
         };
         Ok(Self { state, inconsistency })
     }

@@ -1,6 +1,9 @@
 //! Backups and restores of a server that is restored, truncated or purged, whose clock is wrong, or
 //! whose logs are on another disk. The server is a tree with its files, without sockets.
 
+mod corruption;
+mod permissions;
+
 use oxkeeper_datadir::backup::{Backup, Pass};
 use oxkeeper_datadir::restore::{self, AllowedContent, Point, Restored};
 use oxkeeper_datadir::{Calendar, Failure};

@@ -1,0 +1,133 @@
+//! Finds out who may read a source, so that its copies are no more open.
+
+mod disk;
+
+pub(crate) use disk::{CopyDisk, Owner};
+
+use oxkeeper_store::{Directories, names};
+use rustix::process::geteuid;
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::Path;
+
+const READ: u32 = 0o4;
+const SEARCH: u32 = 0o1;
+const STICKY: u32 = 0o1000;
+
+/// Who may read a set of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Readers {
+    Owner,
+    Group(u32),
+    Everyone,
+}
+
+impl Readers {
+    /// Returns who may read all snapshots, transaction logs and session logs of a server.
+    pub fn of_directories(source: &Directories) -> io::Result<Self> {
+        let mut readers = Self::Everyone;
+        for directory in [source.snapshots(), source.logs()] {
+            readers = readers.intersect(Self::of_path(&directory)?);
+            for entry in fs::read_dir(directory)? {
+                let entry = entry?;
+                if !holds_data(&entry.file_name().to_string_lossy()) {
+                    continue;
+                }
+
+                let is_link = entry.file_type().is_ok_and(|kind| kind.is_symlink());
+                let path = entry.path();
+                match if is_link { Self::of_path(&path) } else { Self::of_inode(&path) } {
+                    // The server has just purged it.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                    file => readers = readers.intersect(file?),
+                }
+            }
+        }
+        Ok(readers)
+    }
+
+    /// Returns who may reach and read a path.
+    pub fn of_path(path: &Path) -> io::Result<Self> {
+        let path = match fs::canonicalize(path) {
+            // A relative path works even below a directory that we cannot search.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Ok(Self::Owner);
+            }
+            path => path?,
+        };
+
+        let mut readers = Self::Everyone;
+        for ancestor in path.ancestors() {
+            readers = readers.intersect(Self::of_inode(ancestor)?);
+        }
+        Ok(readers)
+    }
+
+    fn of_inode(path: &Path) -> io::Result<Self> {
+        let metadata = fs::metadata(path)?;
+        let needed = if metadata.is_dir() { SEARCH } else { READ };
+        // An ACL can deny what the mode seems to allow.
+        let acl_bytes = rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]);
+
+        Ok(if acl_bytes.is_ok_and(|bytes| bytes > 0) || metadata.mode() & (needed << 3) == 0 {
+            Self::Owner
+        } else if metadata.mode() & needed == 0 {
+            Self::Group(metadata.gid())
+        } else {
+            Self::Everyone
+        })
+    }
+
+    fn intersect(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Everyone, readers) | (readers, Self::Everyone) => readers,
+            _ if self == other => self,
+            _ => Self::Owner,
+        }
+    }
+
+    /// Returns the widest mode for a directory of copies that belongs to `group`.
+    fn directory_mode(self, group: u32) -> u32 {
+        match self {
+            Self::Everyone => 0o755,
+            Self::Group(allowed) if allowed == group => 0o750,
+            Self::Group(_) | Self::Owner => 0o700,
+        }
+    }
+
+    /// Closes an existing directory to other users than these. Returns whether it was open.
+    pub fn restrict(self, directory: &Path) -> io::Result<bool> {
+        let metadata = fs::metadata(directory)?;
+        let excess = metadata.mode() & 0o777 & !self.directory_mode(metadata.gid());
+        if excess & 0o011 == 0 {
+            return Ok(false);
+        }
+
+        if geteuid().is_root() && is_replaceable(directory)? {
+            return Err(io::Error::other("the path has a symlink, or another user can replace it"));
+        }
+        fs::set_permissions(directory, Permissions::from_mode(metadata.mode() & 0o7777 & !excess))?;
+        Ok(true)
+    }
+}
+
+fn holds_data(name: &str) -> bool {
+    names::is_standard_log_name(name)
+        || names::is_standard_snapshot_name(name)
+        || [names::SESSIONS, names::OLD_SESSION_LOG].contains(&name)
+}
+
+/// Returns whether a user other than root might redirect a path.
+fn is_replaceable(path: &Path) -> io::Result<bool> {
+    let path = std::path::absolute(path)?;
+    // From the top down, so that nothing can change once it is checked.
+    for ancestor in Vec::from_iter(path.ancestors()).into_iter().rev() {
+        let metadata = fs::symlink_metadata(ancestor)?;
+        let is_shared = metadata.mode() & 0o022 != 0 && metadata.mode() & STICKY == 0;
+        if metadata.is_symlink() || metadata.uid() != 0 || is_shared {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,121 @@
+//! A transaction log in the backup.
+//!
+//! Copying resumes at the first invalid record. A corrupt copy is thus repaired in place if the
+//! server still has the records, and otherwise stays as it is.
+
+use super::tail::TailReader;
+use super::{FileState, size_and_mtime};
+use crate::{Failure, OnProgress};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::RealDisk;
+use oxkeeper_store::disk::{Disk as _, FileRef, OpenMode};
+use oxkeeper_store::format::log::{FILE_HEADER, LogEnd, survey};
+use oxkeeper_store::txn_log::reader::LogWindow;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+#[derive(Default)]
+pub(super) struct CopiedLog {
+    pub path: PathBuf,
+    /// The end of the valid records before the first invalid one.
+    pub end: u64,
+    /// Position of the last record, for the comparison with the source.
+    pub last_record: u64,
+    /// The last valid record, which may be behind corrupt ones.
+    pub last_zxid: Option<Zxid>,
+    pub corruption: Option<String>,
+    /// Whether the log was compared with the source since it was loaded.
+    pub is_compared: bool,
+    /// Whether it is the rest of a corrupt log of the source, once that is known.
+    pub is_salvaged: Option<bool>,
+    /// The source's mtime when its end was last searched for corruption.
+    pub surveyed: Option<SystemTime>,
+    /// Set to the source's mtime if the log is complete, since there is a later one.
+    pub finished: Option<SystemTime>,
+    needs_header: bool,
+    /// The file as we left it.
+    state: Option<FileState>,
+}
+
+/// The result of [`CopiedLog::extend`].
+pub(super) struct Appended {
+    pub transactions: u64,
+    /// Whether zeros or nothing directly follow them in the source.
+    pub is_clean: bool,
+}
+
+impl CopiedLog {
+    pub fn load(path: &Path) -> io::Result<Self> {
+        let state = size_and_mtime(path);
+        let mut bytes = LogWindow::of(RealDisk.open(path, OpenMode::Read)?)?;
+        let mut last_record = FILE_HEADER.len() as u64;
+        let found = survey(&mut bytes, |record| {
+            last_record = record.offset as u64;
+            Ok(())
+        })?;
+
+        Ok(Self {
+            path: path.to_owned(),
+            end: found.valid_end as u64,
+            last_record,
+            last_zxid: found.last,
+            corruption: found.corruption(),
+            needs_header: found.has_corrupt_header || found.last.is_none(),
+            state,
+            ..Self::default()
+        })
+    }
+
+    /// Returns whether nobody else has modified or deleted the file.
+    pub fn is_unchanged(&self) -> bool {
+        size_and_mtime(&self.path) == self.state
+    }
+
+    /// Copies the next valid records durably. In the source, their offsets are higher by `shift`.
+    pub fn extend(
+        &mut self,
+        source: &FileRef,
+        source_path: &Path,
+        shift: u64,
+        progress: OnProgress<'_>,
+    ) -> Result<Appended, Failure> {
+        let path = self.path.clone();
+        let written = |error: io::Error| Failure::of_file(&path, &error);
+        let target = RealDisk.open(&path, OpenMode::ReadWrite).map_err(written)?;
+        if self.needs_header {
+            target.write_all_at(&FILE_HEADER, 0).map_err(written)?;
+        }
+
+        let mut tail = TailReader::new(source, self.end + shift);
+        let mut transactions = 0;
+        let is_clean = loop {
+            let (bytes, records) =
+                tail.read().map_err(|error| Failure::of_file(source_path, &error))?;
+            let Some((last_record, last_zxid)) = records.last else {
+                break records.end == LogEnd::Clean;
+            };
+
+            // Only a torn tail is truncated, and only when there is a record to replace it.
+            if self.corruption.is_none() && target.size().map_err(written)? > self.end {
+                target.set_size(self.end).map_err(written)?;
+            }
+            target.write_all_at(&bytes[..records.length], self.end).map_err(written)?;
+            progress(records.length as u64);
+
+            self.last_record = self.end + last_record;
+            self.last_zxid = Some(last_zxid);
+            self.end += records.length as u64;
+            transactions += records.count;
+        };
+
+        if std::mem::take(&mut self.needs_header) || transactions > 0 {
+            target.sync_data().map_err(written)?;
+            self.state = size_and_mtime(&path);
+            if self.corruption.is_some() {
+                *self = Self::load(&path).map_err(written)?;
+            }
+        }
+        Ok(Appended { transactions, is_clean })
+    }
+}

@@ -1,0 +1,253 @@
+//! Detects that the server has abandoned the history in the backup, and sets that history aside.
+
+use super::difference::{Difference, equal};
+use super::logs::survey_source;
+use super::source::gaps;
+use super::{Backup, Pass, size_and_mtime};
+use crate::{Failure, earlier};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::OpenMode;
+use oxkeeper_store::format::log::{Survey, follows};
+use oxkeeper_store::names;
+use std::io;
+
+impl Backup {
+    /// Leaves only files of the source's history in the target. `found` are the source's logs.
+    pub(super) fn follow_history(
+        &mut self,
+        found: &[Zxid],
+        pass: &mut Pass,
+    ) -> Result<(), Failure> {
+        match self.compare_histories(found, pass)? {
+            History::Same => self.has_warned_of_loss = false,
+            History::Absent(common) if !self.has_lost_logs(found)? => {
+                self.set_history_aside(common, pass)?
+            }
+            History::Absent(_) if !std::mem::replace(&mut self.has_warned_of_loss, true) => {
+                pass.notes.push(format!(
+                    "{} has lost transaction logs. The backup keeps its copies",
+                    self.source.logs().display()
+                ));
+            }
+            History::Absent(_) => {}
+            History::Fork(common) => self.set_history_aside(common, pass)?,
+        }
+        Ok(())
+    }
+
+    /// Compares the history of the source with the backup's. `found` are the logs of the source.
+    fn compare_histories(&mut self, found: &[Zxid], pass: &mut Pass) -> Result<History, Failure> {
+        let mut common = None;
+        let (mut is_shared, mut is_truncated) = (false, false);
+        for zxid in self.logs.keys().copied().collect::<Vec<_>>() {
+            if found.contains(&zxid) {
+                let copied_log = self.logs[&zxid].last_zxid;
+                let next_log = found.iter().copied().find(|log| *log > zxid);
+                let CommonPrefix::Through(shared) = self.last_common(zxid, next_log, pass)? else {
+                    continue;
+                };
+                common = shared.or(common);
+                if shared != copied_log {
+                    return Ok(History::Fork(common));
+                }
+                (is_shared, is_truncated) = (true, is_truncated && shared.is_none());
+            } else if !self.is_salvaged(zxid, found)? {
+                // A purge removes the oldest logs only.
+                is_truncated |= found.first().is_some_and(|first| zxid > *first);
+            }
+        }
+        if is_truncated {
+            return Ok(History::Absent(common));
+        }
+        let Some(last) = self.last_logged().filter(|_| !is_shared) else {
+            return Ok(History::Same);
+        };
+        // A purge keeps the log that was written when the oldest snapshot was taken. Without such a
+        // log, the snapshot was restored.
+        let oldest = self.wanted_snapshots(None)?.last().map(|(zxid, _)| *zxid);
+        let was_restored = oldest.is_some_and(|oldest| {
+            last >= oldest && found.first().is_none_or(|first| *first > oldest)
+        });
+        // Without a common transaction, logs that seem to follow may be of another history. A
+        // restore could not tell them apart.
+        let seems_to_follow =
+            found.first().is_some_and(|first| last >= *first || follows(last, *first));
+        Ok(if was_restored || seems_to_follow { History::Absent(None) } else { History::Same })
+    }
+
+    pub(super) fn last_logged(&self) -> Option<Zxid> {
+        self.logs.values().filter_map(|copied_log| copied_log.last_zxid).max()
+    }
+
+    /// Returns whether the logs that the source lacks were removed under the running server, whose
+    /// history continues the backup's. `found` are its logs.
+    fn has_lost_logs(&self, found: &[Zxid]) -> Result<bool, Failure> {
+        let Some(last) = self.last_logged() else { return Ok(false) };
+        let snapshots = self.wanted_snapshots(None)?;
+        let oldest = self.logs.keys().next();
+        let new_logs =
+            found.iter().filter(|log| Some(*log) > oldest && !self.logs.contains_key(log));
+        let new_snapshots = snapshots.iter().map(|(zxid, _)| zxid).filter(|zxid| **zxid > last);
+        let next = new_logs.chain(new_snapshots).min();
+        let is_repaired = gaps(&self.disk, &self.source)?.iter().any(|gap| {
+            gap.covered_by >= last && snapshots.iter().any(|(zxid, _)| *zxid == gap.covered_by)
+        });
+        // Before the repair only the old files tell. A restore or a leader's snapshot replaces all
+        // of them, and a truncation is followed by a new epoch.
+        let is_copied = |(_, name): &(Zxid, String)| {
+            size_and_mtime(&self.source.snapshots().join(name))
+                == size_and_mtime(&self.target.join(name))
+        };
+        let is_unchanged = (snapshots.is_empty()
+            || snapshots.iter().any(is_copied)
+            || found.iter().any(|log| self.logs.contains_key(log)))
+            && next.is_none_or(|next| next.epoch() == last.epoch());
+        Ok(next.is_none_or(|next| *next > last) && (is_repaired || is_unchanged))
+    }
+
+    /// Returns whether a log that the source lacks is the rest of a corrupt one that it has.
+    fn is_salvaged(&mut self, zxid: Zxid, found: &[Zxid]) -> Result<bool, Failure> {
+        let Some(origin) = found.iter().rfind(|log| **log < zxid) else { return Ok(false) };
+        let copied_log = self.logs.get_mut(&zxid).expect("a log of the target");
+
+        if copied_log.is_salvaged.is_none() {
+            let origin = survey_source(&self.source.logs().join(names::log_name(*origin)), None)?;
+            let is_salvaged =
+                origin.is_some_and(|it| it.resumed.is_some() && it.last >= Some(zxid));
+            copied_log.is_salvaged = Some(is_salvaged);
+        }
+        Ok(copied_log.is_salvaged == Some(true))
+    }
+
+    /// Compares a copied log with the source's log of the same name.
+    fn last_common(
+        &mut self,
+        zxid: Zxid,
+        next_log: Option<Zxid>,
+        pass: &mut Pass,
+    ) -> Result<CommonPrefix, Failure> {
+        let name = names::log_name(zxid);
+        let path = self.source.logs().join(&name);
+        let read = |error: io::Error| Failure::of_file(&path, &error);
+        let copied_log = &self.logs[&zxid];
+        let Some((_, changed)) = size_and_mtime(&path) else { return Ok(CommonPrefix::Purged) };
+        if copied_log.finished == Some(changed) {
+            return Ok(CommonPrefix::Through(copied_log.last_zxid));
+        }
+        let Some(source) = self.open_source(&path)? else { return Ok(CommonPrefix::Purged) };
+        let target = self
+            .disk
+            .open(&copied_log.path, OpenMode::Read)
+            .map_err(|error| self.failed(&name, &error))?;
+
+        // A finished log changes only if a new leader truncates it, so all of it is compared.
+        let from = if copied_log.finished.is_some() || !copied_log.is_compared {
+            0
+        } else {
+            copied_log.last_record
+        };
+        if copied_log.corruption.is_some()
+            || !equal(&source, &target, from, copied_log.end).map_err(read)?
+        {
+            // No server empties a log.
+            let Some(found) = survey_source(&path, None)?.filter(|it| it.data_end > 0) else {
+                return Ok(CommonPrefix::Purged);
+            };
+            if let Some(difference) = Difference::find(source, target).map_err(read)? {
+                if self.is_fork(&difference, &found, next_log) {
+                    return Ok(CommonPrefix::Through(difference.common));
+                }
+                let truncation =
+                    next_log.map(|_| format!("truncated at offset {}", found.valid_end));
+                if let Some(reason) = found.corruption().or(truncation) {
+                    self.report_corrupt_log(&path, &reason, pass);
+                }
+            }
+        }
+
+        let copied_log = self.logs.get_mut(&zxid).expect("the log was looked up above");
+        copied_log.is_compared = true;
+        Ok(CommonPrefix::Through(copied_log.last_zxid))
+    }
+
+    /// Decides whether the server has abandoned the records that its log lacks. Otherwise the log
+    /// is corrupt, and the backup has the only good copy.
+    fn is_fork(&self, difference: &Difference, source: &Survey, next_log: Option<Zxid>) -> bool {
+        if difference.is_rewritten || difference.offset < source.valid_end {
+            return true;
+        }
+
+        match next_log {
+            Some(next) if next <= difference.last => true,
+            _ if source.has_corrupt_records() => false,
+            Some(next) => next != difference.last.next() && !self.logs.contains_key(&next),
+            // A server truncates between records. After a torn tail, only its restart tells.
+            None => source.data_end <= source.valid_end,
+        }
+    }
+
+    /// Moves what the source's history does not contain into another directory, with all that its
+    /// restore needs.
+    fn set_history_aside(&mut self, common: Option<Zxid>, pass: &mut Pass) -> Result<(), Failure> {
+        let is_common = |zxid: Zxid| common.is_some_and(|common| zxid <= common);
+        let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
+        let (common_logs, other_logs): (Vec<_>, Vec<_>) = self
+            .logs
+            .iter()
+            .map(|(zxid, copied_log)| (*zxid, copied_log.last_zxid.unwrap_or(*zxid)))
+            .partition(|(_, last)| is_common(*last));
+        let base = snapshots.iter().filter(|(zxid, _)| is_common(*zxid)).max();
+        let mut copied: Vec<String> = base.iter().map(|(_, name)| name.clone()).collect();
+        if let Some((base, _)) = base {
+            let first = common_logs.iter().rposition(|(zxid, _)| zxid <= base).unwrap_or(0);
+            copied.extend(common_logs[first..].iter().map(|(zxid, _)| names::log_name(*zxid)));
+        }
+        let notes = [names::OLD_SESSION_LOG, names::SESSIONS].into_iter();
+        copied.extend(notes.filter(|name| self.target.join(name).exists()).map(str::to_owned));
+        let mut moved: Vec<String> = snapshots
+            .iter()
+            .filter(|(zxid, _)| !is_common(*zxid))
+            .map(|(_, name)| name.clone())
+            .collect();
+        moved.extend(other_logs.iter().map(|(zxid, _)| names::log_name(*zxid)));
+        let directory = earlier::set_aside(self.copies, &self.backup, &copied, &moved)?;
+        let newest_snapshot = snapshots.iter().map(|(zxid, _)| *zxid).max();
+        let last = other_logs
+            .iter()
+            .map(|(_, last)| *last)
+            .max()
+            .max(newest_snapshot)
+            .unwrap_or(Zxid::ZERO);
+        let since =
+            common.map_or("from the start".to_owned(), |common| format!("since zxid {common}"));
+        pass.notes.push(format!(
+            "The server's history differs from the backup {since}: it was restored, or a new \
+             leader truncated its log. The previous history, up to zxid {last}, is kept in {}",
+            directory.display()
+        ));
+        for (zxid, _) in other_logs {
+            self.logs.remove(&zxid);
+        }
+        self.snapshots.retain(|name, _| !moved.contains(name));
+        Ok(())
+    }
+}
+
+/// How the history of the source relates to the backup's.
+enum History {
+    /// It continues the backup's.
+    Same,
+    /// It differs after this transaction, or has none in common with the backup.
+    Fork(Option<Zxid>),
+    /// It lacks the logs after this transaction, which no purge explains. This is a fork, unless
+    /// they were lost.
+    Absent(Option<Zxid>),
+}
+
+/// What a copied log has in common with the source's.
+enum CommonPrefix {
+    /// Its records up to this one, or none.
+    Through(Option<Zxid>),
+    /// The server has just purged its log, or somebody has emptied it.
+    Purged,
+}

@@ -1,0 +1,232 @@
+//! Copies transaction logs, and the usable parts of corrupt ones.
+
+use super::copied_log::CopiedLog;
+use super::{Backup, Pass};
+use crate::corruption::survey_live_log;
+use crate::{Failure, OnProgress};
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::read_full;
+use oxkeeper_store::format::log::{FILE_HEADER, Survey, follows};
+use oxkeeper_store::names;
+use std::path::Path;
+use std::{fs, io};
+
+/// A log of the source that could not be copied to its end.
+pub(super) struct CorruptLog {
+    /// The highest zxid that it is known to have held.
+    pub last: Zxid,
+    /// The offset and zxid from which all its records are valid.
+    pub rest: Option<(usize, Zxid)>,
+}
+
+/// Returns whether a snapshot contains all transactions before `first`.
+pub(super) fn reaches(snapshot: Zxid, first: Zxid) -> bool {
+    snapshot >= first || follows(snapshot, first)
+}
+
+/// Surveys a log of the source. `None` if the server has just purged it.
+pub(super) fn survey_source(path: &Path, offset: Option<u64>) -> Result<Option<Survey>, Failure> {
+    match survey_live_log(path, offset) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        found => found.map(Some).map_err(|error| Failure::of_file(path, &error)),
+    }
+}
+
+impl Backup {
+    /// Reads the logs of the target that are new to us, or that somebody else has changed.
+    pub(super) fn load_logs(&mut self, pass: &mut Pass) -> Result<(), Failure> {
+        self.logs.retain(|_, copied_log| copied_log.is_unchanged());
+
+        for (zxid, name) in self.list(&self.target, names::is_standard_log_name)? {
+            if self.logs.contains_key(&zxid) {
+                continue;
+            }
+            let copied_log = match CopiedLog::load(&self.target.join(&name)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                loaded => loaded.map_err(|error| self.failed(&name, &error))?,
+            };
+            if let Some(reason) = &copied_log.corruption {
+                pass.notes.push(format!(
+                    "{} is corrupt: {reason}. It is kept, and repaired if the server still has \
+                     the transactions",
+                    copied_log.path.display()
+                ));
+            }
+            self.logs.insert(zxid, copied_log);
+        }
+        Ok(())
+    }
+
+    pub(super) fn copy_logs(
+        &mut self,
+        retain: Option<usize>,
+        pass: &mut Pass,
+        progress: OnProgress<'_>,
+    ) -> Result<(), Failure> {
+        let listed = self.list(&self.source.logs(), names::is_standard_log_name)?;
+        let found: Vec<Zxid> = listed.into_iter().map(|(zxid, _)| zxid).collect();
+
+        self.follow_history(&found, pass)?;
+        self.corrupt_logs.retain(|zxid, _| found.contains(zxid));
+
+        let first = self.first_needed_log(&found, retain)?;
+        for (index, zxid) in found.iter().enumerate().filter(|(_, zxid)| Some(**zxid) >= first) {
+            self.copy_log(*zxid, found.get(index + 1).copied(), pass, progress)?;
+            self.salvage(*zxid, pass, progress)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the first log of the source to copy, or `None` to copy all.
+    fn first_needed_log(
+        &self,
+        logs: &[Zxid],
+        retain: Option<usize>,
+    ) -> Result<Option<Zxid>, Failure> {
+        let Some(retain) = retain else { return Ok(None) };
+        let snapshots = self.wanted_snapshots(Some(retain))?;
+        let Some((oldest, _)) = snapshots.last().filter(|_| snapshots.len() == retain) else {
+            return Ok(None);
+        };
+        // The last log that begins at or before the snapshot may contain transactions after it.
+        let needed = logs.iter().copied().filter(|zxid| zxid <= oldest).max();
+        // The logs in the target must continue without a gap, however long the backup was stopped.
+        Ok(needed.map(|needed| {
+            self.logs.keys().next().map_or(needed, |copied_log| needed.min(*copied_log))
+        }))
+    }
+
+    fn copy_log(
+        &mut self,
+        zxid: Zxid,
+        next_log: Option<Zxid>,
+        pass: &mut Pass,
+        progress: OnProgress<'_>,
+    ) -> Result<(), Failure> {
+        let path = self.source.logs().join(names::log_name(zxid));
+        let read = |error: io::Error| Failure::of_file(&path, &error);
+        let changed = match fs::metadata(&path).and_then(|metadata| metadata.modified()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            changed => changed.map_err(read)?,
+        };
+        if self.logs.get(&zxid).is_some_and(|copied_log| copied_log.finished == Some(changed)) {
+            return Ok(());
+        }
+        let Some(source) = self.open_source(&path)? else { return Ok(()) };
+
+        if !self.logs.contains_key(&zxid) {
+            let mut magic = [0; 4];
+            read_full(&*source, &mut magic, 0).map_err(read)?;
+            let is_unwritten = magic != FILE_HEADER[..4]
+                && survey_source(&path, None)?.is_none_or(|found| !found.has_corrupt_header);
+            if is_unwritten {
+                return Ok(());
+            }
+            self.create_log(zxid, pass)?;
+        }
+
+        let copied_log = self.logs.get_mut(&zxid).expect("the log was created above");
+        let appended = loop {
+            // After a repair the copy may reach past corruption in the source. Each round advances.
+            let is_repair = copied_log.corruption.is_some();
+            let appended = copied_log.extend(&source, &path, 0, progress)?;
+            pass.transactions += appended.transactions;
+            if !is_repair || appended.transactions == 0 {
+                break appended;
+            }
+        };
+
+        // Zeros may hide further records. The search reads all preallocated space, so it is not
+        // repeated while the copy advances or the log is idle.
+        let is_advancing = appended.is_clean
+            && appended.transactions > 0
+            && !self.corrupt_logs.contains_key(&zxid);
+        if next_log.is_none() && copied_log.surveyed.is_some_and(|it| it == changed || is_advancing)
+        {
+            return Ok(());
+        }
+        let Some(found) = survey_source(&path, Some(copied_log.end))? else { return Ok(()) };
+        copied_log.surveyed = Some(changed);
+        let is_finished = next_log.is_some() && found.valid_end as u64 == copied_log.end;
+        copied_log.finished = is_finished.then_some(changed);
+
+        self.record_corruption(zxid, next_log, &found);
+        if let Some(reason) = found.corruption() {
+            self.report_corrupt_log(&path, &reason, pass);
+        }
+        Ok(())
+    }
+
+    fn create_log(&mut self, zxid: Zxid, pass: &mut Pass) -> Result<(), Failure> {
+        if let Some(last) = self.last_logged().filter(|last| !reaches(*last, zxid)) {
+            pass.notes.push(format!(
+                "The backup has a gap between zxid {last} and {zxid}: the server no longer has \
+                 these transactions. Back up more often, or raise autopurge.snapRetainCount"
+            ));
+        }
+
+        let path = self.target.join(names::log_name(zxid));
+        let written = |error: io::Error| Failure::of_file(&path, &error);
+        self.copies.create(&path).map_err(written)?;
+        self.disk.sync_directory(&self.target).map_err(written)?;
+
+        let mut copied_log = CopiedLog::load(&path).map_err(written)?;
+        copied_log.is_compared = true;
+        self.logs.insert(zxid, copied_log);
+        Ok(())
+    }
+
+    /// Records which transactions corruption keeps out of the backup. `found` begins behind the copy.
+    fn record_corruption(&mut self, zxid: Zxid, next_log: Option<Zxid>, found: &Survey) {
+        // After a crash, ZooKeeper leaves an invalid tail behind and continues in a new log.
+        let first_missing = self.logs[&zxid].last_zxid.map_or(zxid, Zxid::next);
+        if !found.has_corrupt_records() || next_log == Some(first_missing) {
+            self.corrupt_logs.remove(&zxid);
+            return;
+        }
+
+        let corrupt_log = if found.has_corrupt_tail {
+            CorruptLog { last: found.last.map_or(first_missing, Zxid::next), rest: None }
+        } else {
+            CorruptLog { last: found.last.unwrap_or(first_missing), rest: found.resumed }
+        };
+        self.corrupt_logs.insert(zxid, corrupt_log);
+    }
+
+    pub(super) fn report_corrupt_log(&mut self, path: &Path, reason: &str, pass: &mut Pass) {
+        let note = format!(
+            "{} is corrupt: {reason}. Take a snapshot on the server before it restarts",
+            path.display()
+        );
+        self.report_once(note, pass);
+    }
+
+    /// Copies the valid rest of a corrupt log as a log of its own, if a snapshot needs it. Without
+    /// such a snapshot it would only make a restore of the intact part fail.
+    fn salvage(
+        &mut self,
+        zxid: Zxid,
+        pass: &mut Pass,
+        progress: OnProgress<'_>,
+    ) -> Result<(), Failure> {
+        let Some(&CorruptLog { last, rest: Some((offset, first)) }) = self.corrupt_logs.get(&zxid)
+        else {
+            return Ok(());
+        };
+        let mut snapshots = self.snapshots.keys().filter_map(|name| names::snapshot_zxid(name));
+        if first <= zxid || !snapshots.any(|snapshot| snapshot < last && reaches(snapshot, first)) {
+            return Ok(());
+        }
+
+        let path = self.source.logs().join(names::log_name(zxid));
+        let Some(source) = self.open_source(&path)? else { return Ok(()) };
+        if !self.logs.contains_key(&first) {
+            self.create_log(first, pass)?;
+        }
+
+        let copied_log = self.logs.get_mut(&first).expect("the log was created above");
+        let shift = (offset - FILE_HEADER.len()) as u64;
+        pass.transactions += copied_log.extend(&source, &path, shift, progress)?.transactions;
+        Ok(())
+    }
+}

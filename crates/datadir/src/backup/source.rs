@@ -1,0 +1,74 @@
+//! Checks that the source of a backup includes the server's transaction logs.
+
+use crate::Failure;
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::store::integrity::Gap;
+use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
+use oxkeeper_store::{Directories, DiskRef, names};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+
+/// Refuses a source whose dataDir has recorded other logs than those that were named.
+pub(super) fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
+    let log_directory = LogDirectory::new(disk, source);
+    let read_error = |error: io::Error| Failure::of_file(&source.logs(), &error);
+    if let Some(record) = log_directory.unconfigured_log_directory().map_err(read_error)? {
+        return Err(Failure::usage(format!(
+            "{} has no transaction log: the server has dataLogDir={}. Pass that directory with \
+             --log-dir, or use --config",
+            source.snapshots().display(),
+            record.directories.log.display()
+        )));
+    }
+    match log_directory.check().map_err(read_error)? {
+        None => Ok(()),
+        Some(old @ Mismatch::Old { .. }) => {
+            Err(Failure::unexpected(old.to_startup_error().to_string()))
+        }
+        Some(missing) => Err(Failure::usage(format!(
+            "{missing} Check that the dataLogDir volume is mounted. Pass that directory with \
+             --log-dir, or use --config"
+        ))),
+    }
+}
+
+/// Returns the number of snapshots of a source without any log; 0 if it has or has lost one, or if
+/// [`check_log_directory`] has a record to go by.
+pub(super) fn snapshots_without_logs(
+    disk: &DiskRef,
+    source: &Directories,
+) -> Result<usize, Failure> {
+    let list = |directory: PathBuf| {
+        disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))
+    };
+    let is_log = |name: &str| names::log_zxid(name).is_some() || Gap::parse(name).is_some();
+    if list(source.logs())?.iter().any(|entry| is_log(&entry.name)) {
+        return Ok(0);
+    }
+    let entries = list(source.snapshots())?;
+    let has_file = |name: &str| entries.iter().any(|entry| entry.name == name);
+    // While a history is replaced, its logs go before its snapshots.
+    if has_file(names::ADOPTION_PLAN)
+        || (source.data != source.log && has_file(names::LOG_DIRECTORY))
+    {
+        return Ok(0);
+    }
+    let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
+    Ok(snapshots.collect::<BTreeSet<Zxid>>().len())
+}
+
+/// Returns the logs that the server has replaced with a snapshot.
+pub(super) fn gaps(disk: &DiskRef, source: &Directories) -> Result<Vec<Gap>, Failure> {
+    let directory = source.logs();
+    let entries = disk.list(&directory).map_err(|error| Failure::of_file(&directory, &error))?;
+    Ok(entries.iter().filter_map(|entry| Gap::parse(&entry.name)).collect())
+}
+
+pub(super) fn has_no_logs(source: &Directories) -> String {
+    format!(
+        "{} has snapshots and no transaction log, so the server has a dataLogDir. Pass that \
+         directory with --log-dir, or use --config",
+        source.snapshots().display()
+    )
+}
