@@ -47,7 +47,8 @@ pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
     let context = Arc::new(Context::open(options, side).map_err(|error| refusal(&error))?);
     context.remarks().iter().for_each(|remark| warn!("{remark}"));
     // `preflight` shows these, too.
-    for finding in check_certificates(&[certificate_status(&context)], clock::now().wall_ms) {
+    for finding in check_certificates(&[certificate_status(&context, false)], clock::now().wall_ms)
+    {
         warn!("{}: {}", finding.message, finding.remedy);
     }
     let mut watched = lock();
@@ -66,15 +67,29 @@ pub fn active_contexts() -> Vec<Arc<Context>> {
     lock().contexts.iter().filter_map(Weak::upgrade).collect()
 }
 
+/// Returns the context of the quorum and election ports, if they use TLS.
+pub fn quorum_context() -> Option<Arc<Context>> {
+    active_contexts().into_iter().find(|context| context.side() == Side::Both)
+}
+
 /// Returns a context's certificate lifetimes and file problems, for the health checks.
-pub fn certificate_status(context: &Context) -> CertificateStatus {
+pub fn certificate_status(context: &Context, is_serving: bool) -> CertificateStatus {
     let purpose = match (context.options().family(), context.side()) {
         (Family::Client, _) => "the client port",
         (Family::Quorum, Side::Server) => "the AdminServer",
         (Family::Quorum, _) => "the quorum and election ports",
         (Family::Metrics, _) => "the metrics port",
     };
-    CertificateStatus { purpose, lifetimes: context.lifetimes(), problems: context.problems() }
+
+    // A member that has joined with a certificate that it never trusted itself has peers with other
+    // trust stores.
+    let mut problems = context.problems();
+    if is_serving {
+        problems.retain(|problem| {
+            !matches!(problem.cause, Cause::ActiveRejected { is_conclusive: false, .. })
+        });
+    }
+    CertificateStatus { purpose, lifetimes: context.lifetimes(), problems }
 }
 
 fn lock() -> MutexGuard<'static, WatchedContexts> {

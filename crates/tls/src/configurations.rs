@@ -1,10 +1,9 @@
 //! Builds the rustls client and server configurations from options, keys and trusted certificates.
 
-use crate::context::Side;
 use crate::error::{Cause, OptionError};
 use crate::groups;
 use crate::options::{ClientAuth, Options};
-use crate::trust::ChainValidator;
+use crate::trust::Validators;
 use crate::verify::Verifier;
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs};
@@ -21,17 +20,17 @@ pub(crate) struct Configurations {
 impl Configurations {
     pub fn new(
         options: &Options,
-        side: Side,
         to_clients: Option<CertifiedKey>,
         to_servers: Option<CertifiedKey>,
-        trust: &Option<Arc<ChainValidator>>,
+        validators: &Validators,
     ) -> Result<Self, OptionError> {
         let refused = |error: Error| options.error("*", Cause::Refused(error.to_string()));
         let is_mandatory = options.client_auth == ClientAuth::Need;
-        let verifier = trust.clone().map(|trust| Arc::new(Verifier { trust, is_mandatory }));
-        let server = to_clients.map(|key| server(options, key, verifier.clone()));
-        let verifier = verifier.filter(|_| side != Side::Server);
-        let client = verifier.map(|verifier| client(options, to_servers, verifier));
+        let verifier = |trust| Arc::new(Verifier { trust, is_mandatory });
+        let [of_servers, of_clients] = validators.clone().map(|trust| trust.map(verifier));
+
+        let server = to_clients.map(|key| server(options, key, of_clients));
+        let client = of_servers.map(|verifier| client(options, to_servers, verifier));
         Ok(Self {
             server: server.transpose().map_err(refused)?,
             client: client.transpose().map_err(refused)?,

@@ -1,18 +1,19 @@
 //! The certificates and settings of one kind of port. They are reloaded when their files change.
 
 use crate::configurations::Configurations;
-use crate::error::{Cause, OptionError};
-use crate::files::WatchedFiles;
-use crate::key_selection::{KeyIndices, Keys};
+use crate::error::OptionError;
+use crate::hostnames::{HostnameMismatch, OnMismatch, PeerMismatches, UnverifiedPeer, matches_any};
+use crate::key_selection::KeyIndices;
 use crate::lifetime::{CredentialKind, ValidityPeriod, now};
-use crate::options::{ClientAuth, Family, Options, StoreFile};
-use crate::revocation::Revocations;
+use crate::options::{Family, Options};
+use crate::role::Role;
+use crate::self_check::Chains;
 use crate::session::{PortMode, Session};
-use crate::trust::{ChainValidator, TrustAnchors};
+use crate::stores::Stores;
+use crate::trust::Validators;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use rustls::pki_types::ServerName;
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, RwLock};
 
@@ -39,48 +40,26 @@ pub enum Reload {
     Failed(OptionError),
 }
 
-/// What the files contain. Each part is renewed by itself, so that a broken key store does not hold
-/// up a revocation.
-struct Stores {
-    keys: WatchedFiles<Option<Keys>>,
-    anchors: WatchedFiles<Option<Arc<TrustAnchors>>>,
-    revocations: WatchedFiles<Option<Arc<Revocations>>>,
-}
-
 /// What new sessions are made from.
-struct Current {
-    configurations: Configurations,
-    trust: Option<Arc<ChainValidator>>,
-    choice: KeyIndices,
-    /// The chains that are presented to clients and to servers.
-    own: Vec<Vec<Certificate>>,
-    remarks: Vec<String>,
+pub(crate) struct Current {
+    pub configurations: Configurations,
+    pub validators: Validators,
+    pub choice: KeyIndices,
+    pub own: Chains,
+    pub remarks: Vec<String>,
 }
 
 /// Makes the TLS sessions of one kind of port. Threads share it.
 pub struct Context {
     options: Options,
     side: Side,
-    /// Locked while files are read, which may take long. Only [`Context::reload`] waits for it.
+    /// Locked while files are read, which may take long. No handshake waits for it.
     stores: Mutex<Stores>,
     current: RwLock<Arc<Current>>,
     problems: Mutex<Vec<OptionError>>,
     /// For each address of this member, the host of its line and the addresses of that host.
     own_hosts: Mutex<Vec<Vec<String>>>,
-    peer_mismatches: Arc<HostnameMismatches>,
-}
-
-/// The subjects of certificates that do not name the host which was dialled, by that host. The
-/// configuration bounds the hosts.
-pub(crate) type HostnameMismatches = Mutex<BTreeMap<String, String>>;
-
-/// A member's certificate that does not name its host.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostnameMismatch {
-    /// The host, as the configuration has it.
-    pub host: String,
-    /// The certificate's subject.
-    pub subject: String,
+    peer_mismatches: Arc<PeerMismatches>,
 }
 
 impl Context {
@@ -92,14 +71,15 @@ impl Context {
 
     /// As [`Self::open`], at a time in seconds since 1970.
     pub fn open_at(options: Options, side: Side, now: i64) -> Result<Self, OptionError> {
-        let stores = Stores::open(&options, side, now)?;
-        let current = RwLock::new(Arc::new(stores.current(&options, side, now)?));
+        let mut stores = Stores::open(&options, side, now)?;
+        let current = RwLock::new(Arc::new(stores.current(&options, now)?));
+        let problems = Mutex::new(stores.check(&options, now));
         Ok(Self {
             options,
             side,
             stores: Mutex::new(stores),
             current,
-            problems: Mutex::default(),
+            problems,
             own_hosts: Mutex::default(),
             peer_mismatches: Arc::default(),
         })
@@ -113,16 +93,18 @@ impl Context {
 
     /// As [`Self::reload`], at a time in seconds since 1970.
     pub fn reload_at(&self, now: i64) -> Reload {
-        let (options, side) = (&self.options, self.side);
+        let options = &self.options;
+        let own_hosts = unpoisoned(self.own_hosts.lock()).clone();
         let mut stores = unpoisoned(self.stores.lock());
-        let outcomes = stores.refresh(options, side, now);
-        *unpoisoned(self.problems.lock()) = stores.problems();
+        let outcomes = stores.refresh(options, &own_hosts, now);
+        *unpoisoned(self.problems.lock()) = stores.check(options, now);
+
         let mut result = Reload::Unchanged;
         // A new configuration ends all sessions that can be resumed, so it is not made in vain.
         if outcomes.iter().any(|outcome| matches!(outcome, Reload::Done))
-            || stores.choice(side, now) != self.current().choice
+            || stores.choice(now) != self.current().choice
         {
-            result = stores.current(options, side, now).map_or_else(Reload::Failed, |new| {
+            result = stores.current(options, now).map_or_else(Reload::Failed, |new| {
                 *unpoisoned(self.current.write()) = Arc::new(new);
                 Reload::Done
             });
@@ -130,27 +112,53 @@ impl Context {
         outcomes.into_iter().find(|outcome| matches!(outcome, Reload::Failed(_))).unwrap_or(result)
     }
 
+    /// The chains that new connections present.
+    pub fn chains(&self) -> Chains {
+        self.current().own.clone()
+    }
+
+    /// Applies the rule for renewed quorum certificates to the [`chains`](Self::chains) of a context
+    /// that this one is to replace. Fails if peers accept those, but would reject ours.
+    pub fn verify_replacement(&self, active: &Chains) -> Result<(), OptionError> {
+        let own_hosts = unpoisoned(self.own_hosts.lock()).clone();
+        unpoisoned(self.stores.lock()).verify_replacement(&self.options, active, &own_hosts, now())
+    }
+
     /// The end of our own certificate's validity, in seconds since 1970. `None` without a key
     /// store.
     pub fn not_after(&self) -> Option<i64> {
-        self.current().own.iter().map(|chain| chain[0].not_after()).min()
+        self.current()
+            .own
+            .iter()
+            .filter_map(|chain| chain.first())
+            .map(Certificate::not_after)
+            .min()
     }
 
     /// The dates of everything that handshakes depend on. Reads no file.
     pub fn lifetimes(&self) -> Vec<ValidityPeriod> {
         let current = self.current();
         let mut found = Vec::new();
-        for chain in &current.own {
-            found.push(ValidityPeriod::of(CredentialKind::Own, &chain[0]));
-            found.extend(ValidityPeriod::latest_per_subject(CredentialKind::Issuer, &chain[1..]));
+        for (leaf, issuers) in current.own.iter().filter_map(|chain| chain.split_first()) {
+            found.push(ValidityPeriod::of(CredentialKind::Own, leaf));
+            found.extend(ValidityPeriod::latest_per_subject(CredentialKind::Issuer, issuers));
         }
-        if let Some(trust) = &current.trust {
-            found.extend(trust.lifetimes(&current.own));
+        for validator in current.validators.iter().flatten() {
+            found.extend(validator.lifetimes(&current.own));
         }
-        found
+
+        // The two roles usually share their stores.
+        let mut distinct = Vec::new();
+        for period in found {
+            if !distinct.contains(&period) {
+                distinct.push(period);
+            }
+        }
+        distinct
     }
 
-    /// Why files could not be used at the last [`reload`](Self::reload). Reads no file.
+    /// Why files could not be used at the last [`reload`](Self::reload), and why peers would reject
+    /// the active certificates. Reads no file.
     pub fn problems(&self) -> Vec<OptionError> {
         unpoisoned(self.problems.lock()).clone()
     }
@@ -175,17 +183,25 @@ impl Context {
     /// Our own certificates, and those of the members that were dialled, which do not name their
     /// hosts. There are none if `hostnameVerification` is false.
     pub fn hostname_mismatches(&self) -> Vec<HostnameMismatch> {
-        if !self.options.reports_hostname_mismatches {
+        if !self.options.reports_hostname(Role::Server) {
             return Vec::new();
         }
-        let mut found = unpoisoned(self.peer_mismatches.lock()).clone();
+
+        let mut found = self.peer_mismatches.outgoing();
         let current = self.current();
         for names in unpoisoned(self.own_hosts.lock()).iter() {
-            let mut own = current.own.iter().map(|chain| &chain[0]);
-            let other = own.find(|own| !names.iter().any(|name| own.matches_host(name)));
+            let roles = Role::ALL.into_iter().filter(|role| self.options.reports_hostname(*role));
+            let mut own = roles.filter_map(|role| current.own[role as usize].first());
+            let other = own.find(|own| !matches_any(own, names));
             found.extend(names.first().cloned().zip(other.map(Certificate::subject)));
         }
         found.into_iter().map(|(host, subject)| HostnameMismatch { host, subject }).collect()
+    }
+
+    /// The open incoming quorum connections that hostname verification would have rejected. There
+    /// are none if it is explicitly disabled.
+    pub fn unverified_peers(&self) -> Vec<UnverifiedPeer> {
+        self.peer_mismatches.incoming()
     }
 
     /// The options that the context was made from.
@@ -196,16 +212,16 @@ impl Context {
     /// A session for a connection that was accepted.
     ///
     /// `names` are the hosts and addresses that the client may be: its certificate must have one of
-    /// them where `clientHostnameVerification` asks for it. Give the peer's address, and between
-    /// servers the hosts of the configuration.
+    /// them where `clientHostnameVerification` asks for it. Give the members' hosts for a quorum
+    /// connection, and always the peer's address last.
     ///
     /// # Panics
     /// If the context was made for [`Side::Client`].
     pub fn accept(&self, mode: PortMode, names: &[&str]) -> Session {
         let current = self.current();
         let configs = current.configurations.server.clone().expect("a context for accepting");
-        let names = expected_names(self.options.verifies_client_hostname, names);
-        Session::accept(configs, current.trust.clone(), mode, names)
+        let validator = current.validators[Role::Client as usize].clone();
+        self.expect_names(Session::accept(configs, validator, mode), Role::Client, names)
     }
 
     /// A session for a connection that was dialled.
@@ -222,113 +238,25 @@ impl Context {
         // Addresses are not sent, and neither are names that DNS does not allow.
         let host =
             host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
-        let session = Session::dial(
-            config,
-            host,
-            expected_names(self.options.verifies_server_hostname, names),
-        );
-        match expected_names(
-            self.options.family == Family::Quorum && !self.options.verifies_server_hostname,
-            names,
-        ) {
-            Some(names) => session.with_mismatch_report(names, Arc::clone(&self.peer_mismatches)),
-            None => session,
-        }
+        self.expect_names(Session::dial(config, host), Role::Server, names)
+    }
+
+    /// Sets up hostname verification for a peer in this role.
+    fn expect_names(&self, session: Session, peer: Role, names: &[&str]) -> Session {
+        let is_reported = self.options.family == Family::Quorum
+            && self.side != Side::Server
+            && self.options.reports_hostname(peer);
+        let on_mismatch = match peer {
+            _ if self.options.verifies_hostname(peer) => OnMismatch::Reject,
+            _ if !is_reported => return session,
+            Role::Server => OnMismatch::ReportOutgoing(Arc::clone(&self.peer_mismatches)),
+            Role::Client => OnMismatch::ReportIncoming(Arc::clone(&self.peer_mismatches)),
+        };
+        session.with_names(names.iter().map(|&name| name.to_owned()).collect(), on_mismatch)
     }
 
     fn current(&self) -> Arc<Current> {
         unpoisoned(self.current.read()).clone()
-    }
-}
-
-fn expected_names(is_checked: bool, names: &[&str]) -> Option<Vec<String>> {
-    is_checked.then(|| names.iter().map(|&name| name.to_owned()).collect())
-}
-
-impl Stores {
-    fn open(options: &Options, side: Side, now: i64) -> Result<Self, OptionError> {
-        let files = |store: &Option<StoreFile>| store.iter().flat_map(StoreFile::files).collect();
-        let keys =
-            WatchedFiles::open(files(&options.key_store), || Keys::read(options, side, now))?;
-        if side != Side::Client && keys.value.is_none() {
-            return Err(options.error("keyStore.location", Cause::Missing));
-        }
-        let anchors =
-            WatchedFiles::open(files(&options.trust_store), || TrustAnchors::read(options, side))?;
-        let needs_trust = match options.client_auth {
-            ClientAuth::Need => true,
-            // The port for metrics asks for certificates by default, and its identities count for
-            // nothing.
-            ClientAuth::Want => options.family != Family::Metrics,
-            ClientAuth::None => false,
-        };
-        if options.trust_store.is_none() && side != Side::Client && needs_trust {
-            return Err(options.error("trustStore.location", Cause::Missing));
-        }
-        let revocations =
-            WatchedFiles::open(Vec::from_iter(options.revocation_lists.clone()), || {
-                Revocations::read(options, anchors.value.as_deref())
-            })?;
-        Ok(Self { keys, anchors, revocations })
-    }
-
-    fn refresh(&mut self, options: &Options, side: Side, now: i64) -> [Reload; 3] {
-        let keys = self.keys.refresh(|old| {
-            let new = Keys::read(options, side, now)?;
-            let validity_error =
-                |keys: &Option<Keys>| keys.as_ref().and_then(|keys| keys.validity_error(side, now));
-            // An issuer whose clock is ahead delivers a certificate that peers would still refuse.
-            match (validity_error(old), validity_error(&new)) {
-                (None, Some(error)) => Err(error),
-                _ => Ok(new),
-            }
-        });
-        let anchors = self.anchors.refresh(|_| TrustAnchors::read(options, side));
-        let revocations =
-            self.revocations.refresh(|_| Revocations::read(options, self.anchors.value.as_deref()));
-        [keys, anchors, revocations]
-    }
-
-    fn problems(&self) -> Vec<OptionError> {
-        let problems = [&self.keys.problem, &self.anchors.problem, &self.revocations.problem];
-        problems.into_iter().flatten().cloned().collect()
-    }
-
-    fn choice(&self, side: Side, now: i64) -> KeyIndices {
-        self.keys.value.as_ref().map(|keys| keys.choose(side, now)).unwrap_or_default()
-    }
-
-    fn current(&self, options: &Options, side: Side, now: i64) -> Result<Current, OptionError> {
-        let (keys, choice) = (self.keys.value.as_ref(), self.choice(side, now));
-        let revocations = self.revocations.value.clone();
-        let trust = self
-            .anchors
-            .value
-            .clone()
-            .map(|anchors| Arc::new(ChainValidator { anchors, revocations }));
-        let mut remarks = keys.map(|keys| keys.remarks(side, now)).unwrap_or_default();
-        remarks.extend(trust.iter().flat_map(|trust| trust.anchors.remarks.clone()));
-        // The AdminServer shares its options with the links between servers, which use the lists.
-        if options.revocation_lists.is_some()
-            && side == Side::Server
-            && options.family != Family::Quorum
-            && (trust.is_none() || options.client_auth == ClientAuth::None)
-        {
-            remarks.push(format!(
-                "{}revocationList.location has no effect, since clients are not asked for \
-                 certificates",
-                options.family.prefix()
-            ));
-        }
-        let [to_clients, to_servers] =
-            choice.map(|index| keys.zip(index).map(|(keys, index)| keys.certified(index)));
-        Ok(Current {
-            configurations: Configurations::new(options, side, to_clients, to_servers, &trust)?,
-            own: keys.map(|keys| keys.chains(choice)).unwrap_or_default(),
-            trust,
-            choice,
-            remarks,
-        })
     }
 }
 

@@ -5,7 +5,9 @@ use crate::context::Side;
 use crate::error::{Cause, OptionError};
 use crate::options::{Options, StoreFile};
 use crate::refusal::is_supported_signature;
+use crate::role::Role;
 use crate::schemes::{self, LocalSigningKey};
+use crate::self_check::Chains;
 use oxkeeper_keystore::{Certificate, KeyEntry, Usage, algorithm_name};
 use oxkeeper_x509::{self as x509, KeyKind, PrivateKey};
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -36,9 +38,12 @@ struct Entry {
 }
 
 impl Keys {
-    /// Returns `None` if the options name no key store.
-    pub fn read(options: &Options, side: Side, now: i64) -> Result<Option<Self>, OptionError> {
-        let Some(store) = options.key_store.clone() else { return Ok(None) };
+    pub fn read(
+        store: &StoreFile,
+        options: &Options,
+        side: Side,
+        now: i64,
+    ) -> Result<Self, OptionError> {
         let (mut entries, mut remarks, mut first_error) = (Vec::new(), Vec::new(), None);
         for entry in store.read_keys(&mut remarks)? {
             match load(&entry) {
@@ -53,17 +58,17 @@ impl Keys {
         if entries.is_empty() {
             return Err(first_error.unwrap_or_else(|| store.error(Cause::NoKey)));
         }
-        let keys = Self { store, entries, remarks };
+        let keys = Self { store: store.clone(), entries, remarks };
         if let [Some(index), _] = keys.choose(side, now) {
             check_suites(options, &keys.entries[index].key)?;
         }
-        Ok(Some(keys))
+        Ok(keys)
     }
 
     /// Chooses the first key that suits best, as in Java: the purpose of its certificate counts
     /// more than the dates. If none is valid, it is the next to begin or else the last to end.
     pub fn choose(&self, side: Side, now: i64) -> KeyIndices {
-        [(Side::Client, SERVER_AUTH), (Side::Server, CLIENT_AUTH)].map(|(other, purpose)| {
+        Role::ALL.map(|role| {
             let rank = |index: &usize| {
                 let entry = &self.entries[*index];
                 let dates = match entry.validity_error(now) {
@@ -71,9 +76,9 @@ impl Keys {
                     Some(Cause::NotYetValid(start)) => (1, start),
                     Some(_) => (2, -entry.chain[0].not_after()),
                 };
-                (!entry.suits(purpose), dates)
+                (!entry.suits(role.purpose()), dates)
             };
-            (0..self.entries.len()).min_by_key(rank).filter(|_| side != other)
+            (0..self.entries.len()).min_by_key(rank).filter(|_| side.has(role))
         })
     }
 
@@ -91,11 +96,12 @@ impl Keys {
         CertifiedKey::new(chain, key.clone())
     }
 
-    pub fn chains(&self, choice: KeyIndices) -> Vec<Vec<Certificate>> {
-        let mut chains: Vec<_> =
-            choice.into_iter().flatten().map(|index| self.entries[index].chain.clone()).collect();
-        chains.dedup();
-        chains
+    pub fn chain(&self, index: usize) -> Vec<Certificate> {
+        self.entries[index].chain.clone()
+    }
+
+    pub fn chains(&self, side: Side, now: i64) -> Chains {
+        self.choose(side, now).map(|index| index.map(|index| self.chain(index)).unwrap_or_default())
     }
 
     /// What is odd about the store and the chosen keys, as lines for the log.

@@ -1,6 +1,8 @@
 //! Parses and validates the options `ssl.*` and `ssl.quorum.*`.
 
+use crate::context::Side;
 use crate::error::{Cause, OptionError};
+use crate::role::Role;
 use crate::suites;
 use oxkeeper_keystore::StoreType;
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
@@ -68,16 +70,21 @@ pub(crate) struct StoreFile {
 #[derive(Clone, Debug)]
 pub struct Options {
     pub(crate) family: Family,
-    pub(crate) key_store: Option<StoreFile>,
-    pub(crate) trust_store: Option<StoreFile>,
+    key_store: Option<StoreFile>,
+    /// Replaces `key_store` for outgoing connections.
+    client_key_store: Option<StoreFile>,
+    trust_store: Option<StoreFile>,
+    /// Replaces `trust_store` for incoming connections.
+    server_trust_store: Option<StoreFile>,
     pub(crate) revocation_lists: Option<PathBuf>,
     pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
     pub(crate) suites: Vec<SupportedCipherSuite>,
     pub(crate) client_auth: ClientAuth,
-    pub(crate) verifies_server_hostname: bool,
-    pub(crate) verifies_client_hostname: bool,
-    /// Whether certificates of other hosts are reported: `hostnameVerification` is not false.
-    pub(crate) reports_hostname_mismatches: bool,
+    pub(crate) has_outgoing_tls: bool,
+    verifies_server_hostname: bool,
+    verifies_client_hostname: bool,
+    /// By the peer's role, whether hostname verification is not explicitly disabled.
+    reports_hostnames: [bool; 2],
     detection_timeout_ms: u64,
     remarks: Vec<String>,
 }
@@ -225,8 +232,13 @@ impl Options {
                           keyStore.location and trustStore.location";
             return Err(texts.error("context.supplier.class", Cause::Unsupported(remedy)));
         }
-        if texts.get("keyStore.keyLocation").is_some() && texts.get("keyStore.location").is_none() {
-            return Err(texts.error("keyStore.location", Cause::Missing));
+        for store in ["keyStore", "client.keyStore"] {
+            let location = format!("{store}.location");
+            if texts.get(&format!("{store}.keyLocation")).is_some()
+                && texts.get(&location).is_none()
+            {
+                return Err(texts.error(&location, Cause::Missing));
+            }
         }
         let mut remarks = Vec::new();
         if texts.is_true("allowReverseDnsLookup", false)? {
@@ -247,6 +259,9 @@ impl Options {
             };
         let checks_names =
             texts.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
+        let reports_servers = texts.is_true("hostnameVerification", true)?;
+        let reports_clients =
+            reports_servers && texts.is_true("clientHostnameVerification", true)?;
         let versions = texts.versions(family, &mut remarks)?;
         let detection_timeout_ms = texts
             .get("handshakeDetectionTimeoutMillis")
@@ -255,7 +270,9 @@ impl Options {
         Ok(Self {
             family,
             key_store: texts.store("keyStore")?,
+            client_key_store: texts.store("client.keyStore")?,
             trust_store: texts.store("trustStore")?,
+            server_trust_store: texts.store("server.trustStore")?,
             revocation_lists: texts.get("revocationList.location").map(PathBuf::from),
             suites: texts.suites(&versions, &mut remarks)?,
             versions,
@@ -264,7 +281,8 @@ impl Options {
             verifies_client_hostname: texts
                 .is_true("clientHostnameVerification", family == Family::Quorum)?
                 && checks_names,
-            reports_hostname_mismatches: texts.is_true("hostnameVerification", true)?,
+            reports_hostnames: [reports_servers, reports_clients],
+            has_outgoing_tls: true,
             detection_timeout_ms: detection_timeout_ms.unwrap_or(5000),
             remarks,
         })
@@ -281,6 +299,12 @@ impl Options {
     #[must_use]
     pub fn without_client_hostname_verification(self) -> Self {
         Self { verifies_client_hostname: false, ..self }
+    }
+
+    /// Sets whether a member connects with TLS. With `portUnification` alone, it only accepts TLS.
+    #[must_use]
+    pub fn with_outgoing_tls(self, has_outgoing_tls: bool) -> Self {
+        Self { has_outgoing_tls, ..self }
     }
 
     /// Whether a client's certificate must name its address.
@@ -302,6 +326,41 @@ impl Options {
     /// one.
     pub fn detection_timeout_ms(&self) -> u64 {
         self.detection_timeout_ms
+    }
+
+    /// Whether the certificate of a peer in this role must name its host.
+    pub(crate) fn verifies_hostname(&self, peer: Role) -> bool {
+        match peer {
+            Role::Server => self.verifies_server_hostname,
+            Role::Client => self.verifies_client_hostname,
+        }
+    }
+
+    /// Whether a certificate in this role is reported if it does not name its host.
+    pub(crate) fn reports_hostname(&self, role: Role) -> bool {
+        self.reports_hostnames[role as usize]
+    }
+
+    /// Returns the key stores of a context, each with the roles that it serves.
+    pub(crate) fn key_stores(&self, side: Side) -> Vec<(Option<&StoreFile>, Side)> {
+        let common = self.key_store.as_ref();
+        match (self.client_key_store.as_ref(), side) {
+            (None, _) | (_, Side::Server) => vec![(common, side)],
+            (client, Side::Client) => vec![(client, side)],
+            (client, Side::Both) => vec![(common, Side::Server), (client, Side::Client)],
+        }
+    }
+
+    /// Returns the trust stores of a context, each with the roles that it serves.
+    pub(crate) fn trust_stores(&self, side: Side) -> Vec<(Option<&StoreFile>, Side)> {
+        let common = self.trust_store.as_ref();
+        match (self.server_trust_store.as_ref(), side) {
+            (None, _) | (_, Side::Client) => vec![(common, side)],
+            (server, Side::Server) if self.family == Family::Client => vec![(server, side)],
+            // As in ZooKeeper, the AdminServer and the metrics port have no per-role stores.
+            (_, Side::Server) => vec![(common, side)],
+            (server, Side::Both) => vec![(common, Side::Client), (server, Side::Server)],
+        }
     }
 
     /// Returns an error of the option with this name, which is given without the prefix.

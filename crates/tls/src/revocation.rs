@@ -88,7 +88,7 @@ impl Revocations {
     /// Returns `None` if the options name no file.
     pub fn read(
         options: &Options,
-        anchors: Option<&TrustAnchors>,
+        anchors: &[&TrustAnchors],
     ) -> Result<Option<Arc<Self>>, OptionError> {
         let Some(file) = options.revocation_lists.clone() else { return Ok(None) };
         let failed = |cause| OptionError {
@@ -104,7 +104,7 @@ impl Revocations {
             }
             let list = List { content, signer: OnceLock::new() };
             // The list of an intermediate authority is checked when a peer sends its certificate.
-            let trusted = anchors.into_iter().flat_map(TrustAnchors::certificates);
+            let trusted = anchors.iter().copied().flat_map(TrustAnchors::certificates);
             let mut named = trusted.filter(|it| list.content.has_issuer(&it.x509)).peekable();
             if named.peek().is_some() && !named.any(|issuer| list.is_by(issuer)) {
                 return Err(unusable(OTHER_SIGNER));

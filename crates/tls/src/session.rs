@@ -1,12 +1,11 @@
 //! The TLS state machine of one connection, without I/O. It consumes received bytes, and produces
 //! plaintext and bytes to send.
 
-use crate::context::HostnameMismatches;
 use crate::detect::{FirstBytes, first_bytes};
+use crate::hostnames::OnMismatch;
 use crate::lifetime::{Date, now};
 use crate::records::{Keys, Records};
 use crate::trust::ChainValidator;
-use oxkeeper_base::unpoisoned;
 use oxkeeper_keystore::Certificate;
 use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::pki_types::ServerName;
@@ -178,8 +177,7 @@ pub struct Session {
     waiting: Vec<u8>,
     /// Hosts of which the peer's certificate must name one.
     names: Option<Vec<String>>,
-    /// Set if a certificate without these names is noted there instead of being refused.
-    mismatches: Option<Arc<HostnameMismatches>>,
+    on_mismatch: OnMismatch,
     /// Set until a server has answered the client's first message.
     second_try: Option<SecondTry>,
     /// Set on a server, for the certificates of resumed sessions.
@@ -191,7 +189,6 @@ impl Session {
         configs: Arc<[Arc<ServerConfig>]>,
         trust: Option<Arc<ChainValidator>>,
         mode: PortMode,
-        names: Option<Vec<String>>,
     ) -> Self {
         Self {
             machine: Box::new(Machine::server(Arc::clone(&configs[0]))),
@@ -200,16 +197,12 @@ impl Session {
             phase: Phase::Detecting,
             mode,
             waiting: Vec::new(),
-            names,
-            mismatches: None,
+            names: None,
+            on_mismatch: OnMismatch::Reject,
         }
     }
 
-    pub(crate) fn dial(
-        config: Arc<ClientConfig>,
-        host: ServerName<'static>,
-        names: Option<Vec<String>>,
-    ) -> Self {
+    pub(crate) fn dial(config: Arc<ClientConfig>, host: ServerName<'static>) -> Self {
         let client = UnbufferedClientConnection::new(config, host)
             .expect("a configuration without limits on sizes");
         Self {
@@ -219,17 +212,13 @@ impl Session {
             phase: Phase::Handshake,
             mode: PortMode::Tls,
             waiting: Vec::new(),
-            names,
-            mismatches: None,
+            names: None,
+            on_mismatch: OnMismatch::Reject,
         }
     }
 
-    pub(crate) fn with_mismatch_report(
-        self,
-        names: Vec<String>,
-        mismatches: Arc<HostnameMismatches>,
-    ) -> Self {
-        Self { names: Some(names), mismatches: Some(mismatches), ..self }
+    pub(crate) fn with_names(self, names: Vec<String>, on_mismatch: OnMismatch) -> Self {
+        Self { names: Some(names), on_mismatch, ..self }
     }
 
     /// How far the session is.
@@ -424,7 +413,7 @@ impl Session {
     }
 
     /// Checks what rustls does not: host names, and the dates of a resumed session's certificate.
-    fn check_peer(&self) -> Result<(), SessionError> {
+    fn check_peer(&mut self) -> Result<(), SessionError> {
         let Some(peer) = self.presented() else { return Ok(()) };
         if !(peer.not_before()..=peer.not_after()).contains(&now())
             && self.trust.as_ref().is_some_and(|trust| !trust.has(&peer))
@@ -432,21 +421,11 @@ impl Session {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
         let Some(names) = &self.names else { return Ok(()) };
-        let fits = names.iter().any(|name| peer.matches_host(name));
-        let Some(mismatches) = &self.mismatches else {
-            return if fits {
-                Ok(())
-            } else {
-                Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() })
-            };
-        };
-        let mut mismatches = unpoisoned(mismatches.lock());
-        match names.first() {
-            Some(host) if fits => mismatches.remove(host),
-            Some(host) => mismatches.insert(host.clone(), peer.subject()),
-            None => None,
-        };
-        Ok(())
+        if self.on_mismatch.admit(&peer, names) {
+            Ok(())
+        } else {
+            Err(SessionError::OtherHost { subject: peer.subject(), wanted: names.clone() })
+        }
     }
 
     fn write(

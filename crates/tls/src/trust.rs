@@ -5,7 +5,7 @@ use crate::context::Side;
 use crate::error::{Cause, OptionError, SUPPORTED_KEYS_HINT};
 use crate::key_selection::Purpose;
 use crate::lifetime::{CredentialKind, ValidityPeriod};
-use crate::options::Options;
+use crate::options::StoreFile;
 use crate::refusal::{Refusal, is_supported_signature};
 use crate::revocation::Revocations;
 use crate::schemes;
@@ -66,9 +66,9 @@ pub(crate) struct TrustAnchors {
 impl TrustAnchors {
     /// Reads the trust store. Without one, whoever dials trusts the system's CAs, and a server
     /// trusts nobody.
-    pub fn read(options: &Options, side: Side) -> Result<Option<Arc<Self>>, OptionError> {
+    pub fn read(store: Option<&StoreFile>, side: Side) -> Result<Option<Arc<Self>>, OptionError> {
         let mut anchors = Self::default();
-        let Some(store) = &options.trust_store else {
+        let Some(store) = store else {
             if side == Side::Server {
                 return Ok(None);
             }
@@ -116,6 +116,9 @@ impl TrustAnchors {
         self.all.iter().find(|anchor| anchor.certificate.fields.der() == certificate.der())
     }
 }
+
+/// The validators for the chains of servers and of clients.
+pub(crate) type Validators = [Option<Arc<ChainValidator>>; 2];
 
 /// Everything that decides on a peer's chain.
 pub(crate) struct ChainValidator {

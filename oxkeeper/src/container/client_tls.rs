@@ -6,13 +6,16 @@ use std::path::Path;
 
 const SECURE: &str = "zookeeper.client.secure";
 const KEY_STORE: &str = "zookeeper.ssl.keyStore.";
+const CLIENT_KEY_STORE: &str = "zookeeper.ssl.client.keyStore.";
 const TRUST_STORE: &str = "zookeeper.ssl.trustStore.";
 
 /// Returns the server's key store and trust store as client properties, in the form `name=value`.
 pub fn store_properties(partial_config: &PartialConfig) -> Vec<String> {
     let properties = || partial_config.properties.0.iter();
     let mut stores: Vec<String> = properties()
-        .filter(|(name, _)| name.starts_with(KEY_STORE) || name.starts_with(TRUST_STORE))
+        .filter(|(name, _)| {
+            [KEY_STORE, CLIENT_KEY_STORE, TRUST_STORE].iter().any(|store| name.starts_with(store))
+        })
         .map(|(name, value)| format!("{name}={value}"))
         .collect();
     // With `ssl.clientAuth=none` the server has no trust store, but its Secret usually has the CA.

@@ -80,7 +80,10 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         usages: limits::usages(dispatcher, audience, now.mono_ms),
         fsyncs: observations.fsyncs(config, now.mono_ms),
         clock: observations.clock(now),
-        certificates: super::certificates::active_certificates(),
+        certificates: super::certificates::active_certificates(status.is_serving()),
+        unverified_peers: tls::quorum_context()
+            .map(|context| context.unverified_peers())
+            .unwrap_or_default(),
         unenforced_security: config.security.unenforced.clone(),
         sasl_without_jaas: observations.sasl_without_jaas(),
         keeper_znodes,

@@ -64,7 +64,8 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
         if let Some(suppressed) = OTHER_STORES.allow() {
             warn!(
                 "The AdminServer rejected x509 authentication. To enable it, set \
-                 ssl.trustStore.location and ssl.quorum.trustStore.location to the same file; if \
+                 ssl.trustStore.location (or ssl.server.trustStore.location, if set) and \
+                 ssl.quorum.trustStore.location to the same file; if \
                  ssl.revocationList.location is set, ssl.quorum.revocationList.location must \
                  match it too{suppressed}"
             );
@@ -79,7 +80,8 @@ pub fn shares_client_trust_store(config: &ServerConfig) -> bool {
     let texts = &config.security.tls.0;
     let of_servers = texts.get("ssl.quorum.trustStore.location");
     let lists = texts.get("ssl.revocationList.location").filter(|file| !file.is_empty());
+    let of_clients = texts.get("ssl.server.trustStore.location").filter(|file| !file.is_empty());
     of_servers.is_some()
-        && of_servers == texts.get("ssl.trustStore.location")
+        && of_servers == of_clients.or(texts.get("ssl.trustStore.location"))
         && (lists.is_none() || lists == texts.get("ssl.quorum.revocationList.location"))
 }

@@ -45,7 +45,7 @@ impl LinkSecurity {
 
 /// TLS on the links.
 pub struct LinkTls {
-    context: Arc<Context>,
+    pub context: Arc<Context>,
     /// Whether connections that we make use it.
     pub is_used_outbound: bool,
     /// What our ports take.
@@ -55,11 +55,14 @@ pub struct LinkTls {
 }
 
 impl LinkTls {
-    fn open(config: &ServerConfig, options: LinkTlsOptions) -> Result<Option<Self>, Failure> {
+    /// Reads the stores. Returns `None` if the ports accept only plaintext.
+    pub fn open(config: &ServerConfig, options: LinkTlsOptions) -> Result<Option<Self>, Failure> {
         if !options.ssl_quorum && !options.port_unification {
             return Ok(None);
         }
-        let context = tls::open(tls::options(config, Family::Quorum)?, Side::Both)?;
+        let tls_options =
+            tls::options(config, Family::Quorum)?.with_outgoing_tls(options.ssl_quorum);
+        let context = tls::open(tls_options, Side::Both)?;
         // A wildcard does not tell by which name the others dial this member. They report its
         // certificate instead.
         for own in config

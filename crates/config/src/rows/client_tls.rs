@@ -74,6 +74,60 @@ options! {
         status: Supported(ByTls),
     }
 
+    /// Replaces `ssl.keyStore.location` in the tools and other clients.
+    "ssl.client.keyStore.location" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// A PEM file with the private key of the client key store. (Oxkeeper only.)
+    "ssl.client.keyStore.keyLocation" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The password of the client key store.
+    "ssl.client.keyStore.password" => {
+        scope: FileOrProperty, kind: Secret,
+        status: Supported(ByTls),
+    }
+
+    /// A file that contains the password of the client key store.
+    "ssl.client.keyStore.passwordPath" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The format of the client key store.
+    "ssl.client.keyStore.type" => {
+        scope: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// Replaces `ssl.trustStore.location` for verifying clients.
+    "ssl.server.trustStore.location" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The password of the server trust store.
+    "ssl.server.trustStore.password" => {
+        scope: FileOrProperty, kind: Secret,
+        status: Supported(ByTls),
+    }
+
+    /// A file that contains the password of the server trust store.
+    "ssl.server.trustStore.passwordPath" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The format of the server trust store.
+    "ssl.server.trustStore.type" => {
+        scope: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
     /// A CRL file for client certificates, reloaded when it changes. (Oxkeeper only.)
     "ssl.revocationList.location" => {
         scope: FileOrProperty, kind: Path, secure_when: Present,

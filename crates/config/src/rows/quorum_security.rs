@@ -77,6 +77,60 @@ options! {
         status: Supported(ByTls),
     }
 
+    /// Replaces `ssl.quorum.keyStore.location` for outgoing connections.
+    "ssl.quorum.client.keyStore.location" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// A PEM file with the private key of the client key store. (Oxkeeper only.)
+    "ssl.quorum.client.keyStore.keyLocation" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The password of the client key store.
+    "ssl.quorum.client.keyStore.password" => {
+        scope: FileOrProperty, kind: Secret,
+        status: Supported(ByTls),
+    }
+
+    /// A file that contains the password of the client key store.
+    "ssl.quorum.client.keyStore.passwordPath" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The format of the client key store.
+    "ssl.quorum.client.keyStore.type" => {
+        scope: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
+    /// Replaces `ssl.quorum.trustStore.location` for verifying incoming quorum connections.
+    "ssl.quorum.server.trustStore.location" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The password of the server trust store.
+    "ssl.quorum.server.trustStore.password" => {
+        scope: FileOrProperty, kind: Secret,
+        status: Supported(ByTls),
+    }
+
+    /// A file that contains the password of the server trust store.
+    "ssl.quorum.server.trustStore.passwordPath" => {
+        scope: FileOrProperty, kind: Path,
+        status: Supported(ByTls),
+    }
+
+    /// The format of the server trust store.
+    "ssl.quorum.server.trustStore.type" => {
+        scope: FileOrProperty, kind: Text,
+        status: Supported(ByTls),
+    }
+
     /// A CRL file for server certificates, reloaded when it changes. (Oxkeeper only.)
     "ssl.quorum.revocationList.location" => {
         scope: FileOrProperty, kind: Path, secure_when: Present,

@@ -7,6 +7,7 @@ mod joining;
 mod lag;
 mod limits;
 mod membership;
+mod unverified_peers;
 mod versions;
 
 use super::facts::{
@@ -164,6 +165,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
             .iter()
             .filter_map(|mismatch| hostname_mismatch(mismatch, facts.ensemble.as_ref()?)),
     );
+    drafts.extend(unverified_peers::finding(facts));
     drafts.extend(facts.unenforced_security.iter().map(|requested| {
         DraftFinding::new(
             Kind::UnenforcedSecurity,
@@ -724,6 +726,7 @@ mod tests {
             clock: ClockFacts::default(),
             certificates: Vec::new(),
             hostname_mismatches: Vec::new(),
+            unverified_peers: Vec::new(),
             unenforced_security: Vec::new(),
             sasl_without_jaas: 0,
             keeper_znodes: Vec::new(),

@@ -28,7 +28,7 @@ pub struct CertificateStatus {
     pub purpose: &'static str,
     /// The dates of what is in use.
     pub lifetimes: Vec<ValidityPeriod>,
-    /// Why files cannot be used at present.
+    /// Why files cannot be used at present, or why peers would reject the active certificate.
     pub problems: Vec<OptionError>,
 }
 
@@ -126,7 +126,22 @@ fn check_validity(
 }
 
 fn file_finding(problem: &OptionError) -> CertificateFinding {
+    if let Cause::ActiveRejected { subject, .. } = &problem.cause {
+        return CertificateFinding {
+            severity: Severity::Warning,
+            subject: format!("{} {subject}", problem.option),
+            message: format!("the active quorum certificate fails verification ({problem})"),
+            remedy: "correct the key store, trust store or CRLs before the next election; changed \
+                     files are reloaded without a restart",
+        };
+    }
+
     let (severity, remedy) = match problem.cause {
+        Cause::Rejected { .. } => (
+            Severity::Warning,
+            "reissue the certificate, or add its CA to the trust stores of all members; the server \
+             retries every few seconds. Do not restart it, because it would load the new file",
+        ),
         Cause::NotYetValid(_) => {
             (Severity::Note, "it is loaded automatically when it becomes valid")
         }

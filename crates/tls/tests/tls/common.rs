@@ -42,7 +42,7 @@ pub fn exchange(
 /// Makes a whole handshake, and returns why one side has refused it.
 pub fn handshake(server: &Context, client: &Context) -> Result<(), String> {
     let (mut accepted, mut dialled) =
-        (server.accept(PortMode::Tls, &[]), client.dial(&["localhost"]));
+        (server.accept(PortMode::Tls, &["localhost"]), client.dial(&["localhost"]));
     exchange(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
     assert_eq!((accepted.phase(), dialled.phase()), (Phase::Open, Phase::Open));
     Ok(())

@@ -3,6 +3,7 @@
 mod chains;
 mod common;
 mod options;
+mod quorum;
 mod renewal;
 mod revocation;
 mod sessions;

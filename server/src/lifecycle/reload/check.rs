@@ -6,7 +6,7 @@
 //! Both messages are JSON, and later releases may only add fields.
 
 use super::launch_context::{CHECK_FLAG, Executable, exec_refusal};
-use super::{Refusal, SignalRequests, ensemble, handoff, ports};
+use super::{Refusal, SignalRequests, certificates, ensemble, handoff, ports};
 use crate::operator::ports::ADMIN;
 use crate::preflight::{self, Finding};
 use oxkeeper_config::args::Request;
@@ -55,6 +55,7 @@ pub fn build_input(
         "fixed": immutable_settings(config),
         "ports": bound_ports.collect::<Vec<_>>(),
         "election_ports": election,
+        "quorum_chains": certificates::active_chains(),
     })
 }
 
@@ -254,6 +255,7 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
             Finding::Warning(_) | Finding::Passed(_) => {}
         }
     }
+    certificates::check(config, &check_input["quorum_chains"])?;
     let mut wanted = ports::configured_ports(config);
     wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
     bound_ports.extend(ensemble::bound_election_ports(check_input));

@@ -12,6 +12,7 @@
 //! | `control_socket` | the control socket of `oxkeeper reload` |
 //! | `check` | the pre-reload check, which runs the new binary as a child |
 //! | `ensemble` | additional checks for ensemble members |
+//! | `certificates` | the check of renewed quorum certificates |
 //! | `pause` | the estimate of how long clients will wait |
 //! | `export` | the steps before the exec |
 //! | `handoff` | the process-level state that is passed on |
@@ -20,6 +21,7 @@
 //! | `ports` | reuse of listening sockets |
 //! | `revalidation` | revalidation of authenticated connections |
 
+mod certificates;
 mod check;
 mod control_socket;
 mod deadlines;

@@ -52,6 +52,14 @@ impl TestCertificate {
         Self::new(name, Some(self), false, LONG_VALIDITY)
     }
 
+    /// Issues a certificate whose fields differ from the defaults.
+    pub fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Self {
+        let mut issued = self.issue(name);
+        change(&mut issued.fields);
+        issued.certificate = issued.fields.signed_by(&issued.key, &self.as_issuer()).unwrap();
+        issued
+    }
+
     fn as_issuer(&self) -> Issuer<'_, &KeyPair> {
         Issuer::from_params(&self.fields, &self.key)
     }

@@ -1,0 +1,134 @@
+//! Verifies a member's own certificates as its peers would.
+//!
+//! Established quorum connections outlive a renewal, so a faulty certificate would otherwise go
+//! unnoticed until the next election. The check assumes that peers have this member's trust stores,
+//! CRLs and options.
+
+use crate::context::Side;
+use crate::error::Cause;
+use crate::hostnames::matches_any;
+use crate::options::{ClientAuth, Family, Options};
+use crate::refusal::Refusal;
+use crate::role::Role;
+use crate::session::SessionError;
+use crate::trust::Validators;
+use oxkeeper_keystore::Certificate;
+use rustls::pki_types::CertificateDer;
+use rustls::{CertificateError, Error};
+
+/// The chains that are presented as a server and as a client. An unused role has an empty one.
+pub type Chains = [Vec<Certificate>; 2];
+
+pub(crate) struct SelfCheck<'a> {
+    pub options: &'a Options,
+    pub side: Side,
+    pub validators: &'a Validators,
+    pub now: i64,
+}
+
+/// A chain that failed the check.
+pub(crate) struct Rejection {
+    subject: String,
+    error: SessionError,
+}
+
+impl SelfCheck<'_> {
+    /// Verifies the path, revocation status and key usage of each chain that peers verify.
+    pub fn verify(&self, chains: &Chains) -> Result<(), Rejection> {
+        for role in self.verified_roles() {
+            let chain = &chains[role as usize];
+            let Some((leaf, issuers)) = chain.split_first() else { continue };
+            let Some(validator) = &self.validators[role as usize] else { continue };
+
+            let issuers: Vec<CertificateDer<'_>> =
+                issuers.iter().map(|issuer| issuer.der().into()).collect();
+            if let Err(error) =
+                validator.check(&leaf.der().into(), &issuers, self.now, role.purpose())
+            {
+                return Err(Rejection {
+                    subject: leaf.subject(),
+                    error: SessionError::Protocol(error),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if peers accept the `active` chains, but would reject the `new` ones. `own_hosts` has
+    /// the names of each of this member's addresses.
+    pub fn verify_replacement(
+        &self,
+        active: &Chains,
+        new: &Chains,
+        own_hosts: &[Vec<String>],
+    ) -> Result<(), Cause> {
+        // Either nothing works that could be kept, or the peers have other trust stores.
+        if active.iter().all(Vec::is_empty) || self.verify(active).is_err() {
+            return Ok(());
+        }
+
+        let result = self.verify(new).and_then(|()| self.verify_hosts(active, new, own_hosts));
+        result.map_err(|Rejection { subject, error }| Cause::Rejected {
+            subject,
+            reason: error.to_string(),
+        })
+    }
+
+    /// Fails if a new certificate lacks a host that the active one has, and peers verify it.
+    fn verify_hosts(
+        &self,
+        active: &Chains,
+        new: &Chains,
+        own_hosts: &[Vec<String>],
+    ) -> Result<(), Rejection> {
+        for role in self.verified_roles().filter(|role| self.options.verifies_hostname(*role)) {
+            let Some(active) = active[role as usize].first() else { continue };
+            let Some(new) = new[role as usize].first() else { continue };
+
+            let is_lost =
+                |names: &&Vec<String>| matches_any(active, names) && !matches_any(new, names);
+            if let Some(names) = own_hosts.iter().find(is_lost) {
+                let error =
+                    SessionError::OtherHost { subject: new.subject(), wanted: names.clone() };
+                return Err(Rejection { subject: new.subject(), error });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns none outside quorum TLS, because the trust stores of clients are unknown.
+    fn verified_roles(&self) -> impl Iterator<Item = Role> {
+        let is_member = self.options.family == Family::Quorum && self.side == Side::Both;
+        let is_client =
+            self.options.has_outgoing_tls && self.options.client_auth != ClientAuth::None;
+        Role::ALL.into_iter().filter(move |role| is_member && (*role == Role::Server || is_client))
+    }
+}
+
+impl Rejection {
+    /// Describes the rejection of an active chain. `has_passed` is whether its key store has ever
+    /// passed the check. Returns `None` for invalid dates, which have their own health check.
+    pub fn into_active_cause(self, has_passed: bool) -> Option<Cause> {
+        let has_trusted_issuer = match &self.error {
+            SessionError::Protocol(Error::InvalidCertificate(error)) => match error {
+                CertificateError::ExpiredContext { .. }
+                | CertificateError::NotValidYetContext { .. } => return None,
+                CertificateError::Revoked => true,
+                CertificateError::Other(other) => {
+                    matches!(
+                        other.0.downcast_ref(),
+                        Some(Refusal::Purpose(_) | Refusal::NoSignatures)
+                    )
+                }
+                _ => false,
+            },
+            _ => false,
+        };
+
+        Some(Cause::ActiveRejected {
+            subject: self.subject,
+            reason: self.error.to_string(),
+            is_conclusive: has_passed || has_trusted_issuer,
+        })
+    }
+}

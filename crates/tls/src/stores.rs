@@ -1,0 +1,228 @@
+//! The key stores, trust stores and CRLs of a context. Each is reloaded separately, so that a broken
+//! key store does not hold up a revocation.
+
+use crate::configurations::Configurations;
+use crate::context::{Current, Reload, Side};
+use crate::error::{Cause, OptionError};
+use crate::files::WatchedFiles;
+use crate::key_selection::{KeyIndices, Keys};
+use crate::options::{ClientAuth, Family, Options, StoreFile};
+use crate::revocation::Revocations;
+use crate::role::Role;
+use crate::self_check::{Chains, SelfCheck};
+use crate::trust::{ChainValidator, TrustAnchors, Validators};
+use std::sync::Arc;
+
+pub(crate) struct Stores {
+    side: Side,
+    /// At most one per role, as are the trust stores.
+    key_stores: Vec<KeyStore>,
+    trust_stores: Vec<TrustStore>,
+    revocations: WatchedFiles<Option<Arc<Revocations>>>,
+}
+
+struct KeyStore {
+    file: StoreFile,
+    /// The roles in which its certificates are presented.
+    side: Side,
+    keys: WatchedFiles<Keys>,
+    /// Whether it has ever passed the [`SelfCheck`].
+    has_passed: bool,
+}
+
+struct TrustStore {
+    file: Option<StoreFile>,
+    /// Our roles in the handshakes that use it.
+    side: Side,
+    anchors: WatchedFiles<Option<Arc<TrustAnchors>>>,
+}
+
+impl Stores {
+    pub fn open(options: &Options, side: Side, now: i64) -> Result<Self, OptionError> {
+        let mut key_stores = Vec::new();
+        for (file, side) in options.key_stores(side) {
+            if let Some(file) = file {
+                let keys =
+                    WatchedFiles::open(file.files(), || Keys::read(file, options, side, now))?;
+                key_stores.push(KeyStore { file: file.clone(), side, keys, has_passed: false });
+            } else if side.has(Role::Server) {
+                return Err(options.error("keyStore.location", Cause::Missing));
+            }
+        }
+
+        let needs_trust = match options.client_auth {
+            ClientAuth::Need => true,
+            // The metrics port asks for certificates by default, but ignores their identities.
+            ClientAuth::Want => options.family != Family::Metrics,
+            ClientAuth::None => false,
+        };
+        let mut trust_stores = Vec::new();
+        for (file, side) in options.trust_stores(side) {
+            if file.is_none() && side.has(Role::Server) && needs_trust {
+                return Err(options.error("trustStore.location", Cause::Missing));
+            }
+            let files = file.map(StoreFile::files).unwrap_or_default();
+            let anchors = WatchedFiles::open(files, || TrustAnchors::read(file, side))?;
+            trust_stores.push(TrustStore { file: file.cloned(), side, anchors });
+        }
+
+        let files = Vec::from_iter(options.revocation_lists.clone());
+        let revocations =
+            WatchedFiles::open(files, || Revocations::read(options, &anchors(&trust_stores)))?;
+        Ok(Self { side, key_stores, trust_stores, revocations })
+    }
+
+    /// Reads the files that have changed, and returns one outcome for each store.
+    pub fn refresh(
+        &mut self,
+        options: &Options,
+        own_hosts: &[Vec<String>],
+        now: i64,
+    ) -> Vec<Reload> {
+        let mut outcomes = Vec::new();
+        for TrustStore { file, side, anchors } in &mut self.trust_stores {
+            outcomes.push(anchors.refresh(|_| TrustAnchors::read(file.as_ref(), *side)));
+        }
+        outcomes.push(
+            self.revocations.refresh(|_| Revocations::read(options, &anchors(&self.trust_stores))),
+        );
+
+        // Keys come last, because a CA rotation may replace all files at once.
+        let validators = self.validators();
+        let check = SelfCheck { options, side: self.side, validators: &validators, now };
+        for store in &mut self.key_stores {
+            outcomes.push(store.refresh(&check, own_hosts));
+        }
+        outcomes
+    }
+
+    /// Verifies the active certificates. Returns their problems, and those of unusable files.
+    pub fn check(&mut self, options: &Options, now: i64) -> Vec<OptionError> {
+        let validators = self.validators();
+        let check = SelfCheck { options, side: self.side, validators: &validators, now };
+
+        let mut problems = Vec::new();
+        for store in &mut self.key_stores {
+            problems.extend(store.keys.problem.clone());
+            problems.extend(store.check_active(&check));
+        }
+        problems.extend(self.trust_stores.iter().filter_map(|store| store.anchors.problem.clone()));
+        problems.extend(self.revocations.problem.clone());
+        problems
+    }
+
+    /// Fails if peers accept the `active` chains of another context, but would reject ours.
+    pub fn verify_replacement(
+        &self,
+        options: &Options,
+        active: &Chains,
+        own_hosts: &[Vec<String>],
+        now: i64,
+    ) -> Result<(), OptionError> {
+        let validators = self.validators();
+        let check = SelfCheck { options, side: self.side, validators: &validators, now };
+
+        for KeyStore { file, side, keys, .. } in &self.key_stores {
+            let replaced = Role::ALL.map(|role| {
+                if side.has(role) { active[role as usize].clone() } else { Vec::new() }
+            });
+            let new = keys.value.chains(*side, now);
+            check
+                .verify_replacement(&replaced, &new, own_hosts)
+                .map_err(|cause| file.error(cause))?;
+        }
+        Ok(())
+    }
+
+    pub fn choice(&self, now: i64) -> KeyIndices {
+        Role::ALL.map(|role| self.chosen(role, now).map(|(_, index)| index))
+    }
+
+    pub fn current(&self, options: &Options, now: i64) -> Result<Current, OptionError> {
+        let validators = self.validators();
+        let chosen = Role::ALL.map(|role| self.chosen(role, now));
+        let [to_clients, to_servers] =
+            chosen.map(|key| key.map(|(keys, index)| keys.certified(index)));
+
+        Ok(Current {
+            configurations: Configurations::new(options, to_clients, to_servers, &validators)?,
+            own: chosen.map(|key| key.map(|(keys, index)| keys.chain(index)).unwrap_or_default()),
+            validators,
+            choice: self.choice(now),
+            remarks: self.remarks(options, now),
+        })
+    }
+
+    fn chosen(&self, role: Role, now: i64) -> Option<(&Keys, usize)> {
+        self.key_stores.iter().find_map(|store| {
+            let keys = &store.keys.value;
+            Some((keys, keys.choose(store.side, now)[role as usize]?))
+        })
+    }
+
+    fn validators(&self) -> Validators {
+        // A server's chain is verified in the client role, and the reverse.
+        [Role::Client, Role::Server].map(|verifier| {
+            let store = self.trust_stores.iter().find(|store| store.side.has(verifier))?;
+            let anchors = store.anchors.value.clone()?;
+            Some(Arc::new(ChainValidator { anchors, revocations: self.revocations.value.clone() }))
+        })
+    }
+
+    fn remarks(&self, options: &Options, now: i64) -> Vec<String> {
+        let mut remarks = Vec::new();
+        for store in &self.key_stores {
+            remarks.extend(store.keys.value.remarks(store.side, now));
+        }
+        let anchors = anchors(&self.trust_stores);
+        remarks.extend(anchors.iter().flat_map(|anchors| anchors.remarks.clone()));
+
+        // The AdminServer shares its options with the quorum connections, which use the CRLs.
+        if options.revocation_lists.is_some()
+            && self.side == Side::Server
+            && options.family != Family::Quorum
+            && (anchors.is_empty() || options.client_auth == ClientAuth::None)
+        {
+            remarks.push(format!(
+                "{}revocationList.location has no effect, since clients are not asked for \
+                 certificates",
+                options.family.prefix()
+            ));
+        }
+        remarks
+    }
+}
+
+impl KeyStore {
+    fn refresh(&mut self, check: &SelfCheck<'_>, own_hosts: &[Vec<String>]) -> Reload {
+        let side = self.side;
+        let now = check.now;
+        self.keys.refresh(|active| {
+            let new = Keys::read(&self.file, check.options, side, now)?;
+
+            // An issuer whose clock is ahead delivers a certificate that peers would still reject.
+            if active.validity_error(side, now).is_none()
+                && let Some(error) = new.validity_error(side, now)
+            {
+                return Err(error);
+            }
+
+            check
+                .verify_replacement(&active.chains(side, now), &new.chains(side, now), own_hosts)
+                .map_err(|cause| self.file.error(cause))?;
+            Ok(new)
+        })
+    }
+
+    fn check_active(&mut self, check: &SelfCheck<'_>) -> Option<OptionError> {
+        let result = check.verify(&self.keys.value.chains(self.side, check.now));
+        self.has_passed |= result.is_ok();
+
+        let cause = result.err()?.into_active_cause(self.has_passed)?;
+        Some(self.file.error(cause))
+    }
+}
+
+fn anchors(stores: &[TrustStore]) -> Vec<&TrustAnchors> {
+    stores.iter().filter_map(|store| store.anchors.value.as_deref()).collect()
+}

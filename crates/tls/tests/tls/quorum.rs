@@ -1,0 +1,226 @@
+//! Quorum TLS: verification of a member's own certificates, per-role stores and unverified peers.
+
+use crate::common::issued::{Files, TestCertificate};
+use crate::common::{exchange, handshake};
+use oxkeeper_tls::{Cause, Context, Family, Options, PortMode, Reload, Side};
+use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
+use rcgen::SanType;
+
+const CRL: (&str, &str) = ("revocationList.location", "crl");
+const PER_ROLE: [(&str, &str); 2] =
+    [("client.keyStore.location", "client-key"), ("server.trustStore.location", "client-trust")];
+
+/// `more` has options without their prefix.
+fn options(files: &Files, family: Family, more: &[(&str, &str)]) -> Options {
+    let defaults = [("keyStore.location", "key"), ("trustStore.location", "trust")];
+    let lookup = |name: &str| {
+        let name = name.strip_prefix(family.prefix())?;
+        let &(_, value) = more.iter().chain(&defaults).find(|(option, _)| *option == name)?;
+        let is_file = name.ends_with(".location");
+        Some(if is_file { files.path(value).display().to_string() } else { value.to_owned() })
+    };
+    Options::read(family, true, &lookup).unwrap()
+}
+
+fn member(files: &Files, more: &[(&str, &str)]) -> Context {
+    let context = Context::open(options(files, Family::Quorum, more), Side::Both).unwrap();
+    context.set_local_hostnames(vec!["localhost".to_owned()]);
+    context
+}
+
+fn files_of(ca: &TestCertificate) -> Files {
+    let files = Files::new();
+    files.write("trust", &ca.pem());
+    files.write("key", &ca.issue("old").store());
+    files
+}
+
+fn store_for(ca: &TestCertificate, usage: ExtendedKeyUsagePurpose) -> String {
+    ca.issue_with("new", |fields| fields.extended_key_usages = vec![usage]).store()
+}
+
+fn store_for_other_host(ca: &TestCertificate) -> String {
+    let names = vec![SanType::DnsName("other.test".try_into().unwrap())];
+    ca.issue_with("new", |fields| fields.subject_alt_names = names).store()
+}
+
+fn presented(context: &Context) -> String {
+    context.chains()[0][0].subject()
+}
+
+#[test]
+fn working_certificate_is_not_replaced_by_one_that_peers_reject() {
+    let ca = TestCertificate::ca("root", None);
+    let revoked = ca.issue("new");
+    let settings = [CRL, ("hostnameVerification", "true")];
+
+    for (store, reason) in [
+        (store_for(&ca, ServerAuth), "extendedKeyUsage=clientAuth"),
+        (store_for(&ca, ClientAuth), "extendedKeyUsage=serverAuth"),
+        (TestCertificate::ca("other", None).issue("new").store(), "not signed by a CA"),
+        (TestCertificate::ca("omitted", Some(&ca)).issue("new").store(), "not signed by a CA"),
+        (revoked.store(), "revoked"),
+        (store_for_other_host(&ca), "hostname verification failed"),
+    ] {
+        let files = files_of(&ca);
+        files.write("crl", &ca.revoke(&[]));
+        let context = member(&files, &settings);
+
+        files.write("key", &store);
+        files.write("crl", &ca.revoke(&[&revoked]));
+        assert!(matches!(context.reload(), Reload::Failed(_)), "{reason}");
+        assert!(matches!(context.reload(), Reload::Unchanged), "{reason}");
+        assert!(context.problems()[0].to_string().contains(reason), "{:?}", context.problems());
+        assert_eq!(handshake(&context, &context), Ok(()));
+
+        // A start succeeds, but a reload is refused.
+        let refusal = member(&files, &settings).verify_replacement(&context.chains()).unwrap_err();
+        assert!(refusal.to_string().contains(reason), "{refusal}");
+
+        files.write("key", &ca.issue("repaired").store());
+        member(&files, &settings).verify_replacement(&context.chains()).unwrap();
+        context.reload();
+        assert_eq!(presented(&context), "CN=repaired");
+        assert!(context.problems().is_empty());
+    }
+}
+
+#[test]
+fn renewal_needs_only_what_peers_verify() {
+    let ca = TestCertificate::ca("root", None);
+    let files = files_of(&ca);
+    let quorum = options(&files, Family::Quorum, &[]);
+    let foreign = TestCertificate::ca("public", None).issue("new").store();
+
+    for (options, side, store) in [
+        (
+            options(&files, Family::Quorum, &[("clientAuth", "none")]),
+            Side::Both,
+            store_for(&ca, ServerAuth),
+        ),
+        (quorum.clone().with_outgoing_tls(false), Side::Both, store_for(&ca, ServerAuth)),
+        (quorum.clone(), Side::Both, store_for_other_host(&ca)),
+        (quorum, Side::Server, foreign.clone()),
+        (options(&files, Family::Client, &[]), Side::Server, foreign),
+    ] {
+        files.write("key", &ca.issue("old").store());
+        let context = Context::open(options, side).unwrap();
+        context.set_local_hostnames(vec!["localhost".to_owned()]);
+
+        files.write("key", &store);
+        context.reload();
+        assert_eq!(presented(&context), "CN=new");
+        assert!(context.problems().is_empty());
+    }
+}
+
+#[test]
+fn ca_rotation_completes_in_any_order() {
+    let old = TestCertificate::ca("old root", None);
+    let new = TestCertificate::ca("new root", None);
+    let key = ("key", new.issue("new").store());
+    let trust = ("trust", new.pem());
+    let trust_both = ("trust", old.pem() + &new.pem());
+
+    // Each step has the files that change, and the number of problems after it.
+    for steps in [
+        vec![(vec![&trust_both], 0), (vec![&key], 0), (vec![&trust], 0)],
+        vec![(vec![&key, &trust], 0)],
+        vec![(vec![&key], 1), (vec![&trust_both], 0)],
+        vec![(vec![&trust], 1), (vec![&key], 0)],
+    ] {
+        let files = files_of(&old);
+        let context = member(&files, &[]);
+        for (changes, problems) in steps {
+            for (name, content) in changes {
+                files.write(name, content);
+            }
+            context.reload();
+            assert_eq!(context.problems().len(), problems, "{:?}", context.problems());
+        }
+        assert_eq!(presented(&context), "CN=new");
+        assert_eq!(handshake(&context, &context), Ok(()));
+    }
+}
+
+#[test]
+fn failing_active_certificate_is_reported_and_can_be_replaced() {
+    let ca = TestCertificate::ca("root", None);
+    let other = TestCertificate::ca("other", None);
+    let is_conclusive = |context: &Context| match context.problems()[0].cause {
+        Cause::ActiveRejected { is_conclusive, .. } => is_conclusive,
+        ref cause => panic!("{cause:?}"),
+    };
+
+    let files = files_of(&ca);
+    let running = member(&files, &[]);
+    files.write("trust", &other.pem());
+    running.reload();
+    assert!(is_conclusive(&running));
+
+    let never_trusted = member(&files, &[]);
+    files.write("key", &ca.issue("new").store());
+    never_trusted.reload();
+    assert_eq!(presented(&never_trusted), "CN=new");
+    assert!(!is_conclusive(&never_trusted));
+
+    files.write("key", &store_for(&other, ServerAuth));
+    assert!(is_conclusive(&member(&files, &[])));
+}
+
+#[test]
+fn each_role_uses_its_own_stores() {
+    let servers = TestCertificate::ca("servers", None);
+    let clients = TestCertificate::ca("clients", None);
+    let files = files_of(&servers);
+    files.write("client-trust", &clients.pem());
+    files.write("client-key", &store_for(&clients, ClientAuth));
+    let open =
+        |family, side, more: &[_]| Context::open(options(&files, family, more), side).unwrap();
+
+    let intended = open(Family::Client, Side::Client, &PER_ROLE);
+    let other = open(Family::Client, Side::Client, &[]);
+    let admits =
+        |server: &Context| [&intended, &other].map(|client| handshake(server, client).is_ok());
+    let context = member(&files, &PER_ROLE);
+    assert_eq!(admits(&context), [true, false]);
+    assert_eq!(admits(&open(Family::Client, Side::Server, &PER_ROLE)), [true, false]);
+    assert_eq!(
+        admits(&open(Family::Quorum, Side::Server, &PER_ROLE)),
+        [false, true],
+        "AdminServer"
+    );
+
+    // A faulty renewal of one store does not hold up the other.
+    files.write("key", &store_for(&servers, ServerAuth));
+    files.write("client-key", &store_for(&servers, ClientAuth));
+    context.reload();
+    let faulty: Vec<_> = context.problems().into_iter().map(|problem| problem.option).collect();
+    assert_eq!(faulty, ["ssl.quorum.client.keyStore.location"]);
+    assert_eq!(presented(&context), "CN=new");
+    assert_eq!(handshake(&context, &context), Ok(()));
+
+    files.write("client-trust", &servers.pem());
+    context.reload();
+    assert!(context.problems().is_empty());
+    assert_eq!(admits(&context), [false, true]);
+}
+
+#[test]
+fn incoming_peer_without_a_member_name_is_reported_while_connected() {
+    let files = files_of(&TestCertificate::ca("root", None));
+    for (option, host, expected) in [
+        (None, "zk.test", Some("192.0.2.1")),
+        (None, "localhost", None),
+        (Some(("hostnameVerification", "false")), "zk.test", None),
+        (Some(("clientHostnameVerification", "false")), "zk.test", None),
+    ] {
+        let context = member(&files, option.as_slice());
+        let mut accepted = context.accept(PortMode::Tls, &[host, "192.0.2.1"]);
+        exchange(&mut accepted, &mut context.dial(&["localhost"]), 4096).unwrap();
+        assert_eq!(context.unverified_peers().first().map(|peer| &*peer.address), expected);
+
+        drop(accepted);
+        assert!(context.unverified_peers().is_empty());
+    }
+}
