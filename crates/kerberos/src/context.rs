@@ -1,32 +1,35 @@
 //! GSSAPI credentials from keytabs or ticket caches, and the security contexts that servers and
 //! clients establish with them.
 
+use crate::keytab::Keytab;
+use crate::krb5::MemoryCache;
 use crate::library::{
-    Buffer, CallError, Handle, KRB5_MECHANISM, KeyValue, Library, LibraryGuard,
-    PRINCIPAL_NAME_TYPE, SERVICE_NAME_TYPE, UNKNOWN_KEY_VERSION, UNKNOWN_PRINCIPAL,
+    Buffer, CallError, Handle, KRB5_MECHANISM, Library, LibraryGuard, Oid, PRINCIPAL_NAME_TYPE,
+    UNKNOWN_KEY_VERSION,
 };
 use crate::token::InitialToken;
 use crate::{KerberosError, replay, settings};
 use oxkeeper_sasl::{GssContext, GssStep, KerberosLogin, Refusal};
-use std::ffi::{CStr, CString};
+use std::ffi::CString;
 use std::ptr::null_mut;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 /// `GSS_S_CONTINUE_NEEDED`.
 const CONTINUE_NEEDED: u32 = 1;
 /// `GSS_C_MUTUAL_FLAG`, `GSS_C_REPLAY_FLAG`, `GSS_C_SEQUENCE_FLAG` and `GSS_C_INTEG_FLAG`.
 const FLAGS: u32 = 2 | 4 | 8 | 32;
+/// `KRB5KDC_ERR_S_PRINCIPAL_UNKNOWN`.
+const UNKNOWN_SERVICE: u32 = (-1_765_328_377_i32).cast_unsigned();
 
 /// An object of the library, which is released on drop.
-struct Owned {
-    library: &'static Library,
-    handle: Handle,
+pub(crate) struct Owned {
+    pub library: &'static Library,
+    pub handle: Handle,
     kind: Kind,
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+pub(crate) enum Kind {
     Name,
     Credential,
     Context,
@@ -58,17 +61,36 @@ impl Drop for Owned {
 }
 
 impl Owned {
-    fn new(library: &'static Library, handle: Handle, kind: Kind) -> Self {
+    pub fn new(library: &'static Library, handle: Handle, kind: Kind) -> Self {
         Self { library, handle, kind }
     }
 
-    fn name(
-        library: &'static Library,
-        name: &str,
-        kind: &crate::library::Oid,
-    ) -> Result<Self, KerberosError> {
+    pub fn name(library: &'static Library, name: &str, kind: &Oid) -> Result<Self, KerberosError> {
         let handle = library.open()?.import(name, kind)?;
         Ok(Self::new(library, handle, Kind::Name))
+    }
+
+    /// Imports a name and determines its host and realm now, instead of at each use.
+    pub fn resolved_name(
+        library: &'static Library,
+        name: &str,
+        kind: &Oid,
+    ) -> Result<Self, KerberosError> {
+        let name = Self::name(library, name, kind)?;
+        let mut full = Self::new(library, null_mut(), Kind::Name);
+        let calls = library.open()?;
+        let mut minor = 0;
+        // SAFETY: the pointers are to values that outlive the call.
+        let major = unsafe {
+            (calls.gss_canonicalize_name)(
+                &mut minor,
+                name.handle,
+                &KRB5_MECHANISM,
+                &mut full.handle,
+            )
+        };
+        calls.check(major, minor)?;
+        Ok(full)
     }
 
     /// Returns the text of a name.
@@ -85,19 +107,46 @@ impl Owned {
     }
 }
 
-fn text(text: &str) -> Result<CString, KerberosError> {
+pub(crate) fn text(text: &str) -> Result<CString, KerberosError> {
     CString::new(text).map_err(|_| KerberosError::Name(text.to_owned()))
+}
+
+/// A credential with its ticket cache, in the order in which they must be dropped.
+pub(crate) struct Credential {
+    pub owned: Owned,
+    _cache: Option<Arc<MemoryCache>>,
+}
+
+impl Credential {
+    pub fn new(owned: Owned, cache: Option<Arc<MemoryCache>>) -> Self {
+        Self { owned, _cache: cache }
+    }
+
+    /// Finds the keys of a principal, or without one all keys.
+    fn from_keytab(
+        library: &'static Library,
+        keytab: &Keytab,
+        principal: Option<&str>,
+    ) -> Result<Arc<Self>, KerberosError> {
+        let name =
+            principal.map(|it| Owned::name(library, it, &PRINCIPAL_NAME_TYPE)).transpose()?;
+        let name = name.as_ref().map_or(null_mut(), |name| name.handle);
+        let path = text(&keytab.path())?;
+        let handle = library.open()?.acquire_keys(name, &path).map_err(|cause| {
+            CallError::Keytab { file: keytab.file.clone(), cause: cause.into() }
+        })?;
+        Ok(Arc::new(Self::new(Owned::new(library, handle, Kind::Credential), None)))
+    }
 }
 
 /// Lets others log in with the keys of a keytab. Threads share it.
 pub struct Acceptor(Arc<Keys>);
 
 struct Keys {
-    credential: Arc<Owned>,
+    credential: Arc<Credential>,
     /// A credential without a name, for which the library tries every key in the keytab.
-    any_key: Arc<Owned>,
-    /// With its realm.
-    principal: String,
+    any_key: Arc<Credential>,
+    keytab: Keytab,
     clock_skew_s: u32,
 }
 
@@ -111,198 +160,89 @@ impl Acceptor {
             .keytab
             .as_deref()
             .ok_or(KerberosError::Incomplete("keyTab with useKeyTab=true"))?;
-        let keytab = text(file)?;
-        let name = Owned::name(library, principal, &PRINCIPAL_NAME_TYPE)?;
-        let acquire = |name| {
-            (library.open().and_then(|calls| calls.acquire_keys(name, &keytab)))
-                .map(|handle| Arc::new(Owned::new(library, handle, Kind::Credential)))
-                .map_err(|cause| CallError::Keytab { file: file.to_owned(), cause: cause.into() })
-        };
+        let keytab = Keytab::new(file, full_name(library, principal)?);
         Ok(Self(Arc::new(Keys {
-            credential: acquire(name.handle)?,
-            any_key: acquire(null_mut())?,
-            principal: full_name(library, principal)?,
+            credential: Credential::from_keytab(library, &keytab, Some(principal))?,
+            any_key: Credential::from_keytab(library, &keytab, None)?,
+            keytab,
             clock_skew_s: settings::clock_skew_s(),
         })))
     }
 
     /// A context for one login, to be given to `GssAcceptor`. It never waits for the network.
     pub fn context(&self) -> Box<dyn GssContext> {
-        Context::boxed(Arc::clone(&self.0.credential), Side::Acceptor(Arc::clone(&self.0)))
+        Box::new(Context::new(self.0.credential.clone(), Side::Acceptor(self.0.clone())))
+    }
+
+    /// Returns the path of the keytab.
+    pub fn keytab(&self) -> &str {
+        &self.0.keytab.file
+    }
+
+    /// Checks that the keytab is still readable and has the principal. Returns a number that
+    /// changes with its content.
+    pub fn check_keytab(&self) -> Result<u64, KerberosError> {
+        let Keys { keytab, credential, .. } = &*self.0;
+        let version = keytab
+            .refresh()
+            .map_err(|error| KerberosError::Library(format!("keyTab={}: {error}", keytab.file)))?;
+        Credential::from_keytab(credential.owned.library, keytab, Some(&keytab.principal))?;
+        Ok(version)
     }
 }
 
-/// Logs in to others. Threads share it.
-pub struct Initiator {
-    library: &'static Library,
-    principal: Option<String>,
-    /// Tried in this order.
-    sources: Vec<Source>,
-}
-
-/// Where tickets are, or keys to get them with.
-struct Source {
-    keytab: Option<String>,
-    /// The credential store, as `gss_acquire_cred_from` takes it.
-    store: Vec<(&'static CStr, CString)>,
-}
-
-impl Initiator {
-    pub(crate) fn new(
-        library: &'static Library,
-        login: &KerberosLogin,
-    ) -> Result<Self, KerberosError> {
-        // Tickets that are got with a keytab are kept in memory, apart from those of others in this
-        // process.
-        static CACHES: AtomicU32 = AtomicU32::new(0);
-        let mut sources = Vec::new();
-        // As in Java, a ticket from `kinit` takes precedence over the keytab, and may supply the
-        // principal.
-        if login.uses_ticket_cache {
-            let cache = login.ticket_cache.as_deref().map(text).transpose()?;
-            sources.push(Source {
-                keytab: None,
-                store: cache.into_iter().map(|cache| (c"ccache", cache)).collect(),
-            });
-        }
-        match &login.keytab {
-            Some(keytab) if login.principal.is_some() => {
-                let cache = format!("MEMORY:oxkeeper-{}", CACHES.fetch_add(1, Ordering::Relaxed));
-                let store = vec![(c"client_keytab", text(keytab)?), (c"ccache", text(&cache)?)];
-                sources.push(Source { keytab: Some(keytab.clone()), store });
-            }
-            _ if !sources.is_empty() => {}
-            Some(_) => return Err(KerberosError::Incomplete("principal")),
-            None => {
-                return Err(KerberosError::Incomplete(
-                    "keyTab with useKeyTab=true, nor useTicketCache=true",
-                ));
-            }
-        }
-        Ok(Self { library, principal: login.principal.clone(), sources })
-    }
-
-    /// A context for logging in to a service on a host, to be given to `GssInitiator`. Both this
-    /// and the context's steps may wait for the KDC, as long as `krb5.conf` allows: call them on a
-    /// thread that may.
-    pub fn context(&self, service: &str, host: &str) -> Result<Box<dyn GssContext>, KerberosError> {
-        // The library asks name servers for the host's own name, or appends the local domain.
-        // Java's members take the host as it is written, so that name is tried if the KDC knows no
-        // other.
-        let literal =
-            Owned::name(self.library, &format!("{service}/{host}"), &PRINCIPAL_NAME_TYPE).ok();
-        self.context_with(
-            Owned::name(self.library, &format!("{service}@{host}"), &SERVICE_NAME_TYPE)?,
-            literal,
-        )
-    }
-
-    /// As [`Self::context`], for a principal `service/host@REALM` that is taken as it is: no name
-    /// server is asked about its host.
-    pub fn context_for_principal(
-        &self,
-        principal: &str,
-    ) -> Result<Box<dyn GssContext>, KerberosError> {
-        self.context_with(Owned::name(self.library, principal, &PRINCIPAL_NAME_TYPE)?, None)
-    }
-
-    fn context_with(
-        &self,
-        target: Owned,
-        spare: Option<Owned>,
-    ) -> Result<Box<dyn GssContext>, KerberosError> {
-        Ok(Context::boxed(Arc::new(self.credential(false)?), Side::Initiator { target, spare }))
-    }
-
-    /// Checks that there is a valid ticket, or that the keytab yields one. May wait for the KDC.
-    pub fn check_ticket(&self) -> Result<(), KerberosError> {
-        self.credential(true).map(drop)
-    }
-
-    /// Returns the credential of the first source that has a valid ticket. Unless `needs_ticket`,
-    /// the last source need not have one.
-    fn credential(&self, needs_ticket: bool) -> Result<Owned, KerberosError> {
-        let name = self
-            .principal
-            .as_deref()
-            .map(|name| Owned::name(self.library, name, &PRINCIPAL_NAME_TYPE))
-            .transpose()?;
-        let name = name.as_ref().map_or(null_mut(), |name| name.handle);
-        let calls = self.library.open()?;
-        let mut errors = Vec::new();
-        for (index, source) in self.sources.iter().enumerate() {
-            // Each time again, so that tickets are renewed before they expire.
-            match source.acquire(&calls, name, needs_ticket || index + 1 < self.sources.len()) {
-                Ok(handle) => return Ok(Owned::new(self.library, handle, Kind::Credential)),
-                Err(complaint) => errors.push(complaint.to_string()),
-            }
-        }
-        Err(KerberosError::Library(errors.join("; ")))
-    }
-}
-
-impl Source {
-    fn acquire(
-        &self,
-        calls: &LibraryGuard,
-        name: Handle,
-        needs_ticket: bool,
-    ) -> Result<Handle, CallError> {
-        let store: Vec<_> = self
-            .store
-            .iter()
-            .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() })
-            .collect();
-        let acquired = if needs_ticket {
-            calls.acquire_ticket(name, &store)
-        } else {
-            calls.acquire(name, &store)
-        };
-        let Some(file) = &self.keytab else { return acquired };
-        acquired.map_err(|cause| {
-            // When initiating, the library silently skips a keytab that it cannot use. Acquiring
-            // from it for accepting reveals the reason.
-            match calls.acquire_keys(name, &self.store[0].1) {
-                Ok(mut credential) => {
-                    // SAFETY: the library has made the credential, and nobody uses it.
-                    unsafe { (calls.gss_release_cred)(&mut 0, &mut credential) };
-                    cause
-                }
-                Err(reason) => CallError::Keytab { file: file.clone(), cause: Box::new(reason) },
-            }
-        })
-    }
-}
+/// Further principals of a service, in case the KDC does not know the first.
+pub(crate) type Aliases = Box<dyn Iterator<Item = String> + Send>;
 
 enum Side {
     Acceptor(Arc<Keys>),
     Initiator {
         /// The service that we log in to.
-        target: Owned,
-        /// Another name of that service, in case the KDC does not know the first.
-        spare: Option<Owned>,
+        target: Arc<Owned>,
+        aliases: Aliases,
     },
 }
 
-struct Context {
-    credential: Arc<Owned>,
+pub(crate) struct Context {
+    credential: Arc<Credential>,
     side: Side,
     context: Owned,
     /// The principal of the side that has dialled, where we have accepted.
     peer: Option<Owned>,
+    /// The Kerberos error code of the last step.
+    minor_status: u32,
+    /// The remaining lifetime of the ticket, where we have dialled.
+    lifetime_s: u32,
 }
 
 impl Context {
-    fn boxed(credential: Arc<Owned>, side: Side) -> Box<dyn GssContext> {
-        let context = Owned::new(credential.library, null_mut(), Kind::Context);
-        Box::new(Self { credential, side, context, peer: None })
+    fn new(credential: Arc<Credential>, side: Side) -> Self {
+        let context = Owned::new(credential.owned.library, null_mut(), Kind::Context);
+        Self { credential, side, context, peer: None, minor_status: 0, lifetime_s: 0 }
+    }
+
+    pub fn for_target(credential: Arc<Credential>, target: Arc<Owned>, aliases: Aliases) -> Self {
+        Self::new(credential, Side::Initiator { target, aliases })
+    }
+
+    /// Puts the service ticket into the credential's cache. Returns the name that the KDC knows,
+    /// and the ticket's lifetime in seconds.
+    pub fn fetch_ticket(&mut self) -> Result<(Arc<Owned>, u32), Refusal> {
+        self.initiate(&[])?;
+        match &self.side {
+            Side::Initiator { target, .. } => Ok((target.clone(), self.lifetime_s)),
+            Side::Acceptor(_) => unreachable!("other modules create only initiator contexts"),
+        }
     }
 
     fn reset(&mut self) {
-        self.context = Owned::new(self.credential.library, null_mut(), Kind::Context);
+        self.context = Owned::new(self.context.library, null_mut(), Kind::Context);
     }
 
     fn accept(&mut self, token: &[u8], keys: &Keys) -> Result<GssStep, Refusal> {
+        // After a failure, the previous keys stay active.
+        let _ = keys.keytab.refresh();
+
         let parsed = InitialToken::parse(token);
         let step = match self.advance(token) {
             // Keytabs that are made from a password, as for Active Directory, often have the right
@@ -344,7 +284,8 @@ impl Context {
         let step = self.advance(token).ok();
         self.credential = own;
         // The keytab may also have the keys of other services.
-        let step = step.filter(|_| self.target().is_ok_and(|target| target == keys.principal));
+        let is_own = |target: String| target.eq_ignore_ascii_case(&keys.keytab.principal);
+        let step = step.filter(|_| self.target().is_ok_and(is_own));
         if step.is_none() {
             self.reset();
         }
@@ -353,7 +294,7 @@ impl Context {
 
     /// Returns the principal whose key has decrypted the ticket.
     fn target(&self) -> Result<String, Refusal> {
-        let mut target = Owned::new(self.credential.library, null_mut(), Kind::Name);
+        let mut target = Owned::new(self.context.library, null_mut(), Kind::Name);
         let (library, mut minor) = (self.calls()?, 0);
         // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
         let major = unsafe {
@@ -373,19 +314,30 @@ impl Context {
         target.display()
     }
 
-    fn initiate(&mut self, token: &[u8], spare: Option<Owned>) -> Result<GssStep, Refusal> {
-        match (self.advance(token), spare) {
-            (Err(Refusal::Kerberos(text)), Some(target)) if text.contains(UNKNOWN_PRINCIPAL) => {
-                self.side = Side::Initiator { target, spare: None };
-                self.reset();
-                self.advance(token).or(Err(Refusal::Kerberos(text)))
-            }
-            (step, _) => step,
+    /// If the KDC knows none of the names, the error is that of the first.
+    fn initiate(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
+        let first = self.advance(token);
+        if first.is_ok() || !token.is_empty() || self.minor_status != UNKNOWN_SERVICE {
+            return first;
         }
+
+        while let Side::Initiator { target, aliases } = &mut self.side
+            && let Some(alias) = aliases.next()
+        {
+            let name = Owned::resolved_name(target.library, &alias, &PRINCIPAL_NAME_TYPE);
+            let Ok(name) = name else { continue };
+            *target = Arc::new(name);
+            self.reset();
+            let step = self.advance(token);
+            if step.is_ok() || self.minor_status != UNKNOWN_SERVICE {
+                return step.or(first);
+            }
+        }
+        first
     }
 
     fn calls(&self) -> Result<LibraryGuard, Refusal> {
-        Ok(self.credential.library.open()?)
+        Ok(self.context.library.open()?)
     }
 
     /// The functions for messages need a context, which is null before the first step and after a
@@ -409,7 +361,7 @@ impl Context {
             unsafe {
                 (library.gss_init_sec_context)(
                     &mut minor,
-                    self.credential.handle,
+                    self.credential.owned.handle,
                     context,
                     target.handle,
                     &KRB5_MECHANISM,
@@ -420,17 +372,17 @@ impl Context {
                     null_mut(),
                     &mut answer,
                     null_mut(),
-                    null_mut(),
+                    &mut self.lifetime_s,
                 )
             }
         } else {
-            let mut peer = Owned::new(self.credential.library, null_mut(), Kind::Name);
+            let mut peer = Owned::new(self.context.library, null_mut(), Kind::Name);
             // SAFETY: as above.
             let major = unsafe {
                 (library.gss_accept_sec_context)(
                     &mut minor,
                     context,
-                    self.credential.handle,
+                    self.credential.owned.handle,
                     &token,
                     null_mut(),
                     &mut peer.handle,
@@ -444,6 +396,7 @@ impl Context {
             self.peer = Some(peer);
             major
         };
+        self.minor_status = minor;
         let answer = library.take(answer);
         library.check(major, minor)?;
         Ok(GssStep {
@@ -455,15 +408,12 @@ impl Context {
 
 impl GssContext for Context {
     fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
-        match &mut self.side {
+        match &self.side {
             Side::Acceptor(keys) => {
                 let keys = Arc::clone(keys);
                 self.accept(token, &keys)
             }
-            Side::Initiator { spare, .. } => {
-                let spare = spare.take();
-                self.initiate(token, spare)
-            }
+            Side::Initiator { .. } => self.initiate(token),
         }
     }
 
@@ -517,19 +467,7 @@ impl GssContext for Context {
 
 /// Returns a principal as the library shows it, with its realm.
 pub(crate) fn full_name(library: &'static Library, name: &str) -> Result<String, KerberosError> {
-    let name = Owned::name(library, name, &PRINCIPAL_NAME_TYPE)?;
-    let mut full = Owned::new(library, null_mut(), Kind::Name);
-    let calls = library.open()?;
-    let (mut minor, mut shown) = (0, Buffer::empty());
-    // SAFETY: the pointers are to values that outlive the call.
-    let major = unsafe {
-        (calls.gss_canonicalize_name)(&mut minor, name.handle, &KRB5_MECHANISM, &mut full.handle)
-    };
-    calls.check(major, minor)?;
-    // SAFETY: as above, or null where that is allowed.
-    let major =
-        unsafe { (calls.gss_display_name)(&mut minor, full.handle, &mut shown, null_mut()) };
-    let shown = calls.take(shown);
-    calls.check(major, minor)?;
-    Ok(String::from_utf8_lossy(&shown).into_owned())
+    Owned::resolved_name(library, name, &PRINCIPAL_NAME_TYPE)?
+        .display()
+        .map_err(|refusal| KerberosError::Library(refusal.to_string()))
 }

@@ -7,18 +7,27 @@
 //!
 //! A process may exit at any time: threads that still use the library do not disturb it.
 
+mod configuration;
 mod context;
 mod exit_guard;
+mod initiator;
+mod keytab;
+mod krb5;
 mod library;
+mod memory_file;
 mod profile;
 mod replay;
 mod settings;
+mod ticket;
 mod token;
 
-pub use context::{Acceptor, Initiator};
+pub use configuration::{Configuration, Essentials};
+pub use context::Acceptor;
+pub use initiator::{Initiator, ServiceName};
 pub use profile::Profile;
 pub use replay::{export_replay_cache, import_replay_cache};
 pub use settings::Settings;
+pub use ticket::{GrantingTicket, ServiceTicket};
 
 use library::Library;
 use oxkeeper_sasl::KerberosLogin;
@@ -113,7 +122,7 @@ impl Kerberos {
         let initiator = self.initiator(login)?;
         let ticket = || {
             let of_cache = self.initiator(&KerberosLogin { keytab: None, ..login.clone() })?;
-            of_cache.context_for_principal("any/host").map(drop).map_err(|error| {
+            of_cache.check_credentials().map_err(|error| {
                 let KerberosError::Library(text) = error else { return error };
                 let cache =
                     login.ticket_cache.as_ref().map(|cache| format!("ticketCache={cache}: "));

@@ -1,8 +1,8 @@
-//! The functions and types of `gssapi.h` (RFC 2744), and `gss_acquire_cred_from` of MIT's library.
+//! The functions and types of `gssapi.h` (RFC 2744), and the extensions of MIT's library.
 
 use crate::{KerberosError, exit_guard};
 use oxkeeper_sasl::Refusal;
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int, c_long, c_void};
 use std::fmt;
 use std::ops::Deref;
 use std::ptr::{null, null_mut};
@@ -14,6 +14,8 @@ pub(crate) const LIBRARY_NAME: &str = "libgssapi_krb5.so.2";
 /// A name, a credential or a context of the library.
 pub(crate) type Handle = *mut c_void;
 type Status = u32;
+/// A credential store: the keytab and the caches, each by its kind and name.
+pub(crate) type Store<'a> = [(&'a CStr, &'a CStr)];
 
 /// `GSS_C_INITIATE`: credentials to log in to others.
 const INITIATE: c_int = 1;
@@ -115,6 +117,16 @@ functions! {
     gss_unwrap: unsafe extern "C" fn(*mut Status, Handle, *const Buffer, *mut Buffer, *mut c_int, *mut u32) -> Status,
     gss_display_status: unsafe extern "C" fn(*mut Status, Status, c_int, *const Oid, *mut u32, *mut Buffer) -> Status,
     gss_release_buffer: unsafe extern "C" fn(*mut Status, *mut Buffer) -> Status,
+    gss_store_cred_into: unsafe extern "C" fn(*mut Status, Handle, c_int, *const Oid, u32, u32, *const KeyValues, *mut *mut OidSet, *mut c_int) -> Status,
+    // `dlsym` finds the rest in the library's dependencies.
+    krb5_init_context: unsafe extern "C" fn(*mut Handle) -> i32,
+    krb5_init_context_profile: unsafe extern "C" fn(Handle, i32, *mut Handle) -> i32,
+    krb5_free_context: unsafe extern "C" fn(Handle),
+    krb5_cc_resolve: unsafe extern "C" fn(Handle, *const c_char, *mut Handle) -> i32,
+    krb5_cc_destroy: unsafe extern "C" fn(Handle, Handle) -> i32,
+    profile_init_path: unsafe extern "C" fn(*const c_char, *mut Handle) -> c_long,
+    profile_release: unsafe extern "C" fn(Handle),
+    error_message: unsafe extern "C" fn(c_long) -> *const c_char,
 }
 
 fn last_error() -> String {
@@ -274,38 +286,65 @@ impl Functions {
     }
 
     /// Gets credentials for initiating, from the places that `store` names.
-    pub fn acquire(&self, name: Handle, store: &[KeyValue]) -> Result<Handle, CallError> {
+    pub fn acquire(&self, name: Handle, store: &Store) -> Result<Handle, CallError> {
         self.acquire_for(name, INITIATE, store, null_mut())
     }
 
     /// Gets credentials for accepting, without the library's replay cache: the caller must use
     /// [`crate::replay`].
     pub fn acquire_keys(&self, name: Handle, keytab: &CStr) -> Result<Handle, CallError> {
-        let store = [(c"keytab", keytab), (c"rcache", c"none:")]
-            .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() });
+        let store = [(c"keytab", keytab), (c"rcache", c"none:")];
         self.acquire_for(name, ACCEPT, &store, null_mut())
     }
 
-    /// Gets credentials for initiating that have a valid ticket already.
-    pub fn acquire_ticket(&self, name: Handle, store: &[KeyValue]) -> Result<Handle, CallError> {
+    /// Gets credentials for initiating that have a valid ticket, with its lifetime in seconds.
+    pub fn acquire_ticket(&self, name: Handle, store: &Store) -> Result<(Handle, u32), CallError> {
         let mut lifetime_s = 0;
         let mut credential = self.acquire_for(name, INITIATE, store, &mut lifetime_s)?;
         if lifetime_s > 0 {
-            return Ok(credential);
+            return Ok((credential, lifetime_s));
         }
         // SAFETY: the library has made the credential, and nobody uses it.
         unsafe { (self.gss_release_cred)(&mut 0, &mut credential) };
         Err(CallError::Expired)
     }
 
+    /// Copies the tickets of a credential into a cache.
+    pub fn store(&self, credential: Handle, cache: &CStr) -> Result<(), CallError> {
+        let element = KeyValue { key: c"ccache".as_ptr(), value: cache.as_ptr() };
+        let store = KeyValues { count: 1, elements: &raw const element };
+        let overwrites = 1;
+        let becomes_default = 0;
+        let mut minor = 0;
+        // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
+        let major = unsafe {
+            (self.gss_store_cred_into)(
+                &mut minor,
+                credential,
+                INITIATE,
+                &KRB5_MECHANISM,
+                overwrites,
+                becomes_default,
+                &store,
+                null_mut(),
+                null_mut(),
+            )
+        };
+        self.check(major, minor)
+    }
+
     fn acquire_for(
         &self,
         name: Handle,
         usage: c_int,
-        store: &[KeyValue],
+        store: &Store,
         lifetime_s: *mut u32,
     ) -> Result<Handle, CallError> {
         let mechanisms = OidSet { count: 1, elements: &raw const KRB5_MECHANISM };
+        let store: Vec<_> = store
+            .iter()
+            .map(|(key, value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() })
+            .collect();
         let store = KeyValues {
             count: store.len() as u32,
             elements: if store.is_empty() { null() } else { store.as_ptr() },
@@ -330,7 +369,7 @@ impl Functions {
 }
 
 /// A part of the library's message if the KDC does not know a name.
-pub(crate) const UNKNOWN_PRINCIPAL: &str = "not found in Kerberos database";
+const UNKNOWN_PRINCIPAL: &str = "not found in Kerberos database";
 
 /// A part of the library's message if the keytab lacks the key version of a ticket.
 pub(crate) const UNKNOWN_KEY_VERSION: &str = "Cannot find key for";

@@ -6,10 +6,11 @@
 //! whatever only the library knows keeps working.
 
 use oxkeeper_java_text::encoding;
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind};
+use std::path::Path;
 
 /// Files may include each other this deep, which ends cycles.
-const MAX_INCLUDE_DEPTH: u8 = 4;
+const MAX_INCLUDE_DEPTH: u8 = 16;
 
 /// A configuration of Kerberos, with the files that it includes.
 #[derive(Debug, Default)]
@@ -17,6 +18,8 @@ pub struct Profile {
     lines: Vec<String>,
     /// Whether the library would understand the files differently.
     is_rewritten: bool,
+    /// Why an include could not be followed.
+    include_error: Option<String>,
 }
 
 impl Profile {
@@ -32,6 +35,38 @@ impl Profile {
         let mut profile = Self::default();
         profile.add(&std::fs::read(path).ok()?, MAX_INCLUDE_DEPTH);
         Some(profile)
+    }
+
+    /// Returns the settings of a file or directory as one text without includes. A missing file is
+    /// empty, unless it `must_exist`.
+    pub(crate) fn flatten(path: &Path, must_exist: bool) -> Result<String, String> {
+        let bytes = match std::fs::read(path) {
+            Ok(bytes) => bytes,
+            Err(_) if path.is_dir() => format!("includedir {}", path.display()).into_bytes(),
+            Err(error) if error.kind() == ErrorKind::NotFound && !must_exist => Vec::new(),
+            Err(error) => return Err(unreadable(path, &error)),
+        };
+
+        let mut profile = Self::default();
+        profile.add(&bytes, MAX_INCLUDE_DEPTH);
+        match profile.include_error {
+            Some(error) => Err(error),
+            None => Ok(profile.lines.iter().flat_map(|line| [line, "\n"]).collect()),
+        }
+    }
+
+    /// Whether a KDC is listed, or may be looked up in DNS.
+    pub(crate) fn can_locate_kdc(&self) -> bool {
+        let lookup = self.libdefaults_value("dns_lookup_kdc").unwrap_or_default().to_lowercase();
+        let uses_dns = !["n", "no", "false", "nil", "0", "off"].contains(&lookup.as_str());
+
+        // `[logging]` has a `kdc`, too, but not in a group.
+        let mut groups = Vec::new();
+        let lists_kdc = self.lines.iter().any(|line| {
+            track_groups(&mut groups, line);
+            !groups.is_empty() && line.split(['=', '*', ' ', '\t']).next() == Some("kdc")
+        });
+        uses_dns || lists_kdc
     }
 
     /// Returns the text for the library, or `None` if it reads the files themselves right.
@@ -57,6 +92,7 @@ impl Profile {
         let text = encoding::decode(bytes).replace("\r\n", "\n");
         self.is_rewritten |= encoding::declares_encoding(bytes) || text.contains('\r');
         let mut section = None;
+        let mut groups = Vec::new();
         for written in text.split(['\n', '\r']) {
             let line = written.trim();
             if line.is_empty() || line.starts_with(['#', ';']) {
@@ -70,19 +106,50 @@ impl Profile {
                 section = Some(header);
             } else if let Some(("include" | "includedir", _)) = line.split_once([' ', '\t']) {
                 self.is_rewritten |= is_indented;
-                match included(line).filter(|_| max_depth > 0) {
+                match self.read_included(line, max_depth) {
                     Some(files) => {
-                        files.iter().for_each(|file| self.add(file, max_depth - 1));
+                        // Each file is parsed on its own, even if it is included between braces.
+                        self.close(&groups);
+                        for file in files {
+                            self.add(&file, max_depth - 1);
+                        }
                         self.lines.extend(section.clone());
+                        self.lines.extend(groups.iter().map(|name| format!("{name} = {{")));
                     }
                     // The library reports what is wrong with it.
                     None => self.lines.push(line.to_owned()),
                 }
             } else if section.is_some() || line.starts_with('[') || line.starts_with("module ") {
                 section = line.starts_with('[').then(|| line.to_owned()).or(section);
+                let first_added = self.lines.len();
                 self.add_relation(line);
+                for added in &self.lines[first_added..] {
+                    track_groups(&mut groups, added);
+                }
             }
         }
+        self.close(&groups);
+    }
+
+    /// Closes the open groups, as the library does at the end of a file.
+    fn close(&mut self, groups: &[String]) {
+        let last_relation = self.lines.last().and_then(|line| line.split_once('='));
+        if last_relation.is_some_and(|(_, value)| value.is_empty()) {
+            self.lines.push("{".to_owned());
+        }
+        self.lines.extend(groups.iter().map(|_| "}".to_owned()));
+    }
+
+    /// Follows no include after the first failure, so that a cycle takes linear time.
+    fn read_included(&mut self, line: &str, max_depth: u8) -> Option<Vec<Vec<u8>>> {
+        if self.include_error.is_some() {
+            return None;
+        }
+        let files = match max_depth {
+            0 => Err(format!("{line}: the includes form a cycle or are nested too deeply")),
+            _ => included(line),
+        };
+        files.map_err(|error| self.include_error = Some(error)).ok()
     }
 
     fn add_relation(&mut self, line: &str) {
@@ -107,21 +174,37 @@ impl Profile {
     }
 }
 
+/// Tracks the names of the groups whose closing brace is still to come.
+fn track_groups(groups: &mut Vec<String>, line: &str) {
+    if line.starts_with('}') {
+        groups.pop();
+    } else if let Some((name, value)) = line.split_once('=')
+        && matches!(value.trim(), "" | "{")
+    {
+        groups.push(name.trim().to_owned());
+    }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!("cannot read {}: {error}", path.display())
+}
+
 /// Returns the content of the files that a line `include FILE` or `includedir DIRECTORY` names.
-fn included(line: &str) -> Option<Vec<Vec<u8>>> {
-    let (directive, path) = line.split_once([' ', '\t'])?;
-    let mut paths = vec![PathBuf::from(path.trim())];
+fn included(line: &str) -> Result<Vec<Vec<u8>>, String> {
+    let (directive, path) = line.split_once([' ', '\t']).unwrap_or_default();
+    let path = Path::new(path.trim());
+    let mut paths = vec![path.to_owned()];
     if directive == "includedir" {
         let is_meant = |name: &str| {
             name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
                 || name.ends_with(".conf") && !name.starts_with('.')
         };
-        let entries = std::fs::read_dir(path.trim()).ok()?.flatten();
+        let entries = std::fs::read_dir(path).map_err(|error| unreadable(path, &error))?.flatten();
         let entries = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_meant));
         paths = entries.map(|entry| entry.path()).filter(|path| !path.is_dir()).collect();
         paths.sort();
     }
-    paths.iter().map(|path| std::fs::read(path).ok()).collect()
+    paths.iter().map(|path| std::fs::read(path).map_err(|error| unreadable(path, &error))).collect()
 }
 
 #[cfg(test)]

@@ -3,11 +3,10 @@
 //! The library reads only the files listed in `KRB5_CONFIG`. Settings from properties are therefore
 //! written to an in-memory file, which is added to that list by its descriptor.
 
-use crate::Profile;
+use crate::memory_file::MemoryFile;
+use crate::{Configuration, Profile};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_sasl::KerberosLogin;
-use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 use std::sync::Mutex;
 
@@ -89,6 +88,21 @@ impl Settings {
         is_alone || !self.has_realm_and_kdc() && self.file.as_ref().is_none_or(is_named)
     }
 
+    /// Like [`Self::apply`], but the library sees later changes of the files only through
+    /// [`Configuration::refresh`]. Returns `None` and changes nothing if the process has several
+    /// threads, or a file cannot be copied.
+    #[must_use]
+    pub fn apply_copies(&self) -> Option<Configuration> {
+        if !oxkeeper_kernel::threads::is_single_threaded() {
+            return None;
+        }
+        let configuration =
+            Configuration::copy(self.overrides().and_then(in_memory), self.files())?;
+        // SAFETY: there is no other thread that could read the environment.
+        unsafe { std::env::set_var(VARIABLE, configuration.paths()) };
+        Some(configuration)
+    }
+
     /// Returns the default realm as Java finds it, without the library.
     pub fn default_realm(&self) -> Option<String> {
         let given = self.realm.clone().filter(|_| self.has_realm_and_kdc());
@@ -145,13 +159,13 @@ impl Settings {
 /// Returns the path of a file with this text, which lives as long as the process. The same text has
 /// the same path, so that settings can be applied again when there are threads.
 fn in_memory(text: String) -> Option<String> {
-    static FILES: Mutex<Vec<(String, String, File)>> = Mutex::new(Vec::new());
+    static FILES: Mutex<Vec<MemoryFile>> = Mutex::new(Vec::new());
     let mut files = unpoisoned(FILES.lock());
-    if let Some((_, path, _)) = files.iter().find(|(known, ..)| *known == text) {
-        return Some(path.clone());
+    if let Some(file) = files.iter().find(|file| file.content() == text.as_bytes()) {
+        return Some(file.path().to_owned());
     }
-    let (mut file, path) = oxkeeper_kernel::files::in_memory("krb5.conf").ok()?;
-    file.write_all(text.as_bytes()).ok()?;
-    files.push((text, path.clone(), file));
+    let file = MemoryFile::new(text.as_bytes()).ok()?;
+    let path = file.path().to_owned();
+    files.push(file);
     Some(path)
 }

@@ -1,0 +1,199 @@
+//! The credentials for authenticating to others, from a keytab or a ticket cache.
+
+use crate::context::{Aliases, Context, Credential, Kind, Owned, full_name, text};
+use crate::keytab::Keytab;
+use crate::krb5::MemoryCache;
+use crate::library::{
+    CallError, Handle, Library, Oid, PRINCIPAL_NAME_TYPE, SERVICE_NAME_TYPE, Store,
+};
+use crate::{GrantingTicket, KerberosError};
+use oxkeeper_sasl::{GssContext, KerberosLogin};
+use std::ffi::CString;
+use std::ptr::null_mut;
+use std::sync::Arc;
+
+/// The names of a service. Each is tried only if the KDC knows none of the earlier ones.
+pub struct ServiceName {
+    first: String,
+    kind: &'static Oid,
+    aliases: Aliases,
+}
+
+impl ServiceName {
+    /// A service on a host. The library asks name servers for the host's own name, or appends the
+    /// local domain. Java's members take the host as it is written, so that name comes second.
+    pub fn on_host(service: &str, host: &str) -> Self {
+        let aliases = Box::new(std::iter::once(format!("{service}/{host}")));
+        Self { first: format!("{service}@{host}"), kind: &SERVICE_NAME_TYPE, aliases }
+    }
+
+    /// A principal `service/host@REALM` that is taken as it is, without a DNS lookup.
+    pub fn principal(principal: &str) -> Self {
+        let aliases = Box::new(std::iter::empty());
+        Self { first: principal.to_owned(), kind: &PRINCIPAL_NAME_TYPE, aliases }
+    }
+
+    /// Appends principals, which are computed only when they are needed.
+    #[must_use]
+    pub fn or_else(self, principals: impl FnOnce() -> Vec<String> + Send + 'static) -> Self {
+        let aliases = Box::new(self.aliases.chain(std::iter::once_with(principals).flatten()));
+        Self { aliases, ..self }
+    }
+
+    pub(crate) fn context(self, credential: Arc<Credential>) -> Result<Context, KerberosError> {
+        let target = Owned::resolved_name(credential.owned.library, &self.first, self.kind)?;
+        Ok(Context::for_target(credential, Arc::new(target), self.aliases))
+    }
+}
+
+/// Logs in to others. Threads share it.
+pub struct Initiator {
+    library: &'static Library,
+    principal: Option<String>,
+    /// Tried in this order.
+    sources: Vec<Source>,
+    /// The tickets that were obtained on demand with the keytab.
+    cache: Arc<MemoryCache>,
+}
+
+enum Source {
+    /// The cache of `kinit`; `None` for the default one.
+    TicketCache(Option<CString>),
+    Keytab(Keytab),
+}
+
+impl Initiator {
+    pub(crate) fn new(
+        library: &'static Library,
+        login: &KerberosLogin,
+    ) -> Result<Self, KerberosError> {
+        let mut sources = Vec::new();
+        // As in Java, a ticket from `kinit` takes precedence over the keytab, and may supply the
+        // principal.
+        if login.uses_ticket_cache {
+            sources.push(Source::TicketCache(login.ticket_cache.as_deref().map(text).transpose()?));
+        }
+
+        match (&login.keytab, &login.principal) {
+            (Some(file), Some(principal)) => {
+                text(file)?;
+                // An unusable name is reported by the first authentication.
+                let principal = full_name(library, principal).unwrap_or_else(|_| principal.clone());
+                sources.push(Source::Keytab(Keytab::new(file, principal)));
+            }
+            _ if !sources.is_empty() => {}
+            (Some(_), None) => return Err(KerberosError::Incomplete("principal")),
+            (None, _) => {
+                return Err(KerberosError::Incomplete(
+                    "keyTab with useKeyTab=true, nor useTicketCache=true",
+                ));
+            }
+        }
+
+        let cache = Arc::new(MemoryCache::new(library)?);
+        Ok(Self { library, principal: login.principal.clone(), sources, cache })
+    }
+
+    /// A context for logging in to a service, to be given to `GssInitiator`. Both this and the
+    /// context's steps may wait for the KDC, as long as `krb5.conf` allows: call them on a thread
+    /// that may.
+    pub fn context_for(&self, service: ServiceName) -> Result<Box<dyn GssContext>, KerberosError> {
+        // Acquired each time, so that the library renews the TGT before it expires.
+        let ticket = self.acquire(&self.cache, false)?;
+        Ok(Box::new(service.context(ticket.credential)?))
+    }
+
+    /// [`Self::context_for`] with [`ServiceName::on_host`].
+    pub fn context(&self, service: &str, host: &str) -> Result<Box<dyn GssContext>, KerberosError> {
+        self.context_for(ServiceName::on_host(service, host))
+    }
+
+    /// [`Self::context_for`] with [`ServiceName::principal`].
+    pub fn context_for_principal(
+        &self,
+        principal: &str,
+    ) -> Result<Box<dyn GssContext>, KerberosError> {
+        self.context_for(ServiceName::principal(principal))
+    }
+
+    /// Checks that there is a valid ticket, or that the keytab yields one. May wait for the KDC.
+    pub fn check_ticket(&self) -> Result<(), KerberosError> {
+        self.acquire(&self.cache, true).map(drop)
+    }
+
+    /// Returns the TGT of `kinit`, or else asks the KDC for a new one and waits for it.
+    pub fn fetch_granting_ticket(&self) -> Result<GrantingTicket, KerberosError> {
+        self.acquire(&Arc::new(MemoryCache::new(self.library)?), true)
+    }
+
+    /// Uses the first source that has a valid ticket. Unless `needs_ticket`, the last source need
+    /// not have one, and its lifetime is 0.
+    fn acquire(
+        &self,
+        cache: &Arc<MemoryCache>,
+        needs_ticket: bool,
+    ) -> Result<GrantingTicket, KerberosError> {
+        let name = self
+            .principal
+            .as_deref()
+            .map(|name| Owned::name(self.library, name, &PRINCIPAL_NAME_TYPE))
+            .transpose()?;
+        let name = name.as_ref().map_or(null_mut(), |name| name.handle);
+
+        let mut errors = Vec::new();
+        for (index, source) in self.sources.iter().enumerate() {
+            let needs_ticket = needs_ticket || index + 1 < self.sources.len();
+            match source.acquire(self.library, name, cache, needs_ticket) {
+                Ok((handle, lifetime_s)) => {
+                    let owned = Owned::new(self.library, handle, Kind::Credential);
+                    let credential = Arc::new(Credential::new(owned, Some(cache.clone())));
+                    return Ok(GrantingTicket { credential, lifetime_s });
+                }
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        Err(KerberosError::Library(errors.join("; ")))
+    }
+
+    /// Checks that credentials exist, even if they have expired.
+    pub(crate) fn check_credentials(&self) -> Result<(), KerberosError> {
+        self.acquire(&self.cache, false).map(drop)
+    }
+}
+
+impl Source {
+    fn acquire(
+        &self,
+        library: &'static Library,
+        name: Handle,
+        cache: &MemoryCache,
+        needs_ticket: bool,
+    ) -> Result<(Handle, u32), CallError> {
+        let calls = library.open()?;
+        let acquire = |store: &Store| {
+            if needs_ticket {
+                calls.acquire_ticket(name, store)
+            } else {
+                calls.acquire(name, store).map(|handle| (handle, 0))
+            }
+        };
+        let keytab = match self {
+            Self::TicketCache(None) => return acquire(&[]),
+            Self::TicketCache(Some(file)) => return acquire(&[(c"ccache", file)]),
+            Self::Keytab(keytab) => keytab,
+        };
+
+        let path = text(&keytab.path()).map_err(|error| CallError::Failed(error.to_string()))?;
+        acquire(&[(c"client_keytab", &path), (c"ccache", &cache.name)]).map_err(|cause| {
+            // When initiating, the library silently skips a keytab that it cannot use. Acquiring
+            // from it for accepting reveals the reason.
+            match calls.acquire_keys(name, &path) {
+                Ok(handle) => {
+                    drop(Owned::new(library, handle, Kind::Credential));
+                    cause
+                }
+                Err(cause) => CallError::Keytab { file: keytab.file.clone(), cause: cause.into() },
+            }
+        })
+    }
+}
