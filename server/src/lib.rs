@@ -40,7 +40,6 @@ use oxkeeper_config as config;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_java_text::Zone;
 use oxkeeper_monitor::{logging, version};
-use preflight::use_kerberos_configuration;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -89,7 +88,10 @@ fn run(
         }
         Invocation::Serve(request) => request,
     };
-    use_kerberos_configuration(&request);
+    match preflight::kerberos_settings(&request).apply_copies() {
+        Some(configuration) => sasl::kerberos_watch::set_configuration(configuration),
+        None => preflight::use_kerberos_configuration(&request),
+    }
     if launch_context.is_check() {
         reload::check_in_child(request);
         return Ok(());

@@ -271,12 +271,14 @@ impl Ports {
 /// Passes the `java.security.krb5.*` properties to the system's Kerberos library. This changes the
 /// environment, so the process must still be single-threaded.
 pub(crate) fn use_kerberos_configuration(request: &Request) {
-    if !oxkeeper_kerberos::Settings::of(&|name| request.kerberos_property(name).map(str::to_owned))
-        .apply()
-    {
+    if !kerberos_settings(request).apply() {
         eprintln!(
             "oxkeeper: cannot pass the java.security.krb5.* properties to the Kerberos library; \
              set the environment variable KRB5_CONFIG instead"
         );
     }
+}
+
+pub(crate) fn kerberos_settings(request: &Request) -> oxkeeper_kerberos::Settings {
+    oxkeeper_kerberos::Settings::of(&|name| request.kerberos_property(name).map(str::to_owned))
 }

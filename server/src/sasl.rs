@@ -2,7 +2,10 @@
 //! of the JAAS file (DIGEST-MD5 or Kerberos), and the mapping of principals and certificates to
 //! ids.
 
+pub(crate) mod kerberos_watch;
+pub(crate) mod peer_tickets;
 mod registry;
+mod renewal;
 
 pub(crate) use registry::SaslRegistry;
 
@@ -225,7 +228,9 @@ pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, 
 /// It cannot be read, and no properties name realm and KDC in its place.
 pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     const OPTION: &str = "java.security.krb5.conf";
-    let Some(path) = config.properties.0.get(OPTION).map(Path::new) else { return Ok(()) };
+    // A snapshot restore repeats this check in a running server.
+    let file = config.properties.0.get(OPTION).filter(|file| !kerberos_watch::has_copy_of(file));
+    let Some(path) = file.map(Path::new) else { return Ok(()) };
     match std::fs::read(path) {
         Err(error) if !kerberos_settings(config).has_realm_and_kdc() => {
             Err(refusal(&unreadable(OPTION, path, &error)))
@@ -237,17 +242,16 @@ pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
 /// The server side of a SASL mechanism.
 pub(crate) enum Acceptor {
     Digest(Arc<Users>),
-    Kerberos(oxkeeper_kerberos::Acceptor),
+    Kerberos(Arc<oxkeeper_kerberos::Acceptor>),
 }
 
 impl Acceptor {
     pub(crate) fn open(config: &ServerConfig, login: &Login) -> Result<Self, KerberosError> {
         Ok(match login {
             Login::Digest(users) => Self::Digest(Arc::new(users.clone())),
-            Login::Kerberos(login) => Self::Kerberos(
-                Kerberos::load()?
-                    .acceptor(&kerberos_settings(config).with_login_defaults(login))?,
-            ),
+            Login::Kerberos(login) => Self::Kerberos(kerberos_watch::open_keytab(
+                &kerberos_settings(config).with_login_defaults(login),
+            )?),
         })
     }
 }
@@ -432,7 +436,7 @@ impl MechanismFactory for Passwords {
 
 /// GSSAPI. The library reads the keytab for each authentication, which may block.
 struct Tickets {
-    acceptor: oxkeeper_kerberos::Acceptor,
+    acceptor: Arc<oxkeeper_kerberos::Acceptor>,
     scheme: Arc<SaslScheme>,
     sasl_registry: Arc<SaslRegistry>,
 }

@@ -2,6 +2,7 @@
 //! scenarios with the release binaries on an old glibc and old Kerberos libraries.
 
 mod old_glibc;
+mod outages;
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -41,8 +42,11 @@ impl KerberosFixture {
         let module = self.kdc.module(SERVICE, "zookeeper.keytab");
         let sections = ["Server", "QuorumServer", "QuorumLearner"];
         let jaas = sections.map(|section| format!("{section} {{ {module} }};\n")).concat();
+        // A test may give the servers a configuration that the CLI does not read.
+        let krb5_conf =
+            if self.kdc.file("server.conf").exists() { "server.conf" } else { "krb5.conf" };
         let mut options = options
-            .property("java.security.krb5.conf", &self.path("krb5.conf"))
+            .property("java.security.krb5.conf", &self.path(krb5_conf))
             .property("java.security.auth.login.config", &self.path(&format!("{name}.jaas")))
             .line("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
         fs::write(self.kdc.file(&format!("{name}.jaas")), jaas).unwrap();
@@ -64,16 +68,39 @@ impl KerberosFixture {
         server
     }
 
+    fn ensemble(&self, size: u32) -> Vec<Server> {
+        let mut options = Options::default()
+            .line("initLimit", "20")
+            .line("syncLimit", "20")
+            .line("quorum.auth.enableSasl", "true")
+            .line("quorum.auth.learnerRequireSasl", "true")
+            .line("quorum.auth.serverRequireSasl", "true")
+            .line("quorum.auth.kerberos.servicePrincipal", SERVICE);
+        for id in 1..=size {
+            let address = format!("localhost:{}:{}", free_port(), free_port());
+            options = options.line(&format!("server.{id}"), &address);
+        }
+
+        let mut servers: Vec<Server> =
+            (1..=size).map(|id| self.spawn(&id.to_string(), options.clone())).collect();
+        servers.iter_mut().for_each(Server::wait_until_serving);
+        servers
+    }
+
     fn command(&self, subcommand: &str) -> Command {
         let mut command = Command::new(&self.program);
         command.arg(subcommand).envs(self.library_path.iter().map(|it| ("LD_LIBRARY_PATH", it)));
         command
     }
 
-    fn reload(&self, server: &Server) {
+    fn try_reload(&self, server: &Server) -> Outcome {
         let mut reload = self.command("reload");
         reload.args(["--pid", &server.process_id().to_string()]);
-        let outcome = run(reload, &server.directory, "");
+        run(reload, &server.directory, "")
+    }
+
+    fn reload(&self, server: &Server) {
+        let outcome = self.try_reload(server);
         assert_eq!(outcome.code, Some(0), "{outcome:?}\n{}", server.log_tail());
     }
 
@@ -171,18 +198,7 @@ fn check_key_versions(fixture: &KerberosFixture) {
 
 fn check_quorum(fixture: &KerberosFixture) {
     fixture.set_key_version("zookeeper.keytab", 1);
-    let mut options = Options::default()
-        .line("initLimit", "20")
-        .line("syncLimit", "20")
-        .line("quorum.auth.enableSasl", "true")
-        .line("quorum.auth.learnerRequireSasl", "true")
-        .line("quorum.auth.serverRequireSasl", "true")
-        .line("quorum.auth.kerberos.servicePrincipal", SERVICE);
-    for key in ["server.1", "server.2"] {
-        options = options.line(key, &format!("localhost:{}:{}", free_port(), free_port()));
-    }
-    let mut servers = ["1", "2"].map(|id| fixture.spawn(id, options.clone()));
-    servers.iter_mut().for_each(Server::wait_until_serving);
+    let servers = fixture.ensemble(2);
     assert_is_alice(&fixture.whoami(&servers[0], &fixture.alice()), &servers[0]);
 }
 

@@ -57,6 +57,11 @@ pub struct Section {
 }
 
 impl Section {
+    /// Returns all logins, in the order in which they are tried.
+    pub fn logins(&self) -> impl Iterator<Item = &Login> {
+        self.optional.iter().chain([&self.last])
+    }
+
     /// Opens the first login that `open` can. It also learns whether a further one follows, and the
     /// errors of such logins become remarks.
     pub fn open<T, E: fmt::Display>(

@@ -245,6 +245,8 @@ impl Opened {
         let metrics = Metrics::new();
         let (scheme_options, sasl_registry) =
             sasl::scheme_options_with_registry(&config, &metrics)?;
+        sasl::kerberos_watch::start()
+            .map_err(Failure::with_context("cannot start the Kerberos threads"))?;
         let schemes = Schemes::new(&scheme_options).map_err(|error| Failure {
             exit_code: EXIT_INVALID_INVOCATION,
             message: error.to_string(),

@@ -86,6 +86,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
             .unwrap_or_default(),
         unenforced_security: config.security.unenforced.clone(),
         sasl_without_jaas: observations.sasl_without_jaas(),
+        kerberos_problems: crate::sasl::kerberos_watch::problems(),
         keeper_znodes,
         has_newer_znodes,
         hostname_mismatches: tls::active_contexts()

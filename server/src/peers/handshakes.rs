@@ -9,6 +9,7 @@ use super::dial::OutboundConnection;
 use super::listen::warn_evicted;
 use super::security::LinkSecurity;
 use super::stages::{CancelHandle, Established, Handshake, HandshakeFailure, Preamble};
+use oxkeeper_config::ensemble::EnsembleConfig;
 use oxkeeper_net::mio::Registry;
 use oxkeeper_net::{DescriptorHeadroom, Queue, Wakeup, peek};
 use std::collections::{BTreeMap, VecDeque};
@@ -113,6 +114,14 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     /// Replaces the hosts of the members.
     pub fn set_hosts(&mut self, hosts: Vec<String>) {
         self.hosts = hosts.into();
+    }
+
+    /// Like [`Self::set_hosts`], and also prepares the authentication to the members.
+    pub fn set_members(&mut self, ensemble: &EnsembleConfig) {
+        self.set_hosts(ensemble.hosts());
+        if let Some(sasl) = &self.security.sasl {
+            sasl.set_members(ensemble);
+        }
     }
 
     pub fn needs_outbound_handshake(&self) -> bool {

@@ -180,7 +180,7 @@ impl Peers {
             let limit_ms = security.learner_timeout_ms;
             let mut handshakes =
                 Handshakes::new(security, Port::Learners, limit_ms, links.wakeup.clone());
-            handshakes.set_hosts(ensemble.hosts());
+            handshakes.set_members(&ensemble);
             handshakes
         });
         let socket = SocketOptions {
@@ -362,7 +362,7 @@ impl Peers {
         self.election
             .update(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
         if let Some(handshakes) = &mut self.handshakes {
-            handshakes.set_hosts(ensemble.hosts());
+            handshakes.set_members(ensemble);
         }
         if is_active {
             self.move_client_port();

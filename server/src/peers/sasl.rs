@@ -1,10 +1,13 @@
 //! SASL authentication between servers (`quorum.auth.*`): loads the credentials from the JAAS file
 //! and starts each exchange.
 
-use crate::sasl::{Acceptor, jaas_file, kerberos_settings, open_section, read_jaas};
+use crate::sasl::peer_tickets::{ANY_HOST, PeerTickets, ServicePrincipal};
+use crate::sasl::{
+    Acceptor, jaas_file, kerberos_settings, kerberos_watch, open_section, read_jaas,
+};
 use crate::system::failure::Failure;
 use log::info;
-use oxkeeper_config::ensemble::QuorumSaslOptions;
+use oxkeeper_config::ensemble::{EnsembleConfig, QuorumSaslOptions};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_kerberos::{Kerberos, KerberosError};
 use oxkeeper_sasl::{
@@ -13,9 +16,7 @@ use oxkeeper_sasl::{
 };
 use std::fmt;
 use std::path::Path;
-
-/// The host in a service principal that stands for that of the dialled server.
-const ANY_HOST: &str = "_HOST";
+use std::sync::Arc;
 
 /// How servers authenticate to each other.
 pub struct QuorumSasl {
@@ -28,28 +29,15 @@ pub struct QuorumSasl {
 
 /// How this server authenticates elsewhere.
 enum Initiator {
-    Digest { user: String, password: String },
-    Kerberos { login: oxkeeper_kerberos::Initiator, target: ServicePrincipal },
-}
-
-/// `quorum.auth.kerberos.servicePrincipal`: the name under which the other members accept logins.
-struct ServicePrincipal {
-    service: String,
-    host: String,
-    realm: Option<String>,
-}
-
-impl ServicePrincipal {
-    fn parse(text: &str) -> Option<Self> {
-        let (name, realm) = text.split_once('@').unzip();
-        let (service, host) = name.unwrap_or(text).split_once('/')?;
-        let is_simple = |part: &str| !part.contains(['/', '@']);
-        (!service.is_empty() && is_simple(host) && realm.is_none_or(is_simple)).then(|| Self {
-            service: service.to_owned(),
-            host: host.to_owned(),
-            realm: realm.map(str::to_owned),
-        })
-    }
+    Digest {
+        user: String,
+        password: String,
+    },
+    Kerberos {
+        tickets: Arc<PeerTickets>,
+        /// Keeps the keytab watched. A login with a ticket cache needs none.
+        _keytab: Option<Arc<oxkeeper_kerberos::Acceptor>>,
+    },
 }
 
 /// Why this server cannot authenticate by a module.
@@ -126,6 +114,24 @@ impl QuorumSasl {
         self.initiator.is_some()
     }
 
+    /// Returns the tickets for the other members, if this server authenticates with Kerberos.
+    pub(crate) fn tickets(&self) -> Option<&PeerTickets> {
+        match self.initiator.as_ref()? {
+            Initiator::Kerberos { tickets, .. } => Some(tickets),
+            Initiator::Digest { .. } => None,
+        }
+    }
+
+    /// Keeps tickets for all other members, also for those that are only proposed.
+    pub fn set_members(&self, ensemble: &EnsembleConfig) {
+        let Some(tickets) = self.tickets() else { return };
+        let (config, proposed) = ensemble.dialable_configs();
+        let members = proposed.iter().chain([&config]).flat_map(|config| &config.members);
+        let others = members.filter(|(sid, _)| **sid != ensemble.my_id);
+        let addresses = others.flat_map(|(_, member)| &member.addresses);
+        tickets.set_hosts(addresses.filter(|it| !it.is_wildcard()).map(|it| it.host.as_str()));
+    }
+
     /// Begins the authentication of a server that has connected. `hosts` are those of the members.
     pub fn accept(&self, hosts: &[String]) -> QuorumAcceptor {
         match &self.acceptor {
@@ -146,7 +152,7 @@ impl QuorumSasl {
     }
 
     /// Begins to authenticate to the server on this host. Returns `None` if this server does not
-    /// authenticate. May wait for a KDC.
+    /// authenticate. Waits for a KDC if there is no valid ticket.
     ///
     /// # Errors
     /// Kerberos has no credentials for this server.
@@ -160,16 +166,8 @@ impl QuorumSasl {
                 Some(user),
                 oxkeeper_tls::random(),
             )),
-            Some(Initiator::Kerberos { login, target }) => {
-                let ServicePrincipal { service, host: configured, realm } = target;
-                let host =
-                    if configured == ANY_HOST { host.to_lowercase() } else { configured.clone() };
-                Box::new(GssInitiator::new(match realm {
-                    Some(realm) => {
-                        login.context_for_principal(&format!("{service}/{host}@{realm}"))?
-                    }
-                    None => login.context(service, &host)?,
-                }))
+            Some(Initiator::Kerberos { tickets, .. }) => {
+                Box::new(GssInitiator::new(tickets.context(host)?))
             }
         };
         Ok(Some(QuorumInitiator::new(initiator)))
@@ -202,7 +200,7 @@ impl Sections<'_> {
     }
 
     fn initiator(&self, section: &str, service_principal: &str) -> Result<Initiator, Failure> {
-        let initiator = self.open(section, |login| match login {
+        let initiator = self.open::<_, InitiatorError>(section, |login| match login {
             Login::Digest(users) => {
                 let (user, password) = users.own_credentials().ok_or(InitiatorError::NoUser)?;
                 Ok(Some(Initiator::Digest { user: user.to_owned(), password: password.to_owned() }))
@@ -212,10 +210,13 @@ impl Sections<'_> {
                     return Ok(None);
                 };
                 let login = kerberos_settings(self.config).with_login_defaults(login);
-                Kerberos::load()
+                let initiator = Kerberos::load()
                     .and_then(|kerberos| kerberos.checked_initiator(&login))
-                    .map(|login| Some(Initiator::Kerberos { login, target }))
-                    .map_err(InitiatorError::Kerberos)
+                    .map_err(InitiatorError::Kerberos)?;
+                let tickets = PeerTickets::new(initiator, target);
+                kerberos_watch::set_tickets(&tickets);
+                let _keytab = kerberos_watch::open_keytab(&login).ok();
+                Ok(Some(Initiator::Kerberos { tickets, _keytab }))
             }
         })?;
         initiator.ok_or_else(|| Failure {

@@ -263,6 +263,10 @@ impl Handshake {
         loop {
             let progress = exchange.receive(&mut self.received, &mut unsent);
             self.is_auth_refused = progress.is_err();
+            if let Some(tickets) = sasl.and_then(QuorumSasl::tickets).filter(|_| progress.is_err())
+            {
+                tickets.on_rejected(host);
+            }
             let progress = progress.map_err(|error| error.to_string())?;
             self.send(&mut unsent)?;
             if progress != Progress::Waiting {
@@ -310,6 +314,9 @@ impl Handshake {
             })? {
                 Progress::Waiting => {}
                 Progress::Authenticated(name) => {
+                    if let Some(tickets) = sasl.tickets() {
+                        tickets.on_peer_connected();
+                    }
                     info!(
                         "Successfully completed the authentication using SASL. learner addr: \
                          {address}, as {}",

@@ -141,6 +141,8 @@ fn releases_run_on_the_oldest_glibc() {
             super::check_quorum,
             super::check_replays,
             super::check_ticket_cache,
+            super::outages::check_broken_configuration,
+            super::outages::check_kdc_outage,
         ] {
             scenario(&fixture());
         }

@@ -154,6 +154,11 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(clock(facts));
     drafts.extend(lag::findings(facts, &members));
     drafts.extend(sasl_without_jaas(facts));
+    for problem in &facts.kerberos_problems {
+        let draft =
+            DraftFinding::new(Kind::Kerberos, Severity::Warning, &problem.message, problem.remedy);
+        drafts.push(DraftFinding { subject: problem.subject.clone(), ..draft });
+    }
     for issue in certificates::check_certificates(&facts.certificates, now.wall_ms) {
         let draft =
             DraftFinding::new(Kind::Certificate, issue.severity, issue.message, issue.remedy);
@@ -729,6 +734,7 @@ mod tests {
             unverified_peers: Vec::new(),
             unenforced_security: Vec::new(),
             sasl_without_jaas: 0,
+            kerberos_problems: Vec::new(),
             keeper_znodes: Vec::new(),
             has_newer_znodes: false,
         }

@@ -2,7 +2,7 @@
 //! milliseconds, except for certificate dates.
 
 use super::certificates::CertificateStatus;
-use super::{DiskErrors, Kind, ReachedLimit, TlsMismatch};
+use super::{DiskErrors, KerberosProblem, Kind, ReachedLimit, TlsMismatch};
 use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
@@ -105,6 +105,8 @@ pub struct Facts {
     pub unenforced_security: Vec<SecuritySetting>,
     /// SASL authentications that failed because the provider has no JAAS section.
     pub sasl_without_jaas: u64,
+    /// Unusable Kerberos files and overdue ticket renewals.
+    pub kerberos_problems: Vec<KerberosProblem>,
     /// Those of [`super::clickhouse::KEEPER_ZNODES`] that the tree has.
     pub keeper_znodes: Vec<&'static str>,
     /// Whether the tree has kinds of znodes that the version in `oxkeeper.compatibleWith` lacks.

@@ -7,6 +7,7 @@ mod assess;
 pub mod certificates;
 pub mod clickhouse;
 mod facts;
+mod kerberos;
 mod ports;
 mod quorum_tls;
 mod text;
@@ -22,6 +23,7 @@ pub use facts::{
     ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, FsyncFacts, LearnerLag,
     Limit, OwnLag, PeerContact, Repair, ServiceFacts, Usage,
 };
+pub use kerberos::KerberosProblem;
 pub use ports::{Port, PortTls};
 pub use quorum_tls::TlsMismatch;
 pub use text::format_time;
@@ -90,6 +92,8 @@ kinds! {
     CertificateHost "certificate-host" "A server's certificate does not match its hostname.";
     UnenforcedSecurity      "protection"     "A security setting is configured but not enforced.";
     SaslUnconfigured "sasl-unconfigured" "SASL authentication fails because the JAAS section is missing.";
+    Kerberos        "kerberos"       "A keytab or `krb5.conf` is unusable, or a ticket cannot be \
+                                      renewed.";
     KeeperZnodes    "keeper-znodes"  "The tree has znodes of ClickHouse Keeper, which make ClickHouse hang.";
     NewerData       "newer-data"     "The version in `oxkeeper.compatibleWith` cannot use the tree or the log.";
     Elections       "elections"      "The leader changes frequently.";

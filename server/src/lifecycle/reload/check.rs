@@ -9,6 +9,7 @@ use super::launch_context::{CHECK_FLAG, Executable, exec_refusal};
 use super::{Refusal, SignalRequests, certificates, ensemble, handoff, ports};
 use crate::operator::ports::ADMIN;
 use crate::preflight::{self, Finding};
+use crate::sasl::kerberos_watch;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
@@ -52,6 +53,7 @@ pub fn build_input(
         "parcel": handoff::VERSION,
         "content": content.map(handoff::to_base64),
         "are_files_verified": true,
+        "kerberos": kerberos_watch::export(),
         "fixed": immutable_settings(config),
         "ports": bound_ports.collect::<Vec<_>>(),
         "election_ports": election,
@@ -247,6 +249,7 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
     let needs_admin =
         config.ensemble.is_none() || bound_ports.iter().any(|(option, _)| option == ADMIN);
     config.check_directories().map_err(|error| error.message)?;
+    kerberos_watch::check_reload(config, &check_input["kerberos"])?;
     check_audit_file(config)?;
     for finding in preflight::check_security(config) {
         match finding {

@@ -1,0 +1,124 @@
+//! Running servers under KDC outages, key rotations and broken Kerberos files.
+
+use super::{KerberosFixture, SERVICE, assert_is_alice};
+use oxkeeper_compat_tests::subject::{Server, four_letter};
+use std::fs;
+
+fn ask(server: &Server, command: &[u8; 4]) -> String {
+    four_letter(server.address(), command).unwrap_or_default()
+}
+
+fn wait_for_warning(server: &Server, text: &str) {
+    server.wait_until(format!("a warning about {text}"), || {
+        let health = ask(server, b"hlth");
+        health.contains("\"kerberos\"") && health.contains(text)
+    });
+}
+
+fn wait_for_no_warning(server: &Server) {
+    server.wait_until("the warning to clear", || {
+        let health = ask(server, b"hlth");
+        health.contains("findings") && !health.contains("\"kerberos\"")
+    });
+}
+
+/// Kills the leader, and waits for the next one.
+fn fail_over(servers: &mut Vec<Server>) {
+    let is_leader = |server: &Server| ask(server, b"srvr").contains("Mode: leader");
+    let leader = servers.iter().position(is_leader).expect("a leader");
+    servers.remove(leader).kill();
+    servers[0].wait_until("a new leader", || servers.iter().any(is_leader));
+}
+
+/// Breaks a file, and checks that only health and reloads are affected until it is restored.
+fn check_broken_file(
+    fixture: &KerberosFixture,
+    server: &Server,
+    file: &str,
+    content: Option<&str>,
+    cause: &str,
+) {
+    let path = fixture.kdc.file(file);
+    let original = fs::read(&path).unwrap();
+    content.map_or_else(|| fs::remove_file(&path), |text| fs::write(&path, text)).unwrap();
+
+    wait_for_warning(server, cause);
+    assert_is_alice(&fixture.whoami(server, &fixture.alice()), server);
+    let outcome = fixture.try_reload(server);
+    assert!(outcome.code == Some(1) && outcome.errors.contains("is unusable"), "{outcome:?}");
+
+    fs::write(&path, original).unwrap();
+    wait_for_no_warning(server);
+}
+
+pub(super) fn check_broken_configuration(fixture: &KerberosFixture) {
+    // The library closes braces at the end of each file, and allows includes between them.
+    fs::write(fixture.kdc.file("drop-in"), "[realms]\nA = {\n").unwrap();
+    let [drop_in, main] =
+        ["drop-in", "krb5.conf"].map(|it| format!("include {}\n", fixture.path(it)));
+    let text = format!("[realms]\nB = {{\n{drop_in}}}\n{main}");
+    fs::write(fixture.kdc.file("server.conf"), text).unwrap();
+
+    let server = fixture.standalone();
+    for (file, content, cause) in [
+        ("drop-in", Some("[libdefaults\n"), "Syntax error"),
+        ("drop-in", Some(&*drop_in), "cycle"),
+        ("drop-in", None, "cannot read"),
+        ("server.conf", Some(""), "default_realm"),
+    ] {
+        check_broken_file(fixture, &server, file, content, cause);
+    }
+    fixture.reload(&server);
+}
+
+pub(super) fn check_kdc_outage(fixture: &KerberosFixture) {
+    let mut servers = fixture.ensemble(3);
+    let path = fixture.kdc.file("krb5.conf");
+    let original = fs::read_to_string(&path).unwrap();
+    let closed_port = format!("kdc=127.0.0.1:{}\n#", super::free_port());
+    fs::write(&path, original.replace("kdc=127.0.0.1:", &closed_port)).unwrap();
+    for server in &servers {
+        wait_for_warning(server, "cannot be renewed");
+    }
+
+    fail_over(&mut servers);
+
+    fs::write(&path, original).unwrap();
+    for server in &servers {
+        wait_for_no_warning(server);
+    }
+}
+
+#[test]
+fn broken_krb5_conf_is_reported_and_does_not_stop_logins() {
+    check_broken_configuration(&KerberosFixture::new());
+}
+
+#[test]
+fn broken_keytab_is_reported_and_does_not_stop_logins() {
+    let fixture = KerberosFixture::new();
+    let server = fixture.standalone();
+    check_broken_file(&fixture, &server, "zookeeper.keytab", Some("text"), "is not a keytab");
+}
+
+#[test]
+fn failover_needs_no_kdc() {
+    check_kdc_outage(&KerberosFixture::new());
+}
+
+#[test]
+fn rejected_ticket_is_replaced() {
+    let fixture = KerberosFixture::new();
+    let mut servers = fixture.ensemble(2);
+    servers[0].kill();
+
+    // No file of server 2 changes, so only a rejection reveals the new key to it.
+    fixture.kdc.add_principal(SERVICE, "new.keytab");
+    let jaas = fixture.kdc.file("1.jaas");
+    let rotated = fs::read_to_string(&jaas).unwrap().replace("zookeeper.keytab", "new.keytab");
+    fs::write(jaas, rotated).unwrap();
+
+    fs::remove_file(servers[0].log_path()).unwrap();
+    servers[0].spawn();
+    servers[0].wait_for_log("Successfully completed the authentication using SASL. learner");
+}

@@ -1,0 +1,228 @@
+//! Keeps a Kerberos ticket for each other member, so that a failover does not wait for the KDC.
+//!
+//! One thread schedules the renewals. Each fetch runs on its own thread, without a lock, because a
+//! hung KDC delays every request.
+
+use super::renewal::Renewal;
+use crate::system::clock::now_ms;
+use crate::system::locks::unpoisoned;
+use oxkeeper_kerberos::{GrantingTicket, Initiator, KerberosError, ServiceName, ServiceTicket};
+use oxkeeper_monitor::health::KerberosProblem;
+use oxkeeper_sasl::GssContext;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::thread::{self, Builder, Thread};
+use std::time::Duration;
+
+/// The host in a service principal that stands for that of the dialled server.
+pub const ANY_HOST: &str = "_HOST";
+
+const TICK: Duration = Duration::from_millis(500);
+/// The minimum interval of the renewals that connecting peers cause.
+const RECONNECT_INTERVAL_MS: u64 = 10_000;
+/// The minimum interval at which a failed fetch of a service ticket replaces the TGT.
+const RELOGIN_INTERVAL_MS: u64 = 60_000;
+
+/// `quorum.auth.kerberos.servicePrincipal`: the name under which the other members accept logins.
+pub struct ServicePrincipal {
+    service: String,
+    host: String,
+    realm: Option<String>,
+}
+
+impl ServicePrincipal {
+    pub fn parse(text: &str) -> Option<Self> {
+        let (name, realm) = text.split_once('@').unzip();
+        let (service, host) = name.unwrap_or(text).split_once('/')?;
+        let is_simple = |part: &str| !part.contains(['/', '@']);
+        (!service.is_empty() && is_simple(host) && realm.is_none_or(is_simple)).then(|| Self {
+            service: service.to_owned(),
+            host: host.to_owned(),
+            realm: realm.map(str::to_owned),
+        })
+    }
+
+    /// Returns the second component of the principal of the member on a host.
+    fn instance(&self, host: &str) -> String {
+        if self.host == ANY_HOST { host.to_lowercase() } else { self.host.clone() }
+    }
+
+    fn name(&self, instance: &str) -> ServiceName {
+        match &self.realm {
+            Some(realm) => ServiceName::principal(&format!("{}/{instance}@{realm}", self.service)),
+            None => ServiceName::on_host(&self.service, instance),
+        }
+    }
+}
+
+pub struct PeerTickets {
+    initiator: Initiator,
+    target: ServicePrincipal,
+    renewals: Mutex<Renewals>,
+    scheduler: OnceLock<Thread>,
+}
+
+#[derive(Default)]
+struct Renewals {
+    granting: Renewal<GrantingTicket>,
+    /// By [`ServicePrincipal::instance`]. Only members have an entry.
+    peers: BTreeMap<String, Renewal<ServiceTicket>>,
+}
+
+impl PeerTickets {
+    pub fn new(initiator: Initiator, target: ServicePrincipal) -> Arc<Self> {
+        Arc::new(Self { initiator, target, renewals: Mutex::default(), scheduler: OnceLock::new() })
+    }
+
+    /// Starts the background renewal unless it runs. It ends when the tickets are dropped.
+    pub fn start(self: &Arc<Self>) -> io::Result<()> {
+        if self.scheduler.get().is_some() {
+            return Ok(());
+        }
+        let tickets = Arc::downgrade(self);
+        let scheduler = Builder::new().name("TicketRenewal".to_owned()).spawn(move || {
+            while let Some(tickets) = tickets.upgrade() {
+                tickets.start_due_fetches();
+                drop(tickets);
+                thread::park_timeout(TICK);
+            }
+        })?;
+        self.scheduler.get_or_init(|| scheduler.thread().clone());
+        Ok(())
+    }
+
+    /// Sets the hosts of the other members.
+    pub fn set_hosts<'a>(&self, hosts: impl Iterator<Item = &'a str>) {
+        let instances: BTreeSet<String> = hosts.map(|host| self.target.instance(host)).collect();
+        self.update(|renewals| {
+            renewals.peers.retain(|instance, _| instances.contains(instance));
+            for instance in instances {
+                renewals.peers.entry(instance).or_default();
+            }
+        });
+    }
+
+    /// Returns a context for the member on a host. Waits for the KDC only without a valid ticket.
+    pub fn context(&self, host: &str) -> Result<Box<dyn GssContext>, KerberosError> {
+        let instance = self.target.instance(host);
+        let held = self.lock().peers.get(&instance).and_then(|it| it.ticket(now_ms()).cloned());
+        if let Some(ticket) = held {
+            return Ok(ticket.context());
+        }
+
+        let held = self.lock().granting.ticket(now_ms()).cloned();
+        let granting = held.map_or_else(|| self.initiator.fetch_granting_ticket(), Ok)?;
+        Ok(granting.fetch(self.target.name(&instance))?.context())
+    }
+
+    /// Replaces the ticket that the member on this host has rejected: its key may have changed.
+    pub fn on_rejected(&self, host: &str) {
+        self.update(|renewals| {
+            if let Some(renewal) = renewals.peers.get_mut(&self.target.instance(host)) {
+                renewal.request();
+            }
+        });
+    }
+
+    /// Replaces all tickets, because members are often restarted for a key rotation. Otherwise a
+    /// stale ticket would be found only by the next failover, which would then need the KDC.
+    pub fn on_peer_connected(&self) {
+        self.update(|it| it.granting.request_if_older(RECONNECT_INTERVAL_MS, now_ms()));
+    }
+
+    /// Replaces all tickets, which also shows whether the KDC accepts the new files.
+    pub fn on_files_changed(&self) {
+        self.update(|renewals| renewals.granting.request());
+    }
+
+    /// Returns the renewals that are overdue.
+    pub fn problems(&self) -> Vec<KerberosProblem> {
+        let renewals = self.lock();
+        let now_ms = now_ms();
+        if renewals.peers.is_empty() {
+            return Vec::new();
+        }
+        if let Some(cause) = renewals.granting.problem(now_ms) {
+            return vec![KerberosProblem::ticket("krbtgt", cause)];
+        }
+
+        let problems = renewals.peers.iter().filter_map(|(instance, renewal)| {
+            let cause = renewal.problem(now_ms)?;
+            Some(KerberosProblem::ticket(&format!("{}/{instance}", self.target.service), cause))
+        });
+        problems.collect()
+    }
+
+    fn start_due_fetches(self: &Arc<Self>) {
+        let mut renewals = self.lock();
+        let now_ms = now_ms();
+        if !renewals.peers.is_empty() && renewals.granting.is_due(now_ms) {
+            let tickets = self.clone();
+            spawn_fetch(&mut renewals.granting, now_ms, move || tickets.fetch_granting(now_ms));
+        }
+
+        let Some(granting) = renewals.granting.ticket(now_ms).cloned() else { return };
+        for (instance, renewal) in renewals.peers.iter_mut().filter(|(_, it)| it.is_due(now_ms)) {
+            let tickets = self.clone();
+            let granting = granting.clone();
+            let instance = instance.clone();
+            spawn_fetch(renewal, now_ms, move || tickets.fetch_peer(&granting, &instance, now_ms));
+        }
+    }
+
+    fn fetch_granting(&self, started_ms: u64) {
+        let fetched = self.initiator.fetch_granting_ticket();
+        let fetched = fetched.map(|it| (it.clone(), it.lifetime_s)).map_err(cause);
+        self.update(|renewals| {
+            // A service ticket expires with the TGT that was used to fetch it.
+            if fetched.is_ok() {
+                for renewal in renewals.peers.values_mut() {
+                    renewal.request();
+                }
+            }
+            renewals.granting.finish(fetched, started_ms, now_ms());
+        });
+    }
+
+    fn fetch_peer(&self, granting: &GrantingTicket, instance: &str, started_ms: u64) {
+        let fetched = granting.fetch(self.target.name(instance));
+        let fetched = fetched.map(|it| (it.clone(), it.lifetime_s)).map_err(cause);
+        self.update(|renewals| {
+            // The KDC may no longer accept the TGT.
+            if fetched.is_err() {
+                renewals.granting.request_if_older(RELOGIN_INTERVAL_MS, now_ms());
+            }
+            if let Some(renewal) = renewals.peers.get_mut(instance) {
+                renewal.finish(fetched, started_ms, now_ms());
+            }
+        });
+    }
+
+    /// Makes a change and wakes the scheduler.
+    fn update(&self, change: impl FnOnce(&mut Renewals)) {
+        change(&mut self.lock());
+        if let Some(scheduler) = self.scheduler.get() {
+            scheduler.unpark();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Renewals> {
+        unpoisoned(self.renewals.lock())
+    }
+}
+
+fn spawn_fetch<T>(renewal: &mut Renewal<T>, now_ms: u64, fetch: impl FnOnce() + Send + 'static) {
+    renewal.start(now_ms);
+    if let Err(error) = Builder::new().name("TicketFetch".to_owned()).spawn(fetch) {
+        renewal.finish(Err(format!("cannot start a thread: {error}")), now_ms, now_ms);
+    }
+}
+
+/// Returns an error's text for a message that already mentions Kerberos.
+pub(super) fn cause(error: KerberosError) -> String {
+    match error {
+        KerberosError::Library(text) => text,
+        other => other.to_string(),
+    }
+}

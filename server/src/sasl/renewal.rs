@@ -1,0 +1,174 @@
+//! Holds one Kerberos ticket and decides when to fetch its replacement. It has no clock and does no
+//! I/O.
+
+/// A ticket is replaced at least this often, to find keys that have changed in the KDC.
+const MAX_AGE_MS: u64 = 300_000;
+/// The minimum interval between fetches, and the first backoff.
+const MIN_INTERVAL_MS: u64 = 1_000;
+/// Short enough that a warning clears within 10 s of the repair.
+const MAX_BACKOFF_MS: u64 = 8_000;
+/// A renewal that has not succeeded for this long is a problem.
+const OVERDUE_MS: u64 = 5_000;
+/// A fetch cannot be cancelled. After this time, another one starts beside it.
+const HUNG_MS: u64 = 60_000;
+/// The limit of concurrent background fetches.
+const MAX_RUNNING: u32 = 4;
+/// The library rounds lifetimes to seconds.
+const EXPIRY_MARGIN_MS: u64 = 1_000;
+
+/// A ticket and its lifetime in seconds, or why there is none.
+pub type Fetched<T> = Result<(T, u32), String>;
+
+pub struct Renewal<T> {
+    held: Option<Held<T>>,
+    due_ms: u64,
+    last_start_ms: u64,
+    /// Set by [`Self::request`], so that a fetch that began earlier does not satisfy it.
+    is_requested: bool,
+    running: u32,
+    /// The start of the first fetch since the last success.
+    pending_since_ms: Option<u64>,
+    backoff_ms: u64,
+    error: Option<String>,
+}
+
+struct Held<T> {
+    ticket: T,
+    requested_ms: u64,
+    expires_ms: u64,
+}
+
+impl<T> Default for Renewal<T> {
+    fn default() -> Self {
+        Self {
+            held: None,
+            due_ms: 0,
+            last_start_ms: 0,
+            is_requested: false,
+            running: 0,
+            pending_since_ms: None,
+            backoff_ms: MIN_INTERVAL_MS,
+            error: None,
+        }
+    }
+}
+
+impl<T> Renewal<T> {
+    /// Returns the ticket unless it has expired.
+    pub fn ticket(&self, now_ms: u64) -> Option<&T> {
+        let held = self.held.as_ref()?;
+        (now_ms + EXPIRY_MARGIN_MS < held.expires_ms).then_some(&held.ticket)
+    }
+
+    /// Asks for a replacement as soon as the rate limit allows.
+    pub fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    /// Asks for a replacement unless a fetch is pending, or began within `age_ms`.
+    pub fn request_if_older(&mut self, age_ms: u64, now_ms: u64) {
+        self.is_requested |=
+            self.pending_since_ms.is_none() && now_ms >= self.last_start_ms + age_ms;
+    }
+
+    pub fn is_due(&self, now_ms: u64) -> bool {
+        let is_wanted = self.is_requested && now_ms >= self.last_start_ms + MIN_INTERVAL_MS;
+        self.running < MAX_RUNNING && (is_wanted || now_ms >= self.due_ms)
+    }
+
+    /// Records the start of a fetch. [`Self::finish`] must follow.
+    pub fn start(&mut self, now_ms: u64) {
+        self.running += 1;
+        self.is_requested = false;
+        self.last_start_ms = now_ms;
+        self.due_ms = now_ms + HUNG_MS;
+        self.pending_since_ms.get_or_insert(now_ms);
+    }
+
+    pub fn finish(&mut self, fetched: Fetched<T>, started_ms: u64, now_ms: u64) {
+        // A member can be removed and added again during a fetch.
+        self.running = self.running.saturating_sub(1);
+        if self.held.as_ref().is_some_and(|held| held.requested_ms > started_ms) {
+            return;
+        }
+
+        match fetched {
+            Ok((ticket, lifetime_s)) => {
+                let lifetime_ms = u64::from(lifetime_s) * 1_000;
+                let expires_ms = now_ms + lifetime_ms;
+                self.held = Some(Held { ticket, requested_ms: started_ms, expires_ms });
+                // Early enough that several requests can each wait for a hung KDC.
+                self.due_ms = now_ms + (lifetime_ms / 3).clamp(MIN_INTERVAL_MS, MAX_AGE_MS);
+                self.backoff_ms = MIN_INTERVAL_MS;
+                self.pending_since_ms = None;
+                self.error = None;
+            }
+            Err(error) => {
+                self.due_ms = now_ms + self.backoff_ms;
+                self.backoff_ms = (self.backoff_ms * 2).min(MAX_BACKOFF_MS);
+                self.error = Some(error);
+            }
+        }
+    }
+
+    /// Returns why the renewal is overdue, if it is.
+    pub fn problem(&self, now_ms: u64) -> Option<&str> {
+        let is_overdue = now_ms >= self.pending_since_ms? + OVERDUE_MS;
+        is_overdue.then(|| self.error.as_deref().unwrap_or("a KDC does not answer"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holding(lifetime_s: u32) -> Renewal<&'static str> {
+        let mut renewal = Renewal::default();
+        renewal.start(0);
+        renewal.finish(Ok(("old", lifetime_s)), 0, 0);
+        renewal
+    }
+
+    #[test]
+    fn failed_renewals_back_off_and_keep_the_ticket_until_it_expires() {
+        let mut renewal = holding(90);
+        let mut attempts_s = Vec::new();
+        for now_ms in (0..60_000).step_by(1_000) {
+            if renewal.is_due(now_ms) {
+                attempts_s.push(now_ms / 1_000);
+                renewal.start(now_ms);
+                renewal.finish(Err("refused".to_owned()), now_ms, now_ms);
+            }
+            assert_eq!(renewal.ticket(now_ms), Some(&"old"));
+            assert_eq!(renewal.problem(now_ms), (now_ms >= 35_000).then_some("refused"));
+        }
+        assert_eq!(attempts_s, [30, 31, 33, 37, 45, 53]);
+        assert_eq!(renewal.ticket(90_000), None);
+    }
+
+    #[test]
+    fn requests_are_rate_limited_and_hung_fetches_are_bounded() {
+        let mut renewal = holding(36_000);
+        let mut attempts_ms = Vec::new();
+        for now_ms in (0..100_000).step_by(100) {
+            renewal.request();
+            if renewal.is_due(now_ms) {
+                attempts_ms.push(now_ms);
+                renewal.start(now_ms);
+            }
+        }
+        assert_eq!(attempts_ms, [1_000, 2_000, 3_000, 4_000]);
+        assert_eq!(renewal.problem(100_000), Some("a KDC does not answer"));
+    }
+
+    #[test]
+    fn late_result_does_not_replace_a_newer_ticket() {
+        let mut renewal = holding(36_000);
+        renewal.start(1_000);
+        renewal.start(9_000);
+        renewal.finish(Ok(("new", 36_000)), 9_000, 9_000);
+        renewal.finish(Ok(("late", 36_000)), 1_000, 20_000);
+        assert_eq!(renewal.ticket(20_000), Some(&"new"));
+        assert_eq!(renewal.problem(20_000), None);
+    }
+}
