@@ -383,18 +383,7 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
     } else {
         String::new()
     };
-    // Where no rule applies, ZooKeeper takes the authorization id, which a client chooses freely.
-    let unmapped = if uses_kerberos {
-        UnmappedPolicy::with_rules(&options.auth_to_local_rules)
-    } else {
-        UnmappedPolicy::WholeName
-    };
-    if uses_kerberos && unmapped == UnmappedPolicy::WholeName {
-        info!(
-            "security.auth_to_local is empty: Kerberos clients are identified by their full \
-             principal names"
-        );
-    }
+    let unmapped = if uses_kerberos { unmapped_policy(config) } else { UnmappedPolicy::WholeName };
     let rules = PrincipalRules::parse(&options.auth_to_local_rules, &realm, unmapped);
     let mut rules = rules.map_err(|error| {
         refusal(&format!("security.auth_to_local={}: {error}", options.auth_to_local_rules))
@@ -405,6 +394,28 @@ fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslSc
         super_users: options.super_users.clone(),
         anybody: options.let_any_user_do.clone(),
     })
+}
+
+/// Decides about Kerberos principals that match no rule. Where authentication by itself grants
+/// access, accepting them would admit all users of every trusted realm.
+fn unmapped_policy(config: &ServerConfig) -> UnmappedPolicy {
+    let options = &config.security.sasl;
+    let grants_access =
+        config.security.enforced_schemes.is_some() || options.let_any_user_do.is_some();
+    if options.allows_unmapped.unwrap_or(!grants_access) {
+        return UnmappedPolicy::WholeName;
+    }
+
+    let policy = UnmappedPolicy::with_rules(&options.auth_to_local_rules);
+    if policy == UnmappedPolicy::Refused && options.allows_unmapped.is_none() {
+        warn!(
+            "Kerberos principals that match no rule of security.auth_to_local, such as users of a \
+             trusted realm, are rejected because authentication is mandatory or letAnySaslUserDoX \
+             is set: set oxkeeper.kerberos.allowUnmappedPrincipals=true to accept them as \
+             ZooKeeper does, or false to keep rejecting them"
+        );
+    }
+    policy
 }
 
 fn refusal(message: &str) -> Failure {

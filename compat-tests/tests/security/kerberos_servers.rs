@@ -1,6 +1,7 @@
 //! Kerberos between our servers and our CLI, set up as at Hadoop sites. The soak repeats these
 //! scenarios with the release binaries on an old glibc and old Kerberos libraries.
 
+mod names;
 mod old_glibc;
 mod outages;
 

@@ -348,6 +348,8 @@ pub struct SaslOptions {
     pub allows_failed_clients: bool,
     /// security.auth_to_local.
     pub auth_to_local_rules: String,
+    /// oxkeeper.kerberos.allowUnmappedPrincipals.
+    pub allows_unmapped: Option<bool>,
     /// kerberos.removeHostFromPrincipal.
     pub removes_host: bool,
     /// kerberos.removeRealmFromPrincipal.

@@ -154,7 +154,7 @@ const OWN_THREADS: &str =
     "Oxkeeper uses client I/O threads (oxkeeper.reactors) and one log thread instead.";
 const NO_NETTY: &str = "Oxkeeper does not use Netty.";
 const JVM_ONLY: &str = "Oxkeeper has no JVM.";
-const OWN_TICKETS: &str = "Tickets are obtained with the keytab on demand.";
+const OWN_TICKETS: &str = "Tickets are obtained and renewed with the keytab.";
 const CLIENT_ONLY: &str =
     "This is a client option; the scripts pass JVMFLAGS to both client and server.";
 const LOGS_TO_STDERR: &str = "There is no trace log.";

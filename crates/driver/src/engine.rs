@@ -422,7 +422,7 @@ impl Engine {
             }
             Action::StartSasl(address) => {
                 let host = self.client.host_of(address);
-                self.run_sasl_step(move |login| login.begin(&host));
+                self.run_sasl_step(move |login| login.begin(&host, address.ip()));
             }
             Action::ContinueSasl(token) => match self.login.initiator.take() {
                 Some(initiator) => self.run_sasl_step(move |login| login.step(initiator, &token)),

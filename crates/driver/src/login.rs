@@ -1,9 +1,12 @@
 //! Client-side SASL authentication: produces the tokens for the server from a JAAS section.
 
 use crate::properties::Properties;
-use oxkeeper_kerberos::{Initiator as Tickets, Kerberos, KerberosError};
+use oxkeeper_kerberos::{
+    Initiator as Tickets, Kerberos, KerberosError, ServiceName, canonical_host,
+};
 use oxkeeper_sasl::{DigestInitiator, GssInitiator, Initiator, InitiatorStep, Service};
 use std::fmt;
+use std::net::IpAddr;
 
 /// Who the client is, and how it proves that.
 pub(crate) struct Login {
@@ -24,6 +27,8 @@ struct ServerName {
     host: Option<String>,
     /// Set if name servers must not be asked for another name of the host.
     realm: Option<String>,
+    /// Whether Java's client would use the canonical name of the server's address.
+    canonicalizes: bool,
 }
 
 impl fmt::Debug for Login {
@@ -104,7 +109,7 @@ impl Login {
     }
 
     /// Begins a login to the server at a host. May wait for a KDC.
-    pub fn begin(&self, host: &str) -> Step {
+    pub fn begin(&self, host: &str, address: IpAddr) -> Step {
         let initiator: Box<dyn Initiator> = match &self.mechanism {
             Mechanism::Digest { user, password } => Box::new(DigestInitiator::new(
                 Service::Clients,
@@ -114,14 +119,7 @@ impl Login {
                 oxkeeper_tls::random(),
             )),
             Mechanism::Kerberos { tickets, .. } => {
-                let ServerName { service, host: fixed, realm } = &self.server;
-                let host = fixed.as_deref().unwrap_or(host);
-                let context = match realm {
-                    Some(realm) => {
-                        tickets.context_for_principal(&format!("{service}/{host}@{realm}"))
-                    }
-                    None => tickets.context(service, host),
-                };
+                let context = tickets.context_for(self.server.names(host, address));
                 Box::new(GssInitiator::new(context.map_err(|error| error.to_string())?))
             }
         };
@@ -175,6 +173,24 @@ impl ServerName {
             service: service.to_owned(),
             host: host.map(str::to_owned),
             realm: realm.map(str::to_owned),
+            canonicalizes: !is_literal && host.is_none(),
         }
+    }
+
+    fn names(&self, host: &str, address: IpAddr) -> ServiceName {
+        let service = self.service.clone();
+        let host = self.host.as_deref().unwrap_or(host).to_owned();
+        if let Some(realm) = &self.realm {
+            return ServiceName::principal(&format!("{service}/{host}@{realm}"));
+        }
+
+        let names = ServiceName::on_host(&service, &host);
+        if !self.canonicalizes {
+            return names;
+        }
+        names.or_else(move || {
+            let canonical = canonical_host(address).filter(|canonical| *canonical != host)?;
+            Some(ServiceName::on_host(&service, &canonical))
+        })
     }
 }

@@ -191,8 +191,8 @@ impl Acceptor {
     }
 }
 
-/// Further principals of a service, in case the KDC does not know the first.
-pub(crate) type Aliases = Box<dyn Iterator<Item = String> + Send>;
+/// Further names of a service with their types, in case the KDC does not know the first.
+pub(crate) type Aliases = Box<dyn Iterator<Item = (String, &'static Oid)> + Send>;
 
 enum Side {
     Acceptor(Arc<Keys>),
@@ -322,9 +322,9 @@ impl Context {
         }
 
         while let Side::Initiator { target, aliases } = &mut self.side
-            && let Some(alias) = aliases.next()
+            && let Some((alias, kind)) = aliases.next()
         {
-            let name = Owned::resolved_name(target.library, &alias, &PRINCIPAL_NAME_TYPE);
+            let name = Owned::resolved_name(target.library, &alias, kind);
             let Ok(name) = name else { continue };
             *target = Arc::new(name);
             self.reset();

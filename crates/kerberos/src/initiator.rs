@@ -23,7 +23,8 @@ impl ServiceName {
     /// A service on a host. The library asks name servers for the host's own name, or appends the
     /// local domain. Java's members take the host as it is written, so that name comes second.
     pub fn on_host(service: &str, host: &str) -> Self {
-        let aliases = Box::new(std::iter::once(format!("{service}/{host}")));
+        let aliases =
+            Box::new(std::iter::once((format!("{service}/{host}"), &PRINCIPAL_NAME_TYPE)));
         Self { first: format!("{service}@{host}"), kind: &SERVICE_NAME_TYPE, aliases }
     }
 
@@ -33,11 +34,12 @@ impl ServiceName {
         Self { first: principal.to_owned(), kind: &PRINCIPAL_NAME_TYPE, aliases }
     }
 
-    /// Appends principals, which are computed only when they are needed.
+    /// Appends further names, which are computed only when they are needed.
     #[must_use]
-    pub fn or_else(self, principals: impl FnOnce() -> Vec<String> + Send + 'static) -> Self {
-        let aliases = Box::new(self.aliases.chain(std::iter::once_with(principals).flatten()));
-        Self { aliases, ..self }
+    pub fn or_else(self, fallback: impl FnOnce() -> Option<Self> + Send + 'static) -> Self {
+        let names = |name: Self| std::iter::once((name.first, name.kind)).chain(name.aliases);
+        let further = std::iter::once_with(fallback).flatten().flat_map(names);
+        Self { aliases: Box::new(self.aliases.chain(further)), ..self }
     }
 
     pub(crate) fn context(self, credential: Arc<Credential>) -> Result<Context, KerberosError> {

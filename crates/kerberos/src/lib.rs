@@ -7,6 +7,7 @@
 //!
 //! A process may exit at any time: threads that still use the library do not disturb it.
 
+mod canonical_host;
 mod configuration;
 mod context;
 mod exit_guard;
@@ -21,6 +22,7 @@ mod settings;
 mod ticket;
 mod token;
 
+pub use canonical_host::canonical_host;
 pub use configuration::{Configuration, Essentials};
 pub use context::Acceptor;
 pub use initiator::{Initiator, ServiceName};

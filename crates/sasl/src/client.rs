@@ -23,7 +23,7 @@ impl Mechanism for ClientAuthenticator {
     fn step(&mut self, token: &[u8]) -> MechanismStep {
         let result = match self.acceptor.step(token) {
             Ok(Verdict::Continue(token)) => return MechanismStep::Continue(token),
-            // Java ignores a client's authorization id.
+            // The authorization id is ignored, as up to ZooKeeper 3.9.6.
             Ok(Verdict::Done(client)) => self
                 .scheme
                 .identities(&client.name)

@@ -37,7 +37,11 @@ pub enum NameError {
     #[error("invalid Kerberos principal {0:?}")]
     Malformed(String),
     /// No rule applies.
-    #[error("no rule of security.auth_to_local applies to {0:?}; add one for its realm")]
+    #[error(
+        "no rule of security.auth_to_local applies to {0:?}; set \
+         oxkeeper.kerberos.allowUnmappedPrincipals=true to accept such principals under their full \
+         names"
+    )]
     NoRule(String),
     /// A rule asks for a group that is not there, or is too costly to match.
     #[error(
@@ -61,7 +65,7 @@ pub enum UnmappedPolicy {
 }
 
 impl UnmappedPolicy {
-    /// What a server does with these rules. Without any, principals are to stay as they are.
+    /// The strictest policy for these rules. Without any, principals are to stay as they are.
     pub fn with_rules(rules: &str) -> Self {
         if rules.trim().is_empty() { Self::WholeName } else { Self::Refused }
     }

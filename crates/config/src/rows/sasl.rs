@@ -81,13 +81,21 @@ options! {
         status: Supported(Set(|c, v| c.security.sasl.requires_realm = v.bool())),
     }
 
-    /// Rules that map Kerberos principals to short names. A principal that matches no rule is
-    /// refused, unless this option is empty. An unmatched DIGEST-MD5 user keeps its name.
+    /// Rules that map Kerberos principals to short names. A principal that matches no rule keeps
+    /// its full name, subject to `oxkeeper.kerberos.allowUnmappedPrincipals`.
     "security.auth_to_local" => {
         scope: FileOrProperty, kind: Text, default: "DEFAULT",
         status: Supported(Set(|c, v| {
             v.text().clone_into(&mut c.security.sasl.auth_to_local_rules);
         })),
+    }
+
+    /// Accepts a Kerberos principal that matches no rule, under its full name. Defaults to `false`
+    /// if authentication is mandatory or `letAnySaslUserDoX` is set, and otherwise to `true`. Has no
+    /// effect if `security.auth_to_local` is empty.
+    "oxkeeper.kerberos.allowUnmappedPrincipals" => {
+        scope: FileOrProperty, kind: StrictBool,
+        status: Supported(Set(|c, v| c.security.sasl.allows_unmapped = Some(v.bool()))),
     }
 
     /// Removes the principal's host from the SASL identity.
