@@ -180,6 +180,8 @@ pub enum Mutant {
     MoveForgotten,
     /// Followers that reach each other first after an outage leave a healthy leader.
     OutageDeposesLeader,
+    /// An observer keeps requesting leases from a server that is not its observer master's leader.
+    WrongLeaderKept,
 }
 
 impl Mutant {
@@ -250,6 +252,7 @@ impl Mutant {
         (Self::SuccessorStopping, "successor-is-fit, its process"),
         (Self::TransferBlamesRequests, "handed-on-once, over a transfer"),
         (Self::TransferDropsClients, "a transfer keeps all clients"),
+        (Self::WrongLeaderKept, "observer-gets-lease"),
     ];
 
     /// Those that members with files of another history show, which the simulator seldom makes:

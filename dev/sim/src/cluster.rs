@@ -12,6 +12,7 @@ mod initial_state;
 mod latency;
 mod lifecycle;
 mod network;
+mod observer_restarts;
 mod quiet_phase;
 mod recovery;
 mod reloads;
@@ -277,6 +278,8 @@ pub struct Cluster {
     /// The election messages in transit, and the last one that a cut link holds back.
     election: BTreeMap<(usize, usize), InTransit<Bytes>>,
     held_back: BTreeMap<(usize, usize), Bytes>,
+    /// The last election message of each running process to each server.
+    last_sent: BTreeMap<(usize, usize), Bytes>,
     /// The heartbeats in transit, by receiver and sender.
     heartbeats: BTreeMap<(usize, usize), InTransit<LeaseMessage>>,
     /// The election connections carry no heartbeats, although the links work.

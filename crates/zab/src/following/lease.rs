@@ -45,7 +45,7 @@ impl Following {
     /// synchronises it regardless, never names its own leader, and keeps the connection alive.
     pub(super) fn is_lease_overdue(&self, now_ms: u64, shared: &Shared) -> bool {
         let expects_grants = self.uses_observer_master() && self.is_serving() && self.is_leased();
-        if !expects_grants {
+        if !expects_grants || mutant!(WrongLeaderKept) {
             return false;
         }
 

@@ -47,6 +47,7 @@ impl Cluster {
         self.election.retain(|(from, to), _| *from != host && *to != host);
         self.heartbeats.retain(|(to, from), _| *from != host && *to != host);
         self.held_back.retain(|(from, to), _| *from != host && *to != host);
+        self.last_sent.retain(|(from, _), _| *from != host);
         let ids: Vec<u64> = self
             .links
             .iter()

@@ -211,6 +211,7 @@ impl Cluster {
             PeerStep::Notify { to, message } => {
                 let to = to.0 as usize - 1;
                 assert_ne!(to, host, "nobody sends to himself over the network");
+                self.last_sent.insert((host, to), message.clone());
                 if self.hosts.get(to).is_none_or(|other| other.member.is_none())
                     || self.is_partitioned(host, to)
                 {

@@ -9,9 +9,11 @@ use oxkeeper_zab::AfterTransfer;
 pub(super) const INTERVAL_MS: u64 = 10;
 /// The intervals in which the ensemble only waits. A shorter one than the standstill that members
 /// notice.
-const WAITING_INTERVAL_MS: u64 = 200;
+pub(super) const WAITING_INTERVAL_MS: u64 = 200;
 /// After so long without an election, silence is tolerated for the shortest time again.
-const SETTLE_MS: u64 = 61_000;
+pub(super) const SETTLE_MS: u64 = 61_000;
+/// Far more than a renewal takes on the slowest simulated network.
+const MAX_LEASE_AGE_MS: u64 = 10_000;
 /// The longest pause that must elect nobody.
 const MAX_PAUSE_MS: u64 = 500;
 /// How long one bad link is watched, if syncLimit permits.
@@ -122,6 +124,7 @@ impl Cluster {
             self.scenario.seed,
             self.describe_members()
         );
+        self.assert_all_leased(leader);
         if self.scenario.reloads && !self.reload_random.one_in(4) {
             trace!("quiet time: reloads, {leader} leads");
             return self.check_rolling_reload(random);
@@ -184,6 +187,11 @@ impl Cluster {
             Experiment::SlowLinks => self.check_sudden_delay(random)?,
             Experiment::RepeatedTransfers => self.check_repeated_transfers(leader, random)?,
         }
+
+        // These two leave no fault behind.
+        if matches!(experiment, Experiment::Pause | Experiment::PauseAll) {
+            self.check_observer_restarts(leader)?;
+        }
         Ok(())
     }
 
@@ -227,7 +235,7 @@ impl Cluster {
 
     /// Returns the leader if everybody serves in its epoch, and the ensemble can do without any
     /// voter. The silence timeout must fit into syncLimit.
-    fn stable_leader(&self) -> Option<usize> {
+    pub(super) fn stable_leader(&self) -> Option<usize> {
         let config = self.oracle.config();
         let serves = |sid: &Sid| {
             self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving)
@@ -289,6 +297,24 @@ impl Cluster {
             "seed {}: {cause} has cost a leader: {before:?}, and then {now:?}",
             self.scenario.seed
         );
+    }
+
+    /// Checks `observer-gets-lease`. A member without a lease has a role and the same tree as the
+    /// others, and the clients that it refuses fail over, so no other check notices it.
+    pub(super) fn assert_all_leased(&self, leader: usize) {
+        for sid in self.oracle.config().members.keys() {
+            let host = sid.0 as usize - 1;
+            let peer = self.hosts[host].member.as_ref().expect("all members serve").peer();
+            let age_ms = self.local_now(host).mono_ms.saturating_sub(peer.lease_base_ms());
+            assert!(
+                age_ms < MAX_LEASE_AGE_MS,
+                "seed {}: server {sid} has no lease after a minute without faults: it follows \
+                 {:?}, and the leader is {}",
+                self.scenario.seed,
+                peer.leader(),
+                sid_of(leader)
+            );
+        }
     }
 
     fn assert_successor(&self, excluded: Option<usize>, cause: &str) {

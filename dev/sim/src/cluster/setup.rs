@@ -153,6 +153,7 @@ impl Cluster {
             hosts,
             election: BTreeMap::new(),
             held_back: BTreeMap::new(),
+            last_sent: BTreeMap::new(),
             heartbeats: BTreeMap::new(),
             are_heartbeats_lost: false,
             firewall: firewall::IdleFirewall::default(),
