@@ -101,7 +101,7 @@ fn run(
     let (reloader, mut inherited_state) = Reloader::begin(launch_context)?;
     request.content = inherited_state.as_mut().and_then(InheritedState::take_zoo_cfg);
     let config::LoadedConfig { config, notices } = config::load(&request).map_err(failed)?;
-    oxkeeper_net::set_ipv4_only(config.ipv4_only);
+    config.apply_address_preference();
     let unknown_zone = config.time_zone.as_ref().filter(|name| !Zone::set_local(name));
     let operator = &config.operator;
     let log_options = logging::LogOptions {

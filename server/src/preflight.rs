@@ -41,7 +41,7 @@ pub enum Finding {
 /// Applies the process-wide settings that the checks need. Call it before spawning any thread.
 pub fn prepare(request: &Request, config: &ServerConfig) {
     use_kerberos_configuration(request);
-    oxkeeper_net::set_ipv4_only(config.ipv4_only);
+    config.apply_address_preference();
 }
 
 /// Reads the files for TLS, SASL and Kerberos in startup order. Warnings about them go to the log.

@@ -131,6 +131,12 @@ impl ServerConfig {
         ensemble.options.keep_clients_ms.map_or(max_ms, |ms| ms.min(max_ms))
     }
 
+    /// Applies the `java.net.prefer*` properties to this process.
+    pub fn apply_address_preference(&self) {
+        oxkeeper_net::set_ipv4_only(self.ipv4_only);
+        self.address_order.set_for_process();
+    }
+
     pub fn front_options(&self, now: Now) -> FrontOptions {
         // As in Java, the members share the limit, since all their writes meet at the leader.
         let sharing_servers = self

@@ -56,6 +56,8 @@ pub use oxkeeper_proto::ZooKeeperVersion;
 pub use secrets::{is_secret, mask_key, mask_value};
 
 use crate::four_letter::Whitelist;
+use oxkeeper_net::AddressOrder;
+use oxkeeper_replica::limits::multi_read::MultiReadLimits;
 use oxkeeper_replica::limits::rates::Rule;
 use rustix::fs::Access;
 
@@ -248,6 +250,8 @@ pub struct ClientOptions {
     pub max_unsent_bytes: Option<usize>,
     /// oxkeeper.clickhouse.enabled.
     pub clickhouse_enabled: bool,
+    /// multiRead.*.
+    pub multi_read: MultiReadLimits,
     /// oxkeeper.rateLimitsFile.
     pub rate_limits_file: Option<PathBuf>,
     /// The rules in that file at the start.
@@ -417,6 +421,8 @@ pub struct ServerConfig {
     pub data_log_dir: PathBuf,
     /// java.net.preferIPv4Stack: all addresses are those of IPv4.
     pub ipv4_only: bool,
+    /// java.net.preferIPv6Addresses.
+    pub address_order: AddressOrder,
     /// user.timezone.
     pub time_zone: Option<String>,
     /// tickTime, at least 1.

@@ -7,6 +7,7 @@ mod descriptors;
 mod encrypted;
 mod limits;
 mod listener;
+mod lookup;
 mod queue;
 mod read;
 mod stream;
@@ -16,6 +17,7 @@ pub use descriptors::{DescriptorHeadroom, peek, reserve_descriptors, shutdown_re
 pub use encrypted::{Decrypted, RecordLayer};
 pub use limits::{Admission, ConnectionLimits, Refusal};
 pub use listener::{Listener, is_ipv4_only, set_backlog, set_ipv4_only, wait_for_connection};
+pub use lookup::{AddressOrder, listen_address, look_up};
 pub use queue::{Full, Queue, Wakeup};
 pub use read::{Prefix, ReadBuffer, ReadOutcome};
 pub use stream::Stream;

@@ -17,8 +17,8 @@ const BACKLOG: i32 = 4096;
 /// Whether this process uses IPv4 only.
 static IS_IPV4_ONLY: AtomicBool = AtomicBool::new(false);
 
-/// Limits wildcard addresses to IPv4 from now on, as `-Djava.net.preferIPv4Stack=true` does in
-/// Java.
+/// Limits wildcard addresses and lookups to IPv4 from now on, as `-Djava.net.preferIPv4Stack=true`
+/// does in Java.
 pub fn set_ipv4_only(is_ipv4_only: bool) {
     IS_IPV4_ONLY.store(is_ipv4_only, Ordering::Relaxed);
 }

@@ -463,6 +463,7 @@ fn run_queued_reads(
             meter: *meter,
             parent_cache: &parent_cache,
             shared_parts: &mut shared_parts,
+            multi_read_limits: &shared[index].multi_read_limits,
             exceeded_limit: None,
         };
         let zxid = tree.last_zxid().0;

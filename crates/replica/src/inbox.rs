@@ -3,6 +3,7 @@
 //! commit order.
 
 use crate::frame::SharedPart;
+use crate::limits::multi_read::MultiReadLimits;
 use crate::request::ConnId;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};
@@ -38,11 +39,13 @@ impl Service {
     }
 }
 
-/// A limit on replies that ZooKeeper does not have. The front logs it.
+/// A limit on replies. The front logs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExceededLimit {
     /// Operations of a multiRead were refused.
     MultiRead,
+    /// A multiRead has exceeded one of the [`MultiReadLimits`].
+    MultiReadOptions,
     /// The reply does not fit into a frame.
     Frame,
 }
@@ -200,9 +203,16 @@ pub struct FrontShared {
     index: OnceLock<Arc<WatchIndex>>,
     /// Queue of the front.
     pub inbox: Mutex<Inbox>,
+    /// Also applies to the reads that a committing thread answers for this front.
+    pub(crate) multi_read_limits: MultiReadLimits,
 }
 
 impl FrontShared {
+    /// Creates the shared part of a front without connections.
+    pub fn new(multi_read_limits: MultiReadLimits) -> Self {
+        Self { multi_read_limits, ..Self::default() }
+    }
+
     /// Locks the watches, to read them.
     pub fn watches(&self) -> impl Deref<Target = Watches> {
         self.watches_mut()

@@ -2,14 +2,16 @@
 //! the reply. Reads are local and never involve the leader.
 
 mod clickhouse;
+mod multi;
 
 pub use crate::inbox::ExceededLimit;
 pub use clickhouse::{ReadPart, decode_multi_read};
 
 use crate::frame::{self, MIN_SHARED_BYTES, SharedPart};
 use crate::inbox::FrontShared;
+use crate::limits::multi_read::MultiReadLimits;
 use crate::meter::Meter;
-use crate::request::{Identities, MultiRequest, ReadRequest, read_multi};
+use crate::request::Identities;
 use oxkeeper_auth::{Identity, PermissionCache, Schemes, user_name};
 use oxkeeper_proto::acl::{is_open, to_records};
 use oxkeeper_proto::records::{
@@ -18,7 +20,7 @@ use oxkeeper_proto::records::{
     GetDataRequest, GetEphemeralsRequest, MultiHeader, SetWatches, SetWatches2, WhoAmIResponse,
 };
 use oxkeeper_proto::{
-    ErrorCode, JuteError, OpCode, ReadKind, Reader, Record, SessionId, Write, Zxid, perms,
+    ErrorCode, JuteError, ReadKind, Reader, Record, SessionId, Write, Zxid, perms,
 };
 use oxkeeper_tree::watches::{Mode, Table, WatcherType, Watches};
 use oxkeeper_tree::{Node, ParentCache, Tree};
@@ -61,6 +63,8 @@ pub struct ReadContext<'a> {
     pub parent_cache: &'a RefCell<ParentCache>,
     /// Gets the large parts of the reply, which are left out of its buffer. Empty before each read.
     pub shared_parts: &'a mut Vec<SharedPart>,
+    /// The configured limits of a multiRead.
+    pub multi_read_limits: &'a MultiReadLimits,
     /// The limit that the reply has exceeded.
     pub exceeded_limit: Option<ExceededLimit>,
 }
@@ -322,58 +326,6 @@ impl<'a> ReadContext<'a> {
         let bytes = out.len() - start + shared_bytes;
         self.meter.read(path, bytes.saturating_sub(4 + 4 * node.child_count()));
         Ok(())
-    }
-
-    /// Answers each operation by itself, without setting watches. Writes and null paths, which
-    /// raise an exception in Java, end the list: the reply then has an error and the results so
-    /// far.
-    fn multi_read(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ReadError> {
-        let list = read_multi(r).map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
-        let (reads, mut is_truncated) = match list {
-            MultiRequest::Reads(reads) => (reads, false),
-            MultiRequest::Writes(writes) => (Vec::new(), !writes.is_empty()),
-        };
-        let (begin, mut permissions) = (out.len(), PermissionCache::default());
-        let mut shared_bytes = 0;
-        for read in reads {
-            let (start, earlier_parts) = (out.len(), self.shared_parts.len());
-            if start - begin + shared_bytes > MULTI_READ_LIMIT_BYTES {
-                self.exceeded_limit = Some(ExceededLimit::MultiRead);
-                let code = ErrorCode::THROTTLED_OP;
-                MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);
-                ErrorResponse { err: code.0 }.write(out);
-                continue;
-            }
-            let (op, path) = match &read {
-                ReadRequest::GetData(request) => (OpCode::GET_DATA, request.path.as_deref()),
-                ReadRequest::GetChildren(request) => {
-                    (OpCode::GET_CHILDREN, request.path.as_deref())
-                }
-            };
-            let Some(path) = path else {
-                is_truncated = true;
-                break;
-            };
-            MultiHeader { kind: op.0, done: false, err: 0 }.write(out);
-            let result = self.node(Some(path)).and_then(|node| {
-                if !permissions.permits(self.schemes, node.acl(), perms::READ, self.identities) {
-                    return Err(ErrorCode::NO_AUTH.into());
-                }
-                match read {
-                    ReadRequest::GetData(_) => self.get_data(path, node, out),
-                    ReadRequest::GetChildren(_) => self.get_children(path, node, out)?,
-                }
-                Ok(())
-            });
-            shared_bytes += shared_part_bytes(&self.shared_parts[earlier_parts..]);
-            if let Err(ReadError::Empty(code) | ReadError::WithBody(code)) = result {
-                out.truncate(start);
-                MultiHeader { kind: OpCode::ERROR.0, done: false, err: code.0 }.write(out);
-                ErrorResponse { err: code.0 }.write(out);
-            }
-        }
-        end_multi(out);
-        if is_truncated { Err(ReadError::WithBody(ErrorCode::MARSHALLING_ERROR)) } else { Ok(()) }
     }
 
     /// Registers the watches of a reconnected client, and appends the events that it has missed,

@@ -57,7 +57,7 @@ impl ReactorHandle {
         in_flight: &Arc<AtomicUsize>,
     ) -> io::Result<Self> {
         let wakeup = Wakeup::for_poll(poll.registry(), WAKE)?;
-        let shared = Arc::new(FrontShared::default());
+        let shared = Arc::new(FrontShared::new(services.config.clients.multi_read));
         let (schemes, limits) = (services.schemes.clone(), options.limits.clone());
         let mut front =
             Front::new(index as u16, shared.clone(), schemes, options, in_flight.clone());

@@ -266,7 +266,7 @@ impl Listeners {
         let port = &mut self.ports[index];
         let token = self.tokens.next();
         let bound = found.and_then(|found| {
-            let address = names::preferred_address(&found)
+            let address = oxkeeper_net::listen_address(&found)
                 .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
             let mut listener = Listener::bind(address, -1)?;
             listener.register(registry, token, Interest::READABLE)?;

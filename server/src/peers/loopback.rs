@@ -7,9 +7,9 @@ use log::warn;
 use std::net::IpAddr;
 use std::thread;
 
-/// Returns the address that a server would bind or dial for a host. It may wait for a name server.
+/// Returns the address that a server would bind for a host. It may wait for a name server.
 pub fn resolve(host: &str) -> Option<IpAddr> {
-    names::preferred_address(&names::look_up(host, 0).ok()?).map(|address| address.ip())
+    oxkeeper_net::listen_address(&names::look_up(host, 0).ok()?).map(|address| address.ip())
 }
 
 /// Returns the warning for a member that listens on `address`, to which its `host` resolves.

@@ -380,7 +380,7 @@ impl Peers {
             match names::look_up(&client.host, client.port)
                 .ok()
                 .as_deref()
-                .and_then(names::preferred_address)
+                .and_then(oxkeeper_net::listen_address)
             {
                 Some(address) => host.move_client_port(address),
                 None => error!("Cannot move the client port: {client} is not a local address"),

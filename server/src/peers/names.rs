@@ -7,7 +7,7 @@ use log::warn;
 use oxkeeper_zab::HostPort;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
 use std::sync::{Mutex, MutexGuard};
 use std::thread;
@@ -116,11 +116,7 @@ fn look_up_twice(
     port: u16,
     late: impl FnOnce(Vec<SocketAddr>) + Send + 'static,
 ) -> io::Result<Vec<SocketAddr>> {
-    let query = |name: &str| {
-        let found = (name, 0).to_socket_addrs()?;
-        Ok(found.filter(|address| address.is_ipv4() || !oxkeeper_net::is_ipv4_only()).collect())
-    };
-    look_up_by(host, port, query, late)
+    look_up_by(host, port, |name| oxkeeper_net::look_up(name, 0), late)
 }
 
 /// Returns the address if the host is one and not a name.
@@ -131,11 +127,6 @@ pub fn parse_ip_literal(HostPort { host, port }: &HostPort) -> Option<SocketAddr
 /// Returns the last known addresses of a name, without a lookup.
 pub fn last_known(HostPort { host, port }: &HostPort) -> Option<Vec<SocketAddr>> {
     names().last.get(host).cloned().map(|found| with_port(found, *port))
-}
-
-/// Returns the address to bind or to announce: the first IPv4 one, as Java.
-pub fn preferred_address(addresses: &[SocketAddr]) -> Option<SocketAddr> {
-    addresses.iter().find(|address| address.is_ipv4()).or(addresses.first()).copied()
 }
 
 fn look_up_by(

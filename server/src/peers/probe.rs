@@ -20,7 +20,7 @@ const ALERT_DELAY: Duration = Duration::from_millis(200);
 /// # Errors
 /// The host name does not resolve.
 pub fn own_address(host: &str, port: u16) -> io::Result<SocketAddr> {
-    names::preferred_address(&names::look_up(host, port)?).ok_or(ErrorKind::NotFound.into())
+    oxkeeper_net::listen_address(&names::look_up(host, port)?).ok_or(ErrorKind::NotFound.into())
 }
 
 /// Connects to another member, authenticates, and closes the connection.

@@ -109,7 +109,7 @@ impl Loader {
             Ok(addresses) => addresses.collect(),
             Err(_) => zoned(bare).into_iter().collect(),
         };
-        let chosen = found.iter().find(|address| address.is_ipv4()).or(found.first()).copied();
+        let chosen = oxkeeper_net::listen_address(&found);
         if chosen.is_none() {
             self.problems.push(format!("{origin}: {name}: cannot resolve host {host}"));
         }

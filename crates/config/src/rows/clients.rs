@@ -1,6 +1,7 @@
 //! Option definitions for client sockets, I/O threads and throttling.
 
 use super::*;
+use oxkeeper_net::AddressOrder;
 
 options! {
     title: "Client connections",
@@ -64,10 +65,34 @@ options! {
         status: Supported(Set(|c, v| c.clients.clickhouse_enabled = v.bool())),
     }
 
-    /// Wildcard listeners bind to IPv4 only.
+    /// Wildcard listeners and host names use IPv4 only.
     "java.net.preferIPv4Stack" => {
         scope: BareProperty, kind: Bool, default: "false",
         status: Supported(Set(|c, v| c.ipv4_only = v.bool())),
+    }
+
+    /// Outgoing connections try IPv6 first if `true`, IPv4 first if `false`, or follow the resolver
+    /// if `system`. Unlike in Java, it does not affect listeners.
+    "java.net.preferIPv6Addresses" => {
+        scope: BareProperty, kind: Text, default: "false",
+        status: Supported(Set(|c, v| c.address_order = AddressOrder::from_property(v.text()))),
+    }
+
+    /// A `multiRead` with more operations fails with BadArguments; 0 or less means no limit. (The
+    /// default is 1000 from ZooKeeper 3.9.7.)
+    "multiRead.maxOps" => {
+        scope: FileOrProperty, kind: ANY_JAVA_INT, default: "0",
+        status: Supported(Set(|c, v| c.clients.multi_read.max_ops = v.positive())),
+    }
+
+    /// A `multiRead` that returns more data and child names fails with BadArguments; 0 or less
+    /// keeps the [built-in limit](limits.md). (The default is 64 MiB from ZooKeeper 3.9.7.)
+    "multiRead.maxResponseBytes" => {
+        scope: FileOrProperty, kind: LONG, default: "0", unit: "bytes",
+        status: Supported(Set(|c, v| {
+            let bytes = u64::try_from(v.int()).ok();
+            c.clients.multi_read.max_response_bytes = bytes.filter(|bytes| *bytes > 0);
+        })),
     }
 
     /// The server stops reading from connections while more requests than this are in progress.

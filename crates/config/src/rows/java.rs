@@ -192,6 +192,18 @@ options! {
         status: Ignored(CLIENT_ONLY),
     }
 
+    /// The time between a client's lookups of DNS SRV records.
+    "hostProvider.dnsSrvRefreshIntervalSeconds" => {
+        scope: FileOrProperty, kind: LONG, default: "60",
+        status: Ignored(CLIENT_ONLY),
+    }
+
+    /// A client picks a random address of each host.
+    "shuffleDnsResponse" => {
+        scope: FileOrProperty, kind: Bool, default: "false",
+        status: Ignored(CLIENT_ONLY),
+    }
+
     /// A client's request timeout.
     "request.timeout" => {
         scope: FileOrProperty, kind: LONG, default: "0", unit: "ms",

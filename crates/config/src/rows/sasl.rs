@@ -116,6 +116,12 @@ options! {
         status: Unsupported("Hostnames are used exactly as configured."),
     }
 
+    /// How long a shutdown waits for the ticket renewal thread.
+    "kerberos.shutdownTimeoutMs" => {
+        scope: FileOrProperty, kind: LONG, default: "5000", unit: "ms",
+        status: Ignored(OWN_TICKETS),
+    }
+
     /// The minimum time between Kerberos logins.
     "kerberos.minReLoginTimeMs" => {
         scope: FileOrProperty, kind: ANY_JAVA_INT, default: "60000", unit: "ms",

@@ -228,6 +228,12 @@ fn options_set_their_config_fields() {
         ("", "-Djava.net.preferIPv4Stack=true -Duser.timezone=Europe/Berlin", |c| {
             c.ipv4_only && c.time_zone.as_deref() == Some("Europe/Berlin")
         }),
+        ("", "-Djava.net.preferIPv6Addresses=true", |c| {
+            c.address_order == oxkeeper_net::AddressOrder::Ipv6First
+        }),
+        ("multiRead.maxOps=0\nmultiRead.maxResponseBytes=-1", "", |c| {
+            c.clients.multi_read == Default::default()
+        }),
         ("DigestAuthenticationProvider.superDigest=super:abc=", "", |c| {
             c.access.super_digest.as_ref().unwrap().reveal() == "super:abc="
         }),

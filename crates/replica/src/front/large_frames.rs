@@ -94,6 +94,16 @@ impl Front {
                     MULTI_READ_LIMIT_BYTES >> 20
                 );
             }
+            ExceededLimit::MultiReadOptions => {
+                let Some(suppressed) = self.log_limiters.multi_read.pass(now.mono_ms) else {
+                    return;
+                };
+                warn!(
+                    "A multiRead of session {session} from {peer} failed with BadArguments: it \
+                     exceeds multiRead.maxOps or multiRead.maxResponseBytes. Read fewer znodes \
+                     per request{suppressed}"
+                );
+            }
             ExceededLimit::Frame => {
                 let Some(suppressed) = self.log_limiters.frame.pass(now.mono_ms) else { return };
                 warn!(

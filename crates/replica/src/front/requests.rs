@@ -173,6 +173,7 @@ impl Front {
             meter: &mut self.stats.reads,
             parent_cache: &self.scratch.parent_cache,
             shared_parts: &mut self.scratch.shared_parts,
+            multi_read_limits: &self.shared.multi_read_limits,
             exceeded_limit: None,
         }
     }

@@ -202,7 +202,7 @@ fn validate(mut request: Request, check_input: &Value) -> Result<(), Refusal> {
     request.content = handoff::from_base64(&check_input["content"]);
     let LoadedConfig { config, .. } =
         oxkeeper_config::load(&request).map_err(|error| Refusal::Broken(error.message))?;
-    oxkeeper_net::set_ipv4_only(config.ipv4_only);
+    config.apply_address_preference();
     if check_input["are_files_verified"] != true {
         verify_files(check_input).map_err(Refusal::Broken)?;
     }
