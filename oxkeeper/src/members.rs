@@ -31,6 +31,8 @@ type Answers = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
 pub struct ServerReports {
     /// The oldest ZooKeeper among them.
     pub oldest: Option<Build>,
+    /// The ZooKeeper build of the server to be replaced, or else the newest that responds.
+    pub replaced: Option<Build>,
     /// The `conf` output of the server to be replaced, if that responds. It is empty unless the
     /// command is allowed.
     pub own_options: Option<BTreeMap<String, String>>,
@@ -107,8 +109,12 @@ pub fn check(
             report.warn(&format!("cannot tell whether it is safe to stop this server: {remedy}"));
         }
     }
-    let oldest = answers.values().flatten().filter_map(|info| info.build).min();
-    let mut reports = ServerReports { oldest, ..ServerReports::default() };
+
+    let builds = || answers.values().flatten().filter_map(|info| info.build);
+    let oldest = builds().min();
+    let own_build = answers.get(&ensemble.my_id).and_then(|answer| answer.as_ref().ok()?.build);
+    let replaced = own_build.or_else(|| builds().max());
+    let mut reports = ServerReports { oldest, replaced, ..ServerReports::default() };
     for (sid, answer) in answers {
         match answer {
             Ok(info) if sid == ensemble.my_id => reports.own_options = Some(info.options),
@@ -131,6 +137,7 @@ pub fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
     let conf = four_letter::try_send_command(&host, port, "conf", probe::TIMEOUT);
     Some(ServerReports {
         oldest: probe::parse_build(&srvr),
+        replaced: probe::parse_build(&srvr),
         own_options: Some(probe::pairs(&conf.unwrap_or_default(), '=')),
         other_options: Vec::new(),
     })

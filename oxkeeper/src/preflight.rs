@@ -1,6 +1,7 @@
 //! `oxkeeper preflight zoo.cfg`: checks, without changing anything, whether a server would start
 //! with this configuration and data. [`super::members`] checks the rest of the ensemble.
 
+mod admin_server;
 mod clickhouse;
 mod hbase_site;
 mod java_only;
@@ -204,6 +205,10 @@ pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result
     }
     if let Some(loaded) = loaded {
         let reports = queries_members.then(|| check_running_servers(&mut report, &loaded.config));
+        let replaced = reports.as_ref().and_then(|it| it.replaced).map(|build| build.release);
+        if let Some(warning) = admin_server::warning(&loaded.config, replaced) {
+            report.warn(warning);
+        }
         replacement::check(&report, &loaded.config, running.as_ref(), reports.unwrap_or_default());
         if queries_members {
             report.add(start::check_quorum_tls(&loaded.config));

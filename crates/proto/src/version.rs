@@ -19,15 +19,17 @@ pub enum ZooKeeperVersion {
     V3_8,
     /// 3.9.
     V3_9,
+    /// 3.10, which has the formats of 3.9.
+    V3_10,
 }
 
 impl ZooKeeperVersion {
     /// All lines, oldest first.
-    pub const ALL: [Self; 6] =
-        [Self::V3_4, Self::V3_5, Self::V3_6, Self::V3_7, Self::V3_8, Self::V3_9];
+    pub const ALL: [Self; 7] =
+        [Self::V3_4, Self::V3_5, Self::V3_6, Self::V3_7, Self::V3_8, Self::V3_9, Self::V3_10];
 
     /// The names of [`Self::ALL`], in the same order.
-    pub const NAMES: [&'static str; 6] = ["3.4", "3.5", "3.6", "3.7", "3.8", "3.9"];
+    pub const NAMES: [&'static str; 7] = ["3.4", "3.5", "3.6", "3.7", "3.8", "3.9", "3.10"];
 
     /// Returns the line of a version such as `3.4`, `3.4.14` or `3.4.5-cdh6.3.2--1`, if it is one
     /// of [`Self::ALL`].
@@ -80,7 +82,7 @@ impl fmt::Display for ZooKeeperVersion {
 
 #[cfg(test)]
 mod tests {
-    use super::ZooKeeperVersion::{self, V3_4, V3_5, V3_9};
+    use super::ZooKeeperVersion::{self, V3_4, V3_5, V3_9, V3_10};
     use crate::records::{CreateTxn, DeleteTxn, TxnHeader};
     use crate::txn::{self, Txn};
 
@@ -113,6 +115,8 @@ mod tests {
             ("3.4.5-cdh6.3.2--1", Some(V3_4)),
             ("3.5.5.7.1.6.0-297", Some(V3_5)),
             ("3.9.6", Some(V3_9)),
+            ("3.10.0", Some(V3_10)),
+            ("3.1", None),
             ("3.3.6", None),
             ("3.40.1", None),
             ("", None),

@@ -7,6 +7,7 @@ use oxkeeper_config::args::{PACKAGE_ENV_FILE, SCRIPT_ENV_FILES};
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::value::Kind;
 use oxkeeper_java_text::{jvm, properties};
+use oxkeeper_net::AddressOrder;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -60,7 +61,24 @@ pub fn warnings(
         Some(Source { origin: file.display().to_string(), arguments })
     }));
     sources.extend(running.map(from_running_server));
-    collect_warnings(&sources)
+
+    let mut warnings = collect_warnings(&sources);
+    warnings.extend(sources.iter().find_map(ipv6_warning));
+    warnings
+}
+
+/// A JVM that prefers IPv6 also listens on it, and does not fall back to IPv4 when it connects.
+fn ipv6_warning(Source { origin, arguments }: &Source) -> Option<String> {
+    const FLAG: &str = "-Djava.net.preferIPv6Addresses=";
+    let value = arguments.iter().rev().find_map(|argument| argument.strip_prefix(FLAG))?;
+    (AddressOrder::from_property(value) != AddressOrder::Ipv4First).then(|| {
+        format!(
+            "{origin}: {FLAG}{value} affects only outgoing connections: Oxkeeper listens on the \
+             IPv4 address of a dual-stack name, where ZooKeeper members with this property do not \
+             connect. Make sure that quorumListenOnAllIPs=true is set, and that the client port \
+             is not bound to such a name"
+        )
+    })
 }
 
 /// Names each thing once, with the first place that has it.
@@ -258,5 +276,15 @@ mod tests {
             )]),
             expected
         );
+    }
+
+    #[test]
+    fn preferring_ipv6_is_reported() {
+        for (value, expected) in [("true", true), ("system", true), ("false", false)] {
+            let script = format!("SERVER_JVMFLAGS='-Djava.net.preferIPv6Addresses={value}'");
+            let source =
+                Source { origin: "java.env".to_owned(), arguments: words_of_script(&script) };
+            assert_eq!(ipv6_warning(&source).is_some(), expected, "{value}");
+        }
     }
 }

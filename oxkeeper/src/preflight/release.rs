@@ -41,7 +41,7 @@ impl Release {
             ),
             Self(3, 5, ..5) => Some("an alpha or beta release: upgrade it to 3.5.5 or later first"),
             _ if self.compatible_with_value().is_none() => {
-                Some("but migration is tested with 3.4 to 3.9 only")
+                Some("but migration is tested with 3.4 to 3.10 only")
             }
             _ => None,
         }
@@ -96,8 +96,9 @@ mod tests {
     #[test]
     fn only_untested_and_faulty_releases_have_a_caveat() {
         let has_caveat = |version| Release::parse_zookeeper(version).unwrap().caveat().is_some();
-        assert_eq!(["3.4.4", "3.5.4", "3.9.3", "3.10.0"].map(has_caveat), [true; 4]);
-        let sound = ["3.4.5", "3.5.5", "3.6.0", "3.7.2", "3.8.3", "3.9.2", "3.9.30", "3.9.4"];
-        assert_eq!(sound.map(has_caveat), [false; 8]);
+        assert_eq!(["3.4.4", "3.5.4", "3.9.3", "3.11.0"].map(has_caveat), [true; 4]);
+        let sound =
+            ["3.4.5", "3.5.5", "3.6.0", "3.7.2", "3.8.3", "3.9.2", "3.9.30", "3.9.4", "3.10.0"];
+        assert_eq!(sound.map(has_caveat), [false; 9]);
     }
 }

@@ -172,11 +172,11 @@ fn is_set(config: &ServerConfig, option: &str) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use oxkeeper_config::args::Request;
 
-    fn load(lines: &str) -> ServerConfig {
+    pub fn load(lines: &str) -> ServerConfig {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("zoo.cfg");
         std::fs::write(directory.path().join("myid"), "1").unwrap();
