@@ -33,13 +33,17 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let servers = texts("server").map(|text| Url::parse(text, DEFAULT_PORT));
     let servers = servers.collect::<Result<Vec<_>, _>>()?;
     let has_https = servers.iter().any(|server| server.is_https);
-    let has_tls_flags = texts("define").next().is_some() || path("client-configuration").is_some();
+    let has_tls_flags = texts("define").any(|definition| !definition.starts_with("java.net."))
+        || path("client-configuration").is_some();
     if !has_https && (has_tls_flags || matches.get_flag("x509")) {
         return Err(Failure::usage("TLS options need a server URL that begins with https://"));
     }
+
+    let properties = security::client_properties(texts("define"), path("client-configuration"))?;
+    properties.apply_address_preference();
     let client = Client {
         tls: match has_https {
-            true => security::for_https(texts("define"), path("client-configuration"))?,
+            true => security::for_https(properties)?,
             false => Security::default(),
         },
         authorization: match path("auth-file") {

@@ -3,6 +3,7 @@
 
 use crate::security;
 use oxkeeper_datadir::Failure;
+use oxkeeper_driver::client::ConnectString;
 use oxkeeper_driver::{Properties, Security};
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -20,6 +21,9 @@ pub fn parse_address_with_default_port(
     text: &str,
     default_port: u16,
 ) -> Result<(String, u16), Failure> {
+    ConnectString::reject_dns_srv(text.as_bytes())
+        .map_err(|error| Failure::usage(error.to_string()))?;
+
     let invalid = || Failure::usage(format!("Invalid address {text}: expected host:port"));
     let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).ok_or_else(invalid);
     if let Some(rest) = text.strip_prefix('[') {

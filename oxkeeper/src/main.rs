@@ -40,6 +40,7 @@ mod url;
 mod wait_voters;
 
 use oxkeeper_datadir::Failure;
+use oxkeeper_driver::Properties;
 use oxkeeper_java_text::jvm;
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -65,6 +66,8 @@ fn main() -> ExitCode {
     if arguments.first().is_some_and(|first| first == oxkeeper_server::CHECK_FLAG) {
         arguments.remove(0);
     }
+    // The server, and the tools that accept properties as arguments, override this.
+    Properties::of_environment(|name| std::env::var(name).ok()).apply_address_preference();
     if let Some(code) = container::run(&invoked_as, &arguments) {
         return code;
     }

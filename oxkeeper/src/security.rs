@@ -65,20 +65,28 @@ pub fn apply_without_sasl(mut properties: Properties) -> Result<(), Failure> {
     set(&properties)
 }
 
-/// Returns the TLS settings for an AdminServer. Host names are verified by default, because
-/// requests carry credentials.
+/// Returns the properties of the environment, of `-D` definitions and of a file.
 ///
 /// # Errors
-/// As [`extract_client_properties`].
-pub fn for_https<'a>(
+/// The file is unreadable.
+pub fn client_properties<'a>(
     definitions: impl Iterator<Item = &'a String>,
     file: Option<&Path>,
-) -> Result<Security, Failure> {
+) -> Result<Properties, Failure> {
     let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
     definitions.for_each(|definition| properties.define(definition));
     if let Some(file) = file {
         properties.load_file(file).map_err(|error| Failure::usage(error.to_string()))?;
     }
+    Ok(properties)
+}
+
+/// Returns the TLS settings for an AdminServer. Host names are verified by default, because
+/// requests carry credentials.
+///
+/// # Errors
+/// As [`extract_client_properties`].
+pub fn for_https(mut properties: Properties) -> Result<Security, Failure> {
     if properties.get("zookeeper.ssl.hostnameVerification").is_none() {
         properties.define("zookeeper.ssl.hostnameVerification=true");
     }
@@ -106,6 +114,7 @@ fn load(properties: &Properties) -> Result<Security, Failure> {
 }
 
 fn set(properties: &Properties) -> Result<(), Failure> {
+    properties.apply_address_preference();
     let security = load(properties)?;
     if security.has_tls() || security.has_login() {
         security.set_for_process();

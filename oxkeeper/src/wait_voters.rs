@@ -9,7 +9,7 @@ use clap::ArgMatches;
 use oxkeeper_cli::http;
 use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Connection, Security};
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -135,7 +135,7 @@ fn poll(servers: &[Url]) -> Vec<PollResult> {
         let mut answers = Vec::new();
         let mut requests = Vec::new();
         for server in servers {
-            let Ok(addresses) = (&*server.host, server.port).to_socket_addrs() else {
+            let Ok(addresses) = oxkeeper_net::look_up(&server.host, server.port) else {
                 answers.push(PollResult::default());
                 continue;
             };

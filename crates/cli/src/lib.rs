@@ -90,6 +90,7 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
             .for_each(|remark| console.error(&format!("oxkeeper cli: {remark}")));
         // The shell has commands that ask servers without this session.
         target.security.clone().set_for_process();
+        target.properties.apply_address_preference();
         handle_signals()?;
         Ok((Session::open(&target, &console)?, target))
     });
@@ -109,6 +110,8 @@ fn run_top(
 ) -> Result<(), failure::Failure> {
     invocation.security()?.set_for_process();
     let properties = invocation.all_properties()?;
+    properties.apply_address_preference();
+    session::reject_dns_srv(&invocation.servers)?;
     handle_signals()?;
     // The terminal is restored before a signal takes effect.
     interrupt::begin_command();

@@ -12,8 +12,8 @@ use crate::initial_connect::InitialConnect;
 use crate::{interrupt, path, text};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::client::{
-    AddWatchMode, CreateMode, Operation, State, SubmitError, TableKind, WatchesToRemove, reply,
-    wire_text,
+    AddWatchMode, ConnectString, CreateMode, Operation, State, SubmitError, TableKind,
+    WatchesToRemove, reply, wire_text,
 };
 use oxkeeper_driver::{Acl, Builder, Error, Event, Pending, Properties, Security, ZooKeeper};
 use oxkeeper_proto::records::{DeleteRequest, GetEphemeralsRequest, Stat};
@@ -59,6 +59,7 @@ impl Session {
     /// # Errors
     /// The connect string is invalid, or there is no connection in time.
     pub fn open(target: &Target, console: &Arc<Console>) -> Result<Self, Failure> {
+        reject_dns_srv(&target.servers)?;
         check_servers(&target.servers)?;
         // Hadoop distributions give every user a JAAS file for the ticket cache, and Java's client
         // continues without a ticket. Each `connect` looks again, since `kinit` may have run.
@@ -394,6 +395,15 @@ fn check(path: &str) -> CallResult<()> {
 /// Refuses an empty ACL. Java's client does not send it either, and its exception has no path.
 fn check_acl(acl: &[Acl]) -> CallResult<()> {
     if acl.is_empty() { Err(CallError::Keeper(ErrorCode::INVALID_ACL, None)) } else { Ok(()) }
+}
+
+/// Rejects a `dns-srv://` connect string.
+///
+/// # Errors
+/// The connect string has that scheme.
+pub fn reject_dns_srv(servers: &str) -> Result<(), Failure> {
+    ConnectString::reject_dns_srv(servers.as_bytes())
+        .map_err(|error| Failure::refused(error.to_string()))
 }
 
 /// Refuses the connect strings that Java's constructor refuses, with its messages.

@@ -25,7 +25,7 @@ pub enum HostError {
     /// An entry has no port, which C requires.
     #[error("no port in {0}")]
     NoPort(String),
-    /// Brackets are empty, or are not closed.
+    /// Brackets are empty or not closed, or the host is a `dns-srv://` name.
     #[error("invalid host in {0}")]
     BadHost(String),
     /// A port is no valid number.
@@ -49,12 +49,27 @@ pub struct ConnectString {
 }
 
 impl ConnectString {
+    /// Rejects ZooKeeper 3.10's `dns-srv://NAME`, which would look like an invalid port or chroot.
+    ///
+    /// # Errors
+    /// The text has that scheme.
+    pub fn reject_dns_srv(text: &[u8]) -> Result<(), HostError> {
+        const SCHEME: &[u8] = b"dns-srv://";
+        if text.windows(SCHEME.len()).any(|part| part.eq_ignore_ascii_case(SCHEME)) {
+            let reason = "the connect string: dns-srv:// is not supported; list the servers as \
+                          host:port,host:port";
+            return Err(HostError::BadHost(reason.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Parses as the C client does: each entry needs a port, which may be octal or hexadecimal.
     /// Leading blanks and empty entries are skipped, and IPv6 addresses need no brackets.
     ///
     /// # Errors
     /// The cases in which `zookeeper_init` fails with EINVAL.
     pub fn parse_like_c(text: &[u8]) -> Result<Self, HostError> {
+        Self::reject_dns_srv(text)?;
         let (hosts, chroot) = split_chroot(text);
         let chroot = Chroot::new(chroot).ok_or(HostError::BadChroot)?;
         Ok(Self { hosts: Self::hosts_like_c(hosts)?, chroot })
@@ -66,6 +81,7 @@ impl ConnectString {
     /// # Errors
     /// An entry has no valid port.
     pub fn hosts_like_c(text: &[u8]) -> Result<Vec<HostPort>, HostError> {
+        Self::reject_dns_srv(text)?;
         let mut hosts = Vec::new();
         for entry in text.split(|byte| *byte == b',').filter(|entry| !entry.is_empty()) {
             let entry = oxkeeper_proto::java_string::decode(entry);
@@ -84,6 +100,7 @@ impl ConnectString {
     /// # Errors
     /// A port, a host in brackets or the chroot is invalid.
     pub fn parse_like_java(text: &str) -> Result<Self, HostError> {
+        Self::reject_dns_srv(text.as_bytes())?;
         let (hosts, chroot) = split_chroot(text.as_bytes());
         let hosts = &text[..hosts.len()];
         let chroot = Chroot::new(chroot).ok_or(HostError::BadChroot)?;
@@ -203,5 +220,19 @@ mod tests {
         ] {
             assert!(ConnectString::parse_like_java(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn dns_srv_names_are_rejected_with_the_reason() {
+        for text in ["dns-srv://zk.test", " DNS-SRV://zk.test/app", "a:1,dns-srv://zk.test:2181"] {
+            for error in [
+                ConnectString::parse_like_java(text).unwrap_err(),
+                ConnectString::parse_like_c(text.as_bytes()).unwrap_err(),
+                ConnectString::hosts_like_c(text.as_bytes()).unwrap_err(),
+            ] {
+                assert!(error.to_string().contains("dns-srv:// is not supported"), "{error}");
+            }
+        }
+        assert!(ConnectString::parse_like_java("dns-srv:2181/app").is_ok());
     }
 }

@@ -37,6 +37,7 @@ pub use output::{
     WatchEvent, WatcherId,
 };
 pub use path::is_valid as is_valid_path;
+pub use servers::AddressFamily;
 
 /// Encodes a string as ZooKeeper does (CESU-8).
 pub fn wire_text(text: &str) -> std::borrow::Cow<'_, [u8]> {

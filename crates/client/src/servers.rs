@@ -3,6 +3,21 @@
 use core::net::SocketAddr;
 use std::collections::VecDeque;
 
+/// An IP version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddressFamily {
+    /// IPv4.
+    Ipv4,
+    /// IPv6.
+    Ipv6,
+}
+
+impl AddressFamily {
+    fn of(address: SocketAddr) -> Self {
+        if address.is_ipv4() { Self::Ipv4 } else { Self::Ipv6 }
+    }
+}
+
 /// The addresses of the servers.
 #[derive(Debug)]
 pub(crate) struct Servers {
@@ -19,6 +34,8 @@ pub(crate) struct Servers {
     failed: usize,
     outage: Outage,
     shuffle: bool,
+    /// The family with which a round begins.
+    first_family: Option<AddressFamily>,
     random: Random,
 }
 
@@ -64,6 +81,7 @@ impl Servers {
             failed: 0,
             outage: Outage::default(),
             shuffle,
+            first_family: None,
             random: Random(seed),
         }
     }
@@ -107,6 +125,7 @@ impl Servers {
         }
         let before = std::mem::replace(&mut self.addresses, list);
         self.next = 0;
+        self.sort_by_family();
         self.outage.silent.retain(|address| seen.contains(address));
         self.outage.refusing.clear();
         self.outage.retries.clear();
@@ -135,6 +154,19 @@ impl Servers {
         };
         self.moving = Some(Move { old, new, new_share });
         Update::Move
+    }
+
+    /// Tries all addresses of this family before the others.
+    pub fn prefer_family(&mut self, family: AddressFamily) {
+        self.first_family = Some(family);
+        self.sort_by_family();
+    }
+
+    fn sort_by_family(&mut self) {
+        if let Some(first) = self.first_family {
+            self.addresses.rotate_left(std::mem::take(&mut self.next));
+            self.addresses.sort_by_key(|address| AddressFamily::of(*address) != first);
+        }
     }
 
     /// Moves these addresses to the end of the round. Only the current server comes later, because
@@ -195,6 +227,13 @@ impl Servers {
         self.failed = 0;
         self.moving = None;
         self.outage = Outage::default();
+
+        // The other family may be filtered, and its timeouts would delay the next failover.
+        if self.first_family.is_some()
+            && let Some(current) = self.current
+        {
+            self.prefer_family(AddressFamily::of(current));
+        }
     }
 
     /// Notes that the current server has not granted the session.
@@ -384,5 +423,29 @@ mod tests {
         assert_eq!(servers.advance(), Some(list([2])[0]));
         assert_eq!(servers.advance(), Some(list([2])[0]));
         assert_eq!(servers.advance(), Some(list([0])[0]));
+    }
+
+    #[test]
+    fn the_preferred_family_comes_first_and_a_failover_keeps_the_working_one() {
+        let ipv6 = (1..4u16).map(|host| SocketAddr::from(([0xfd00, 0, 0, 0, 0, 0, 0, host], 2181)));
+        let addresses: Vec<_> = ipv6.chain(list(1..4)).collect();
+        for first in [AddressFamily::Ipv4, AddressFamily::Ipv6] {
+            for seed in 0..30 {
+                let mut servers = Servers::new(true, seed);
+                servers.prefer_family(first);
+                servers.update(addresses.clone());
+                for attempt in 0..=seed % 6 {
+                    let family = AddressFamily::of(servers.advance().unwrap());
+                    assert_eq!(family == first, attempt < 3, "seed {seed}");
+                }
+
+                servers.succeeded();
+                let lost = servers.current().unwrap();
+                let round = [(); 6].map(|()| servers.advance().unwrap());
+                let is_same_family = round.map(|address| address.is_ipv4() == lost.is_ipv4());
+                assert_eq!(is_same_family, [true, true, true, false, false, false], "seed {seed}");
+                assert_eq!(round[2], lost, "seed {seed}");
+            }
+        }
     }
 }

@@ -4,7 +4,7 @@ use crate::Security;
 use crate::tls::{self, TlsLayer};
 use oxkeeper_client::TLS_UNANSWERED;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 /// The longest answer that is read. `cons` and `dump` of a large server have some megabytes.
@@ -54,7 +54,7 @@ impl Connection {
     ///
     /// # Errors
     /// [`ErrorKind::NotFound`] if the name has no address; otherwise the error of
-    /// [`Connection::open`] for the last address.
+    /// [`Connection::open`] for the address that got furthest.
     pub fn open_host(
         security: &Security,
         host: &str,
@@ -188,27 +188,37 @@ pub fn ask_host(
     try_addresses(host, port, |address| ask(security, host, address, command, timeout))
 }
 
-/// Returns the first success at an address of a host, or the last error.
+/// Returns the first success at an address of a host, or the most specific error.
 fn try_addresses<T>(
     host: &str,
     port: u16,
     attempt: impl Fn(SocketAddr) -> io::Result<T>,
 ) -> io::Result<T> {
-    let addresses: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
-        Ok(addresses) => addresses.collect(),
+    let addresses = match oxkeeper_net::look_up(host, port) {
+        Ok(addresses) => addresses,
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => return Err(error),
         // Some containers have no /etc/hosts.
         Err(_) if host == "localhost" => {
             vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
         }
         Err(error) => return Err(io::Error::new(ErrorKind::NotFound, error)),
     };
-    let mut last_error =
-        io::Error::new(ErrorKind::NotFound, "the host name resolves to no address");
+
+    let mut errors = Vec::new();
     for address in addresses {
         match attempt(address) {
             Ok(done) => return Ok(done),
-            Err(error) => last_error = error,
+            Err(error) => errors.push(error),
         }
     }
-    Err(last_error)
+
+    // An address without a route or a listener must not hide, say, a rejected certificate.
+    let error = errors.into_iter().min_by_key(|error| match error.kind() {
+        ErrorKind::NetworkUnreachable | ErrorKind::AddrNotAvailable => 2,
+        ErrorKind::ConnectionRefused => 1,
+        _ => 0,
+    });
+    Err(error.unwrap_or_else(|| {
+        io::Error::new(ErrorKind::NotFound, "the host name resolves to no address")
+    }))
 }

@@ -8,11 +8,11 @@ use crate::engine::{Engine, Incoming, LINK, PROBE, Turn, WAKE};
 use crate::{Batch, Security};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_client::{
-    Chroot, Client, HostPort, Level, Operation, Options, Password, PendingRequests, RequestBatch,
-    State, SubmitError, TableKind, WatcherId, WatchesToRemove,
+    AddressFamily, Chroot, Client, HostPort, Level, Operation, Options, Password, PendingRequests,
+    RequestBatch, State, SubmitError, TableKind, WatcherId, WatchesToRemove,
 };
-use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll};
+use oxkeeper_net::{AddressOrder, Wakeup};
 use oxkeeper_proto::SessionId;
 use std::io;
 use std::net::SocketAddr;
@@ -60,8 +60,7 @@ pub struct SystemResolver;
 
 impl Resolve for SystemResolver {
     fn resolve(&self, host: &HostPort) -> io::Result<Vec<SocketAddr>> {
-        use std::net::ToSocketAddrs;
-        Ok((host.host.as_str(), host.port).to_socket_addrs()?.collect())
+        oxkeeper_net::look_up(&host.host, host.port)
     }
 }
 
@@ -229,7 +228,14 @@ impl Handle {
         let hosts = options.client.hosts.clone();
         (options.client.tls, options.client.sasl) =
             (options.security.has_tls(), options.security.has_login());
-        let client = Client::new(0, options.client);
+
+        let mut client = Client::new(0, options.client);
+        match AddressOrder::of_process() {
+            AddressOrder::Ipv4First => client.prefer_family(AddressFamily::Ipv4),
+            AddressOrder::Ipv6First => client.prefer_family(AddressFamily::Ipv6),
+            AddressOrder::System => {}
+        }
+
         let registry = poll.registry().try_clone()?;
         let mut engine =
             Engine::new(client, registry, options.resolver, options.security, Arc::clone(&inbox));

@@ -128,6 +128,14 @@ impl Properties {
         Ok(())
     }
 
+    /// Applies `java.net.preferIPv4Stack` and `java.net.preferIPv6Addresses` to all later
+    /// connections of this process. If neither is set, they try IPv4 first.
+    pub fn apply_address_preference(&self) {
+        oxkeeper_net::set_ipv4_only(self.is_true("java.net.preferIPv4Stack", false));
+        let order = self.get("java.net.preferIPv6Addresses").unwrap_or_default();
+        oxkeeper_net::AddressOrder::from_property(trim(order)).set_for_process();
+    }
+
     /// Returns the name of a property that seems to ask for TLS, as `client.secure` or Kafka's
     /// `zookeeper.ssl.client.enable` do.
     pub(crate) fn asks_for_tls(&self) -> Option<&str> {

@@ -10,7 +10,7 @@ use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::ZooKeeper;
 use oxkeeper_zab::{Config, Member, MemberAddress};
 use std::collections::BTreeMap;
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::TcpStream;
 use std::time::Duration;
 
 /// Limit for each request.
@@ -75,11 +75,9 @@ pub fn query_member(member: &Member, client_port: Option<u16>) -> Result<ServerI
 }
 
 fn probe_failure(member: &MemberAddress, failure: &str) -> ProbeFailure {
-    let may_be_running = (member.host.as_str(), member.election_port).to_socket_addrs().is_ok_and(
-        |mut addresses| {
-            addresses.any(|address| TcpStream::connect_timeout(&address, TIMEOUT).is_ok())
-        },
-    );
+    let addresses = oxkeeper_net::look_up(&member.host, member.election_port).unwrap_or_default();
+    let may_be_running =
+        addresses.iter().any(|address| TcpStream::connect_timeout(address, TIMEOUT).is_ok());
     let state = if may_be_running {
         "is open: check its client port"
     } else {

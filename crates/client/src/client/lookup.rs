@@ -121,6 +121,12 @@ impl Client {
         self.take_addresses(addresses);
     }
 
+    /// Tries all addresses of this family first, also if the servers are shuffled. After a
+    /// connection, its family comes first.
+    pub fn prefer_family(&mut self, family: crate::AddressFamily) {
+        self.servers.prefer_family(family);
+    }
+
     /// Returns the host of an address as the user has named it, which certificates and Kerberos
     /// tickets are for.
     pub fn host_of(&self, address: SocketAddr) -> String {
