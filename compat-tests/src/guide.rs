@@ -120,6 +120,7 @@ impl Deployment {
         let version = match subject {
             Subject::Old(release) => release.line(),
             Subject::Java39 => "3.9",
+            Subject::Java310 => "3.10",
             other => panic!("{other} has no installation"),
         };
         let deployment = Deployment::prepare(ensemble, version);

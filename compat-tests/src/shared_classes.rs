@@ -17,9 +17,9 @@ const RECORD: &str = "-XX:DumpLoadedClassList=";
 /// Returns the JVM's options for a server.
 pub(crate) fn options(subject: Subject, server: &Options) -> Vec<String> {
     let is_recording = server.environment.iter().any(|(_, value)| value.starts_with(RECORD));
-    // An old release starts too seldom to pay for its archive.
-    let is_old = matches!(subject, Subject::Old(_));
-    if is_recording || is_old { Vec::new() } else { vec![option(subject)] }
+    // Other releases start too seldom to pay for an archive.
+    let is_rare = matches!(subject, Subject::Old(_) | Subject::Java310);
+    if is_recording || is_rare { Vec::new() } else { vec![option(subject)] }
 }
 
 /// Returns the JVM's option for the archive, which is made when it is first needed. The class path

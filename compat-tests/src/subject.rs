@@ -1,4 +1,4 @@
-//! Runs one server: Java 3.8.0 (Debian), Java 3.9.6 (the reference), an older release or Oxkeeper.
+//! Runs one server: Java 3.8.0 (Debian), Java 3.9.6 (the reference), another release or Oxkeeper.
 //! Each is started as its users start it, in a temporary directory on a free loopback port, and
 //! killed when the value is dropped.
 
@@ -24,6 +24,8 @@ pub enum Subject {
     Java38,
     /// Apache ZooKeeper 3.9.6, the reference.
     Java39,
+    /// Apache ZooKeeper 3.10.0 with the libraries of 3.9.6.
+    Java310,
     /// The server of this workspace.
     Oxkeeper,
     /// A release of Apache ZooKeeper before 3.8.
@@ -60,6 +62,7 @@ impl fmt::Display for Subject {
         formatter.write_str(match self {
             Subject::Java38 => "java-3.8.0",
             Subject::Java39 => "java-3.9.6",
+            Subject::Java310 => "java-3.10.0",
             Subject::Oxkeeper => "oxkeeper",
             Subject::Old(release) => return write!(formatter, "java-{}", release.version()),
         })
@@ -146,6 +149,7 @@ pub(crate) fn jars(subject: Subject) -> String {
     let (version, prerequisite) = match subject {
         Subject::Java38 => return "/usr/share/java/zookeeper.jar".to_owned(),
         Subject::Old(release) => (release.version(), "old-java"),
+        Subject::Java310 => ("3.10.0", "java-3.10"),
         Subject::Java39 | Subject::Oxkeeper => ("3.9.6", "java"),
     };
     let jars = target_directory().join("compat-java").join(version);
@@ -154,7 +158,17 @@ pub(crate) fn jars(subject: Subject) -> String {
         "{} is missing: run `cargo xtask prerequisites {prerequisite}`",
         jars.display()
     );
-    format!("{}/*", jars.display())
+
+    let mut class_path = format!("{}/*", jars.display());
+    if subject == Subject::Java310 {
+        for library in fs::read_dir(jars.with_file_name("3.9.6")).expect("its libraries").flatten()
+        {
+            if !library.file_name().to_string_lossy().starts_with("zookeeper-") {
+                class_path += &format!(":{}", library.path().display());
+            }
+        }
+    }
+    class_path
 }
 
 /// Copies a directory recursively.
@@ -321,7 +335,7 @@ impl Server {
                 // They read the Kerberos realm from a class that Java 17 does not export.
                 command.arg("--add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED");
             }
-            let main = if self.subject != Subject::Java39 {
+            let main = if !matches!(self.subject, Subject::Java39 | Subject::Java310) {
                 class_path += &format!(":{}", waking_main::directory().display());
                 waking_main::CLASS
             } else {

@@ -18,7 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::subject::{
-    Options, Server, Subject, retry_java_startup_race, target_directory,
+    Options, Server, Subject, class_path, retry_java_startup_race, target_directory,
 };
 use oxkeeper_testkit::{ChildGuard, TemporaryDirectory};
 
@@ -212,8 +212,12 @@ fn compare_program(name: &str, program: impl Fn() -> Command) {
 /// Compiles `clients/<source>/src/Observe.java` with the jars of the named client, and compares its
 /// transcripts.
 fn compare_java_program(name: &str, source: &str) {
+    compare_java_program_with(name, source, &format!("{}/*", prerequisite(name).display()));
+}
+
+fn compare_java_program_with(name: &str, source: &str, jars: &str) {
     let classes = TemporaryDirectory::new();
-    let class_path = format!("{}:{}/*", classes.path.display(), prerequisite(name).display());
+    let class_path = format!("{}:{jars}", classes.path.display());
     let mut compile = Command::new("javac");
     compile.args(JVM_FLAGS.map(|flag| format!("-J{flag}")));
     compile.args(["-nowarn", "-proc:none", "-cp", &class_path, "-d"]).arg(&classes.path);
@@ -226,6 +230,12 @@ fn compare_java_program(name: &str, source: &str) {
         command.args(["-cp", &class_path, "Observe"]);
         command
     });
+}
+
+#[test]
+#[ignore = "needs ZooKeeper 3.10"]
+fn java_client_3_10_behaves_as_on_zookeeper() {
+    compare_java_program_with("java-3.10", "java", &class_path(Subject::Java310));
 }
 
 #[test]
@@ -468,11 +478,28 @@ fn zk_cli(server: &Server, jvm_flags: &str) -> Command {
 
 #[test]
 fn interactive_zkcli_behaves_as_on_zookeeper() {
-    let name = "zkcli-interactive";
+    compare_interactive_shell("zkcli-interactive", |server| zk_cli(server, ""));
+}
+
+#[test]
+#[ignore = "needs ZooKeeper 3.10"]
+fn interactive_zkcli_3_10_behaves_as_on_zookeeper() {
+    let logback = sources().join("zkcli/logback.xml");
+    compare_interactive_shell("zkcli-3.10", |server| {
+        let mut command = Command::new("sh");
+        command.args(["-c", "exec java \"$@\" 2>&1", "sh", "-Dfile.encoding=UTF-8"]);
+        command.args(JVM_FLAGS).arg(format!("-Dlogback.configurationFile={}", logback.display()));
+        command.args(["-cp", &class_path(Subject::Java310), "org.apache.zookeeper.ZooKeeperMain"]);
+        command.args(["-server", &server.address().to_string()]);
+        command
+    });
+}
+
+fn compare_interactive_shell(name: &str, shell: impl Fn(&Server) -> Command) {
     let script = fs::read_to_string(sources().join("zkcli/interactive.txt")).expect("script");
     compare_transcripts(name, |server| {
-        let transcript =
-            events_last(run_cli_script(zk_cli(server, ""), &script, server, name, false));
+        let transcript = events_last(run_cli_script(shell(server), &script, server, name, false));
+        assert!(transcript.contains("Created /"), "{transcript}");
         save_transcript(name, server.subject, &transcript);
         transcript
     });

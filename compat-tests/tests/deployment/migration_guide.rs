@@ -50,7 +50,7 @@ fn try_an_observer(deployment: &Deployment) {
 fn check_required_settings(deployment: &Deployment) {
     let Outcome { code, output, .. } = deployment.run(&deployment.members[0], PREFLIGHT);
     let problem = format!("PROBLEM  set oxkeeper.compatibleWith={}: ", deployment.version);
-    let is_needed = deployment.version < "3.8";
+    let is_needed = !matches!(deployment.version, "3.8" | "3.9" | "3.10");
     assert_eq!((code, output.contains(&problem)), (Some(is_needed.into()), is_needed), "{output}");
     let is_3_4 = deployment.version == "3.4";
     assert_eq!(output.contains("warning  set 4lw.commands.whitelist="), is_3_4, "{output}");
@@ -91,8 +91,8 @@ fn follow_the_guide(name: &str, subject: Subject) {
     deployment.on_each_member(guide::MIGRATE, || kazoo.wait_for(5, "a member's migration"));
     deployment.assert_versions("oxkeeper");
     enable_the_admin_server(&deployment);
-    // The one release to which a rollback is possible without the option.
-    if subject == Subject::Java39 {
+    // The releases to which a rollback is possible without the option.
+    if matches!(subject, Subject::Java39 | Subject::Java310) {
         deployment.on_each_member(guide::FINISH, || kazoo.wait_for(5, "a member's reload"));
     }
     deployment.on_each_member(guide::ROLL_BACK, || kazoo.wait_for(5, "a member's rollback"));
@@ -126,6 +126,8 @@ cases!(
         v3_7_2(Subject::Old(OldRelease::V3_7_2)),
         #[ignore = "soak"]
         v3_9_6(Subject::Java39),
+        #[ignore = "soak"]
+        v3_10_0(Subject::Java310),
     ]
 );
 

@@ -4,6 +4,7 @@ mod batches;
 mod flow_control;
 mod harmful_requests;
 mod long_acls;
+mod multi_read_limits;
 mod overload;
 mod random_requests;
 mod resource_exhaustion;

@@ -4,6 +4,7 @@ mod backup;
 mod benchmark;
 mod cli;
 mod data_tools;
+mod dual_stack;
 mod guides;
 mod history;
 mod session_admin;

@@ -93,8 +93,15 @@ pub(crate) fn fetch_jars(source: &str, name: &str, properties: &[&str]) -> Resul
 
 /// Returns the command that copies the dependencies of a `pom.xml` to a directory.
 pub(crate) fn copy_jars(pom: &Path, directory: &Path) -> Command {
+    let mut maven = maven("dependency:copy-dependencies", directory);
+    maven.arg("-f").arg(pom);
+    maven
+}
+
+/// Returns the command for a Maven goal that copies jars to a directory.
+pub(crate) fn maven(goal: &str, directory: &Path) -> Command {
     let mut maven = Command::new("mvn");
-    maven.args(["-q", "-B", "dependency:copy-dependencies", "-f"]).arg(pom);
+    maven.args(["-q", "-B", goal]);
     // By default Maven waits 30 minutes for a connection that has gone silent. The first option is
     // that of Maven 3.8, the second that of 3.9.
     maven.args(["-Dmaven.wagon.rto=60000", "-Daether.connector.requestTimeout=60000"]);

@@ -118,6 +118,12 @@ pub static OLD_JAVA: Prerequisite = Prerequisite {
     fetch: || OLD_RELEASES.into_iter().try_for_each(fetch_old_release),
     ..Prerequisite::packages("old-java", &[])
 };
+/// The server, client and shell of ZooKeeper 3.10.0.
+pub static JAVA_3_10: Prerequisite = Prerequisite {
+    depends_on: &[&JAVA],
+    fetch: fetch_3_10,
+    ..Prerequisite::packages("java-3.10", &[])
+};
 /// The Java clients of 3.8 and 3.9, and Curator.
 pub static JAVA_CLIENTS: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
@@ -296,6 +302,7 @@ static FOR_SOAK: &[&Prerequisite] = &[
     &KAFKA,
     &HBASE,
     &OLD_JAVA,
+    &JAVA_3_10,
     &XFS,
     &HUGE_PAGES,
     &MICROMAMBA,
@@ -427,6 +434,18 @@ fn fetch_reference() -> Result<(), String> {
             "maven did not copy the reference server's jars to {}",
             reference.display()
         ));
+    }
+    Ok(())
+}
+
+/// Downloads the two jars of 3.10.0. The tests run them with the reference server's libraries.
+fn fetch_3_10() -> Result<(), String> {
+    let jars = clients::target().join("compat-java/3.10.0");
+    for name in ["zookeeper-jute", "zookeeper"] {
+        if !jars.join(format!("{name}-3.10.0.jar")).exists() {
+            let artifact = format!("-Dartifact=org.apache.zookeeper:{name}:3.10.0");
+            execute(clients::maven("dependency:copy", &jars).arg(artifact))?;
+        }
     }
     Ok(())
 }

@@ -10,8 +10,8 @@ use super::step::Step;
 use crate::arch::Arch;
 use crate::clients::target;
 use crate::prerequisites::{
-    CLUSTER_HOST, HBASE, HELM, HUGE_PAGES, JAVA, KAFKA, KDC, KILL, MICROMAMBA, NETWORK, OLD_JAVA,
-    PACKAGING, Prerequisite, SECURE_C_CLIENT, TLS_TOOLS, XFS,
+    CLUSTER_HOST, HBASE, HELM, HUGE_PAGES, JAVA, JAVA_3_10, KAFKA, KDC, KILL, MICROMAMBA, NETWORK,
+    OLD_JAVA, PACKAGING, Prerequisite, SECURE_C_CLIENT, TLS_TOOLS, XFS,
 };
 use crate::stage::files_below;
 use crate::sysroot;
@@ -51,6 +51,7 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     ("clients::clickhouse", 2, 4, 2),
     ("clients::hbase", 2, 5, 1),
     ("clients::kafka", 2, 5, 1),
+    ("clients::third_party", 2, 1, 2),
     ("deployment::migration_guide", 2, 5, 2),
     ("deployment::old_versions", 2, 9, 2),
     (PACKAGES, 3, 4, 2),
@@ -65,6 +66,7 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     ("ensemble::reconfig", 1, 3, 2),
     ("ensemble::roles", 1, 4, 2),
     ("monitoring::collectors", 2, 5, 1),
+    ("protocol::multi_read_limits", 2, 1, 1),
     ("security::secure_quorum", 1, 5, 2),
     ("storage::data_directories", 2, 2, 2),
     ("storage::drills", 2, 6, 1),
@@ -170,8 +172,9 @@ pub fn prerequisites(module: &str) -> Vec<&'static Prerequisite> {
     match module {
         "clients::hbase" => vec![&HBASE],
         "clients::kafka" => vec![&KAFKA],
+        "clients::third_party" | "protocol::multi_read_limits" => vec![&JAVA_3_10],
         // The sources of the C client include Apache's scripts.
-        "deployment::migration_guide" => vec![&OLD_JAVA, &KDC, &SECURE_C_CLIENT],
+        "deployment::migration_guide" => vec![&OLD_JAVA, &JAVA_3_10, &KDC, &SECURE_C_CLIENT],
         "deployment::old_versions" => vec![&OLD_JAVA, &KDC],
         CONTAINERS => vec![&HELM],
         _ => Vec::new(),
