@@ -5,7 +5,7 @@
 use crate::operator::limits;
 use crate::peers::listen::my_id_advice;
 use crate::peers::security::LinkSecurity;
-use crate::peers::{loopback, tls_probe};
+use crate::peers::{loopback, probe, tls_probe};
 use crate::sasl;
 use crate::system::failure::Failure;
 use crate::tls::{self, ClientAuth, Family, Side};
@@ -22,7 +22,7 @@ use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Listener;
 use std::any::Any;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 
 /// ZooKeeper's exit code for an AdminServer that cannot start.
 const EXIT_ADMIN_SERVER: i32 = 4;
@@ -164,13 +164,7 @@ pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
             // it at this moment.
             let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
             let bind = |port| {
-                clients(
-                    (host, port)
-                        .to_socket_addrs()?
-                        .next()
-                        .ok_or(io::ErrorKind::AddrNotAvailable)?,
-                )
-                .map_err(|error| {
+                clients(probe::own_address(host, port)?).map_err(|error| {
                     let advice = my_id_advice(&error, ensemble.my_id);
                     io::Error::new(error.kind(), format!("{error}{advice}"))
                 })
