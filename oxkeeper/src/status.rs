@@ -43,7 +43,9 @@ fn listed(arguments: &[String]) -> Vec<&str> {
     arguments
         .iter()
         .flat_map(|list| {
-            list.split_once('/').map_or(list.as_str(), |(servers, _)| servers).split(',')
+            // A scheme is no chroot: keep it for the error message.
+            let with_chroot = list.split_once('/').filter(|_| !list.contains("dns-srv://"));
+            with_chroot.map_or(list.as_str(), |(servers, _)| servers).split(',')
         })
         .collect()
 }
@@ -123,6 +125,8 @@ mod tests {
     fn server_arguments_accept_addresses_and_connection_strings() {
         let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
         assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
+        let error = parse_address(listed(&["dns-srv://zk".to_owned()])[0]).unwrap_err();
+        assert!(error.message.contains("dns-srv:// is not supported"), "{}", error.message);
         assert!(
             listed(&["zk1,,zk2".to_owned()]).iter().any(|server| parse_address(server).is_err()),
             "a comma too many is told"
