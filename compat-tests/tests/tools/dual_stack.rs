@@ -51,7 +51,7 @@ fn tools_try_the_preferred_family_and_fall_back_to_the_other() {
         for outcome in run_tools(&servers[0], flags) {
             let used = [IPV4, IPV6].into_iter().find(|address| outcome.output.contains(address));
             assert_eq!(used, expected, "{listeners:?} {flags:?}: {outcome:?}");
-            assert_eq!(outcome.code == Some(0), expected.is_some(), "{outcome:?}");
+            assert_eq!(outcome.errors.contains("refused"), expected.is_none(), "{outcome:?}");
         }
     }
 }
