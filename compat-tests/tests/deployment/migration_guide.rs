@@ -68,8 +68,12 @@ fn enable_the_admin_server(deployment: &Deployment) {
     };
     assert!(curl("metrics").contains("znode_count"));
     for command in ["snapshot", "restore -d data"] {
-        let response = curl(&format!("commands/{command} -i -H 'Authorization: digest any:one'"));
-        assert!(response.starts_with("HTTP/1.1 503"), "{command}: {response}");
+        // Only an authorised user learns that the command is disabled.
+        for (user, status) in [("any:one", "HTTP/1.1 403"), ("super:secret", "HTTP/1.1 503")] {
+            let response =
+                curl(&format!("commands/{command} -i -H 'Authorization: digest {user}'"));
+            assert!(response.starts_with(status), "{command} as {user}: {response}");
+        }
     }
 }
 
