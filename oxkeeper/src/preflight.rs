@@ -394,8 +394,11 @@ fn check_snapshots(report: &mut Report, data_dirs: &Directories) -> Result<Optio
         match verdict.problem {
             Some(problem) => report.warn(&format!("{name} cannot be used: {problem}")),
             None => {
-                report
-                    .ok(&format!("{name}: {} nodes, {} sessions", verdict.nodes, verdict.sessions));
+                let note = verdict.note.map(|note| format!("; {note}")).unwrap_or_default();
+                report.ok(&format!(
+                    "{name}: {} nodes, {} sessions{note}",
+                    verdict.nodes, verdict.sessions
+                ));
                 return Ok(Some(zxid));
             }
         }

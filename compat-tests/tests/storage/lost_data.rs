@@ -6,6 +6,7 @@ use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
+use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use std::fs;
 
 fn three_members(name: &str, subject: Subject) -> Ensemble {
@@ -221,6 +222,57 @@ fn remove_record(ensemble: &Ensemble, index: usize, text: &str) -> std::path::Pa
     bytes.drain(record);
     fs::write(&log, bytes).expect("writable");
     log
+}
+
+/// Returns a stopped ensemble whose logged digests are wrong from the first znode with this prefix.
+fn with_wrong_digests(name: &str, prefix: &'static str) -> (Ensemble, Vec<String>) {
+    let mut ensemble = three_members(name, Subject::Oxkeeper);
+    start(&mut ensemble, &[0, 1]);
+    let mut writer = SequentialWriter::open(&ensemble, 0, prefix);
+    writer.write(10);
+    stop(&mut ensemble, &[0, 1]);
+
+    for member in &ensemble.members[..2] {
+        let directory = member.server.data_directory().join("version-2");
+        let mut files = fs::read_dir(directory).expect("a directory").flatten();
+        let log = files.find(|it| it.file_name().to_string_lossy().starts_with("log."));
+        let log = log.expect("a log").path();
+        let bytes = fs::read(&log).expect("readable");
+
+        let mut changed = FILE_HEADER.to_vec();
+        let mut is_wrong = false;
+        for record in decode_log(&bytes).0 {
+            let mut payload = record.payload.to_vec();
+            is_wrong |= String::from_utf8_lossy(&payload).contains(prefix);
+            *payload.last_mut().expect("a digest") ^= u8::from(is_wrong);
+            write_record(&mut changed, &payload);
+        }
+        fs::write(log, changed).expect("writable");
+    }
+    (ensemble, writer.acknowledged)
+}
+
+#[test]
+fn digests_in_another_charset_do_not_prevent_an_election() {
+    let (mut ensemble, paths) = with_wrong_digests("another charset", "Zürich");
+    ensemble.start_all();
+    assert_present(&ensemble, &paths);
+    assert_eq!(ensemble.members[0].server.log().matches("Digests ").count(), 1);
+}
+
+#[test]
+fn initialize_overrides_a_digest_mismatch() {
+    let (mut ensemble, paths) = with_wrong_digests("wrong digests", "Bern");
+    for index in [0, 1] {
+        ensemble.spawn(index);
+        wait_for_log(&ensemble, index, &["Digest mismatch after recovery: this server will not"]);
+        stop(&mut ensemble, &[index]);
+        let marker = ensemble.members[index].server.data_directory().join("initialize");
+        fs::write(marker, "").expect("ours");
+    }
+
+    ensemble.start_all();
+    assert_present(&ensemble, &paths);
 }
 
 /// Follows "Gap in the log" in the runbook. The member without a gap lacks acknowledged writes.

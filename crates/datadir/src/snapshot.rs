@@ -6,7 +6,7 @@ use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_store::names;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotReader};
 use oxkeeper_store::{DiskRef, RealDisk};
-use oxkeeper_tree::{Tree, TreeOptions};
+use oxkeeper_tree::{CHARSET_EXPLANATION, Tree, TreeOptions};
 use std::io::{self, BufRead as _, Read as _};
 use std::path::Path;
 
@@ -250,6 +250,8 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
                  the log is replayed",
                 verdict.exact_from.max(digest.zxid)
             ));
+        } else if snapshot.tree.has_non_ascii_path() {
+            verdict.note = Some(format!("digest not verified: {CHARSET_EXPLANATION}"));
         } else {
             verdict.problem = verdict.problem.or(Some(format!(
                 "digest mismatch: expected {:#x}, computed {actual:#x}. The file, or the memory \

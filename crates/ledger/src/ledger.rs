@@ -2,6 +2,7 @@
 //! truncates the log and installs snapshots. Each step of a role change runs once everything before
 //! it is durable. After a failure the state of the files is unknown, and the process must exit.
 
+use crate::mismatch_log::MismatchLog;
 use crate::receive::Received;
 use crate::replay::{replay, set_snapshot_zxid, write_tree_snapshot};
 use log::{info, warn};
@@ -412,12 +413,8 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
     let end = reader.finish().map_err(LedgerError::new)?;
     set_snapshot_zxid(&mut tree, zxid, end.digest);
     let log = store.read_log(zxid).map_err(LedgerError::new)?;
-    replay(
-        &mut tree,
-        &log,
-        |_, _| {},
-        |digest_mismatch| warn!("Digests are not matching at {}", digest_mismatch.zxid),
-    )?;
+    let mut mismatches = MismatchLog::default();
+    replay(&mut tree, &log, |_, _| {}, |mismatch| mismatches.report_replayed(mismatch))?;
     Ok(tree)
 }
 

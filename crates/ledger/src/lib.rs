@@ -12,6 +12,7 @@ mod catch_up;
 mod ledger;
 mod load;
 mod members;
+mod mismatch_log;
 mod open;
 mod read_ahead;
 mod reader;
@@ -26,6 +27,7 @@ pub use catch_up::{
 pub use ledger::{Ledger, LedgerError, LedgerOptions, StepOutcome, load_tree};
 pub use load::load;
 pub use members::{restore_proposed_config, write_config_znode};
+pub use mismatch_log::MismatchLog;
 pub use open::{open, open_after_reload};
 pub use reader::{Incoming, LinkReader};
 pub use receive::{Received, SnapshotReceiver};

@@ -39,7 +39,7 @@ pub fn open_after_reload(
     let mut foreign = Vec::new();
     loop {
         let opened = open(&foreign)?;
-        if !opened.is_snapshot_suspect {
+        if !is_suspect(&opened) {
             return Ok(opened);
         }
         // `is_foreign` consumes the tree and releases the lock, so each outcome below opens the
@@ -52,7 +52,7 @@ pub fn open_after_reload(
         let before = foreign.clone();
         foreign.push(name);
         match open(&foreign) {
-            Ok(opened) if !opened.is_snapshot_suspect => return Ok(opened),
+            Ok(opened) if !is_suspect(&opened) => return Ok(opened),
             Ok(_) => {}
             Err(OpenError::Corrupt(corrupt)) => {
                 warn!(
@@ -65,6 +65,13 @@ pub fn open_after_reload(
             Err(error) => return Err(error),
         }
     }
+}
+
+/// The digest in the log is the leader's, and that in the snapshot this member's. With a non-ASCII
+/// path they differ whenever their charsets do.
+fn is_suspect(opened: &Opened<Tree>) -> bool {
+    opened.is_snapshot_suspect
+        && opened.snapshot.as_ref().is_some_and(|snapshot| !snapshot.state.has_non_ascii_path())
 }
 
 /// Returns whether a snapshot belongs to another history: its digest is neither the one in the log

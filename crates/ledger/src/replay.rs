@@ -25,7 +25,7 @@ pub fn set_snapshot_zxid(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDig
 
 /// Applies the log behind a snapshot, and reports each record before it is applied and each digest
 /// that differs. Returns whether the last digest in the log matches. If so, the tree is right,
-/// even if earlier digests differed.
+/// even if earlier digests differed. An excusable mismatch counts as no digest.
 ///
 /// # Errors
 /// When a record is not a transaction.
@@ -104,7 +104,7 @@ fn replay_until(
             return Ok(());
         }
         let digest_mismatch = tree.apply(&txn, &mut NoopSink).digest_mismatch;
-        if txn.digest.is_some() {
+        if txn.digest.is_some() && !digest_mismatch.is_some_and(|it| it.is_excusable) {
             digests_match = digest_mismatch.is_none();
         }
         if let Some(digest_mismatch) = digest_mismatch {

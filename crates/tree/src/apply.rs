@@ -4,6 +4,7 @@
 //! replayed after them. So a create may find its node, and a delete may find none. Both are handled
 //! as in Java.
 
+use crate::charset;
 use crate::contents::{ModifiedStat, NewContent};
 use crate::digest::NodeDigest;
 use crate::outliers::{self, OutlierKind};
@@ -92,6 +93,9 @@ pub struct DigestMismatch {
     pub announced: u64,
     /// Digest of the tree.
     pub actual: u64,
+    /// Whether a JVM's charset may be the cause: the tree has a non-ASCII path, and no digest of
+    /// this epoch has matched with such a path present.
+    pub is_excusable: bool,
 }
 
 /// The part of a reply that is not in the transaction.
@@ -247,9 +251,6 @@ impl Tree {
     pub(crate) fn finish(&mut self, zxid: Zxid, announced: Option<u64>) -> Option<DigestMismatch> {
         self.last_zxid = self.last_zxid.max(zxid);
         let actual = self.digest;
-        let mismatch = |announced: u64| {
-            (announced != actual).then_some(DigestMismatch { zxid, announced, actual })
-        };
         if let Some((target, expected)) = self.fuzzy_until {
             if zxid < target {
                 return None;
@@ -257,7 +258,7 @@ impl Tree {
             self.fuzzy_until = None;
             if zxid == target {
                 return if self.options.digest_enabled {
-                    expected.and_then(mismatch)
+                    expected.and_then(|expected| self.compare_digest(zxid, expected))
                 } else {
                     None
                 };
@@ -269,7 +270,22 @@ impl Tree {
             }
             self.history.push_back((zxid, actual));
         }
-        announced.filter(|_| self.options.digest_enabled).and_then(mismatch)
+
+        let announced = announced.filter(|_| self.options.digest_enabled)?;
+        if announced == actual {
+            self.charset.record_match(zxid);
+        }
+        self.compare_digest(zxid, announced)
+    }
+
+    #[inline]
+    fn compare_digest(&self, zxid: Zxid, announced: u64) -> Option<DigestMismatch> {
+        (announced != self.digest).then(|| DigestMismatch {
+            zxid,
+            announced,
+            actual: self.digest,
+            is_excusable: self.charset.may_explain_mismatch(zxid),
+        })
     }
 
     fn apply_multi(
@@ -452,7 +468,9 @@ impl Tree {
             stat,
         });
         let data_length = data.map_or(0, <[u8]>::len) as i64;
-        self.data_size += path.length() + data_length;
+        let path_length = path.length();
+        self.data_size += path_length + data_length;
+        self.charset.paths += usize::from(charset::affects_digest(path.bytes, path_length));
         self.track_keeper_flags(path);
         // The reply has the Stat before the next lines, which may rewrite the usage of a new quota.
         let created = stat_of(&stat, data_length as usize, 0, owner_kind);
@@ -568,7 +586,9 @@ impl Tree {
 
     fn remove_counted(&mut self, slot: u32, path: NodePath<'_>) -> i64 {
         let data_length = self.node(slot).data().map_or(0, <[u8]>::len) as i64;
-        self.data_size -= path.length() + data_length;
+        let path_length = path.length();
+        self.data_size -= path_length + data_length;
+        self.charset.paths -= usize::from(charset::affects_digest(path.bytes, path_length));
         self.remove(slot, path.bytes.len());
         self.track_keeper_flags(path);
         data_length

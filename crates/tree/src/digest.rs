@@ -85,7 +85,7 @@ fn difference(a: &StatPersisted, b: &StatPersisted) -> StatPersisted {
 /// Returns whether a node does not belong to the digest. Below `/zookeeper`, servers may differ for
 /// a while.
 #[inline]
-fn is_excluded(path: &[u8]) -> bool {
+pub(crate) fn is_excluded(path: &[u8]) -> bool {
     path.starts_with(b"/zookeeper/")
 }
 

@@ -11,6 +11,7 @@ mod acls;
 mod apply;
 mod blocks;
 pub mod body_scanner;
+mod charset;
 mod children;
 mod contents;
 pub mod digest;
@@ -35,6 +36,7 @@ pub mod watches;
 
 pub use apply::{Applied, Change, ChangeSink, DigestMismatch, NoopSink, OpResult, SubResult};
 pub use blocks::PrefaultRange;
+pub use charset::CHARSET_EXPLANATION;
 pub use digest::NodeDigest;
 pub use outliers::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, OutlierKind};
 pub use owned::ReapCursor;

@@ -23,6 +23,7 @@
 
 use crate::acls;
 use crate::blocks::PrefaultRange;
+use crate::charset;
 use crate::contents::{Contents, NO_ADDRESS, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::TableBuilder;
@@ -97,6 +98,8 @@ pub struct Piece {
     digest: u64,
     /// What these nodes add to [`Tree::approximate_data_size`].
     data_size: i64,
+    /// How many of them count for [`Tree::has_non_ascii_path`].
+    non_ascii_paths: usize,
     /// The numbers of those nodes whose data or version is near its limit.
     outliers: Vec<(OutlierKind, u32)>,
 }
@@ -104,8 +107,18 @@ pub struct Piece {
 impl Piece {
     /// Empties the piece without freeing its memory.
     fn clear(&mut self) {
-        let Self { sessions, acls, nodes, rare, names, contents, digest, data_size, outliers } =
-            self;
+        let Self {
+            sessions,
+            acls,
+            nodes,
+            rare,
+            names,
+            contents,
+            digest,
+            data_size,
+            non_ascii_paths,
+            outliers,
+        } = self;
         outliers.clear();
         sessions.clear();
         acls.clear();
@@ -113,6 +126,7 @@ impl Piece {
         rare.clear();
         names.clear();
         (*contents, *digest, *data_size) = (None, 0, 0);
+        *non_ascii_paths = 0;
     }
 }
 
@@ -291,9 +305,11 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         };
         piece.digest = piece.digest.wrapping_add(u64::from(digest.0));
         let data_length = node.data.map_or(0, <[u8]>::len) as i64;
+        let path_length = utf16_length(&path);
+        piece.non_ascii_paths += usize::from(charset::affects_digest(path.as_bytes(), path_length));
         // Java counts the root under both of its names.
         piece.data_size +=
-            utf16_length(&path) + data_length + if path.is_empty() { 1 + data_length } else { 0 };
+            path_length + data_length + if path.is_empty() { 1 + data_length } else { 0 };
         let StatPersisted {
             czxid, ctime, pzxid, cversion, aversion, ephemeral_owner: owner, ..
         } = stat;
@@ -419,6 +435,7 @@ impl Builder {
         }
         self.tree.digest = self.tree.digest.wrapping_add(piece.digest);
         self.tree.data_size += piece.data_size;
+        self.tree.charset.paths += piece.non_ascii_paths;
         let (mut names, mut rare) = (&*piece.names, piece.rare.iter());
         for node in &piece.nodes {
             let parent = match node.parent {

@@ -6,6 +6,7 @@
 //! reaches parents first, as the snapshot needs it (`view`). Transactions are applied in `apply`.
 
 use crate::acls::{self, Acls};
+use crate::charset::CharsetEvidence;
 use crate::contents::{Content, ModifiedStat, NewContent};
 use crate::digest::{self, NodeDigest};
 use crate::id_table::{IdTable, Vacancy};
@@ -92,6 +93,7 @@ pub struct Tree {
     pub(crate) history: VecDeque<(Zxid, u64)>,
     /// See [`Tree::expect_digest_at`].
     pub(crate) fuzzy_until: Option<(Zxid, Option<u64>)>,
+    pub(crate) charset: CharsetEvidence,
     pub(crate) quotas: QuotaRoots,
     pub(crate) views: Vec<ActiveView>,
     /// Number of this tree, which no other has.
@@ -152,6 +154,7 @@ impl Tree {
             data_size: 0,
             history: VecDeque::new(),
             fuzzy_until: None,
+            charset: CharsetEvidence::default(),
             quotas: QuotaRoots::default(),
             views: Vec::new(),
             number,
@@ -241,6 +244,12 @@ impl Tree {
     /// Returns the digest of the state; 0 if digests are disabled.
     pub fn digest(&self) -> u64 {
         self.digest
+    }
+
+    /// Returns whether the digest covers a non-ASCII path. ZooKeeper's digest of the same tree then
+    /// depends on the JVM's default charset.
+    pub fn has_non_ascii_path(&self) -> bool {
+        self.charset.paths > 0
     }
 
     /// Returns the digests after every 128th zxid, at most 1024, oldest first.

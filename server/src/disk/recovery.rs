@@ -6,15 +6,15 @@ use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::prepare_tree;
 use crate::system::failure::Failure;
-use log::{error, info, warn};
+use log::{info, warn};
 use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
-use oxkeeper_ledger::{ReplayOutcome, ReplayTarget};
+use oxkeeper_ledger::{MismatchLog, ReplayOutcome, ReplayTarget};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::store::check_no_log_writer;
 use oxkeeper_store::{DiskRef, LogHandoff, Opened, Store};
-use oxkeeper_tree::{DigestMismatch, NoopSink, Tree};
+use oxkeeper_tree::{NoopSink, Tree};
 use oxkeeper_zab::Tail;
 use std::fs::File;
 use std::io;
@@ -156,13 +156,8 @@ fn load(
         None => Tree::new(config.tree_options()),
     };
     let mut replayed = ReplayStats { logs: opened.log.log_count(), ..ReplayStats::default() };
-    let report = |mismatch: DigestMismatch| {
-        error!(
-            "Digests are not matching at zxid {} during log replay: expected {:#x}, computed \
-             {:#x}",
-            mismatch.zxid, mismatch.announced, mismatch.actual
-        );
-    };
+    let mut mismatches = MismatchLog::default();
+    let report = |mismatch| mismatches.report_replayed(mismatch);
     let count = |_, payload: &[u8]| {
         replayed.txns += 1;
         replayed.bytes += payload.len() as u64;

@@ -120,11 +120,17 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
         config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid
     }) && digest.digest != tree.digest()
     {
-        return Err(invalid(format!(
-            "snapshot digest mismatch: computed {:#x}, expected {:#x}",
-            tree.digest(),
-            digest.digest
-        )));
+        if !tree.has_non_ascii_path() {
+            return Err(invalid(format!(
+                "snapshot digest mismatch: computed {:#x}, expected {:#x}",
+                tree.digest(),
+                digest.digest
+            )));
+        }
+        log::warn!(
+            "Digest of snapshot {zxid} not verified: {}",
+            oxkeeper_tree::CHARSET_EXPLANATION
+        );
     }
     // An upload can take long.
     services.data.check_not_moved()?;

@@ -7,6 +7,7 @@
 //! the tree. Both release their lock between bounded slices of work. See `system::locks` for the
 //! lock order.
 
+mod digests;
 mod effects;
 
 use crate::dispatch::ensemble_metrics::{AckLatencyTracker, CommitBatch};
@@ -25,7 +26,7 @@ use crate::system::lock_profile::{self, Lock, Timed};
 use crate::system::locks::{TreeGuard, Waiters, assert_tree_not_locked, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
 use log::error;
-use oxkeeper_monitor::metrics::{Counter, Summary, SummarySet};
+use oxkeeper_monitor::metrics::{Summary, SummarySet};
 use oxkeeper_net::Queue;
 use oxkeeper_proto::{Zxid, path};
 use oxkeeper_replica::apply::apply;
@@ -35,7 +36,7 @@ use oxkeeper_replica::effects::Effects as _;
 use oxkeeper_replica::inbox::{FrontShared, Service};
 use oxkeeper_replica::meter::namespace;
 use oxkeeper_replica::request::Now;
-use oxkeeper_tree::{DigestMismatch, Tree};
+use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Config, PacketKind, Role, Sid};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
@@ -409,7 +410,7 @@ impl Dispatcher {
         let services = &*self.services;
         let (mut tree, now) = self.tree_for_writing_since(now);
         let mut application = unpoisoned(self.application.lock());
-        let ApplyRecorder { recorder, paths, written, commits } = &mut *application;
+        let ApplyRecorder { recorder, paths, written, commits, .. } = &mut *application;
         let has_more = {
             let mut waiting = self.lock_commits();
             waiting.commits.take(&tree, SLICE, commits);
@@ -452,9 +453,6 @@ impl Dispatcher {
         if let Some(round) = round {
             round.end(recorder, clock::now_ms());
         }
-        if !effects.digest_mismatches.is_empty() {
-            recorder.add(Counter::DigestMismatchesCount, effects.digest_mismatches.len() as u64);
-        }
         let deleted_ephemerals = meter.deleted_ephemerals;
         drop(tree);
         commits.clear();
@@ -466,19 +464,9 @@ impl Dispatcher {
         if let (Some(audit), Some(deleted)) = (&services.audit, deleted_ephemerals) {
             deleted.iter().for_each(|(session, path)| audit.log_ephemeral_deletion(*session, path));
         }
-        for mismatch in &effects.digest_mismatches {
-            error!(
-                "Digest mismatch at zxid {}: computed {:#x}, expected {:#x}",
-                mismatch.zxid, mismatch.actual, mismatch.announced
-            );
-        }
         self.wake(now, effects.fronts);
-        if !effects.digest_mismatches.is_empty() && self.links.is_some() {
-            let diverged = |digest_mismatch: &DigestMismatch| Input::Diverged {
-                zxid: digest_mismatch.zxid,
-                by: digest_mismatch.actual.wrapping_sub(digest_mismatch.announced),
-            };
-            self.handle(services.now(), effects.digest_mismatches.iter().map(diverged));
+        if !effects.digest_mismatches.is_empty() {
+            self.handle_digest_mismatches(now, effects.digest_mismatches);
         }
         has_more
     }

@@ -6,6 +6,7 @@ use crate::dispatch::log_work::LogWork;
 use crate::dispatch::services::Services;
 use crate::system::clock;
 use log::warn;
+use oxkeeper_ledger::MismatchLog;
 use oxkeeper_monitor::metrics::{Counter, CounterSet, Recorder, Summary, SummarySet};
 use oxkeeper_proto::{EventType, SessionId, Zxid};
 use oxkeeper_replica::apply::Commit;
@@ -218,6 +219,7 @@ pub struct ApplyRecorder {
     pub written: NamespaceBytes,
     /// A reusable buffer for the commits being applied; empty between batches.
     pub commits: Vec<Commit>,
+    pub mismatches: MismatchLog,
 }
 
 impl ApplyRecorder {
@@ -227,6 +229,7 @@ impl ApplyRecorder {
             paths: PathSampler::default(),
             written: NamespaceBytes::default(),
             commits: Vec::new(),
+            mismatches: MismatchLog::default(),
         }
     }
 }

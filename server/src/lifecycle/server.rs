@@ -589,10 +589,18 @@ fn open_peer(
     let mut durable: DurableState =
         oxkeeper_ledger::load_durable_state(store, ensemble.my_id, config.storage.new_member_votes)
             .map_err(unexpected)?;
-    if replayed.has_diverged {
+    if replayed.has_diverged && store.startup_findings().is_initialized {
+        warn!(
+            "Digest mismatch after recovery: voting with the data as it is, because the file \
+             `initialize` exists"
+        );
+        // If another server wins the election, its tree still replaces this one.
+        durable.has_diverged = true;
+    } else if replayed.has_diverged {
         warn!(
             "Digest mismatch after recovery: this server will not vote until it has received a \
-             snapshot from the leader"
+             snapshot from the leader. Only if the other servers can never form a quorum: create \
+             the file `initialize` in dataLogDir (or dataDir, if that is not set) and restart"
         );
         durable.mark_diverged();
     }

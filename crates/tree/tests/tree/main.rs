@@ -1,5 +1,6 @@
 //! Integration tests of `oxkeeper-tree`.
 
+mod charset;
 mod model;
 mod rules;
 mod watches;

@@ -529,7 +529,8 @@ fn digests_are_compared_except_over_a_fuzzy_snapshot() {
         digest: Some(TxnDigest { version, tree_digest }),
     };
     let actual = tree.digest();
-    let wrong = |zxid| Some(DigestMismatch { zxid: Zxid(zxid), announced: 1, actual });
+    let wrong =
+        |zxid| Some(DigestMismatch { zxid: Zxid(zxid), announced: 1, actual, is_excusable: false });
     assert_eq!(
         tree.apply(&with(1, DIGEST_VERSION, actual as i64), &mut NoopSink).digest_mismatch,
         None

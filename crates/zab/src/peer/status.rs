@@ -55,6 +55,19 @@ impl Peer {
             && matches!(&self.state, State::Following(following) if following.is_upstream_oxkeeper())
     }
 
+    /// Whether a zxid is of the epoch of the present leader, and that is known to be Oxkeeper. An
+    /// observer master does not tell what its leader is.
+    pub fn is_from_oxkeeper_leader(&self, zxid: Zxid) -> bool {
+        let is_oxkeeper = match &self.state {
+            State::Leading(_) => true,
+            State::Following(following) => {
+                following.is_upstream_oxkeeper() && !following.uses_observer_master()
+            }
+            State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
+        };
+        self.is_standalone() || (is_oxkeeper && i64::from(zxid.epoch()) == self.shared.accepted)
+    }
+
     /// The writes of the ClickHouse Keeper extensions that this member, its leader and any observer
     /// master between them all know, in the present or last role. They cannot change within a role.
     pub fn keeper_features(&self) -> Features {

@@ -1,0 +1,42 @@
+//! Logs digest mismatches. One cause usually affects every later transaction, so few get a line.
+
+use log::{error, warn};
+use oxkeeper_base::log_limiter::LogLimiter;
+use oxkeeper_tree::{CHARSET_EXPLANATION, DigestMismatch};
+
+/// Logs excusable mismatches once per epoch, and others once per minute.
+#[derive(Default)]
+pub struct MismatchLog {
+    excused_epoch: Option<u32>,
+    errors: LogLimiter<60_000>,
+}
+
+impl MismatchLog {
+    /// Reports the mismatch of a transaction that was just committed.
+    pub fn report(&mut self, mismatch: DigestMismatch, now_ms: u64) {
+        let DigestMismatch { zxid, announced, actual, is_excusable } = mismatch;
+        if is_excusable {
+            if self.excused_epoch.replace(zxid.epoch()) != Some(zxid.epoch()) {
+                warn!("Digests not verified from zxid {zxid}: {CHARSET_EXPLANATION}");
+            }
+        } else if let Some(suppressed) = self.errors.pass(now_ms) {
+            error!(
+                "Digest mismatch at zxid {zxid}: computed {actual:#x}, expected \
+                 {announced:#x}{suppressed}"
+            );
+        }
+    }
+
+    /// Reports a mismatch of a replay, which logs only its first error.
+    pub fn report_replayed(&mut self, mismatch: DigestMismatch) {
+        if mismatch.is_excusable {
+            self.report(mismatch, 0);
+        } else if self.errors.pass(0).is_some() {
+            error!(
+                "Digests are not matching at zxid {} during log replay: expected {:#x}, computed \
+                 {:#x}",
+                mismatch.zxid, mismatch.announced, mismatch.actual
+            );
+        }
+    }
+}

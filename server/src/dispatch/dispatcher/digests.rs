@@ -1,0 +1,37 @@
+//! Handles the digest mismatches of committed transactions.
+
+use super::Dispatcher;
+use crate::system::locks::unpoisoned;
+use oxkeeper_monitor::metrics::Counter;
+use oxkeeper_replica::core::Input;
+use oxkeeper_replica::request::Now;
+use oxkeeper_tree::DigestMismatch;
+
+impl Dispatcher {
+    /// Logs mismatches. Those that no JVM's charset explains are counted, and passed to Zab. The
+    /// caller must hold neither the core nor the tree.
+    #[cold]
+    pub(super) fn handle_digest_mismatches(&self, now: Now, mut mismatches: Vec<DigestMismatch>) {
+        let core = self.core();
+        for mismatch in &mut mismatches {
+            mismatch.is_excusable &= !core.peer().is_from_oxkeeper_leader(mismatch.zxid);
+        }
+        drop(core);
+
+        let mut application = unpoisoned(self.application.lock());
+        for mismatch in &mismatches {
+            application.mismatches.report(*mismatch, now.mono_ms);
+        }
+        mismatches.retain(|mismatch| !mismatch.is_excusable);
+        application.recorder.add(Counter::DigestMismatchesCount, mismatches.len() as u64);
+        drop(application);
+
+        if !mismatches.is_empty() && self.links.is_some() {
+            let diverged = |mismatch: &DigestMismatch| Input::Diverged {
+                zxid: mismatch.zxid,
+                by: mismatch.actual.wrapping_sub(mismatch.announced),
+            };
+            self.handle(self.services.now(), mismatches.iter().map(diverged));
+        }
+    }
+}
