@@ -21,7 +21,7 @@ use oxkeeper_store::store::adopt as store_adopt;
 use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
 use oxkeeper_store::txn_log::reader::LogFile;
 use oxkeeper_store::{Directories, DiskRef, RealDisk};
-use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
+use oxkeeper_tree::{CHARSET_EXPLANATION, NoopSink, Tree, TreeOptions};
 use std::fs;
 use std::io::Write as _;
 use std::num::NonZeroU32;
@@ -56,6 +56,8 @@ pub struct Restored {
     pub transactions: u64,
     /// Number of these whose digest matches.
     pub digests_matched: u64,
+    /// Whether the last digest differs, and a JVM's charset may be the cause.
+    pub is_unverified: bool,
     /// Messages for the operator.
     pub notes: Vec<String>,
     skipped: Option<SkippedRecords>,
@@ -292,6 +294,8 @@ fn restore_from(
         }
         _ => {}
     }
+    let is_unverified = mismatch.take_if(|_| tree.has_non_ascii_path()).is_some();
+
     let mut restored = Restored {
         tree,
         zxid: base,
@@ -299,6 +303,7 @@ fn restore_from(
         snapshot: file.name.clone(),
         transactions: 0,
         digests_matched: 0,
+        is_unverified,
         notes: Vec::new(),
         skipped: None,
         readers: Readers::of_directories(from).unwrap_or(Readers::Owner),
@@ -318,7 +323,9 @@ fn restore_from(
     // a parent but before its ephemeral child, and the transaction lists no paths, the parent's
     // `pzxid` stays outdated.
     let older: Vec<&Log> = fallbacks.iter().rev().filter(|older| older.zxid < file.zxid).collect();
-    if mismatch.is_some() && !older.is_empty() {
+    // With a non-ASCII path that looks like another charset, unless some digest has matched.
+    let is_doubtful = restored.is_unverified && restored.digests_matched == 0;
+    if (mismatch.is_some() || is_doubtful) && !older.is_empty() {
         let reached = restored.zxid;
         // Two trees may not fit into memory.
         drop(restored);
@@ -327,6 +334,7 @@ fn restore_from(
                 restore_from(disk, from, (older, &[]), logs, wanted, false, progress)
                 && restored.zxid == reached
                 && restored.digests_matched > 0
+                && !(is_doubtful && restored.is_unverified)
             {
                 let note =
                     format!("Skipping snapshot {}: it leads to a digest mismatch", file.name);
@@ -350,6 +358,10 @@ fn restore_from(
         }
         restored.notes.push(reason);
     }
+    if restored.is_unverified {
+        restored.notes.push(format!("Digests not verified: {CHARSET_EXPLANATION}"));
+    }
+
     let zxid = restored.zxid;
     restored.tree.set_last_zxid(zxid);
     Ok(Attempt::Done(Box::new(restored)))
@@ -404,12 +416,18 @@ fn replay(
             };
             let applied = restored.tree.apply(&logged, &mut NoopSink);
             match applied.digest_mismatch {
-                Some(found) => *mismatch = Some((found.zxid, found.announced, found.actual)),
+                Some(found) if found.is_excusable => restored.is_unverified = true,
+                // The error advises an earlier zxid, so it must name the first of a series.
+                Some(found) => {
+                    mismatch.get_or_insert((found.zxid, found.announced, found.actual));
+                    restored.is_unverified = false;
+                }
                 None if record.zxid > exact
                     && logged.digest.is_some_and(|digest| digest.version == DIGEST_VERSION) =>
                 {
                     // The tree is right, so the earlier digest was wrong.
                     *mismatch = None;
+                    restored.is_unverified = false;
                     restored.digests_matched += 1;
                 }
                 None => {}

@@ -38,6 +38,7 @@ struct Download {
 struct Verified {
     zxid: Zxid,
     inconsistency: Option<String>,
+    is_unverified: bool,
 }
 
 impl Verified {
@@ -45,7 +46,7 @@ impl Verified {
     fn load(path: &Path) -> Result<Self, Failure> {
         let _progress = Progress::step("Verifying the snapshot");
         let SnapshotFile { state, inconsistency } = SnapshotFile::load(path)?;
-        Ok(Self { zxid: state.zxid, inconsistency })
+        Ok(Self { zxid: state.zxid, inconsistency, is_unverified: state.is_unverified })
     }
 }
 
@@ -112,6 +113,7 @@ impl Downloads {
         warnings.extend(verified.inconsistency.map(|evidence| {
             format!("The snapshot is fuzzy ({evidence}), so the znodes may be inconsistent.")
         }));
+        warnings.extend(verified.is_unverified.then(|| SnapshotFile::unverified_note() + "."));
         export::print(
             matches,
             root,

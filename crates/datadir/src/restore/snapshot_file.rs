@@ -11,6 +11,7 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_store::RealDisk;
 use oxkeeper_store::names::VERSION_DIRECTORY;
+use oxkeeper_tree::CHARSET_EXPLANATION;
 use std::path::{Path, PathBuf};
 
 /// A snapshot with valid checksums.
@@ -22,6 +23,14 @@ pub struct SnapshotFile {
 }
 
 impl SnapshotFile {
+    /// Explains [`Restored::is_unverified`] for a snapshot without logs.
+    pub fn unverified_note() -> String {
+        format!(
+            "Digest not verified: {CHARSET_EXPLANATION}. The snapshot may be fuzzy if ZooKeeper \
+             wrote it while clients were writing"
+        )
+    }
+
     /// Loads and verifies a file.
     ///
     /// # Errors
@@ -57,13 +66,19 @@ impl SnapshotFile {
         tree.set_last_zxid(zxid);
         // A server that has applied no transaction writes a digest of zeros.
         let digest = end.digest.filter(|it| it.version == DIGEST_VERSION && it.zxid > Zxid::ZERO);
-        let inconsistency = match digest {
+        let is_unverified =
+            tree.has_non_ascii_path() && digest.is_some_and(|it| it.digest != tree.digest());
+        let inconsistency = match digest.filter(|_| !is_unverified) {
             Some(stored) => (stored.digest != tree.digest()).then(|| {
                 format!("expected digest {:#x}, computed {:#x}", stored.digest, tree.digest())
             }),
             // The first configuration has the zxid of an epoch's start, which is no transaction.
             None if zxid > declared && zxid.counter() != 0 => {
                 Some(format!("begun at zxid {declared}, ended at {zxid}"))
+            }
+            None if is_unverified => {
+                notes.push(Self::unverified_note());
+                None
             }
             None => {
                 notes.push("The snapshot has no digest; only its checksums were verified".into());
@@ -78,6 +93,7 @@ impl SnapshotFile {
             snapshot,
             transactions: 0,
             digests_matched: 0,
+            is_unverified,
             notes,
             skipped: None,
             readers: Readers::of_path(path).unwrap_or(Readers::Owner),

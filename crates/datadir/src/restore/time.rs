@@ -164,10 +164,16 @@ impl<'a> Timeline<'a> {
                 progress,
             )?;
             let Attempt::Done(mut state) = attempt else { continue };
+            // Here the digest is the only check for a gap. So it counts unless the charset was
+            // already in doubt.
+            let was_utf8 = state.tree.has_non_ascii_path()
+                && !state.is_unverified
+                && state.digests_matched > 0;
+
             let mut mismatch = None;
             let range = (Some(next.zxid), last.zxid);
             replay(self.disk, self.from, logs, range, &mut state, &mut mismatch, progress)?;
-            if mismatch.is_some() {
+            if mismatch.is_some() || (was_utf8 && state.is_unverified) {
                 let evidence = format!(
                     "The digest of zxid {} shows that transactions are missing before it",
                     next.zxid

@@ -1,6 +1,7 @@
 //! Backups and restores of a server that is restored, truncated or purged, whose clock is wrong, or
 //! whose logs are on another disk. The server is a tree with its files, without sockets.
 
+mod charset;
 mod corruption;
 mod permissions;
 
@@ -43,6 +44,9 @@ struct Server {
     tree: Tree,
     txn_count: i64,
     clock_error_ms: i64,
+    path_prefix: &'static str,
+    /// Flips these bits in each digest that it writes.
+    digest_error: u64,
 }
 
 impl Server {
@@ -73,6 +77,8 @@ impl Server {
             tree,
             txn_count,
             clock_error_ms: 0,
+            path_prefix: "/n",
+            digest_error: 0,
         };
         if opened.needs_snapshot {
             server.snapshot();
@@ -86,7 +92,7 @@ impl Server {
             let zxid = self.tree.last_zxid().next();
             let time = self.txn_count * 1000 + self.clock_error_ms;
             let txn = CreateTxn {
-                path: Some(format!("/n{}", self.txn_count).into()),
+                path: Some(format!("{}{}", self.path_prefix, self.txn_count).into()),
                 data: None,
                 acl: None,
                 ephemeral: false,
@@ -97,7 +103,9 @@ impl Server {
             header.kind = txn.op().0;
             self.tree.apply(&LoggedTxn::read(&encode(&header, &txn, None)).unwrap(), &mut NoopSink);
             self.tree.set_last_zxid(zxid);
-            self.log.append(&[encode(&header, &txn, Some(self.tree.digest()))]).unwrap();
+            self.log
+                .append(&[encode(&header, &txn, Some(self.tree.digest() ^ self.digest_error))])
+                .unwrap();
         }
         self.log.sync().unwrap();
     }
@@ -109,7 +117,11 @@ impl Server {
         let mut bytes = Vec::new();
         while !view.next_chunk(&self.tree, &mut bytes, 1 << 20) {}
         writer.write_all(&bytes).unwrap();
-        let digest = SnapshotDigest { zxid, version: DIGEST_VERSION, digest: self.tree.digest() };
+        let digest = SnapshotDigest {
+            zxid,
+            version: DIGEST_VERSION,
+            digest: self.tree.digest() ^ self.digest_error,
+        };
         let file = writer.finish(SnapshotEnd { digest: Some(digest), last_zxid: Some(zxid) });
         self.store().mark_verified(&file.unwrap());
         drop(self.tree.end_view(view));
