@@ -59,6 +59,8 @@ pub struct Recovery {
     pub snapshot: Zxid,
     /// The files show themselves that they have contained more.
     pub is_incomplete: bool,
+    /// A corrupt snapshot keeps the member from voting.
+    pub has_corrupt_snapshot: bool,
     /// There are ephemerals without a session, which an exact snapshot with all of its log does not
     /// have.
     pub has_orphans: bool,
@@ -115,6 +117,7 @@ pub fn open_until(
     let is_incomplete = found.unfinished.or(found.corrupt_snapshot).is_some();
     let mut start = Recovery {
         is_incomplete,
+        has_corrupt_snapshot: found.corrupt_snapshot.is_some(),
         has_orphans: false,
         digest_matches: true,
         snapshot: tree.last_zxid(),

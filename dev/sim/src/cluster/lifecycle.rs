@@ -131,6 +131,11 @@ impl Cluster {
             }
             match started {
                 Ok((member, recovery)) => {
+                    let Host { is_corrupt, has_replaced_files, .. } = self.hosts[host];
+                    assert!(
+                        !recovery.has_corrupt_snapshot || is_corrupt || has_replaced_files,
+                        "seed {seed}: member {host} has a corrupt snapshot without an injected fault"
+                    );
                     self.oracle.check_start(host, &recovery);
                     self.hosts[host].member = Some(member);
                     if let Some(state) = &handoff {
