@@ -5,7 +5,7 @@ use std::ffi::{CStr, c_void};
 
 /// Defines a structure with functions of a library by their own names.
 macro_rules! system_library {
-    ($(#[$documentation:meta])* $name:ident: $linked:ident, $files:expr, $package:expr, { $($function:ident: $type:ty,)* }) => {
+    ($(#[$documentation:meta])* $name:ident: $linked:ident, $files:expr, $package:expr, $flags:expr, { $($function:ident: $type:ty,)* }) => {
         $(#[$documentation])*
         #[allow(non_snake_case, reason = "the library's own names")]
         pub struct $name {
@@ -13,13 +13,31 @@ macro_rules! system_library {
         }
 
         impl $name {
-            /// Loads the library at the first call. The error names the package to install.
+            /// Loads the library at the first call. The error names the package to install, or the
+            /// linker flags.
             pub fn get() -> Result<&'static Self, String> {
-                static LIBRARY: std::sync::OnceLock<Result<$name, String>> = std::sync::OnceLock::new();
-                LIBRARY.get_or_init(Self::load).as_ref().map_err(Clone::clone)
+                static LINKED: std::sync::OnceLock<Result<$name, String>> = std::sync::OnceLock::new();
+                static LOADED: std::sync::OnceLock<Result<$name, String>> = std::sync::OnceLock::new();
+
+                // All functions must come from the same copy.
+                LINKED.get_or_init(Self::find_linked).as_ref().or_else(|unlinked| {
+                    if !$crate::static_program::try_claim_loading() {
+                        return Err(format!(
+                            "{unlinked}, and a fully static program with threads cannot load it; link with {}",
+                            $flags
+                        ));
+                    }
+                    LOADED.get_or_init(|| Self::load(unlinked)).as_ref().map_err(Clone::clone)
+                })
             }
 
-            fn load() -> Result<Self, String> {
+            fn load(unlinked: &str) -> Result<Self, String> {
+                let library = $crate::dynamic::open($files)
+                    .map_err(|error| format!("{unlinked}, and {error}; install {}", $package))?;
+                Self::find(&|name| $crate::dynamic::function(library, name))
+            }
+
+            fn find_linked() -> Result<Self, String> {
                 unsafe extern "C" {
                     fn $linked(name: *const std::ffi::c_char) -> *mut std::ffi::c_void;
                 }
@@ -28,12 +46,7 @@ macro_rules! system_library {
                     let function = unsafe { $linked(name.as_ptr()) };
                     if function.is_null() { Err(format!("{name:?} is not linked in")) } else { Ok(function) }
                 };
-                // All functions must come from the same copy.
-                Self::find(&linked).or_else(|unlinked| {
-                    let library = $crate::dynamic::open($files)
-                        .map_err(|error| format!("{unlinked}, and {error}; install {}", $package))?;
-                    Self::find(&|name| $crate::dynamic::function(library, name))
-                })
+                Self::find(&linked)
             }
 
             fn find(find: &dyn Fn(&std::ffi::CStr) -> Result<*mut std::ffi::c_void, String>) -> Result<Self, String> {

@@ -9,7 +9,7 @@ use crate::memory::copy_to_buffer;
 use crate::options::{InitError, Initialiser, Settings};
 use crate::status::{ClientId, Status};
 use crate::watchers::{DefaultWatcher, WatcherFn};
-use crate::{arguments, resolve};
+use crate::{arguments, resolve, static_program};
 use oxkeeper_client::{ConnectString, Options};
 use oxkeeper_proto::SessionId;
 use std::ffi::{c_char, c_int, c_void};
@@ -74,6 +74,9 @@ pub unsafe fn init(arguments: &InitArguments, threaded: bool, make: MakeEngine) 
         }
     };
     report("");
+    if threaded {
+        static_program::forbid_loading();
+    }
     // SAFETY: the caller's promise.
     unsafe { create(arguments, log, make) }.and_then(start).unwrap_or_else(|error| {
         log!(log, Error, c"zookeeper_init_internal", "{}", error.text);

@@ -35,6 +35,7 @@ pub mod resolve;
 pub mod sasl;
 pub mod single_threaded;
 mod socket;
+mod static_program;
 pub mod status;
 pub mod sync;
 pub mod tls;

@@ -34,7 +34,7 @@ type Pointer = *mut c_void;
 
 system_library! {
     /// Cyrus SASL 2.
-    Cyrus: oxkeeper_linked_cyrus, &[c"libsasl2.so.2", c"libsasl2.so.3"], "libsasl2-2 (Debian, Ubuntu) or cyrus-sasl-lib (Fedora, Red Hat)", {
+    Cyrus: oxkeeper_linked_cyrus, &[c"libsasl2.so.2", c"libsasl2.so.3"], "libsasl2-2 (Debian, Ubuntu) or cyrus-sasl-lib (Fedora, Red Hat)", "-lsasl2", {
         sasl_client_new: unsafe extern "C" fn(*const c_char, *const c_char, *const c_char, *const c_char, *const SaslCallback, c_uint, *mut Pointer) -> c_int,
         sasl_client_start: unsafe extern "C-unwind" fn(Pointer, *const c_char, Pointer, *mut *const c_char, *mut c_uint, *mut *const c_char) -> c_int,
         sasl_client_step: unsafe extern "C-unwind" fn(Pointer, *const c_char, c_uint, Pointer, *mut *const c_char, *mut c_uint) -> c_int,

@@ -32,7 +32,8 @@ type Pointer = *mut c_void;
 
 system_library! {
     /// OpenSSL 3 or 1.1.
-    OpenSsl: oxkeeper_linked_openssl, &[c"libssl.so.3", c"libssl.so.1.1"], "libssl3 (Debian, Ubuntu) or openssl-libs (Fedora, Red Hat)", {
+    OpenSsl: oxkeeper_linked_openssl, &[c"libssl.so.3", c"libssl.so.1.1"], "libssl3 (Debian, Ubuntu) or openssl-libs (Fedora, Red Hat)",
+    "-Wl,-u,TLS_client_method,-u,SSL_CTX_use_PrivateKey_file,-u,X509_verify_cert_error_string -lssl -lcrypto", {
         TLS_client_method: unsafe extern "C" fn() -> *const c_void,
         SSL_CTX_new: unsafe extern "C" fn(*const c_void) -> Pointer,
         SSL_CTX_free: unsafe extern "C" fn(Pointer),

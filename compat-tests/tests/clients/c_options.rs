@@ -17,6 +17,10 @@ use oxkeeper_testkit::{ChildGuard, wait_for_ok};
 const TLS: &str = "tls=1 tls_ca_file=ca.pem tls_cert_file=client.pem";
 const CERTIFICATE: &str = "x509:CN=client";
 
+/// The linker flags from the manual.
+const STATIC_OPENSSL: &str =
+    "-Wl,-u,TLS_client_method,-u,SSL_CTX_use_PrivateKey_file,-u,X509_verify_cert_error_string";
+
 /// Options besides [`TLS`], and a part of the output.
 const CASES: &[(&str, &str)] = &[
     ("", CERTIFICATE),
@@ -137,8 +141,7 @@ fn statically_linked_cyrus_sasl_and_openssl_are_used() {
     let flags = [
         &headers,
         &libraries,
-        // As in the manual.
-        "-Wl,-u,TLS_client_method,-u,SSL_CTX_use_PrivateKey_file,-u,X509_verify_cert_error_string",
+        STATIC_OPENSSL,
         "-l:libsasl2.a",
         "-l:libssl.a",
         "-l:libcrypto.a",
@@ -153,4 +156,22 @@ fn statically_linked_cyrus_sasl_and_openssl_are_used() {
     command.env("LD_DEBUG", "files").env("SASL_PATH", &secure.files.path);
     let text = expect(&mut command, &[CERTIFICATE, "sasl:bob", "libc.so"]);
     assert!(!text.contains("libssl.so") && !text.contains("libsasl2.so"), "{text}");
+}
+
+#[test]
+fn fully_static_program_connects_or_is_told_how_to_link() {
+    let secure = SecureServer::start(Subject::Oxkeeper, |options| options);
+    let cases: [(Threading, &[&str], &[&str]); 3] = [
+        (Threading::Multi, &[STATIC_OPENSSL], &["connected, connected"]),
+        (Threading::Multi, &[], &["refused, refused", STATIC_OPENSSL]),
+        (Threading::Single, &[], &["connected, refused", STATIC_OPENSSL]),
+    ];
+    for (threading, flags, expected) in cases {
+        let flags = [flags, &["-static", "-s", "-lssl", "-lcrypto"]].concat();
+        let program = compile_static("static_tls.cc", threading, &flags);
+        let mut command = Command::new(&program.path);
+        command.current_dir(key_store_path(""));
+        command.arg(format!("127.0.0.1:{}", secure.tls_port)).arg("ca.pem,client.pem");
+        expect(&mut command, expected);
+    }
 }
