@@ -1,6 +1,8 @@
 //! Batches replies and watch events for delivery to another thread, without an allocation for each.
 
-use crate::{Completion, Output, Password, SessionEvent, State, WatchEvent, WatcherId};
+use crate::{
+    Completion, Output, Password, SessionEvent, State, WatchEvent, WatcherId, clear_or_free,
+};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::ops::Range;
 
@@ -97,6 +99,13 @@ impl Batch {
         self.entries.clear();
         self.bytes.clear();
         self.watchers.clear();
+    }
+
+    /// Removes all deliveries and keeps the memory unless it is large.
+    pub fn clear_or_free(&mut self) {
+        clear_or_free(&mut self.entries);
+        clear_or_free(&mut self.bytes);
+        clear_or_free(&mut self.watchers);
     }
 
     /// Appends a copy of a delivery.

@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 mod batch;
+mod buffers;
 mod chroot;
 mod client;
 mod connect_string;
@@ -24,6 +25,7 @@ mod servers;
 mod watches;
 
 pub use batch::{Batch, Delivery};
+pub use buffers::clear_or_free;
 pub use chroot::Chroot;
 pub use client::Client;
 pub use connect_string::{ConnectString, HostError, HostPort};

@@ -137,11 +137,15 @@ impl Client {
         }
     }
 
-    /// Sends a ping, and frees unused memory: nothing else has been sent for a while.
-    fn ping(&mut self) {
+    fn release_buffers(&mut self) {
         self.link.release();
         self.requests.release();
         self.outputs.release();
+    }
+
+    /// Sends a ping, and frees unused memory: nothing else has been sent for a while.
+    fn ping(&mut self) {
+        self.release_buffers();
         let out = self.link.unsent.tail();
         out.int(8);
         out.int(PING_XID);
@@ -158,6 +162,11 @@ impl Client {
             self.server_text()
         );
         self.log_failure(ErrorCode::OPERATION_TIMEOUT, (110, "Connection timed out"), &text);
+
+        let limit_ms = self.read_deadline_ms() - self.link.last_received_ms;
+        if limit_ms < self.session.read_timeout_ms() {
+            self.keep_unsent();
+        }
         self.disconnect(ErrorCode::OPERATION_TIMEOUT);
     }
 }
@@ -295,6 +304,7 @@ impl Client {
         }
         self.watches.push_set_watches(self.session.last_zxid, SET_WATCHES_XID, out);
         self.requests.send_held(out);
+        self.deadlines.clear_unsent();
         self.outputs.push(QueuedOutput::Session(self.state));
     }
 
@@ -374,7 +384,7 @@ impl Client {
         self.disconnect(ErrorCode::CONNECTION_LOSS);
     }
 
-    /// Drops the connection, ends all requests with this error, and turns to the next server.
+    /// Drops the connection, fails the requests that are not kept, and turns to the next server.
     pub(super) fn disconnect(&mut self, error: ErrorCode) {
         self.outputs.push(QueuedOutput::Disconnect);
         self.connection_lost(error);
@@ -394,7 +404,11 @@ impl Client {
         if self.deadlines.end_rebalance() || self.state.is_connected() {
             self.outputs.push(QueuedOutput::Session(State::Connecting));
         }
-        self.fail_all(error);
+        // Kept requests also survive a refusal, since the abandoned server may just be slow. A TLS
+        // error needs the user's attention.
+        if !self.keeps_unsent() || error == SubmitError::TLS {
+            self.fail_all(error);
+        }
         self.state = State::Lost;
         if self.servers.failed() {
             self.pause();
@@ -403,6 +417,7 @@ impl Client {
 
     /// Waits before the next round, since all servers have failed.
     fn pause(&mut self) {
+        self.release_buffers();
         self.lookup.is_due = true;
         let hosts =
             self.options.hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
@@ -433,6 +448,7 @@ impl Client {
         self.phase = Phase::Over;
         self.outputs.push(QueuedOutput::Session(state));
         self.fail_all(error);
+        self.release_buffers();
         if self.closing.is_some() {
             self.outputs.push(QueuedOutput::Closed);
         }
@@ -460,6 +476,7 @@ impl Client {
 
     /// Ends all requests, sent or not, and all `addauth` without an answer.
     pub(super) fn fail_all(&mut self, error: ErrorCode) {
+        self.deadlines.clear_unsent();
         let requests = self.requests.take_all();
         if !requests.is_empty() {
             self.outputs.push(QueuedOutput::Failed { requests, error });

@@ -1,5 +1,6 @@
 //! Timers that outlive a connection: the report of a slow move to another server, client-side
-//! session expiry, and the request timeout. `connection` has the timers of one connection.
+//! session expiry, the request timeout, and the limit for unsent requests. `connection` has the
+//! timers of one connection.
 
 use super::{Client, NEVER_MS, Phase, QueuedOutput};
 use crate::{Level, State};
@@ -10,6 +11,8 @@ use oxkeeper_proto::{ErrorCode, SessionId};
 pub(super) struct Deadlines {
     /// Set while the client has left its server and the watchers still believe it connected.
     report_rebalance_ms: Option<u64>,
+    /// When the requests fail that were kept after a short connection attempt.
+    fail_unsent_ms: Option<u64>,
     has_client_side_expiry: bool,
     request_timeout_ms: Option<NonZeroU32>,
     /// When a server last sent something for this session.
@@ -33,6 +36,10 @@ impl Deadlines {
     pub fn end_rebalance(&mut self) -> bool {
         self.report_rebalance_ms.take().is_some()
     }
+
+    pub fn clear_unsent(&mut self) {
+        self.fail_unsent_ms = None;
+    }
 }
 
 impl Client {
@@ -49,12 +56,31 @@ impl Client {
         self.deadlines.request_timeout_ms = timeout_ms;
     }
 
+    /// Returns whether unsent requests wait for another attempt after a short one has timed out.
+    pub fn keeps_unsent(&self) -> bool {
+        self.deadlines.fail_unsent_ms.is_some()
+    }
+
+    /// Keeps the unsent requests for as long as Apache's C client would wait for the server whose
+    /// attempt is being abandoned. They fail together, so that none overtakes a failed one.
+    pub(super) fn keep_unsent(&mut self) {
+        let awaits_auth = self.credentials.iter().any(|credentials| credentials.waiting.is_some());
+        let auth_since_ms = awaits_auth.then_some(self.link.last_received_ms);
+        if let Some(since_ms) = self.requests.oldest_submitted_ms().or(auth_since_ms) {
+            self.deadlines.fail_unsent_ms.get_or_insert(since_ms + self.session.read_timeout_ms());
+        }
+    }
+
     pub(super) fn next_deadline_ms(&self) -> u64 {
         if self.phase == Phase::Over {
             return NEVER_MS;
         }
-        let deadlines =
-            [self.deadlines.report_rebalance_ms, self.expiry_ms(), self.request_due_ms()];
+        let deadlines = [
+            self.deadlines.report_rebalance_ms,
+            self.deadlines.fail_unsent_ms,
+            self.expiry_ms(),
+            self.request_due_ms(),
+        ];
         deadlines.into_iter().flatten().min().unwrap_or(NEVER_MS)
     }
 
@@ -95,6 +121,9 @@ impl Client {
             } else {
                 self.fail_all(ErrorCode::CONNECTION_LOSS);
             }
+        }
+        if is_due(self.deadlines.fail_unsent_ms) {
+            self.fail_all(ErrorCode::OPERATION_TIMEOUT);
         }
     }
 

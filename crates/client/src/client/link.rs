@@ -1,7 +1,6 @@
 //! The send and receive buffers of the current connection, and the times of their last activity.
 
-/// Capacity above which an empty buffer is freed.
-const KEPT_BYTES: usize = 256 * 1024;
+use crate::clear_or_free;
 
 /// Consumed bytes are cut off from this many on.
 const COMPACT_BYTES: usize = 64 * 1024;
@@ -15,6 +14,8 @@ pub(super) struct Link {
     pub last_received_ms: u64,
     /// Whether the server has sent a byte, including those of the TLS handshake.
     pub has_answered: bool,
+    /// See [`super::Client::take_idle_hint`].
+    pub is_released: bool,
 }
 
 impl Link {
@@ -25,6 +26,7 @@ impl Link {
             last_sent_ms: now_ms,
             last_received_ms: now_ms,
             has_answered: false,
+            is_released: false,
         }
     }
 
@@ -43,6 +45,7 @@ impl Link {
 
     /// Frees the memory of empty buffers.
     pub fn release(&mut self) {
+        self.is_released = true;
         for buffer in [&mut self.unsent, &mut self.received] {
             if buffer.is_empty() {
                 *buffer = Buffer::default();
@@ -94,14 +97,5 @@ impl Buffer {
     pub fn clear(&mut self) {
         self.start = 0;
         clear_or_free(&mut self.bytes);
-    }
-}
-
-/// Empties a buffer, and frees it if it is large.
-pub(super) fn clear_or_free(bytes: &mut Vec<u8>) {
-    if bytes.capacity() > KEPT_BYTES {
-        *bytes = Vec::new();
-    } else {
-        bytes.clear();
     }
 }

@@ -116,7 +116,8 @@ struct Closing {
 /// Each request that was taken completes exactly once, in the order of submission: with the
 /// server's reply, or with an error when its connection is lost. The client then connects again by
 /// itself, until [`State::is_over`]. Requests that are submitted without an open connection wait
-/// for the next one, and fail if it cannot be made.
+/// for the next one, and fail if it cannot be made. If the client abandons a silent server early,
+/// they wait for up to two thirds of the session timeout.
 #[derive(Debug)]
 pub struct Client {
     options: Options,
@@ -224,6 +225,12 @@ impl Client {
         }
     }
 
+    /// Returns whether the client has freed its buffers since the last call, because it is idle or
+    /// has no server. The caller can then free its own.
+    pub fn take_idle_hint(&mut self) -> bool {
+        std::mem::take(&mut self.link.is_released)
+    }
+
     #[inline]
     fn advance_time(&mut self, now_ms: u64) {
         self.now_ms = self.now_ms.max(now_ms);
@@ -264,7 +271,7 @@ impl Client {
         }
         if let Err(error) = self.check_usable() {
             let requests = batch.requests.drain(..).map(|(_, pending)| pending).collect();
-            batch.bytes.clear();
+            *batch = RequestBatch::default();
             self.outputs.push(QueuedOutput::Failed { requests, error: error.code() });
             return;
         }

@@ -1,8 +1,7 @@
 //! Requests in flight: their xids, and their frames while there is no open connection.
 
-use super::link::clear_or_free;
 use crate::operation::{Pending, RequestBatch, WatchEffect, XID_OFFSET, encode_frame};
-use crate::{Chroot, NotedRequest, Operation, SubmitError};
+use crate::{Chroot, NotedRequest, Operation, SubmitError, clear_or_free};
 use oxkeeper_proto::{OpCode, Reader};
 use std::collections::VecDeque;
 
@@ -72,7 +71,7 @@ impl Requests {
             }
             self.in_flight.push_back(pending);
         }
-        batch.bytes.clear();
+        clear_or_free(&mut batch.bytes);
     }
 
     /// Sets what the reply to the newest request does to the watches.
@@ -110,7 +109,7 @@ impl Requests {
 
     /// Removes all requests, sent or not.
     pub fn take_all(&mut self) -> VecDeque<Pending> {
-        self.held.clear();
+        clear_or_free(&mut self.held);
         std::mem::take(&mut self.in_flight)
     }
 
@@ -134,7 +133,7 @@ impl Requests {
 
     /// Frees unused memory while the connection is idle.
     pub fn release(&mut self) {
-        self.held = Vec::new();
+        self.held.shrink_to_fit();
         self.in_flight.shrink_to_fit();
     }
 

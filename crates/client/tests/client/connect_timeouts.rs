@@ -1,7 +1,8 @@
 //! How long the client waits for each address.
 
 use crate::common::{OwnedOutput, SESSION, TIMEOUT_MS, TestClient, options};
-use oxkeeper_client::{Input, Options, State};
+use oxkeeper_client::{Input, Operation, Options, State, SubmitError};
+use oxkeeper_proto::{ErrorCode, OpCode};
 
 const READ_TIMEOUT_MS: u64 = TIMEOUT_MS * 2 / 3;
 
@@ -107,4 +108,77 @@ fn refusing_servers_are_retried_before_the_first_long_wait() {
         }
     }
     assert_eq!(next_attempt(&mut world), (1, READ_TIMEOUT_MS));
+}
+
+const REQUEST: Operation<'_> = Operation::Raw { op: OpCode::SYNC, body: &[], watch: None };
+
+/// Removes the outputs, and returns the tag and code of each completion.
+fn completions(world: &mut TestClient) -> Vec<(u64, ErrorCode)> {
+    let completion = |output| match output {
+        OwnedOutput::Completed(tag, code, _) => Some((tag, ErrorCode(code))),
+        _ => None,
+    };
+    world.outputs.drain(..).filter_map(completion).collect()
+}
+
+/// Returns a client whose request has waited through one short attempt, and that makes the next.
+fn after_short_attempt(count: u64) -> TestClient {
+    let mut world = TestClient::new(addresses(count));
+    world.submit(1, &REQUEST).unwrap();
+    world.advance(TIMEOUT_MS / count);
+    world.advance(0);
+    assert_eq!(completions(&mut world), []);
+    world
+}
+
+#[test]
+fn unsent_request_survives_a_short_attempt_and_later_refusals() {
+    let mut world = after_short_attempt(2);
+    world.link_down();
+    world.advance_to_next_timer();
+    world.accept(SESSION, false);
+    assert_eq!(world.sent_headers(), [(1, OpCode::SYNC)]);
+
+    // The limit for unsent requests no longer applies.
+    world.advance(READ_TIMEOUT_MS - 1);
+    world.reply(1, 1, ErrorCode::OK, &[]);
+    assert_eq!(completions(&mut world), [(1, ErrorCode::OK)]);
+}
+
+#[test]
+fn unsent_requests_and_credentials_fail_after_two_thirds_of_the_session_timeout() {
+    for count in [1, 2, 3, 5, 100] {
+        for is_auth in [false, true] {
+            let mut world = TestClient::new(addresses(count));
+            if is_auth {
+                world.client.add_auth(0, 1, b"digest", b"a:b").unwrap();
+            } else {
+                world.submit(1, &REQUEST).unwrap();
+            }
+
+            while world.now_ms < READ_TIMEOUT_MS {
+                assert_eq!(completions(&mut world), [], "{count} addresses");
+                world.advance_to_next_timer();
+            }
+            assert_eq!(world.now_ms, READ_TIMEOUT_MS);
+            assert_eq!(completions(&mut world), [(1, ErrorCode::OPERATION_TIMEOUT)]);
+        }
+    }
+}
+
+#[test]
+fn kept_request_can_be_cancelled_and_a_refusal_fails_the_next() {
+    let mut world = after_short_attempt(5);
+    world.client.fail_waiting(ErrorCode::SYSTEM_ERROR);
+    world.submit(2, &REQUEST).unwrap();
+    world.link_down();
+    let expected = [(1, ErrorCode::SYSTEM_ERROR), (2, ErrorCode::CONNECTION_LOSS)];
+    assert_eq!(completions(&mut world), expected);
+}
+
+#[test]
+fn tls_error_fails_a_kept_request() {
+    let mut world = after_short_attempt(5);
+    world.input(Input::LinkDown { errno: 0, reason: "unknown CA", tls: true });
+    assert_eq!(completions(&mut world), [(1, SubmitError::TLS)]);
 }
