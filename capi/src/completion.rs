@@ -8,7 +8,7 @@ use crate::records::{
     deallocate_ClientInfo_vector, deallocate_String_vector,
 };
 use crate::vectors::{client_paths, put_acl, put_identities, put_strings};
-use oxkeeper_client::{Chroot, reply};
+use oxkeeper_client::{Chroot, clear_or_free, reply};
 use oxkeeper_proto::JuteError;
 use oxkeeper_proto::records as wire;
 use std::ffi::{c_char, c_int, c_void};
@@ -125,6 +125,11 @@ pub struct Scratch {
 }
 
 impl Scratch {
+    /// Frees the buffer if it is large.
+    pub fn trim(&mut self) {
+        clear_or_free(&mut self.bytes);
+    }
+
     /// Returns a NUL-terminated copy that is valid until the next call.
     pub fn string(&mut self, text: &[u8]) -> *const c_char {
         self.bytes.clear();

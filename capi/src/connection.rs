@@ -165,6 +165,18 @@ impl Connection {
         self.drain();
     }
 
+    /// Returns whether [`Self::close`] has been called.
+    pub fn is_closing(&self) -> bool {
+        self.decoding == Decoding::Closing
+    }
+
+    /// Frees the buffers of an idle handle.
+    pub fn release_buffers(&mut self) {
+        if self.deliveries.is_empty() {
+            self.deliveries = Batch::default();
+        }
+    }
+
     /// Continues the search for a read-write server.
     pub fn poll_probe(&mut self) {
         if let Some(is_read_write) = self.probe.as_mut().and_then(Probe::poll) {

@@ -4,6 +4,47 @@
 use std::cell::UnsafeCell;
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicUsize, Ordering, compiler_fence};
+
+thread_local! {
+    /// The number of this thread's [`Claim`]s. It is atomic because signal handlers read it.
+    static CLAIMS: AtomicUsize = const { AtomicUsize::new(0) };
+}
+
+/// Returns whether this thread holds or awaits a lock. Callbacks run without one, so on entry to
+/// the library it means that a signal handler has interrupted another call.
+pub fn is_any_held() -> bool {
+    CLAIMS.with(|claims| claims.load(Ordering::Relaxed) != 0)
+}
+
+/// Counts a lock from before it is taken until after it is released.
+struct Claim;
+
+impl Claim {
+    #[inline]
+    fn new() -> Self {
+        Self::count(1);
+        Self
+    }
+
+    /// Needs no read-modify-write instruction, because a signal handler restores the count.
+    #[inline]
+    fn count(change: isize) {
+        compiler_fence(Ordering::SeqCst);
+        CLAIMS.with(|claims| {
+            let count = claims.load(Ordering::Relaxed).wrapping_add_signed(change);
+            claims.store(count, Ordering::Relaxed);
+        });
+        compiler_fence(Ordering::SeqCst);
+    }
+}
+
+impl Drop for Claim {
+    #[inline]
+    fn drop(&mut self) {
+        Self::count(-1);
+    }
+}
 
 /// Like [`std::sync::Mutex`]. The pthread mutex is boxed because it must not move.
 pub struct Mutex<T> {
@@ -27,16 +68,29 @@ impl<T> Mutex<T> {
 
     /// Waits for the lock.
     pub fn lock(&self) -> MutexGuard<'_, T> {
+        self.lock_with(Some(Claim::new()))
+    }
+
+    /// Waits for a lock under which callbacks run, and which [`is_any_held`] therefore ignores.
+    pub(crate) fn lock_for_callbacks(&self) -> MutexGuard<'_, T> {
+        self.lock_with(None)
+    }
+
+    fn lock_with(&self, claim: Option<Claim>) -> MutexGuard<'_, T> {
         // SAFETY: an initialised lock that does not move.
         unsafe { libc::pthread_mutex_lock(self.lock.get()) };
-        MutexGuard(self, PhantomData)
+        MutexGuard { mutex: self, _claim: claim, _not_send: PhantomData }
     }
 
     /// Takes the lock if it is free.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        let claim = Some(Claim::new());
         // SAFETY: as above.
-        (unsafe { libc::pthread_mutex_trylock(self.lock.get()) } == 0)
-            .then(|| MutexGuard(self, PhantomData))
+        (unsafe { libc::pthread_mutex_trylock(self.lock.get()) } == 0).then(|| MutexGuard {
+            mutex: self,
+            _claim: claim,
+            _not_send: PhantomData,
+        })
     }
 }
 
@@ -48,28 +102,32 @@ impl<T: Default> Default for Mutex<T> {
 
 /// Like [`std::sync::MutexGuard`]. It is neither `Send` nor `Sync`: only the locking thread may
 /// unlock a pthread mutex, and `T` need not be `Sync`.
-pub struct MutexGuard<'a, T>(&'a Mutex<T>, PhantomData<*const ()>);
+pub struct MutexGuard<'a, T> {
+    mutex: &'a Mutex<T>,
+    _claim: Option<Claim>,
+    _not_send: PhantomData<*const ()>,
+}
 
 impl<T> Deref for MutexGuard<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
         // SAFETY: the lock is held.
-        unsafe { &*self.0.value.get() }
+        unsafe { &*self.mutex.value.get() }
     }
 }
 
 impl<T> DerefMut for MutexGuard<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
         // SAFETY: the lock is held.
-        unsafe { &mut *self.0.value.get() }
+        unsafe { &mut *self.mutex.value.get() }
     }
 }
 
 impl<T> Drop for MutexGuard<'_, T> {
     fn drop(&mut self) {
         // SAFETY: the lock is held, by this thread.
-        unsafe { libc::pthread_mutex_unlock(self.0.lock.get()) };
+        unsafe { libc::pthread_mutex_unlock(self.mutex.lock.get()) };
     }
 }
 
@@ -91,7 +149,7 @@ impl Condvar {
     /// Releases the lock until a notification or a spurious wake-up.
     pub fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
         // SAFETY: the lock is held now and when this returns.
-        unsafe { libc::pthread_cond_wait(self.0.get(), guard.0.lock.get()) };
+        unsafe { libc::pthread_cond_wait(self.0.get(), guard.mutex.lock.get()) };
     }
 
     /// Wakes a waiting thread.

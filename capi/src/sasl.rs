@@ -150,7 +150,7 @@ impl fmt::Debug for SaslClient {
 
 impl Drop for SaslClient {
     fn drop(&mut self) {
-        let mut connection = self.connection.lock();
+        let mut connection = self.connection.lock_for_callbacks();
         if !connection.0.is_null() {
             // SAFETY: the connection is valid and not used any more.
             unsafe { (self.cyrus.sasl_dispose)(&mut connection.0) };
@@ -208,7 +208,7 @@ impl SaslClient {
         let server = if self.uses_host_name { name.to_owned() } else { remote.ip().to_string() };
         let server = CString::new(server).unwrap_or_default();
         let host = self.host.as_ref().unwrap_or(&server);
-        let mut connection = self.connection.lock();
+        let mut connection = self.connection.lock_for_callbacks();
         let (mut token, mut length, mut mechanism) = (ptr::null(), 0, ptr::null());
         // SAFETY: all texts end with a NUL; the application's callbacks are valid.
         unsafe {
@@ -260,7 +260,7 @@ impl SaslClient {
 
     /// Continues with a token of the server.
     pub fn step(&self, received: &[u8]) -> SaslOutcome {
-        let connection = self.connection.lock();
+        let connection = self.connection.lock_for_callbacks();
         let (mut token, mut length) = (ptr::null(), 0);
         // SAFETY: the connection is valid, since each login begins with `start`.
         unsafe {

@@ -89,6 +89,14 @@ fn connection_loss_code(connection: &Connection) -> c_int {
 }
 
 impl Inner {
+    /// Sends the request to close the session, unless that has been done.
+    fn close(&mut self) {
+        if !self.connection.is_closing() {
+            self.connection.close();
+            self.connection.try_write();
+        }
+    }
+
     /// Moves the next delivery, if there is one, into an empty batch.
     fn take_delivery(&mut self, into: &mut Batch) {
         let queue = &mut self.connection.deliveries;
@@ -98,7 +106,7 @@ impl Inner {
             into.push(delivery);
             self.taken += 1;
             if self.taken == queue.len() {
-                queue.clear();
+                queue.clear_or_free();
                 self.taken = 0;
             }
         }
@@ -121,6 +129,10 @@ impl Inner {
         let is_attempt_due =
             !had_link && connection.client.next_timer_ms().is_some_and(|due| due <= now_ms());
         connection.handle(Input::Tick);
+        if connection.client.take_idle_hint() {
+            connection.release_buffers();
+            self.buffer = ReadBuffer::default();
+        }
         let is_lost = had_link && !connection.has_link();
         let has_failed = (had_link || is_attempt_due) && !connection.has_link();
         let rc = match connection.client.state() {
@@ -184,6 +196,10 @@ impl SingleThreadedEngine {
     fn with<T>(&self, act: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.inner.lock();
         let result = act(&mut inner);
+        // A signal handler may have closed the handle meanwhile.
+        if self.common.lifecycle.stage() == Stage::Closing && self.common.lifecycle.is_owner() {
+            inner.close();
+        }
         self.common.status.publish(&inner.connection.client);
         if !inner.connection.lines.is_empty() {
             let lines = std::mem::take(&mut inner.connection.lines);
@@ -218,7 +234,7 @@ impl SingleThreadedEngine {
         let (mut scratch, mut batch) = (Scratch::default(), Batch::default());
         let mut is_closed_on_loss = false;
         while self.common.lifecycle.stage() != Stage::Closed {
-            batch.clear();
+            batch.clear_or_free();
             let has_more = self.with(|inner| {
                 let connection = &mut inner.connection;
                 if decodes && connection.deliveries.is_empty() && connection.has_link() {
@@ -253,7 +269,9 @@ impl SingleThreadedEngine {
                 is_closed_on_loss = self.common.lifecycle.stage() != Stage::Open;
                 let error = if rc == ZOPERATIONTIMEOUT { rc } else { ZCONNECTIONLOSS };
                 self.with(|inner| {
-                    inner.connection.client.fail_waiting(ErrorCode(error));
+                    if !inner.connection.client.keeps_unsent() {
+                        inner.connection.client.fail_waiting(ErrorCode(error));
+                    }
                     inner.connection.drain();
                 });
             }
@@ -280,6 +298,7 @@ impl SingleThreadedEngine {
         let _depth = DepthGuard(&self.depth);
         let result = act(is_outermost);
         if is_outermost && self.common.lifecycle.stage() == Stage::Closing {
+            self.with(Inner::close);
             self.await_close_reply();
             self.deliver(handle, false, ZOK);
             handle.release();
@@ -333,17 +352,16 @@ impl Engine for SingleThreadedEngine {
 
     fn close(&self, handle: &Arc<Handle>) {
         self.common.lifecycle.begin_close();
+        // Only a signal handler finds the lock taken. The interrupted call continues the close.
+        if self.inner.try_lock().is_none() {
+            return;
+        }
         if !self.common.lifecycle.is_owner() {
             self.inner.lock().connection.drop_link();
             return handle.release();
         }
         // Sent at once, because a callback that closes may never return.
-        self.enter(handle, |_| {
-            self.with(|inner| {
-                inner.connection.close();
-                inner.connection.try_write();
-            });
-        });
+        self.enter(handle, |_| self.with(Inner::close));
     }
 
     fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) -> c_int {

@@ -279,6 +279,7 @@ ZOOAPI const char *zoo_get_current_server(zhandle_t *zh);
 /*
  * Ends the session if it is connected, completes what is outstanding with ZCLOSING, and frees the handle. It may be
  * called from a callback, and again from those that follow; the handle is freed after the last one.
+ * It is not async-signal-safe, but does not deadlock on the library's own locks in a signal handler.
  */
 ZOOAPI int zookeeper_close(zhandle_t *zh);
 

@@ -1,13 +1,11 @@
 //! The queue from the I/O thread to the callback thread.
 
+use oxkeeper_capi::completion::Scratch;
 use oxkeeper_capi::lock::{Condvar, Mutex, MutexGuard};
 use oxkeeper_client::Batch;
 
 /// The number of batches whose memory is kept for reuse.
 const SPARE_BATCHES: usize = 4;
-
-/// The largest batch whose memory is kept for reuse.
-const SPARE_BYTES: usize = 1 << 20;
 
 /// Completions and events for the callback thread. The queue is unbounded, so that the I/O thread
 /// never waits for a callback.
@@ -23,6 +21,9 @@ struct Waiting {
     spare: Vec<Batch>,
     is_closed: bool,
     is_idle: bool,
+    /// Whether a batch has been queued since the last [`Queue::release_buffers`].
+    has_buffers: bool,
+    is_release_due: bool,
 }
 
 impl Queue {
@@ -30,9 +31,19 @@ impl Queue {
     pub fn push(&self, batch: Batch) -> Batch {
         let mut waiting = self.inner.lock();
         waiting.batches.push(batch);
+        waiting.has_buffers = true;
         let spare = waiting.spare.pop().unwrap_or_default();
         self.wake(waiting);
         spare
+    }
+
+    /// Makes the callback thread free its buffers once it has run all callbacks.
+    pub fn release_buffers(&self) {
+        let mut waiting = self.inner.lock();
+        if std::mem::take(&mut waiting.has_buffers) {
+            waiting.is_release_due = true;
+            self.wake(waiting);
+        }
     }
 
     /// Returns a guard that marks the end of the queue, even if a log callback ends the thread.
@@ -50,17 +61,25 @@ impl Queue {
     }
 
     /// Waits for batches and takes all of them. Returns `false` at the end of the queue.
-    pub fn take(&self, taken: &mut Vec<Batch>) -> bool {
+    /// Meanwhile it frees the buffers of the callback thread when that is due.
+    pub fn take(&self, taken: &mut Vec<Batch>, scratch: &mut Scratch) -> bool {
+        scratch.trim();
         let mut waiting = self.inner.lock();
         for mut batch in taken.drain(..) {
-            if waiting.spare.len() < SPARE_BATCHES && batch.byte_count() <= SPARE_BYTES {
-                batch.clear();
+            if waiting.spare.len() < SPARE_BATCHES {
+                batch.clear_or_free();
                 waiting.spare.push(batch);
             }
         }
         while waiting.batches.is_empty() {
             if waiting.is_closed {
                 return false;
+            }
+            if std::mem::take(&mut waiting.is_release_due) {
+                waiting.spare.clear();
+                waiting.batches.shrink_to_fit();
+                taken.shrink_to_fit();
+                *scratch = Scratch::default();
             }
             waiting.is_idle = true;
             self.changed.wait(&mut waiting);

@@ -20,7 +20,7 @@ use oxkeeper_capi::errors::{ZINVALIDSTATE, ZOK};
 use oxkeeper_capi::handle::{Handle, SharedState, now_ms};
 use oxkeeper_capi::init::StartOptions;
 use oxkeeper_capi::lifecycle::Stage;
-use oxkeeper_capi::lock::{Mutex, MutexGuard};
+use oxkeeper_capi::lock::{self, Mutex, MutexGuard};
 use oxkeeper_client::{
     Batch, Chroot, Client, HostPort, Input, Operation, RequestBatch, SubmitError, WatcherId,
     WatchesToRemove,
@@ -29,6 +29,10 @@ use std::ffi::c_int;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a signal handler waits for threads that it may be blocking.
+const SIGNAL_CLOSE_WAIT_MS: u64 = 250;
 
 /// Requests and signals for the I/O thread.
 #[derive(Default)]
@@ -157,8 +161,37 @@ impl Shared {
         if unsafe { finish_sync_calls(&self.common, &batch) } {
             return self.queue.push(batch);
         }
-        batch.clear();
+        batch.clear_or_free();
         batch
+    }
+
+    /// Frees the shared buffers of an idle handle.
+    fn release_buffers(&self) {
+        self.queue.release_buffers();
+        self.connection.lock().release_buffers();
+
+        let mut requests = self.requests.lock();
+        if requests.batch.is_empty() {
+            requests.batch = RequestBatch::default();
+        }
+    }
+
+    /// Closes the handle without a lock, for a signal handler that has interrupted the library.
+    fn close_from_signal_handler(&self, handle: &Arc<Handle>) {
+        let lifecycle = &self.common.lifecycle;
+        if !lifecycle.begin_close() {
+            return;
+        }
+        // The interrupted call uses the handle again if the handler returns, so it is never freed.
+        std::mem::forget(handle.clone());
+        self.waker.wake();
+
+        // The threads can finish unless they need the interrupted call's lock, which may belong to
+        // another handle.
+        let deadline_ms = now_ms() + SIGNAL_CLOSE_WAIT_MS;
+        while lifecycle.stage() != Stage::Closed && now_ms() < deadline_ms {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 }
 
@@ -198,6 +231,7 @@ fn run_connection(shared: &Shared) {
         let lines = std::mem::take(&mut connection.lines);
         let blocking_tasks = std::mem::take(&mut connection.blocking_tasks);
         let is_closed = connection.is_closed;
+        let is_idle = connection.client.take_idle_hint();
         let wanted = connection.interest();
         drop(connection);
 
@@ -208,6 +242,12 @@ fn run_connection(shared: &Shared) {
         if is_closed {
             shared.connection.lock().drop_link();
             return;
+        }
+        if is_idle {
+            buffer = ReadBuffer::default();
+            batch = RequestBatch::default();
+            spare = Batch::default();
+            shared.release_buffers();
         }
         if !blocking_tasks.is_empty() {
             blocking_tasks.into_iter().for_each(|task| shared.run_task(task, &mut lookup));
@@ -260,7 +300,7 @@ pub fn new_engine(options: StartOptions) -> io::Result<Box<dyn Engine>> {
 fn run_callbacks(handle: &Arc<Handle>, shared: &Shared) {
     let mut scratch = Scratch::default();
     let mut taken = Vec::new();
-    while shared.queue.take(&mut taken) {
+    while shared.queue.take(&mut taken, &mut scratch) {
         for batch in &taken {
             for delivery in batch.iter() {
                 // SAFETY: no lock is held, and only this thread runs callbacks.
@@ -327,10 +367,16 @@ impl Engine for ThreadedEngine {
             lifecycle.begin_close();
             return handle.release();
         }
+        if lock::is_any_held() {
+            return self.shared.close_from_signal_handler(handle);
+        }
+
         // Locked first, so that the callback thread cannot detach itself before we wait for it.
         let running = self.shared.running.lock();
         if lifecycle.begin_close() {
             self.shared.wake_io_thread(self.shared.requests.lock());
+            // A signal may have interrupted a call that has reset `is_asleep` but not yet woken it.
+            self.shared.waker.wake();
             join_threads(running);
         }
     }

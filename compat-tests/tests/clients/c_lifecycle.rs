@@ -1,11 +1,11 @@
-//! Runs `lifecycle.cc`: fork, daemon, exceptions, DNS outages, probes and timeouts.
+//! The life of a handle: fork, daemon, signals, memory, exceptions, DNS outages, probes and timeouts.
 
 use std::process::Command;
 use std::time::Duration;
 
 use oxkeeper_compat_tests::c_library::{
-    Implementation, Threading, compile, compile_static, output, output_within,
-    tsan_command_with_installed_library, under_valgrind,
+    Implementation, Threading, command_with_library, compile, compile_static, output,
+    output_within, tsan_command_with_installed_library, under_valgrind,
 };
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory};
 
@@ -42,4 +42,21 @@ fn static_library_works_beside_another_rust_library() {
     let flags = ["-Wl,--undefined=other,--strip-debug", other.to_str().expect("text")];
     let program = compile_static("lifecycle.cc", Threading::Single, &flags);
     run(under_valgrind(&program.path, Threading::Single));
+}
+
+fn run_with_both_libraries(source: &str) {
+    for threading in Threading::BOTH {
+        let program = compile(source, threading, Implementation::Oxkeeper, &[]);
+        run(command_with_library(&program.path, threading, Implementation::Oxkeeper));
+    }
+}
+
+#[test]
+fn signal_handler_closes_handles_while_a_request_is_sent() {
+    run_with_both_libraries("signals.cc");
+}
+
+#[test]
+fn idle_handle_frees_its_buffers() {
+    run_with_both_libraries("buffers.cc");
 }
