@@ -14,6 +14,7 @@ cases!(
         first_installation("first_installation"),
         upgrade_keeps_files_and_links("upgrade_keeps_files_and_links"),
         indirect_control("indirect_control"),
+        existing_directory("existing_directory"),
         pid_and_log_files("pid_and_log_files"),
     ]
 );

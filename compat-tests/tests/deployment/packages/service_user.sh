@@ -81,6 +81,22 @@ indirect_control() {
     expect_reader nobody
 }
 
+existing_directory() {
+    install -D -m 644 -t /etc/site "$CONF/zoo.cfg"
+    ln -sfnT /etc/site "$CONF"
+    # The last owner becomes the service user only after the installation.
+    for owner in root zookeeper nobody; do
+        chown "$owner" /etc/site
+        configure 0.4.0
+        test "$(ls /etc/site)" = zoo.cfg
+    done
+
+    chown root:zookeeper /etc/site
+    chmod 1775 /etc/site
+    configure 0.4.0
+    test "$(stat -c '%U %s' "$CONF/java.env")" = 'root 0'
+}
+
 pid_and_log_files() {
     export OXKEEPER=/bin/true ZOOPIDFILE=/var/lib/zookeeper/pid USER=root
     for file in "$ZOOPIDFILE" /var/log/zookeeper/zookeeper{.log,"-root-server-$HOSTNAME.out"}; do
