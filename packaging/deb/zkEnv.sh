@@ -211,7 +211,13 @@ fi
 
 # Whether to read a file. One that the service user creates after this check is not read.
 has_settings() {
-  [ -e "$1" ] && may_source "$1"
+  [ -e "$1" ] || return 1
+  # Root would have applied the file, which may enable authentication.
+  if [ -n "$OXKEEPER_WAS_ROOT" ] && [ ! -r "$1" ] && [[ $script_action =~ ^zkServer\.sh\ (re)?start ]]; then
+    echo "oxkeeper: not starting: the service user cannot read $1; grant it read access" >&2
+    exit 1
+  fi
+  may_source "$1"
 }
 
 given_directory="$ZOOCFGDIR"
@@ -220,6 +226,7 @@ if [ "$#" -gt 1 ] && [ "$1" = "--config" ]; then
   given_directory="$2"
   shift 2
 fi
+script_action="${0##*/} $1"
 # Unless the caller names a configuration, `zkServer.sh preflight` is about the service, and has to run inside its unit.
 if [[ "${0##*/} $*" =~ ^zkServer\.sh\ preflight(\ --members)?$ ]] && [ -z "$given_directory$given_file$OXKEEPER_IN_UNIT" ] &&
   [ -d /run/systemd/system ]; then
@@ -264,7 +271,7 @@ if [ ! -x "$OXKEEPER" ]; then
   exit 1
 fi
 
-case "${0##*/} $1" in
+case "$script_action" in
   "zkServer.sh start" | "zkServer.sh start-foreground" | "zkServer.sh restart") check_start "$2" ;;
   "zkServer.sh stop")
     # zkServer.sh signals whatever the PID file names, and reports success even for another user's server, which keeps running.

@@ -11,6 +11,7 @@ continue_as_service_user() {
   # The files that were read so far are read again, and may append to their variables.
   for name in $(compgen -e); do export -n "${name?}"; done
   eval "$original_environment" 2>/dev/null
+  export OXKEEPER_WAS_ROOT=yes
   (: </dev/tty) 2>/dev/null || exec "${command[@]}"
 
   # In root's session, the user could type into root's shell with TIOCSTI. Another session gets no signals from the terminal.

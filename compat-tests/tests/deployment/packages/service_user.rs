@@ -15,6 +15,7 @@ cases!(
         upgrade_keeps_files_and_links("upgrade_keeps_files_and_links"),
         indirect_control("indirect_control"),
         existing_directory("existing_directory"),
+        unreadable_settings("unreadable_settings"),
         pid_and_log_files("pid_and_log_files"),
     ]
 );

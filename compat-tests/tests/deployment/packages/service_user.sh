@@ -97,6 +97,21 @@ existing_directory() {
     test "$(stat -c '%U %s' "$CONF/java.env")" = 'root 0'
 }
 
+unreadable_settings() {
+    chown zookeeper "$CONF/java.env"
+    echo JAVA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true >/etc/default/oxkeeper
+    chmod 600 /etc/default/oxkeeper
+    export OXKEEPER=/bin/true
+    for action in start-foreground restart; do
+        fails "$BIN/zkServer.sh" --config "$CONF" "$action" 2>errors
+        grep 'not starting: .* cannot read /etc/default/oxkeeper' errors
+    done
+    "$BIN/zkServer.sh" stop
+
+    chmod 644 /etc/default/oxkeeper
+    "$BIN/zkServer.sh" start-foreground
+}
+
 pid_and_log_files() {
     export OXKEEPER=/bin/true ZOOPIDFILE=/var/lib/zookeeper/pid USER=root
     for file in "$ZOOPIDFILE" /var/log/zookeeper/zookeeper{.log,"-root-server-$HOSTNAME.out"}; do
