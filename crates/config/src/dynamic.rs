@@ -292,7 +292,10 @@ fn physical_lines(text: &[u8]) -> Vec<&[u8]> {
 /// Replaces a file durably and keeps its permissions.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = sibling_path(path, TEMPORARY_SUFFIX);
-    let mut file = File::create(&temporary)?;
+
+    // A server that runs as root must not follow a link of the service user.
+    let _ = fs::remove_file(&temporary);
+    let mut file = File::create_new(&temporary)?;
     if let Ok(before) = fs::metadata(path) {
         file.set_permissions(before.permissions())?;
     }
@@ -326,6 +329,20 @@ pub(super) fn directory_of(path: &Path) -> &Path {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_link_in_place_of_the_temporary_file_is_not_followed() {
+        let directory = tempfile::tempdir().unwrap();
+        let config_file = directory.path().join("zoo.cfg");
+        let other = directory.path().join("other");
+        fs::write(&other, "kept").unwrap();
+        std::os::unix::fs::symlink(&other, sibling_path(&config_file, TEMPORARY_SUFFIX)).unwrap();
+
+        replace(&config_file, b"new").unwrap();
+
+        assert_eq!(fs::read(config_file).unwrap(), b"new");
+        assert_eq!(fs::read(other).unwrap(), b"kept");
+    }
 
     #[test]
     fn rewriting_zoo_cfg_removes_only_entries_moved_to_the_dynamic_file() {
