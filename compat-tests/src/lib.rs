@@ -20,6 +20,7 @@ pub mod client_security;
 pub mod connection;
 pub mod consistency;
 pub mod directory;
+pub mod drills;
 pub mod ensemble;
 pub mod faults;
 pub mod four_letter;

@@ -57,7 +57,8 @@ impl SmallDisk {
         disk
     }
 
-    fn mount_image(path: PathBuf, kind: &str, size_mib: u64) -> SmallDisk {
+    /// Creates a file system in a sparse image beside `path`, and mounts it.
+    pub fn mount_image(path: PathBuf, kind: &str, size_mib: u64) -> SmallDisk {
         let image = path.with_extension("image");
         File::create(&image).and_then(|file| file.set_len(size_mib << 20)).expect("an image");
         run(Command::new(format!("mkfs.{kind}")).arg("-q").arg(&image));
@@ -74,6 +75,26 @@ impl SmallDisk {
     pub fn limit_inodes(&self, count: u32) {
         let options = format!("remount,nr_inodes={count}");
         run(Command::new("mount").args(["-o", &options]).arg(&self.path));
+    }
+
+    /// Makes ext4 read-only even for open files, as a device error does, but without losing data.
+    pub fn abort(&self) {
+        run(Command::new("sync").arg("-f").arg(&self.path));
+        run(Command::new("mount").args(["-o", "remount,abort"]).arg(&self.path));
+    }
+
+    /// Unmounts an image and mounts it again, which undoes [`Self::abort`].
+    pub fn remount_image(&self) {
+        let image = self.path.with_extension("image");
+        run(Command::new("umount").arg(&self.path));
+
+        // A mount namespace that was created meanwhile keeps the aborted file system alive, and
+        // `mount` would reuse its loop device for the same inode.
+        let copy = self.path.with_extension("copy");
+        run(Command::new("cp").arg("--sparse=always").arg(&image).arg(&copy));
+        fs::rename(copy, &image).expect("mv");
+
+        run(Command::new("mount").args(["-o", "loop"]).arg(image).arg(&self.path));
     }
 
     fn ballast(&self) -> PathBuf {

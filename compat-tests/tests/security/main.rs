@@ -4,6 +4,7 @@ mod audit;
 mod authorization;
 mod certificate_validation;
 mod cves;
+mod drills;
 mod file_formats;
 mod generated_certificates;
 mod kerberos_servers;

@@ -8,17 +8,9 @@ mod oracle;
 mod plan;
 mod runbook;
 mod volume;
-mod workload;
-
-use std::process::Command;
-use std::sync::Mutex;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use oxkeeper_compat_tests::cases;
-use oxkeeper_compat_tests::released::run_ok;
-use oxkeeper_compat_tests::subject::oxkeeper_binary;
-use oxkeeper_testkit::{TemporaryDirectory, seed};
+use oxkeeper_compat_tests::drills::{run_generated, run_seed, workload};
 
 use plan::Plan;
 
@@ -26,7 +18,7 @@ use plan::Plan;
 fn run_pinned(_name: &str, seed: u64, cause: &str) {
     let plan = format!("{:?}", Plan::generate(seed));
     assert!(plan.contains(cause), "the generator has changed; pin a seed with {cause}");
-    run_concurrently(std::iter::once(seed), 1);
+    run_seed(drill::run, seed);
 }
 
 cases!(
@@ -40,43 +32,8 @@ cases!(
     ]
 );
 
-/// Runs the drill of `OXKEEPER_SEED`, and starts the following ones for `OXKEEPER_DRILL_MINUTES`.
 #[test]
 #[ignore = "needs minutes; part of the soak"]
 fn generated_drills_pass() {
-    let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().expect(name));
-    let deadline = Instant::now() + Duration::from_secs(60 * number("OXKEEPER_DRILL_MINUTES", 0));
-    let first = seed();
-    let seeds = (first..).take_while(|seed| *seed == first || Instant::now() < deadline);
-    run_concurrently(seeds, number("OXKEEPER_DRILL_JOBS", 8) as usize);
-}
-
-fn run_concurrently(seeds: impl Iterator<Item = u64> + Send, jobs: usize) {
-    // The servers' user may have no access to the build directory.
-    let directory = TemporaryDirectory::new();
-    let binary = directory.path.join("oxkeeper");
-    run_ok(Command::new("install").arg(oxkeeper_binary()).arg(&binary));
-
-    let seeds = Mutex::new(seeds);
-    let next_seed = || seeds.lock().unwrap().next();
-    let results = Mutex::new(Vec::new());
-    thread::scope(|scope| {
-        for _ in 0..jobs {
-            scope.spawn(|| {
-                while let Some(seed) = next_seed() {
-                    let result = drill::run(seed, &binary);
-                    match &result {
-                        Ok(writes) => println!("OXKEEPER_SEED={seed} passed: {writes} writes"),
-                        Err(report) => println!("{report}\n"),
-                    }
-                    results.lock().unwrap().push(result.map_err(|_| seed));
-                }
-            });
-        }
-    });
-    let results = results.into_inner().unwrap();
-    let writes: usize = results.iter().flatten().sum();
-    let failed: Vec<u64> = results.iter().filter_map(|result| result.err()).collect();
-    println!("{} drills, {} failed, {writes} acknowledged writes", results.len(), failed.len());
-    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+    run_generated(drill::run);
 }

@@ -1,10 +1,8 @@
 //! Decides which writes the servers must have, given the files that they have lost.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Writes are numbered in the order in which they are sent.
-pub type Writes = BTreeSet<u64>;
+pub use crate::drills::workload::Writes;
 
 /// How a server lost its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

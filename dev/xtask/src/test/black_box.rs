@@ -112,6 +112,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("security::authorization", &[&JAVA, &TLS_TOOLS], &[]),
     ("security::certificate_validation", &[&JAVA, &TLS_TOOLS], &[Background]),
     ("security::cves", &[&JAVA], &[]),
+    ("security::drills", &[&KDC, &EXT4], &[Threads(2), Background]),
     ("security::file_formats", &[&JAVA, &KDC, &TLS_TOOLS], &[Background]),
     ("security::generated_certificates", &[&JAVA], &[Background]),
     ("security::kerberos_servers", &[&KDC], &[Background]),

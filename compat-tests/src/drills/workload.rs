@@ -1,16 +1,18 @@
 //! The clients of a drill: one for each server, which creates numbered znodes.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use oxkeeper_compat_tests::client::{Client, Reply};
-use oxkeeper_compat_tests::connection::ConnectRequest;
-use oxkeeper_compat_tests::wire::{Request, op, request};
+use crate::client::{Client, Reply};
+use crate::connection::ConnectRequest;
+use crate::wire::{Request, op, request};
 
-use crate::drills::oracle::Writes;
+/// Writes are numbered in the order in which they are sent.
+pub type Writes = BTreeSet<u64>;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(40);
 /// After this time, the outcome of a request is unknown.

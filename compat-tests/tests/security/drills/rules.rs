@@ -1,0 +1,53 @@
+//! What the manual promises after each action.
+
+use crate::drills::plan::{Action, Directory, KeytabFault};
+
+impl Action {
+    /// Whether it must cause no warning.
+    pub fn is_correct(self) -> bool {
+        matches!(self, Self::Renew | Self::RotateCa(_) | Self::RotateKeytab(_))
+    }
+
+    /// The health checks that report it. No other warning excuses a failed election.
+    pub fn health_checks(self) -> &'static [&'static str] {
+        match self {
+            Self::Renew | Self::RotateCa(_) | Self::RotateKeytab(_) => &[],
+            Self::RenewWrongly(_) | Self::RevokeActive | Self::TrustOnlyOtherCa => &["certificate"],
+            Self::BreakKeytab(_)
+            | Self::BreakKrb5Conf(_)
+            | Self::HangKdcs(_)
+            | Self::HangKdcsPastExpiry(_) => &["kerberos"],
+            Self::MakeReadOnly(_) | Self::FailDataDisk => &["disk-errors", "files-damaged"],
+        }
+    }
+
+    /// Whether a failover must succeed even if health reports the action.
+    pub fn must_survive(self) -> bool {
+        match self {
+            Self::RenewWrongly(_) | Self::BreakKrb5Conf(_) => true,
+            Self::HangKdcs(_) | Self::HangKdcsPastExpiry(1) => true,
+            _ => self.is_correct(),
+        }
+    }
+
+    /// Whether each affected member must report it even if a failover succeeds.
+    pub fn must_be_reported(self) -> bool {
+        self.must_refuse_reload()
+            || matches!(
+                self,
+                Self::RevokeActive
+                    | Self::TrustOnlyOtherCa
+                    | Self::MakeReadOnly(Directory::Data)
+                    | Self::FailDataDisk
+                    | Self::HangKdcsPastExpiry(2)
+            )
+    }
+
+    pub fn must_refuse_reload(self) -> bool {
+        match self {
+            Self::RenewWrongly(_) | Self::BreakKrb5Conf(_) => true,
+            Self::BreakKeytab(fault) => fault != KeytabFault::Outdated,
+            _ => false,
+        }
+    }
+}
