@@ -67,7 +67,7 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     ("ensemble::roles", 1, 4, 2),
     ("monitoring::collectors", 2, 5, 1),
     ("protocol::multi_read_limits", 2, 1, 1),
-    ("security::drills", 1, 9, 2),
+    ("security::drills", 2, 9, 2),
     ("security::secure_quorum", 1, 5, 2),
     ("storage::data_directories", 2, 2, 2),
     ("storage::drills", 2, 6, 1),
