@@ -7,10 +7,12 @@
 //! A backup never mixes diverging histories (`backup-follows-one-history`). After a restore or a
 //! log truncation on the server, [`earlier`] moves the previous one to a subdirectory.
 
+mod chain;
 mod copied_log;
 mod difference;
 mod history;
 mod logs;
+mod partial_tree;
 mod restorable;
 mod snapshots;
 mod source;

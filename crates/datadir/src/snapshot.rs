@@ -2,7 +2,8 @@
 
 use crate::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_java_text::os_error_text;
-use oxkeeper_proto::{SessionId, Zxid};
+use oxkeeper_proto::records::StatPersisted;
+use oxkeeper_proto::{SessionId, Zxid, java_string};
 use oxkeeper_store::names;
 use oxkeeper_store::snapshot::{SnapshotDigest, SnapshotEnd, SnapshotReader};
 use oxkeeper_store::{DiskRef, RealDisk};
@@ -82,42 +83,71 @@ fn read_sessions(mut reader: SnapshotReader) -> io::Result<Vec<(SessionId, i32)>
 /// Returns the highest zxid in the nodes of a snapshot, without loading it. If that transaction
 /// wrote a znode's data, its time is known too.
 pub(crate) fn latest_change(disk: &DiskRef, path: &Path) -> Result<(Zxid, Option<i64>), Failure> {
-    let read = || -> io::Result<_> {
-        let mut reader = SnapshotReader::open(disk, path)?;
-        let sessions = int(&mut reader)?;
-        skip(&mut reader, i64::from(sessions) * 12)?;
+    let mut latest = (Zxid::ZERO, None);
+    visit_nodes(disk, path, |_, _, stat| latest = latest.max(last_change(&stat)))
+        .map_err(|error| corrupt(path, &os_error_text(&error)))?;
+    Ok(latest)
+}
+
+/// Does the same as [`latest_change`] for one znode.
+pub(crate) fn last_change(stat: &StatPersisted) -> (Zxid, Option<i64>) {
+    (Zxid(stat.czxid.max(stat.mzxid)), Some(stat.mtime)).max((Zxid(stat.pzxid), None))
+}
+
+/// Shows the path, data and Stat of each znode, and holds one at a time. Finishing the returned
+/// reader verifies the checksums.
+pub(crate) fn visit_nodes(
+    disk: &DiskRef,
+    file: &Path,
+    mut visit: impl FnMut(&str, &[u8], StatPersisted),
+) -> io::Result<SnapshotReader> {
+    let mut reader = SnapshotReader::open(disk, file)?;
+    let sessions = int(&mut reader)?;
+    skip(&mut reader, i64::from(sessions) * 12)?;
+
+    for _ in 0..int(&mut reader)? {
+        long(&mut reader)?;
         for _ in 0..int(&mut reader)? {
-            long(&mut reader)?;
-            for _ in 0..int(&mut reader)? {
-                int(&mut reader)?;
-                // Scheme and id.
-                for _ in 0..2 {
-                    let length = int(&mut reader)?;
-                    skip(&mut reader, i64::from(length))?;
-                }
+            int(&mut reader)?;
+            // Scheme and id.
+            for _ in 0..2 {
+                let length = int(&mut reader)?;
+                skip(&mut reader, i64::from(length))?;
             }
         }
-        let mut latest = (Zxid::ZERO, None);
-        loop {
-            let length = int(&mut reader)?;
-            if length == 1 {
-                // Only the terminator has a path of one character.
-                return Ok(latest);
-            }
-            skip(&mut reader, i64::from(length))?;
-            let length = int(&mut reader)?;
-            skip(&mut reader, i64::from(length))?;
-            // The id of the ACL. The Stat after it has two zxids, two times, three versions, the
-            // owner and a third zxid.
-            skip(&mut reader, 8)?;
-            let written = Zxid(long(&mut reader)?.max(long(&mut reader)?));
-            skip(&mut reader, 8)?;
-            latest = latest.max((written, Some(long(&mut reader)?)));
-            skip(&mut reader, 4 + 4 + 4 + 8)?;
-            latest = latest.max((Zxid(long(&mut reader)?), None));
+    }
+
+    let mut path = Vec::new();
+    let mut data = Vec::new();
+    loop {
+        buffer(&mut reader, &mut path)?;
+        if path == b"/" {
+            return Ok(reader);
         }
-    };
-    read().map_err(|error| corrupt(path, &os_error_text(&error)))
+        buffer(&mut reader, &mut data)?;
+
+        // The id of the ACL.
+        skip(&mut reader, 8)?;
+        let stat = StatPersisted {
+            czxid: long(&mut reader)?,
+            mzxid: long(&mut reader)?,
+            ctime: long(&mut reader)?,
+            mtime: long(&mut reader)?,
+            version: int(&mut reader)?,
+            cversion: int(&mut reader)?,
+            aversion: int(&mut reader)?,
+            ephemeral_owner: long(&mut reader)?,
+            pzxid: long(&mut reader)?,
+        };
+        visit(&java_string::decode(&path), &data, stat);
+    }
+}
+
+/// Reads a length and that many bytes. Null counts as empty.
+fn buffer(reader: &mut SnapshotReader, bytes: &mut Vec<u8>) -> io::Result<()> {
+    let length = int(reader)?;
+    bytes.clear();
+    consume(reader, i64::from(length), |piece| bytes.extend_from_slice(piece))
 }
 
 fn int(reader: &mut SnapshotReader) -> io::Result<i32> {
@@ -132,14 +162,24 @@ fn long(reader: &mut SnapshotReader) -> io::Result<i64> {
     Ok(i64::from_be_bytes(bytes))
 }
 
-/// Skips bytes. A negative count stands for null, which has none.
 fn skip(reader: &mut SnapshotReader, count: i64) -> io::Result<()> {
+    consume(reader, count, |_| {})
+}
+
+/// Shows the next bytes in pieces. A negative count stands for null, which has none.
+fn consume(
+    reader: &mut SnapshotReader,
+    count: i64,
+    mut visit: impl FnMut(&[u8]),
+) -> io::Result<()> {
     let mut left = usize::try_from(count).unwrap_or(0);
     while left > 0 {
-        let ready = reader.fill_buf()?.len().min(left);
+        let piece = reader.fill_buf()?;
+        let ready = piece.len().min(left);
         if ready == 0 {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the snapshot is truncated"));
         }
+        visit(&piece[..ready]);
         reader.consume(ready);
         left -= ready;
     }

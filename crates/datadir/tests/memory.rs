@@ -1,18 +1,18 @@
-//! The tools read a log of any size in bounded memory. The allocator counts for the whole process,
-//! so this binary has one test.
+//! The tools read a log, and back up a tree, of any size in bounded memory. The allocator counts
+//! for the whole process, so this binary has one test.
 
 use oxkeeper_datadir::Calendar;
 use oxkeeper_datadir::backup::Backup;
 use oxkeeper_datadir::restore::{self, Point};
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_proto::Zxid;
-use oxkeeper_proto::records::{SetDataTxn, TxnHeader};
-use oxkeeper_proto::txn::{Txn, encode};
+use oxkeeper_proto::records::{CreateTxn, SetDataTxn, TxnHeader};
+use oxkeeper_proto::txn::{LoggedTxn, Txn, encode};
 use oxkeeper_store::format::log::{FILE_HEADER, write_record};
-use oxkeeper_store::names::Compression;
+use oxkeeper_store::names::{Compression, log_name};
 use oxkeeper_store::snapshot::{SnapshotEnd, SnapshotWriter};
 use oxkeeper_store::{Directories, RealDisk};
-use oxkeeper_tree::{Tree, TreeOptions};
+use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 use peak_alloc::PeakAlloc;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -50,17 +50,43 @@ fn assert_bounded_memory<T>(operation: &str, run: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Writes an empty snapshot and a long log, in which the time of a transaction is its zxid.
-fn write_history(directory: &Path) {
+fn write_snapshot(directory: &Path, tree: &mut Tree) {
+    let mut view = tree.begin_view();
+    let mut bytes = Vec::new();
+    while !view.next_chunk(tree, &mut bytes, usize::MAX / 2) {}
+    drop(tree.end_view(view));
+
     fs::create_dir_all(directory).unwrap();
-    let mut tree = Tree::new(TreeOptions::default());
-    let (mut view, mut bytes) = (tree.begin_view(), Vec::new());
-    while !view.next_chunk(&tree, &mut bytes, 1 << 20) {}
     let mut writer =
-        SnapshotWriter::create(&RealDisk::shared(), directory, Zxid::ZERO, Compression::None)
+        SnapshotWriter::create(&RealDisk::shared(), directory, tree.last_zxid(), Compression::None)
             .unwrap();
     writer.write_all(&bytes).unwrap();
     writer.finish(SnapshotEnd::default()).unwrap();
+}
+
+/// Writes the log of an epoch in which the tree grows by 8 MB.
+fn write_epoch(directory: &Path, tree: &mut Tree, epoch: u32) {
+    let mut log = FILE_HEADER.to_vec();
+    let data = vec![b'x'; RECORD_BYTES];
+    for counter in 1..=80 {
+        let zxid = Zxid::new(epoch, counter).0;
+        let txn = Txn::Create(CreateTxn {
+            path: Some(format!("/{zxid}").into()),
+            data: Some(&data),
+            parent_c_version: tree.node_count() as i32,
+            ..CreateTxn::default()
+        });
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: zxid, kind: txn.op().0 };
+        let logged = LoggedTxn { header, txn, digest: None };
+        tree.apply(&logged, &mut NoopSink);
+        write_record(&mut log, &encode(&logged.header, &logged.txn, Some(tree.digest())));
+    }
+    fs::write(directory.join(log_name(Zxid::new(epoch, 1))), log).unwrap();
+}
+
+/// Writes an empty snapshot and a long log, in which the time of a transaction is its zxid.
+fn write_history(directory: &Path) {
+    write_snapshot(directory, &mut Tree::new(TreeOptions::default()));
 
     let mut log = FILE_HEADER.to_vec();
     let data = vec![b'x'; RECORD_BYTES];
@@ -74,7 +100,39 @@ fn write_history(directory: &Path) {
 }
 
 #[test]
-fn tools_read_a_large_log_in_bounded_memory() {
+fn tools_need_bounded_memory() {
+    read_a_large_log();
+    back_up_a_large_tree();
+}
+
+fn back_up_a_large_tree() {
+    let scratch = tempfile::tempdir().unwrap();
+    let source = Directories::single(scratch.path().join("data"));
+    let directory = source.logs();
+    let once = || {
+        let mut backup = Backup::open(source.clone(), &scratch.path().join("backup")).unwrap();
+        backup.pass(None).unwrap();
+        backup.verify(&NoCalendar, &|_| {})
+    };
+
+    let mut tree = Tree::new(TreeOptions::default());
+    write_snapshot(&directory, &mut tree);
+    write_epoch(&directory, &mut tree, 1);
+    write_snapshot(&directory, &mut tree);
+    assert_bounded_memory("--once after a snapshot", once).unwrap();
+
+    write_epoch(&directory, &mut tree, 2);
+    write_epoch(&directory, &mut tree, 3);
+    assert_bounded_memory("--once after elections", once).unwrap();
+
+    // This server could not restart if the backup made it run out of memory.
+    write_epoch(&directory, &mut tree, 4);
+    let log = File::options().write(true).open(directory.join("log.400000001")).unwrap();
+    log.write_all_at(b"y", 1000).unwrap();
+    assert_bounded_memory("--once with a corrupt log", once).unwrap_err();
+}
+
+fn read_a_large_log() {
     let scratch = tempfile::tempdir().unwrap();
     let source = Directories::single(scratch.path().join("data"));
     write_history(&source.logs());

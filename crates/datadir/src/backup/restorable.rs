@@ -1,29 +1,61 @@
 //! Checks that a backup can restore the server's newest state.
 
+use super::chain::Chain;
 use super::logs::reaches;
 use super::{Backup, Pass};
-use crate::restore::{self, Point, Restored};
+use crate::restore::{self, Point};
 use crate::{Calendar, Failure, OnProgress};
+use oxkeeper_proto::Zxid;
 use oxkeeper_store::{Directories, names};
 
 impl Backup {
-    /// Restores the newest state in memory, after a pass. Returns messages for the operator.
+    /// Checks after a pass that the newest state can be restored. Returns messages for the operator.
     ///
     /// # Errors
-    /// The restore fails, or lacks transactions that the server is known to have had.
+    /// A restore would fail, or lack transactions that the server is known to have had.
     pub fn verify(
         &self,
         calendar: &dyn Calendar,
         progress: OnProgress<'_>,
     ) -> Result<Vec<String>, Failure> {
-        let explain = |failure: Failure| {
-            Failure::unexpected(format!("The backup cannot restore the newest state: {failure}"))
+        let verified = match self.verify_newest_files(progress) {
+            Ok(true) => Ok(Vec::new()),
+            Ok(false) => self.try_restore(calendar, progress),
+            Err(failure) => Err(failure),
         };
+        verified.map_err(|failure| {
+            Failure::unexpected(format!("The backup cannot restore the newest state: {failure}"))
+        })
+    }
+
+    /// Decides without loading the tree, since a backup often shares the server's memory limit.
+    /// Returns false if it cannot.
+    fn verify_newest_files(&self, progress: OnProgress<'_>) -> Result<bool, Failure> {
+        let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
+        let Some(&(base, ref name)) = snapshots.last() else { return Ok(false) };
+        self.check_source_logs(base)?;
+
+        let first = self.logs.range(..=base).next_back().map_or(base, |(zxid, _)| *zxid);
+        let logs = self.logs.range(first..).map(|(_, log)| log.path.as_path()).collect();
+        let snapshot = self.target.join(name);
+        let chain = Chain { snapshot: &snapshot, base, logs };
+        let Some(last) = chain.verify(progress) else { return Ok(false) };
+
+        self.check_is_newest(last)?;
+        Ok(true)
+    }
+
+    fn try_restore(
+        &self,
+        calendar: &dyn Calendar,
+        progress: OnProgress<'_>,
+    ) -> Result<Vec<String>, Failure> {
         let backup = Directories::single(&self.backup);
-        let restored = restore::build_with_progress(&backup, Point::End, false, calendar, progress)
-            .map_err(explain)?;
-        restored.check_complete().map_err(explain)?;
-        self.check_is_newest(&restored).map_err(explain)?;
+        let restored =
+            restore::build_with_progress(&backup, Point::End, false, calendar, progress)?;
+        restored.check_complete()?;
+        self.check_source_logs(names::snapshot_zxid(&restored.snapshot).unwrap_or_default())?;
+        self.check_is_newest(restored.zxid)?;
 
         // The notes say why a newer snapshot was skipped.
         let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
@@ -31,8 +63,8 @@ impl Backup {
         Ok(if is_fallback { restored.notes } else { Vec::new() })
     }
 
-    fn check_is_newest(&self, restored: &Restored) -> Result<(), Failure> {
-        let base = names::snapshot_zxid(&restored.snapshot).unwrap_or_default();
+    /// Checks that corruption has kept no transaction after the snapshot `base` out of the backup.
+    fn check_source_logs(&self, base: Zxid) -> Result<(), Failure> {
         for (zxid, log) in &self.corrupt_logs {
             let is_salvaged = log
                 .rest
@@ -45,23 +77,24 @@ impl Backup {
                 )));
             }
         }
+        Ok(())
+    }
 
+    fn check_is_newest(&self, last: Zxid) -> Result<(), Failure> {
         // A replay does not notice a gap before a log without records.
-        if let Some((_, log)) = self.logs.iter().find(|(zxid, _)| !reaches(restored.zxid, **zxid)) {
+        if let Some((_, log)) = self.logs.iter().find(|(zxid, _)| !reaches(last, **zxid)) {
             return Err(Failure::unexpected(format!(
-                "Transactions are missing between zxid {} and {}",
-                restored.zxid,
+                "Transactions are missing between zxid {last} and {}",
                 log.path.display()
             )));
         }
 
         let copied = self.list(&self.target, names::is_standard_snapshot_name)?;
         for name in copied.iter().map(|(_, name)| name).chain(self.corrupt_snapshots.keys()) {
-            if names::snapshot_zxid(name) > Some(restored.zxid) {
+            if names::snapshot_zxid(name) > Some(last) {
                 return Err(Failure::unexpected(format!(
-                    "{name} is unusable, and the other files end at zxid {}. Take a snapshot on \
-                     the server, or back up another member",
-                    restored.zxid
+                    "{name} is unusable, and the other files end at zxid {last}. Take a snapshot \
+                     on the server, or back up another member"
                 )));
             }
         }

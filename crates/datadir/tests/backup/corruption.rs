@@ -195,6 +195,35 @@ fn only_the_checks_reject_valid_records_behind_a_zeroed_sector() {
     assert!(build(&fixture.data.data, Point::Time(20_000)).is_err());
 }
 
+/// Checksums and zxids show no fault here.
+#[test]
+fn transactions_lost_before_an_election_fail_the_backup() {
+    for kept in [0, 4] {
+        let mut fixture = Fixture::new(kept);
+        fixture.server.log.roll().unwrap();
+        fixture.server.create(1);
+        fixture.server.log.roll().unwrap();
+        fixture.server.tree.set_last_zxid(Zxid::new(1, 0));
+        fixture.server.create(3);
+        fs::remove_file(fixture.source(&format!("log.{}", kept + 1))).unwrap();
+
+        assert!(run(&mut fixture.open()).unwrap_err().message.contains("Digest mismatch"));
+    }
+}
+
+#[test]
+fn a_snapshot_of_another_server_fails_the_backup() {
+    let fixture = Fixture::new(9);
+    let mut other = Fixture::new(0);
+    other.server.clock_error_ms = 1;
+    other.server.create(5);
+    other.server.snapshot();
+    fs::copy(other.source("snapshot.5"), fixture.source("snapshot.5")).unwrap();
+    fs::remove_file(fixture.source("snapshot.0")).unwrap();
+
+    assert!(run(&mut fixture.open()).unwrap_err().message.contains("Digest mismatch"));
+}
+
 /// Corrupts, truncates or deletes a file. Returns whether it may have lost its tail.
 fn inject_fault(path: &Path, random: &mut Rng) -> bool {
     if random.u8(..8) == 0 {

@@ -1,0 +1,225 @@
+//! Replays transactions on a few znodes, to compute their share of the tree's digest.
+//!
+//! The digest is a sum over all znodes. A transaction thus changes it by as much as it changes the
+//! sum over the znodes that it writes and their parents.
+
+use oxkeeper_proto::records::{StatPersisted, TxnHeader};
+use oxkeeper_proto::txn::Txn;
+use oxkeeper_tree::digest::node_digest;
+use oxkeeper_tree::{CONTAINER_OWNER, NodeDigest, ttl_owner};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+/// The tracked znodes, without their data. As in a snapshot, the root's path is empty.
+#[derive(Default)]
+pub(super) struct PartialTree(BTreeMap<String, Option<Node>>);
+
+struct Node {
+    stat: StatPersisted,
+    digest: NodeDigest,
+}
+
+impl Node {
+    fn new(path: &str, data: Option<&[u8]>, stat: StatPersisted) -> Self {
+        Self { stat, digest: node_digest(path, data, &stat) }
+    }
+}
+
+impl PartialTree {
+    /// Tracks the znodes that a transaction changes. Must precede [`Self::load`].
+    pub fn track(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
+        visit_writes(header, txn, &mut |path, _| {
+            self.0.insert(path.to_owned(), None);
+            self.0.insert(parent_of(path).to_owned(), None);
+        });
+    }
+
+    /// Stores a znode if it is tracked.
+    pub fn load(&mut self, path: &str, data: Option<&[u8]>, stat: StatPersisted) {
+        if let Some(node) = self.0.get_mut(path) {
+            *node = Some(Node::new(path, data, stat));
+        }
+    }
+
+    pub fn digest(&self) -> u64 {
+        self.0.values().flatten().map(|node| u64::from(node.digest.0)).sum()
+    }
+
+    /// Applies a transaction, which a fuzzy snapshot may already contain.
+    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
+        visit_writes(header, txn, &mut |path, write| self.write(header, path, write));
+    }
+
+    fn write(&mut self, header: &TxnHeader, path: &str, write: Write<'_>) {
+        let &TxnHeader { zxid, time, .. } = header;
+        match write {
+            Write::Create { data, owner, parent_cversion } => {
+                let stat = StatPersisted {
+                    czxid: zxid,
+                    mzxid: zxid,
+                    pzxid: zxid,
+                    ctime: time,
+                    mtime: time,
+                    ephemeral_owner: owner,
+                    ..StatPersisted::default()
+                };
+                self.load(path, data, stat);
+
+                self.change_stat(parent_of(path), |parent| {
+                    let next = parent.cversion.wrapping_add(1);
+                    let cversion = if parent_cversion == -1 { next } else { parent_cversion };
+                    if cversion > parent.cversion {
+                        parent.cversion = cversion;
+                        parent.pzxid = zxid;
+                    }
+                });
+            }
+            Write::Delete => {
+                if let Some(node) = self.0.get_mut(path) {
+                    *node = None;
+                }
+                self.change_stat(parent_of(path), |parent| parent.pzxid = parent.pzxid.max(zxid));
+            }
+            Write::SetData { data, version } => {
+                if let Some(Some(node)) = self.0.get_mut(path) {
+                    let stat = StatPersisted { mzxid: zxid, mtime: time, version, ..node.stat };
+                    *node = Node::new(path, data, stat);
+                }
+            }
+            Write::SetAcl { version } => self.change_stat(path, |stat| stat.aversion = version),
+        }
+    }
+
+    fn change_stat(&mut self, path: &str, change: impl FnOnce(&mut StatPersisted)) {
+        let Some(Some(node)) = self.0.get_mut(path) else { return };
+        let before = node.stat;
+        change(&mut node.stat);
+        node.digest = node.digest.after_stat_change(path.as_bytes(), &before, &node.stat);
+    }
+}
+
+/// What a transaction does to one znode.
+#[derive(Clone, Copy)]
+enum Write<'a> {
+    Create { data: Option<&'a [u8]>, owner: i64, parent_cversion: i32 },
+    Delete,
+    SetData { data: Option<&'a [u8]>, version: i32 },
+    SetAcl { version: i32 },
+}
+
+fn visit_writes(header: &TxnHeader, txn: &Txn<'_>, visit: &mut dyn FnMut(&str, Write<'_>)) {
+    let create = |data, owner, parent_cversion| Write::Create { data, owner, parent_cversion };
+    match txn {
+        Txn::Create(txn) | Txn::Create2(txn) => {
+            let owner = if txn.ephemeral { header.client_id } else { 0 };
+            visit(key(&txn.path), create(txn.data, owner, txn.parent_c_version));
+        }
+        Txn::CreateTtl(txn) => {
+            let owner = ttl_owner(txn.ttl).unwrap_or_default();
+            visit(key(&txn.path), create(txn.data, owner, txn.parent_c_version));
+        }
+        Txn::CreateContainer(txn) => {
+            visit(key(&txn.path), create(txn.data, CONTAINER_OWNER, txn.parent_c_version));
+        }
+        Txn::Delete(txn) | Txn::DeleteContainer(txn) => visit(key(&txn.path), Write::Delete),
+        Txn::SetData(txn) | Txn::Reconfig(txn) => {
+            visit(key(&txn.path), Write::SetData { data: txn.data, version: txn.version });
+        }
+        Txn::SetAcl(txn) => visit(key(&txn.path), Write::SetAcl { version: txn.version }),
+        Txn::CloseSession(Some(txn)) => {
+            for path in txn.paths2_delete.iter().flatten() {
+                visit(key(path), Write::Delete);
+            }
+        }
+        Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error(_))) => {}
+        Txn::Multi(parts) => {
+            for part in parts {
+                visit_writes(header, part, visit);
+            }
+        }
+        // Unlisted ephemeral znodes are missed. If that matters, a digest does not match.
+        Txn::CloseSession(None) | Txn::CreateSession(_) | Txn::Check(_) | Txn::Error(_) => {}
+    }
+}
+
+fn key<'a>(path: &'a Option<Cow<'_, str>>) -> &'a str {
+    path.as_deref().filter(|path| *path != "/").unwrap_or_default()
+}
+
+fn parent_of(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use fastrand::Rng;
+    use oxkeeper_proto::ErrorCode;
+    use oxkeeper_proto::records::{
+        CloseSessionTxn, CreateContainerTxn, CreateTtlTxn, CreateTxn, DeleteTxn, ErrorTxn,
+        SetAclTxn, SetDataTxn,
+    };
+    use oxkeeper_proto::txn::LoggedTxn;
+    use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
+
+    /// Returns a write that is valid in this tree.
+    fn random_txn(tree: &Tree, random: &mut Rng) -> Txn<'static> {
+        let name = random.choice(["/", "/a", "/b", "/é"]).unwrap();
+        let path = Some(Cow::Borrowed(name));
+        let data = random.choice([None, Some(&b"x"[..]), Some(&b"yz"[..])]).unwrap();
+        let version = random.i32(1..100);
+        let parent_c_version = -1;
+        let acl = None;
+
+        let txn = match (tree.get(name).is_some(), random.u8(..4)) {
+            (false, 0) => {
+                Txn::CreateTtl(CreateTtlTxn { path, data, acl, parent_c_version, ttl: 9 })
+            }
+            (false, 1) => {
+                Txn::CreateContainer(CreateContainerTxn { path, data, acl, parent_c_version })
+            }
+            (false, kind) => {
+                Txn::Create(CreateTxn { path, data, acl, parent_c_version, ephemeral: kind == 2 })
+            }
+            (true, 0) if name != "/" => Txn::Delete(DeleteTxn { path }),
+            (true, 1) if name != "/" => {
+                return Txn::CloseSession(Some(CloseSessionTxn {
+                    paths2_delete: Some(vec![path]),
+                }));
+            }
+            (true, 2) => return Txn::SetAcl(SetAclTxn { path, acl, version }),
+            (true, _) => Txn::SetData(SetDataTxn { path, data, version }),
+        };
+
+        match random.u8(..6) {
+            0 => Txn::Multi(vec![txn]),
+            1 => Txn::Multi(vec![txn, Txn::Error(ErrorTxn { err: ErrorCode::NO_NODE.0 })]),
+            _ => txn,
+        }
+    }
+
+    #[test]
+    fn a_tracked_transaction_changes_the_digest_as_in_the_whole_tree() {
+        let mut random = Rng::with_seed(1);
+        let mut tree = Tree::new(TreeOptions::default());
+        let mut history: Vec<LoggedTxn<'_>> = Vec::new();
+
+        for zxid in 1..300 {
+            let txn = random_txn(&tree, &mut random);
+            let header = TxnHeader { client_id: zxid, cxid: 1, zxid, time: 7 * zxid, kind: 0 };
+            let mut partial = PartialTree::default();
+            partial.track(&header, &txn);
+            partial.load("", None, StatPersisted::default());
+            for earlier in &history {
+                partial.apply(&earlier.header, &earlier.txn);
+            }
+
+            let untracked = tree.digest() - partial.digest();
+            partial.apply(&header, &txn);
+            let logged = LoggedTxn { header, txn, digest: None };
+            tree.apply(&logged, &mut NoopSink);
+            assert_eq!(untracked + partial.digest(), tree.digest(), "{logged:?}");
+            history.push(logged);
+        }
+    }
+}
