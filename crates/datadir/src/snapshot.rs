@@ -84,13 +84,19 @@ fn read_sessions(mut reader: SnapshotReader) -> io::Result<Vec<(SessionId, i32)>
 /// wrote a znode's data, its time is known too.
 pub(crate) fn latest_change(disk: &DiskRef, path: &Path) -> Result<(Zxid, Option<i64>), Failure> {
     let mut latest = (Zxid::ZERO, None);
-    visit_nodes(disk, path, |_, _, stat| latest = latest.max(last_change(&stat)))
+    visit_nodes(disk, path, |znode, _, stat| latest = latest.max(last_change(znode, &stat)))
         .map_err(|error| corrupt(path, &os_error_text(&error)))?;
     Ok(latest)
 }
 
 /// Does the same as [`latest_change`] for one znode.
-pub(crate) fn last_change(stat: &StatPersisted) -> (Zxid, Option<i64>) {
+pub(crate) fn last_change(path: &str, stat: &StatPersisted) -> (Zxid, Option<i64>) {
+    // Members write this znode without a transaction. Its mzxid is the version of their dynamic
+    // configuration file, which can be far ahead after a wipe or a restore.
+    if path == oxkeeper_proto::path::CONFIG {
+        return (Zxid::ZERO, None);
+    }
+
     (Zxid(stat.czxid.max(stat.mzxid)), Some(stat.mtime)).max((Zxid(stat.pzxid), None))
 }
 

@@ -56,7 +56,7 @@ impl Chain<'_> {
         let reader =
             snapshot::visit_nodes(&RealDisk::shared(), self.snapshot, |path, data, stat| {
                 digest = digest.wrapping_add(node_digest(path, Some(data), &stat).0.into());
-                exact = exact.max(snapshot::last_change(&stat).0);
+                exact = exact.max(snapshot::last_change(path, &stat).0);
                 tree.load(path, Some(data), stat);
             });
         let end = reader.ok()?.finish().ok()?;

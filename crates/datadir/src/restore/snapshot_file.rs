@@ -61,7 +61,11 @@ impl SnapshotFile {
                     .to_owned(),
             )
         })?;
-        let zxid = snapshot::exact_from(&RealDisk::shared(), path, &loaded)?;
+
+        // The names of saved downloads include the configuration's version, and must not fall.
+        let config = loaded.tree.get(oxkeeper_proto::path::CONFIG);
+        let version = config.map_or(Zxid::ZERO, |node| Zxid(node.stat().mzxid));
+        let zxid = snapshot::exact_from(&RealDisk::shared(), path, &loaded)?.max(version);
         let mut tree = loaded.tree;
         tree.set_last_zxid(zxid);
         // A server that has applied no transaction writes a digest of zeros.

@@ -195,6 +195,18 @@ fn only_the_checks_reject_valid_records_behind_a_zeroed_sector() {
     assert!(build(&fixture.data.data, Point::Time(20_000)).is_err());
 }
 
+#[test]
+fn a_configuration_version_above_the_last_zxid_does_not_make_a_snapshot_fuzzy() {
+    let mut fixture = Fixture::new(5);
+    fixture.server.tree.set_config_node("version=500000010", Zxid::new(5, 16), 0);
+    fixture.server.snapshot();
+    fixture.server.create(5);
+    fs::remove_file(fixture.source("snapshot.0")).unwrap();
+
+    assert_eq!(run(&mut fixture.open()).unwrap(), "");
+    fixture.assert_complete();
+}
+
 /// Checksums and zxids show no fault here.
 #[test]
 fn transactions_lost_before_an_election_fail_the_backup() {
