@@ -545,7 +545,8 @@ mod tests {
         };
         assert!(matches!(start(false), Err(OpenError::Corrupt(_))));
 
-        // Neither an aborted SNAP nor a restart gives the vote back.
+        // Neither `initialize`, an aborted SNAP nor a restart gives the vote back.
+        disk.open("/data/initialize".as_ref(), oxkeeper_store::disk::OpenMode::Create).unwrap();
         for end in [DiskStep::AbandonSnapshot, DiskStep::CommitEpoch(2)] {
             let store = start(true).unwrap().store;
             let durable = crate::load_durable_state(&store, Sid(1), false).unwrap();

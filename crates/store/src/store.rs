@@ -224,7 +224,7 @@ impl Store {
                 is_empty,
                 is_initialized,
                 unfinished,
-                corrupt_snapshot: corrupt_snapshot.filter(|_| !is_initialized),
+                corrupt_snapshot,
                 missing_log,
                 ..StartupFindings::default()
             },

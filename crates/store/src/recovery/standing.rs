@@ -28,8 +28,7 @@ pub struct StartupFindings {
     pub is_allowed_by_operator: bool,
     /// An unfinished snapshot beyond the end of the log.
     pub unfinished: Option<Zxid>,
-    /// A corrupt snapshot whose state the logs do not prove, until a leader has replaced the data
-    /// or the operator has accepted it.
+    /// A corrupt snapshot whose state the logs do not prove, until a leader has replaced the data.
     pub corrupt_snapshot: Option<Zxid>,
     /// A committed transaction whose log file is missing, although later logs exist.
     pub missing: Option<Zxid>,
