@@ -35,23 +35,25 @@ pub(crate) struct Rejection {
 impl SelfCheck<'_> {
     /// Verifies the path, revocation status and key usage of each chain that peers verify.
     pub fn verify(&self, chains: &Chains) -> Result<(), Rejection> {
-        for role in self.verified_roles() {
-            let chain = &chains[role as usize];
-            let Some((leaf, issuers)) = chain.split_first() else { continue };
-            let Some(validator) = &self.validators[role as usize] else { continue };
+        self.verified_roles().filter_map(|role| self.verify_role(chains, role)).collect()
+    }
 
-            let issuers: Vec<CertificateDer<'_>> =
-                issuers.iter().map(|issuer| issuer.der().into()).collect();
-            if let Err(error) =
-                validator.check(&leaf.der().into(), &issuers, self.now, role.purpose())
-            {
-                return Err(Rejection {
-                    subject: leaf.subject(),
-                    error: SessionError::Protocol(error),
-                });
-            }
-        }
-        Ok(())
+    /// Whether the chain of at least one role passes.
+    pub fn accepts_any(&self, chains: &Chains) -> bool {
+        self.verified_roles().any(|role| matches!(self.verify_role(chains, role), Some(Ok(()))))
+    }
+
+    /// Returns `None` if the role has no chain or no validator.
+    fn verify_role(&self, chains: &Chains, role: Role) -> Option<Result<(), Rejection>> {
+        let (leaf, issuers) = chains[role as usize].split_first()?;
+        let validator = self.validators[role as usize].as_ref()?;
+        let issuers: Vec<CertificateDer<'_>> =
+            issuers.iter().map(|issuer| issuer.der().into()).collect();
+
+        let result = validator.check(&leaf.der().into(), &issuers, self.now, role.purpose());
+        let reject =
+            |error| Rejection { subject: leaf.subject(), error: SessionError::Protocol(error) };
+        Some(result.map(drop).map_err(reject))
     }
 
     /// Fails if peers accept the `active` chains, but would reject the `new` ones. `own_hosts` has
@@ -106,9 +108,9 @@ impl SelfCheck<'_> {
 }
 
 impl Rejection {
-    /// Describes the rejection of an active chain. `has_passed` is whether its key store has ever
-    /// passed the check. Returns `None` for invalid dates, which have their own health check.
-    pub fn into_active_cause(self, has_passed: bool) -> Option<Cause> {
+    /// Describes the rejection of an active chain. Returns `None` for invalid dates, which have
+    /// their own health check.
+    pub fn into_active_cause(self, expects_self_trust: bool) -> Option<Cause> {
         let has_trusted_issuer = match &self.error {
             SessionError::Protocol(Error::InvalidCertificate(error)) => match error {
                 CertificateError::ExpiredContext { .. }
@@ -128,7 +130,7 @@ impl Rejection {
         Some(Cause::ActiveRejected {
             subject: self.subject,
             reason: self.error.to_string(),
-            is_conclusive: has_passed || has_trusted_issuer,
+            is_conclusive: expects_self_trust || has_trusted_issuer,
         })
     }
 }

@@ -19,6 +19,8 @@ pub(crate) struct Stores {
     key_stores: Vec<KeyStore>,
     trust_stores: Vec<TrustStore>,
     revocations: WatchedFiles<Option<Arc<Revocations>>>,
+    /// Whether a chain has ever passed the [`SelfCheck`], in either role.
+    has_passed: bool,
 }
 
 struct KeyStore {
@@ -26,8 +28,6 @@ struct KeyStore {
     /// The roles in which its certificates are presented.
     side: Side,
     keys: WatchedFiles<Keys>,
-    /// Whether it has ever passed the [`SelfCheck`].
-    has_passed: bool,
 }
 
 struct TrustStore {
@@ -44,7 +44,7 @@ impl Stores {
             if let Some(file) = file {
                 let keys =
                     WatchedFiles::open(file.files(), || Keys::read(file, options, side, now))?;
-                key_stores.push(KeyStore { file: file.clone(), side, keys, has_passed: false });
+                key_stores.push(KeyStore { file: file.clone(), side, keys });
             } else if side.has(Role::Server) {
                 return Err(options.error("keyStore.location", Cause::Missing));
             }
@@ -69,7 +69,7 @@ impl Stores {
         let files = Vec::from_iter(options.revocation_lists.clone());
         let revocations =
             WatchedFiles::open(files, || Revocations::read(options, &anchors(&trust_stores)))?;
-        Ok(Self { side, key_stores, trust_stores, revocations })
+        Ok(Self { side, key_stores, trust_stores, revocations, has_passed: false })
     }
 
     /// Reads the files that have changed, and returns one outcome for each store.
@@ -101,10 +101,18 @@ impl Stores {
         let validators = self.validators();
         let check = SelfCheck { options, side: self.side, validators: &validators, now };
 
+        for store in &self.key_stores {
+            self.has_passed |= check.accepts_any(&store.keys.value.chains(store.side, now));
+        }
+
+        // A follower joins with outgoing connections alone. That says nothing about its server
+        // role if the roles differ, or if peers ask for no certificate.
+        let expects_self_trust = self.has_passed || options.client_auth == ClientAuth::None;
+
         let mut problems = Vec::new();
-        for store in &mut self.key_stores {
+        for store in &self.key_stores {
             problems.extend(store.keys.problem.clone());
-            problems.extend(store.check_active(&check));
+            problems.extend(store.check_active(&check, expects_self_trust));
         }
         problems.extend(self.trust_stores.iter().filter_map(|store| store.anchors.problem.clone()));
         problems.extend(self.revocations.problem.clone());
@@ -214,11 +222,9 @@ impl KeyStore {
         })
     }
 
-    fn check_active(&mut self, check: &SelfCheck<'_>) -> Option<OptionError> {
+    fn check_active(&self, check: &SelfCheck<'_>, expects_self_trust: bool) -> Option<OptionError> {
         let result = check.verify(&self.keys.value.chains(self.side, check.now));
-        self.has_passed |= result.is_ok();
-
-        let cause = result.err()?.into_active_cause(self.has_passed)?;
+        let cause = result.err()?.into_active_cause(expects_self_trust)?;
         Some(self.file.error(cause))
     }
 }

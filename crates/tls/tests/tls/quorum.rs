@@ -169,6 +169,25 @@ fn failing_active_certificate_is_reported_and_can_be_replaced() {
 }
 
 #[test]
+fn fault_that_lets_a_member_follow_but_not_lead_is_conclusive() {
+    let ca = TestCertificate::ca("root", None);
+    let other = TestCertificate::ca("other", None);
+
+    for (setting, file, content) in [
+        (PER_ROLE[0], "key", other.issue("new").store()),
+        (PER_ROLE[1], "client-trust", other.pem()),
+        (("clientAuth", "none"), "key", other.issue("new").store()),
+    ] {
+        let files = files_of(&ca);
+        files.write("client-key", &store_for(&ca, ClientAuth));
+        files.write(file, &content);
+
+        let cause = &member(&files, &[setting]).problems()[0].cause;
+        assert!(matches!(cause, Cause::ActiveRejected { is_conclusive: true, .. }), "{setting:?}");
+    }
+}
+
+#[test]
 fn each_role_uses_its_own_stores() {
     let servers = TestCertificate::ca("servers", None);
     let clients = TestCertificate::ca("clients", None);
