@@ -128,6 +128,12 @@ impl Certificate {
         self.hosts.matches_host(host)
     }
 
+    /// Whether it has none of the host names and addresses of `previous`. A change from names to
+    /// addresses, or the reverse, does not count.
+    pub fn is_for_other_hosts(&self, previous: &Self) -> bool {
+        self.hosts.is_disjoint(&previous.hosts)
+    }
+
     /// Its key usage and extended key usage.
     pub fn usage(&self) -> Usage {
         self.usage

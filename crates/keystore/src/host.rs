@@ -61,6 +61,22 @@ impl Hosts {
             .chain(&self.common_name)
             .any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
     }
+
+    pub fn is_disjoint(&self, previous: &Self) -> bool {
+        // A host name and an address may denote the same machine.
+        let adds_addresses = previous.addresses.is_empty() && !self.addresses.is_empty();
+        let adds_names = previous.patterns().next().is_none() && self.patterns().next().is_some();
+        !(adds_addresses || adds_names || self.matches_any(previous) || previous.matches_any(self))
+    }
+
+    fn matches_any(&self, other: &Self) -> bool {
+        other.patterns().any(|name| self.matches_host(name))
+            || other.addresses.iter().any(|address| self.matches_host(&address.to_string()))
+    }
+
+    fn patterns(&self) -> impl Iterator<Item = &String> {
+        self.names.iter().chain(&self.common_name)
+    }
 }
 
 pub(crate) fn address(bytes: &[u8]) -> Result<IpAddr, Malformed> {

@@ -87,6 +87,13 @@ impl SelfCheck<'_> {
             let Some(active) = active[role as usize].first() else { continue };
             let Some(new) = new[role as usize].first() else { continue };
 
+            // With a wildcard address, only the active certificate tells which host peers dial.
+            if own_hosts.is_empty() && role == Role::Server && new.is_for_other_hosts(active) {
+                let wanted = vec!["a host of the active certificate".to_owned()];
+                let error = SessionError::OtherHost { subject: new.subject(), wanted };
+                return Err(Rejection { subject: new.subject(), error });
+            }
+
             let is_lost =
                 |names: &&Vec<String>| matches_any(active, names) && !matches_any(new, names);
             if let Some(names) = own_hosts.iter().find(is_lost) {

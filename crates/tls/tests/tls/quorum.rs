@@ -115,6 +115,39 @@ fn renewal_needs_only_what_peers_verify() {
 }
 
 #[test]
+fn member_with_a_wildcard_address_keeps_one_of_its_hosts() {
+    let ca = TestCertificate::ca("root", None);
+    let store = |subject: &str, hosts: &str| {
+        let names = hosts.split(' ').map(|host| match host.parse() {
+            Ok(address) => SanType::IpAddress(address),
+            Err(_) => SanType::DnsName(host.try_into().unwrap()),
+        });
+        ca.issue_with(subject, |fields| fields.subject_alt_names = names.collect()).store()
+    };
+
+    for (old, new, expected) in [
+        ("a.test", "b.test", "CN=old"),
+        ("a.test 192.0.2.1", "b.test 192.0.2.2", "CN=old"),
+        ("a.test 192.0.2.1", "b.test 192.0.2.1", "CN=new"),
+        ("a.test b.test", "A.test", "CN=new"),
+        ("a.test", "*.test", "CN=new"),
+        ("*.test", "a.test", "CN=new"),
+        ("*.test", "*.test", "CN=new"),
+        ("a.test", "192.0.2.1", "CN=new"),
+        ("192.0.2.1", "a.test", "CN=new"),
+    ] {
+        let files = files_of(&ca);
+        files.write("key", &store("old", old));
+        let options = options(&files, Family::Quorum, &[("hostnameVerification", "true")]);
+        let context = Context::open(options, Side::Both).unwrap();
+
+        files.write("key", &store("new", new));
+        context.reload();
+        assert_eq!(presented(&context), expected, "{old} to {new}");
+    }
+}
+
+#[test]
 fn ca_rotation_completes_in_any_order() {
     let old = TestCertificate::ca("old root", None);
     let new = TestCertificate::ca("new root", None);
