@@ -151,10 +151,15 @@ impl Initiator {
                     let credential = Arc::new(Credential::new(owned, Some(cache.clone())));
                     return Ok(GrantingTicket { credential, lifetime_s });
                 }
-                Err(error) => errors.push(error.to_string()),
+                Err(error) => errors.push(error),
             }
         }
-        Err(KerberosError::Library(errors.join("; ")))
+
+        let text = errors.iter().map(CallError::to_string).collect::<Vec<_>>().join("; ");
+        match errors.last() {
+            Some(CallError::KeyRejected(_)) => Err(KerberosError::KeyRejected(text)),
+            _ => Err(KerberosError::Library(text)),
+        }
     }
 
     /// Checks that credentials exist, even if they have expired.

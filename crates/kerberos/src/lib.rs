@@ -51,6 +51,8 @@ pub enum KerberosError {
     Name(String),
     /// A call of the library has failed; the text has its message and a remedy.
     Library(String),
+    /// The KDC has rejected the key. Each such attempt counts towards an account lockout.
+    KeyRejected(String),
 }
 
 impl fmt::Display for KerberosError {
@@ -79,7 +81,7 @@ impl fmt::Display for KerberosError {
                 write!(f, "the login module has no {what}; add it to the JAAS file")
             }
             Self::Name(name) => write!(f, "invalid Kerberos principal or file name {name:?}"),
-            Self::Library(text) => write!(f, "Kerberos: {text}"),
+            Self::Library(text) | Self::KeyRejected(text) => write!(f, "Kerberos: {text}"),
         }
     }
 }

@@ -21,6 +21,8 @@ pub(crate) type Store<'a> = [(&'a CStr, &'a CStr)];
 const INITIATE: c_int = 1;
 /// `GSS_C_ACCEPT`: credentials to accept logins.
 const ACCEPT: c_int = 2;
+/// `KRB5KDC_ERR_PREAUTH_FAILED`.
+const PREAUTH_FAILED: Status = (-1_765_328_360_i32).cast_unsigned();
 
 #[repr(C)]
 pub(crate) struct Buffer {
@@ -159,6 +161,8 @@ pub(crate) enum CallError {
     Expired,
     /// The library has failed with this message.
     Failed(String),
+    /// The KDC has rejected the principal's key, with this message.
+    KeyRejected(String),
     /// This keytab cannot be used.
     Keytab { file: String, cause: Box<CallError> },
 }
@@ -171,6 +175,9 @@ impl fmt::Display for CallError {
             Self::Failed(message) => {
                 let remedy = REMEDIES.iter().find(|(part, _)| message.contains(part));
                 write!(f, "{message}{}", remedy.map_or("", |(_, remedy)| remedy))
+            }
+            Self::KeyRejected(message) => {
+                write!(f, "{message}; the keytab lacks the principal's current key")
             }
             Self::Keytab { file, cause } => write!(f, "keyTab={file}: {cause}"),
         }
@@ -252,7 +259,10 @@ impl Functions {
         }
         let parts = [(major, 1), (minor, 2)].map(|(status, kind)| self.message(status, kind));
         let text = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-        Err(CallError::Failed(text))
+        match minor {
+            PREAUTH_FAILED => Err(CallError::KeyRejected(text)),
+            _ => Err(CallError::Failed(text)),
+        }
     }
 
     fn message(&self, status: Status, kind: c_int) -> String {

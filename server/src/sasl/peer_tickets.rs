@@ -173,7 +173,7 @@ impl PeerTickets {
 
     fn fetch_granting(&self, started_ms: u64) {
         let fetched = self.initiator.fetch_granting_ticket();
-        let fetched = fetched.map(|it| (it.clone(), it.lifetime_s)).map_err(cause);
+        let fetched = fetched.map(|it| (it.clone(), it.lifetime_s));
         self.update(|renewals| {
             // A service ticket expires with the TGT that was used to fetch it.
             if fetched.is_ok() {
@@ -187,7 +187,7 @@ impl PeerTickets {
 
     fn fetch_peer(&self, granting: &GrantingTicket, instance: &str, started_ms: u64) {
         let fetched = granting.fetch(self.target.name(instance));
-        let fetched = fetched.map(|it| (it.clone(), it.lifetime_s)).map_err(cause);
+        let fetched = fetched.map(|it| (it.clone(), it.lifetime_s));
         self.update(|renewals| {
             // The KDC may no longer accept the TGT.
             if fetched.is_err() {
@@ -215,14 +215,15 @@ impl PeerTickets {
 fn spawn_fetch<T>(renewal: &mut Renewal<T>, now_ms: u64, fetch: impl FnOnce() + Send + 'static) {
     renewal.start(now_ms);
     if let Err(error) = Builder::new().name("TicketFetch".to_owned()).spawn(fetch) {
-        renewal.finish(Err(format!("cannot start a thread: {error}")), now_ms, now_ms);
+        let error = KerberosError::Library(format!("cannot start a thread: {error}"));
+        renewal.finish(Err(error), now_ms, now_ms);
     }
 }
 
 /// Returns an error's text for a message that already mentions Kerberos.
 pub(super) fn cause(error: KerberosError) -> String {
     match error {
-        KerberosError::Library(text) => text,
+        KerberosError::Library(text) | KerberosError::KeyRejected(text) => text,
         other => other.to_string(),
     }
 }

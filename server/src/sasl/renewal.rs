@@ -1,12 +1,19 @@
 //! Holds one Kerberos ticket and decides when to fetch its replacement. It has no clock and does no
 //! I/O.
 
+use super::peer_tickets::cause;
+use oxkeeper_kerberos::KerberosError;
+
 /// A ticket is replaced at least this often, to find keys that have changed in the KDC.
 const MAX_AGE_MS: u64 = 300_000;
 /// The minimum interval between fetches, and the first backoff.
 const MIN_INTERVAL_MS: u64 = 1_000;
 /// Short enough that a warning clears within 10 s of the repair.
 const MAX_BACKOFF_MS: u64 = 8_000;
+/// The backoff after the KDC has rejected the key. A few such attempts can lock the account, and a
+/// new keytab is tried at once anyway.
+const MIN_REJECTED_BACKOFF_MS: u64 = 300_000;
+const MAX_REJECTED_BACKOFF_MS: u64 = 3_600_000;
 /// A renewal that has not succeeded for this long is a problem.
 const OVERDUE_MS: u64 = 5_000;
 /// A fetch cannot be cancelled. After this time, another one starts beside it.
@@ -17,7 +24,7 @@ const MAX_RUNNING: u32 = 4;
 const EXPIRY_MARGIN_MS: u64 = 1_000;
 
 /// A ticket and its lifetime in seconds, or why there is none.
-pub type Fetched<T> = Result<(T, u32), String>;
+pub type Fetched<T> = Result<(T, u32), KerberosError>;
 
 pub struct Renewal<T> {
     held: Option<Held<T>>,
@@ -104,9 +111,15 @@ impl<T> Renewal<T> {
                 self.error = None;
             }
             Err(error) => {
-                self.due_ms = now_ms + self.backoff_ms;
-                self.backoff_ms = (self.backoff_ms * 2).min(MAX_BACKOFF_MS);
-                self.error = Some(error);
+                let delay_ms = match error {
+                    KerberosError::KeyRejected(_) => {
+                        self.backoff_ms.clamp(MIN_REJECTED_BACKOFF_MS, MAX_REJECTED_BACKOFF_MS)
+                    }
+                    _ => self.backoff_ms.min(MAX_BACKOFF_MS),
+                };
+                self.due_ms = now_ms + delay_ms;
+                self.backoff_ms = delay_ms * 2;
+                self.error = Some(cause(error));
             }
         }
     }
@@ -137,7 +150,7 @@ mod tests {
             if renewal.is_due(now_ms) {
                 attempts_s.push(now_ms / 1_000);
                 renewal.start(now_ms);
-                renewal.finish(Err("refused".to_owned()), now_ms, now_ms);
+                renewal.finish(Err(KerberosError::Library("refused".to_owned())), now_ms, now_ms);
             }
             assert_eq!(renewal.ticket(now_ms), Some(&"old"));
             assert_eq!(renewal.problem(now_ms), (now_ms >= 35_000).then_some("refused"));

@@ -3,6 +3,7 @@
 use super::{KerberosFixture, SERVICE, assert_is_alice};
 use oxkeeper_compat_tests::subject::{Server, four_letter};
 use std::fs;
+use std::process::Command;
 
 fn ask(server: &Server, command: &[u8; 4]) -> String {
     four_letter(server.address(), command).unwrap_or_default()
@@ -104,6 +105,32 @@ fn broken_keytab_is_reported_and_does_not_stop_logins() {
 #[test]
 fn failover_needs_no_kdc() {
     check_kdc_outage(&KerberosFixture::new());
+}
+
+#[test]
+fn outdated_key_does_not_lock_the_account() {
+    let fixture = KerberosFixture::new();
+    let apply_policy = format!("modprinc -policy lockout +requires_preauth {SERVICE}");
+    for query in ["addpol -maxfailure 5 lockout", &apply_policy] {
+        let mut kadmin = Command::new("/usr/sbin/kadmin.local");
+        kadmin.env("KRB5_CONFIG", fixture.path("krb5.conf"));
+        kadmin.env("KRB5_KDC_PROFILE", fixture.path("kdc.conf"));
+        assert!(kadmin.args(query.split(' ')).status().unwrap().success());
+    }
+    let servers = fixture.ensemble(2);
+
+    // A changed configuration starts a renewal before the new keytab is installed.
+    fixture.kdc.add_principal(SERVICE, "new.keytab");
+    let path = fixture.kdc.file("krb5.conf");
+    fs::write(&path, fs::read_to_string(&path).unwrap() + "[appdefaults]\n").unwrap();
+    for server in &servers {
+        wait_for_warning(server, "lacks the principal's current key");
+    }
+
+    fs::rename(fixture.kdc.file("new.keytab"), fixture.kdc.file("zookeeper.keytab")).unwrap();
+    for server in &servers {
+        wait_for_no_warning(server);
+    }
 }
 
 #[test]
