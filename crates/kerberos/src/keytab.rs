@@ -41,8 +41,16 @@ impl Keytab {
 
         if let Some(copy) = &mut *copy {
             let content = content?;
-            if content != copy.content() {
+            let is_truncated = entries(&content).is_truncated;
+            // A process can start with a truncated keytab, whose complete entries work.
+            if content != copy.content() && (!is_truncated || entries(copy.content()).is_truncated)
+            {
                 copy.replace(MemoryFile::new(&content)?)?;
+            }
+            if is_truncated {
+                return Err(io::Error::other(
+                    "the file is truncated, or keytabs were concatenated",
+                ));
             }
         } else {
             // The library knows more keytab types, and explains what is wrong with the others.
@@ -58,7 +66,7 @@ impl Keytab {
 /// Renames the entries that differ from `principal` only in letter case, unless one matches
 /// exactly. Returns `None` if there is no entry at all.
 fn respell(mut keytab: Vec<u8>, principal: &str) -> Option<Vec<u8>> {
-    let names = names(&keytab);
+    let names = entries(&keytab).names;
     if names.is_empty() {
         return None;
     }
@@ -87,21 +95,29 @@ fn respell(mut keytab: Vec<u8>, principal: &str) -> Option<Vec<u8>> {
 /// The positions of a principal's realm and components.
 type Name = Vec<Range<usize>>;
 
-/// Returns the names of all complete entries.
-fn names(keytab: &[u8]) -> Vec<Name> {
+struct Entries {
+    /// Of all complete entries.
+    names: Vec<Name>,
+    /// Whether the last entry is incomplete, which the library ignores silently.
+    is_truncated: bool,
+}
+
+fn entries(keytab: &[u8]) -> Entries {
     let mut names = Vec::new();
     let mut rest = keytab.strip_prefix(&MAGIC).unwrap_or_default();
     while let Some((length, body)) = rest.split_first_chunk() {
         // A negative length marks a deleted entry, and 0 the end.
         let length = i32::from_be_bytes(*length);
         let split = body.split_at_checked(length.unsigned_abs() as usize);
-        let Some((entry, after)) = split.filter(|_| length != 0) else { break };
+        let Some((entry, after)) = split.filter(|_| length != 0) else {
+            return Entries { names, is_truncated: length > 0 };
+        };
         if length > 0 {
             names.extend(entry_name(entry, keytab.len() - body.len()));
         }
         rest = after;
     }
-    names
+    Entries { names, is_truncated: false }
 }
 
 fn entry_name(entry: &[u8], offset: usize) -> Option<Name> {

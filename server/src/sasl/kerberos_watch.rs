@@ -116,7 +116,8 @@ pub fn check_reload(config: &ServerConfig, running: &Value) -> Result<(), String
     for keytab in list("keytabs") {
         // Optional login modules may name further principals that the keytab never had.
         let users = logins.iter().filter(|login| login.keytab.as_ref() == Some(&keytab));
-        if let Some(Err(error)) = users.map(open_keytab).reduce(Result::or) {
+        let checks = users.map(|login| open_keytab(login)?.check_keytab());
+        if let Some(Err(error)) = checks.reduce(Result::or) {
             return Err(KerberosProblem::keytab(&keytab, &cause(error)).message);
         }
     }

@@ -36,7 +36,7 @@ fn check_broken_file(
     fixture: &KerberosFixture,
     server: &Server,
     file: &str,
-    content: Option<&str>,
+    content: Option<&[u8]>,
     cause: &str,
 ) {
     let path = fixture.kdc.file(file);
@@ -67,7 +67,7 @@ pub(super) fn check_broken_configuration(fixture: &KerberosFixture) {
         ("drop-in", None, "cannot read"),
         ("server.conf", Some(""), "default_realm"),
     ] {
-        check_broken_file(fixture, &server, file, content, cause);
+        check_broken_file(fixture, &server, file, content.map(str::as_bytes), cause);
     }
     fixture.reload(&server);
 }
@@ -99,7 +99,15 @@ fn broken_krb5_conf_is_reported_and_does_not_stop_logins() {
 fn broken_keytab_is_reported_and_does_not_stop_logins() {
     let fixture = KerberosFixture::new();
     let server = fixture.standalone();
-    check_broken_file(&fixture, &server, "zookeeper.keytab", Some("text"), "is not a keytab");
+    check_broken_file(&fixture, &server, "zookeeper.keytab", Some(b"text"), "is not a keytab");
+
+    // The copy of a rotated keytab ends within the new key.
+    let path = fixture.kdc.file("zookeeper.keytab");
+    let old_length = fs::read(&path).unwrap().len();
+    fixture.kdc.add_principal(SERVICE, "zookeeper.keytab");
+    assert_is_alice(&fixture.whoami(&server, &fixture.alice()), &server);
+    let truncated = &fs::read(&path).unwrap()[..old_length + 30];
+    check_broken_file(&fixture, &server, "zookeeper.keytab", Some(truncated), "is truncated");
 }
 
 #[test]
