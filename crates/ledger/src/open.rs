@@ -2,9 +2,14 @@
 
 use crate::replay::set_snapshot_zxid;
 use log::warn;
+use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::LoggedTxn;
 use oxkeeper_store::{Directories, DiskRef, LogHandoff, OpenError, OpenOptions, Opened, Store};
 use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
+
+/// How many older snapshots are loaded to check one with a non-ASCII path. Under a leader with
+/// another charset, every snapshot is suspect.
+const MAX_OLDER_SNAPSHOTS: usize = 3;
 
 /// Opens a directory. Leaves out a snapshot of another history, which a mistaken copy may have put
 /// there, if the other files prove the state without it.
@@ -39,20 +44,30 @@ pub fn open_after_reload(
     let mut foreign = Vec::new();
     loop {
         let opened = open(&foreign)?;
-        if !is_suspect(&opened) {
+        let Some(suspect) = opened.snapshot.as_ref().filter(|_| opened.is_snapshot_suspect) else {
             return Ok(opened);
-        }
+        };
+        let name = suspect.name.clone();
+        let zxid = suspect.zxid;
+        let has_non_ascii_path = suspect.state.has_non_ascii_path();
+
         // `is_foreign` consumes the tree and releases the lock, so each outcome below opens the
         // directory again. That is slow, but rare.
-        let name =
-            opened.snapshot.as_ref().map(|snapshot| snapshot.name.clone()).unwrap_or_default();
         if !is_foreign(opened)? {
             return open(&foreign);
         }
         let before = foreign.clone();
         foreign.push(name);
+
+        // The digest in the log is the leader's, and that in the snapshot this member's. With a
+        // non-ASCII path they also differ if their charsets do, so skipping it needs proof.
+        if has_non_ascii_path {
+            let proven = prove_foreign(open, foreign, zxid)?;
+            return open(&proven.unwrap_or(before));
+        }
+
         match open(&foreign) {
-            Ok(opened) if !is_suspect(&opened) => return Ok(opened),
+            Ok(opened) if !opened.is_snapshot_suspect => return Ok(opened),
             Ok(_) => {}
             Err(OpenError::Corrupt(corrupt)) => {
                 warn!(
@@ -67,11 +82,40 @@ pub fn open_after_reload(
     }
 }
 
-/// The digest in the log is the leader's, and that in the snapshot this member's. With a non-ASCII
-/// path they differ whenever their charsets do.
-fn is_suspect(opened: &Opened<Tree>) -> bool {
-    opened.is_snapshot_suspect
-        && opened.snapshot.as_ref().is_some_and(|snapshot| !snapshot.state.has_non_ascii_path())
+/// Returns the snapshots to skip, if an older one leads to the digest that the log has at `zxid`.
+fn prove_foreign(
+    open: impl Fn(&[String]) -> Result<Opened<Tree>, OpenError>,
+    mut skipped: Vec<String>,
+    zxid: Zxid,
+) -> Result<Option<Vec<String>>, OpenError> {
+    for _ in 0..MAX_OLDER_SNAPSHOTS {
+        let older = match open(&skipped) {
+            Err(OpenError::Corrupt(_)) => break,
+            older => older?,
+        };
+        match &older.snapshot {
+            Some(snapshot) if older.is_snapshot_suspect => skipped.push(snapshot.name.clone()),
+            _ => return Ok(matches_log_at(older, zxid)?.then_some(skipped)),
+        }
+    }
+    Ok(None)
+}
+
+/// Returns whether a replay up to `zxid` results in the digest of that transaction.
+fn matches_log_at(opened: Opened<Tree>, zxid: Zxid) -> Result<bool, OpenError> {
+    let Some(snapshot) = opened.snapshot else { return Ok(false) };
+    let mut tree = snapshot.state;
+    set_snapshot_zxid(&mut tree, snapshot.zxid, snapshot.digest);
+
+    let mut records = opened.log.records();
+    while let Some(record) = records.read_next()? {
+        let Ok(txn) = LoggedTxn::read(record.payload) else { break };
+        tree.apply(&txn, &mut NoopSink);
+        if tree.last_zxid() >= zxid {
+            return Ok(txn.digest.is_some_and(|it| it.tree_digest as u64 == tree.digest()));
+        }
+    }
+    Ok(false)
 }
 
 /// Returns whether a snapshot belongs to another history: its digest is neither the one in the log

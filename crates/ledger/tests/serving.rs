@@ -366,9 +366,10 @@ fn an_invalid_received_snapshot_is_refused_without_stopping_the_server() {
 }
 
 /// The creation of a node, with the digest that the tree has after it; and the tree goes on.
-fn created(tree: &mut Tree, zxid: Zxid, data: &[u8]) -> Vec<u8> {
+fn created(tree: &mut Tree, zxid: Zxid, data: &[u8], paths: Paths) -> Vec<u8> {
     let header = TxnHeader { client_id: 1, cxid: 1, zxid: zxid.0, time: 1, kind: OpCode::CREATE.0 };
-    let path = format!("/n{}", zxid.counter());
+    let prefix = if paths == Paths::Ascii { "/n" } else { "/Zürich" };
+    let path = format!("{prefix}{}", zxid.counter());
     let txn = Txn::Create(CreateTxn {
         path: Some(path.into()),
         data: Some(data),
@@ -380,11 +381,19 @@ fn created(tree: &mut Tree, zxid: Zxid, data: &[u8]) -> Vec<u8> {
         &LoggedTxn::read(&encode(&header, &txn, None)).expect("a transaction"),
         &mut NoopSink,
     );
-    encode(&header, &txn, Some(tree.digest()))
+    encode(&header, &txn, Some(tree.digest() ^ u64::from(paths == Paths::OtherCharset)))
+}
+
+/// The paths of a history, and how its leader has hashed them.
+#[derive(Clone, Copy, PartialEq)]
+enum Paths {
+    Ascii,
+    Utf8,
+    OtherCharset,
 }
 
 /// Snapshots at 0 and 10, a log of 20 nodes; every byte of data is this one.
-fn history(data: u8) -> (SimDisk, u64) {
+fn history(data: u8, paths: Paths) -> (SimDisk, u64) {
     let disk = SimDisk::new();
     let shared: DiskRef = Arc::new(disk.clone());
     let open = || {
@@ -413,7 +422,7 @@ fn history(data: u8) -> (SimDisk, u64) {
         .txn_log(LogOptions { pre_alloc_bytes: 4096, ..LogOptions::default() })
         .expect("lists");
     for counter in 1..=20 {
-        log.append(&[created(&mut tree, at(counter), &[data; 10])]).expect("there is room");
+        log.append(&[created(&mut tree, at(counter), &[data; 10], paths)]).expect("there is room");
         if counter == 10 {
             snapshot(&mut store, &mut tree, at(10));
         }
@@ -425,8 +434,25 @@ fn history(data: u8) -> (SimDisk, u64) {
 #[test]
 fn startup_skips_a_snapshot_of_another_history() {
     let _serial = SERIAL.lock();
-    let (own_disk, digest) = history(1);
-    let (foreign_disk, other) = history(2);
+    for own in [Paths::Ascii, Paths::Utf8] {
+        for foreign in [Paths::Ascii, Paths::Utf8] {
+            assert_foreign_snapshot_is_skipped(own, foreign);
+        }
+    }
+}
+
+#[test]
+fn startup_keeps_a_snapshot_if_the_leader_used_another_charset() {
+    let _serial = SERIAL.lock();
+    let disk: DiskRef = Arc::new(history(1, Paths::OtherCharset).0);
+    let directories = Directories::single("/data");
+    let opened = open(&disk, &directories, &OpenOptions::default(), TreeOptions::default());
+    assert_eq!(opened.expect("opens").snapshot.expect("the newest").zxid, at(10));
+}
+
+fn assert_foreign_snapshot_is_skipped(own: Paths, foreign: Paths) {
+    let (own_disk, digest) = history(1, own);
+    let (foreign_disk, other) = history(2, foreign);
     assert_ne!(digest, other);
     let path = Path::new(DIRECTORY).join("snapshot.10000000a");
     let foreign = (&foreign_disk as &dyn Disk).read(&path).expect("it is there");
@@ -471,7 +497,7 @@ impl SharedTree for LockedTree {
 fn locked_tree() -> Arc<LockedTree> {
     let mut tree = Tree::new(TreeOptions::default());
     for counter in 1..=100 {
-        created(&mut tree, at(counter), &[counter as u8; 10_000]);
+        created(&mut tree, at(counter), &[counter as u8; 10_000], Paths::Ascii);
     }
     Arc::new(LockedTree(Mutex::new(tree)))
 }
