@@ -121,6 +121,11 @@ fn upgrades(service: &Service) {
     service.run_ok(&policy("*"), Effect::None, "forbids a restart");
     service.run_ok(&policy("reload"), Effect::Restart, "forbids a reload");
 
+    let killed_preflight = "printf '#!/bin/sh\\nexit 137\\n' > /usr/share/oxkeeper/preflight; \
+                            mv /run/oxkeeper/started-with /root; dpkg-reconfigure oxkeeper 2>&1; \
+                            mv /root/started-with /run/oxkeeper";
+    service.run_ok(killed_preflight, Effect::None, "preflight exited with 137");
+
     // Only the running server still has what this log has lost.
     root.run_ok(&format!(
         "oxkeeper cli -server {} ls / && log=$(ls -t /var/lib/zookeeper/version-2/log.* | head -n \
