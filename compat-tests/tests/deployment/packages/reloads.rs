@@ -126,10 +126,11 @@ fn upgrades(service: &Service) {
                             mv /root/started-with /run/oxkeeper";
     service.run_ok(killed_preflight, Effect::None, "preflight exited with 137");
 
-    // Only the running server still has what this log has lost.
+    // Only the running server still has what this log has lost. The second record is corrupted,
+    // because the periodic check would notice a change of the first one and repair the log.
     root.run_ok(&format!(
         "oxkeeper cli -server {} ls / && log=$(ls -t /var/lib/zookeeper/version-2/log.* | head -n \
-         1) && printf broken | dd of=$log bs=1 seek=30 conv=notrunc",
+         1) && printf broken | dd of=$log bs=1 seek=90 conv=notrunc",
         service.address
     ));
     service.run_ok(&policy("reload"), Effect::None, "a restart would lose data");
