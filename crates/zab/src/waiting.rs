@@ -134,6 +134,8 @@ impl Obstacle {
     pub fn remedy(self) -> String {
         const INITIALIZE: &str =
             "create the empty file `initialize` in dataLogDir (default: dataDir)";
+        const CORRUPT_SNAPSHOT: &str =
+            "move any snapshot that the server logs as unreadable out of version-2";
         const ASIDE: &str =
             "stop this server, move its version-2 directories aside, keep them, and start it again";
         match self {
@@ -144,11 +146,11 @@ impl Obstacle {
             Self::Gap => format!(
                 "restore the files (is the disk of dataLogDir mounted?), or start all other \
                  voters. Only if files and voters are permanently lost: start the remaining \
-                 voters, {INITIALIZE}, and restart this server"
+                 voters, {INITIALIZE}, {CORRUPT_SNAPSHOT}, and restart this server"
             ),
             Self::VoteUncounted(sid) => format!(
                 "start the missing voters. Only if they are permanently lost: {INITIALIZE} of \
-                 server {sid}, and restart that server"
+                 server {sid}, {CORRUPT_SNAPSHOT}, and restart that server"
             ),
             Self::LeaderLacksCommits { .. } => format!(
                 "if the ensemble has the correct data, {ASIDE}. If this server has the correct \
