@@ -360,6 +360,12 @@ fn restore_from(
     }
     if restored.is_unverified {
         restored.notes.push(format!("Digests not verified: {CHARSET_EXPLANATION}"));
+        if let Some(start) = restored.tree.unverified_epoch_start() {
+            restored.notes.push(format!(
+                "Transactions may be missing before zxid {start}, or before a later election. If \
+                 every server has used UTF-8, do not rely on these files"
+            ));
+        }
     }
 
     let zxid = restored.zxid;

@@ -17,7 +17,10 @@ impl MismatchLog {
         let DigestMismatch { zxid, announced, actual, is_excusable } = mismatch;
         if is_excusable {
             if self.excused_epoch.replace(zxid.epoch()) != Some(zxid.epoch()) {
-                warn!("Digests not verified from zxid {zxid}: {CHARSET_EXPLANATION}");
+                warn!(
+                    "Digests not verified from zxid {zxid}: {CHARSET_EXPLANATION}. If every server \
+                     has used UTF-8, transactions may be missing: see docs/runbooks/corrupt-data.md"
+                );
             }
         } else if let Some(suppressed) = self.errors.pass(now_ms) {
             error!(

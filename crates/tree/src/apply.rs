@@ -93,8 +93,8 @@ pub struct DigestMismatch {
     pub announced: u64,
     /// Digest of the tree.
     pub actual: u64,
-    /// Whether a JVM's charset may be the cause: the tree has a non-ASCII path, and no digest of
-    /// this epoch has matched with such a path present.
+    /// Whether a JVM's charset may be the cause: the tree has a non-ASCII path, no digest of this
+    /// epoch has matched with such a path present, and nothing shows that transactions are missing.
     pub is_excusable: bool,
 }
 
@@ -212,6 +212,16 @@ impl Tree {
     /// Applies a transaction, and passes each change to `sink`.
     pub fn apply(&mut self, txn: &LoggedTxn<'_>, sink: &mut impl ChangeSink) -> Applied {
         let header = &txn.header;
+        let zxid = Zxid(header.zxid);
+        let announced = txn
+            .digest
+            .filter(|digest| digest.version == DIGEST_VERSION)
+            .map(|digest| digest.tree_digest as u64);
+        let first_digest = announced.filter(|_| self.begins_epoch(zxid));
+        if first_digest.is_some() {
+            self.charset.unverified_epoch_start.get_or_insert(zxid);
+        }
+
         let stamp = TxnStamp { zxid: header.zxid, time: header.time };
         let (err, result) = match &txn.txn {
             Txn::Multi(txns) => {
@@ -239,12 +249,18 @@ impl Tree {
                 (err, None) => (err, OpResult::Nothing),
             },
         };
-        let announced = txn
-            .digest
-            .filter(|digest| digest.version == DIGEST_VERSION)
-            .map(|digest| digest.tree_digest as u64);
-        let digest_mismatch = self.finish(Zxid(header.zxid), announced);
+
+        if let Some(first_digest) = first_digest {
+            self.charset.record_first_difference(&txn.txn, first_digest.abs_diff(self.digest));
+        }
+        let digest_mismatch = self.finish(zxid, announced);
         Applied { err, result, digest_mismatch }
+    }
+
+    /// Returns whether a transaction begins an epoch that no fuzzy snapshot reaches into.
+    fn begins_epoch(&self, zxid: Zxid) -> bool {
+        zxid.epoch() > self.last_zxid.epoch()
+            && self.fuzzy_until.is_none_or(|(target, _)| target < zxid)
     }
 
     /// Ends a transaction. Returns both digests if the tree's is not the announced one.
@@ -494,6 +510,7 @@ impl Tree {
         let updates_digest = self.updates_digest;
         let extra = self.slots.extra_mut(parent);
         let cversion = if cversion == -1 { extra.cversion.wrapping_add(1) } else { cversion };
+        self.charset.record_version(extra.cversion, cversion);
         if cversion > extra.cversion {
             let change = |extra: &mut ExtraFields| (extra.cversion, extra.pzxid) = (cversion, zxid);
             if updates_digest {
@@ -664,6 +681,11 @@ impl Tree {
         sink: &mut impl ChangeSink,
     ) -> Result<Stat, ErrorCode> {
         let slot = self.find_for_write(path).ok_or(ErrorCode::NO_NODE)?;
+        if self.charset.unverified_epoch_start.is_some() && path != path::CONFIG {
+            let before = self.node(slot).stat().version;
+            self.charset.record_version(before, version);
+        }
+
         let new = NewData { path: NodePath::of(path), data, digest: None, version };
         Ok(self.set_data_at(slot, &new, stamp, sink))
     }

@@ -252,6 +252,12 @@ impl Tree {
         self.charset.paths > 0
     }
 
+    /// Returns the first zxid of an epoch if no digest has matched since it began. Transactions may
+    /// be missing before it.
+    pub fn unverified_epoch_start(&self) -> Option<Zxid> {
+        self.charset.unverified_epoch_start
+    }
+
     /// Returns the digests after every 128th zxid, at most 1024, oldest first.
     pub fn digest_history(&self) -> impl ExactSizeIterator<Item = (Zxid, u64)> {
         self.history.iter().copied()

@@ -57,10 +57,10 @@ impl Backup {
         self.check_source_logs(names::snapshot_zxid(&restored.snapshot).unwrap_or_default())?;
         self.check_is_newest(restored.zxid)?;
 
-        // The notes say why a newer snapshot was skipped.
+        // The notes say why a newer snapshot was skipped, or what could not be verified.
         let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
         let is_fallback = snapshots.last().is_some_and(|(_, name)| *name != restored.snapshot);
-        Ok(if is_fallback { restored.notes } else { Vec::new() })
+        Ok(if is_fallback || restored.is_unverified { restored.notes } else { Vec::new() })
     }
 
     /// Checks that corruption has kept no transaction after the snapshot `base` out of the backup.

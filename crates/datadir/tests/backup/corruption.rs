@@ -224,6 +224,27 @@ fn transactions_lost_before_an_election_fail_the_backup() {
 }
 
 #[test]
+fn a_non_ascii_path_does_not_hide_transactions_lost_before_an_election() {
+    let run_without = |lost| {
+        let mut fixture = Fixture::new(0);
+        fixture.server.path_prefix = "/Zürich";
+        fixture.server.create(1);
+        fixture.server.snapshot();
+        fixture.server.path_prefix = "/n";
+        fixture.server.create(lost);
+        fixture.server.log.roll().unwrap();
+        fixture.server.tree.set_last_zxid(Zxid::new(1, 0));
+        fixture.server.create(3);
+        fs::remove_file(fixture.source("log.2")).unwrap();
+        run(&mut fixture.open())
+    };
+
+    assert!(run_without(20).unwrap_err().message.contains("Digest mismatch at zxid 0x100000001"));
+    // These transactions have no versions, so a small loss looks like another charset.
+    assert!(run_without(1).unwrap().contains("may be missing before zxid 0x100000001"));
+}
+
+#[test]
 fn a_snapshot_of_another_server_fails_the_backup() {
     let fixture = Fixture::new(9);
     let mut other = Fixture::new(0);

@@ -1709,6 +1709,16 @@ fn a_learner_ahead_in_the_leaders_own_epoch_is_treated_as_foreign() {
     }
 }
 
+/// No charset excuses a digest mismatch in such an epoch.
+#[test]
+fn only_the_epoch_of_a_connected_oxkeeper_leader_is_attributed_to_it() {
+    for (server, epoch) in [(established(500), 3), (cumulative::follower_of_oxkeeper(0), 5)] {
+        assert!(server.peer.is_from_oxkeeper_leader(z(epoch, 1)));
+        assert!(!server.peer.is_from_oxkeeper_leader(z(2, 4)));
+    }
+    assert!(!serving().peer.is_from_oxkeeper_leader(z(5, 1)), "ZooKeeper leads");
+}
+
 #[test]
 fn a_digest_mismatch_triggers_one_snapshot_per_epoch() {
     let mut server = serving();

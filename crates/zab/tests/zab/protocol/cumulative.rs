@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns a follower that waits for UPTODATE from an Oxkeeper leader, and has so many proposals.
-fn follower_of_oxkeeper(proposals: u32) -> Server {
+pub(super) fn follower_of_oxkeeper(proposals: u32) -> Server {
     let mut server = learner(durable(z(2, 3), 2, 2));
     let info = LeaderInfo {
         was_member: true,
