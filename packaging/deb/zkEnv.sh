@@ -211,13 +211,14 @@ fi
 
 # Whether to read a file. One that the service user creates after this check is not read.
 has_settings() {
-  [ -e "$1" ] || return 1
+  # A link into a directory that only root can enter looks like a dangling one.
+  [ -e "$1" ] || [ -L "$1" ] || return 1
   # Root would have applied the file, which may enable authentication.
   if [ -n "$OXKEEPER_WAS_ROOT" ] && [ ! -r "$1" ] && [[ $script_action =~ ^zkServer\.sh\ (re)?start ]]; then
     echo "oxkeeper: not starting: the service user cannot read $1; grant it read access" >&2
     exit 1
   fi
-  may_source "$1"
+  [ -e "$1" ] && may_source "$1"
 }
 
 given_directory="$ZOOCFGDIR"

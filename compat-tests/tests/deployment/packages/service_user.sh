@@ -110,6 +110,12 @@ unreadable_settings() {
 
     chmod 644 /etc/default/oxkeeper
     "$BIN/zkServer.sh" start-foreground
+
+    mkdir -m 700 /etc/private
+    mv /etc/default/oxkeeper /etc/private
+    ln -s /etc/private/oxkeeper /etc/default/oxkeeper
+    fails "$BIN/zkServer.sh" start-foreground 2>errors
+    grep 'not starting: .* cannot read /etc/default/oxkeeper' errors
 }
 
 pid_and_log_files() {
