@@ -7,7 +7,7 @@ use crate::system::locks::unpoisoned;
 use log::{Level, info, log, warn};
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
 use oxkeeper_monitor::health::certificates::{CertificateStatus, check_certificates};
-use oxkeeper_tls::Cause;
+use oxkeeper_tls::Problem;
 pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, HostnameMismatch, Options, Phase,
     PortMode, Reload, Session, SessionError, Side, first_bytes,
@@ -86,7 +86,7 @@ pub fn certificate_status(context: &Context, is_serving: bool) -> CertificateSta
     let mut problems = context.problems();
     if is_serving {
         problems.retain(|problem| {
-            !matches!(problem.cause, Cause::ActiveRejected { is_conclusive: false, .. })
+            !matches!(problem, Problem::ActiveRejected { is_conclusive: false, .. })
         });
     }
     CertificateStatus { purpose, lifetimes: context.lifetimes(), problems }
@@ -117,9 +117,8 @@ fn reload(context: &Context) {
             context.remarks().iter().for_each(|remark| warn!("{remark}"));
         }
         Reload::Failed(error) => {
-            let is_not_yet_valid = matches!(error.cause, Cause::NotYetValid(_));
             log!(
-                if is_not_yet_valid { Level::Warn } else { Level::Error },
+                if error.is_not_yet_valid() { Level::Warn } else { Level::Error },
                 "Certificate reload failed: {error}. The previous certificates stay in use, and \
                  the reload will be retried"
             );

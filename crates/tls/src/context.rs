@@ -6,6 +6,7 @@ use crate::hostnames::{HostnameMismatch, OnMismatch, PeerMismatches, UnverifiedP
 use crate::key_selection::KeyIndices;
 use crate::lifetime::{CredentialKind, ValidityPeriod, now};
 use crate::options::{Family, Options};
+use crate::problem::Problem;
 use crate::role::Role;
 use crate::self_check::Chains;
 use crate::session::{PortMode, Session};
@@ -37,7 +38,7 @@ pub enum Reload {
     Done,
     /// Some have changed and cannot be used at present. Their earlier content stays in use, and
     /// they are tried again each time. Reported once for each change.
-    Failed(OptionError),
+    Failed(Problem),
 }
 
 /// What new sessions are made from.
@@ -56,7 +57,7 @@ pub struct Context {
     /// Locked while files are read, which may take long. No handshake waits for it.
     stores: Mutex<Stores>,
     current: RwLock<Arc<Current>>,
-    problems: Mutex<Vec<OptionError>>,
+    problems: Mutex<Vec<Problem>>,
     /// For each address of this member, the host of its line and the addresses of that host.
     own_hosts: Mutex<Vec<Vec<String>>>,
     peer_mismatches: Arc<PeerMismatches>,
@@ -104,10 +105,13 @@ impl Context {
         if outcomes.iter().any(|outcome| matches!(outcome, Reload::Done))
             || stores.choice(now) != self.current().choice
         {
-            result = stores.current(options, now).map_or_else(Reload::Failed, |new| {
-                *unpoisoned(self.current.write()) = Arc::new(new);
-                Reload::Done
-            });
+            result = match stores.current(options, now) {
+                Ok(new) => {
+                    *unpoisoned(self.current.write()) = Arc::new(new);
+                    Reload::Done
+                }
+                Err(error) => Reload::Failed(error.into()),
+            };
         }
         outcomes.into_iter().find(|outcome| matches!(outcome, Reload::Failed(_))).unwrap_or(result)
     }
@@ -119,7 +123,7 @@ impl Context {
 
     /// Applies the rule for renewed quorum certificates to the [`chains`](Self::chains) of a context
     /// that this one is to replace. Fails if peers accept those, but would reject ours.
-    pub fn verify_replacement(&self, active: &Chains) -> Result<(), OptionError> {
+    pub fn verify_replacement(&self, active: &Chains) -> Result<(), Problem> {
         let own_hosts = unpoisoned(self.own_hosts.lock()).clone();
         unpoisoned(self.stores.lock()).verify_replacement(&self.options, active, &own_hosts, now())
     }
@@ -159,7 +163,7 @@ impl Context {
 
     /// Why files could not be used at the last [`reload`](Self::reload), and why peers would reject
     /// the active certificates. Reads no file.
-    pub fn problems(&self) -> Vec<OptionError> {
+    pub fn problems(&self) -> Vec<Problem> {
         unpoisoned(self.problems.lock()).clone()
     }
 

@@ -20,7 +20,7 @@ pub struct OptionError {
     pub cause: Cause,
 }
 
-/// What is wrong with an option or its file.
+/// What is wrong with an option or its file. Part of the driver's stable API: add no variant.
 #[derive(Clone, Debug)]
 pub enum Cause {
     /// The option is needed here and has no value.
@@ -52,22 +52,6 @@ pub enum Cause {
     Expired(i64),
     /// The certificate, or that of an issuer, begins at this time, in seconds since 1970.
     NotYetValid(i64),
-    /// Quorum peers accept the active certificate, but would reject its replacement.
-    Rejected {
-        /// The replacement's subject.
-        subject: String,
-        /// The error that a peer would log.
-        reason: String,
-    },
-    /// The active quorum certificate fails against this member's own trust store or CRLs.
-    ActiveRejected {
-        /// The certificate's subject.
-        subject: String,
-        /// The error that a peer would log.
-        reason: String,
-        /// False if the trust store never covered this member: it may list only the others.
-        is_conclusive: bool,
-    },
     /// A file of CRLs cannot be used; the text gives cause and remedy.
     RevocationList(&'static str),
     /// The private key does not belong to the certificate.
@@ -125,13 +109,6 @@ impl fmt::Display for OptionError {
                 "the certificate is not valid before {}; wait, or check the clocks",
                 Date(*start)
             ),
-            Cause::Rejected { subject, reason } | Cause::ActiveRejected { subject, reason, .. } => {
-                write!(
-                    f,
-                    "members with the same trust store would reject certificate {subject:?} with \
-                     this error: {reason}"
-                )
-            }
             Cause::RevocationList(text) => f.write_str(text),
             Cause::OtherKey => write!(
                 f,

@@ -3,6 +3,7 @@
 use crate::context::Reload;
 use crate::error::{Cause, OptionError};
 use crate::options::StoreFile;
+use crate::problem::Problem;
 use oxkeeper_keystore::{Contents, KeyEntry, StoreError, StoreType};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -41,7 +42,7 @@ pub(crate) struct WatchedFiles<T> {
     stamps: Vec<Option<FileStamp>>,
     pub value: T,
     /// Why the current content of the files is not in use.
-    pub problem: Option<OptionError>,
+    pub problem: Option<Problem>,
 }
 
 impl<T> WatchedFiles<T> {
@@ -59,14 +60,14 @@ impl<T> WatchedFiles<T> {
     ///
     /// Files that could not be used are read again even if they have not changed, since the cause
     /// may lie elsewhere: in the clock, in a lack of descriptors, or in another file.
-    pub fn refresh(&mut self, read: impl FnOnce(&T) -> Result<T, OptionError>) -> Reload {
+    pub fn refresh<E: Into<Problem>>(&mut self, read: impl FnOnce(&T) -> Result<T, E>) -> Reload {
         let stamps: Vec<_> = self.files.iter().map(|path| FileStamp::of(path)).collect();
         let has_changed = stamps != self.stamps;
         if !has_changed && self.problem.is_none() {
             return Reload::Unchanged;
         }
         self.stamps = stamps;
-        match read(&self.value) {
+        match read(&self.value).map_err(E::into) {
             Ok(value) => {
                 (self.value, self.problem) = (value, None);
                 Reload::Done

@@ -5,9 +5,9 @@
 //! CRLs and options.
 
 use crate::context::Side;
-use crate::error::Cause;
 use crate::hostnames::matches_any;
-use crate::options::{ClientAuth, Family, Options};
+use crate::options::{ClientAuth, Family, Options, StoreFile};
+use crate::problem::{Problem, RejectedCertificate};
 use crate::refusal::Refusal;
 use crate::role::Role;
 use crate::session::SessionError;
@@ -63,17 +63,14 @@ impl SelfCheck<'_> {
         active: &Chains,
         new: &Chains,
         own_hosts: &[Vec<String>],
-    ) -> Result<(), Cause> {
+    ) -> Result<(), Rejection> {
         // Either nothing works that could be kept, or the peers have other trust stores.
         if active.iter().all(Vec::is_empty) || self.verify(active).is_err() {
             return Ok(());
         }
 
-        let result = self.verify(new).and_then(|()| self.verify_hosts(active, new, own_hosts));
-        result.map_err(|Rejection { subject, error }| Cause::Rejected {
-            subject,
-            reason: error.to_string(),
-        })
+        self.verify(new)?;
+        self.verify_hosts(active, new, own_hosts)
     }
 
     /// Fails if a new certificate lacks a host that the active one has, and peers verify it.
@@ -115,9 +112,22 @@ impl SelfCheck<'_> {
 }
 
 impl Rejection {
+    pub fn describe(self, key_store: &StoreFile) -> RejectedCertificate {
+        RejectedCertificate {
+            option: key_store.option.clone(),
+            file: key_store.path.clone(),
+            subject: self.subject,
+            reason: self.error.to_string(),
+        }
+    }
+
     /// Describes the rejection of an active chain. Returns `None` for invalid dates, which have
     /// their own health check.
-    pub fn into_active_cause(self, expects_self_trust: bool) -> Option<Cause> {
+    pub fn into_active_problem(
+        self,
+        key_store: &StoreFile,
+        expects_self_trust: bool,
+    ) -> Option<Problem> {
         let has_trusted_issuer = match &self.error {
             SessionError::Protocol(Error::InvalidCertificate(error)) => match error {
                 CertificateError::ExpiredContext { .. }
@@ -134,9 +144,8 @@ impl Rejection {
             _ => false,
         };
 
-        Some(Cause::ActiveRejected {
-            subject: self.subject,
-            reason: self.error.to_string(),
+        Some(Problem::ActiveRejected {
+            certificate: self.describe(key_store),
             is_conclusive: expects_self_trust || has_trusted_issuer,
         })
     }

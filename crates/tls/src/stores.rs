@@ -7,6 +7,7 @@ use crate::error::{Cause, OptionError};
 use crate::files::WatchedFiles;
 use crate::key_selection::{KeyIndices, Keys};
 use crate::options::{ClientAuth, Family, Options, StoreFile};
+use crate::problem::Problem;
 use crate::revocation::Revocations;
 use crate::role::Role;
 use crate::self_check::{Chains, SelfCheck};
@@ -97,7 +98,7 @@ impl Stores {
     }
 
     /// Verifies the active certificates. Returns their problems, and those of unusable files.
-    pub fn check(&mut self, options: &Options, now: i64) -> Vec<OptionError> {
+    pub fn check(&mut self, options: &Options, now: i64) -> Vec<Problem> {
         let validators = self.validators();
         let check = SelfCheck { options, side: self.side, validators: &validators, now };
 
@@ -126,7 +127,7 @@ impl Stores {
         active: &Chains,
         own_hosts: &[Vec<String>],
         now: i64,
-    ) -> Result<(), OptionError> {
+    ) -> Result<(), Problem> {
         let validators = self.validators();
         let check = SelfCheck { options, side: self.side, validators: &validators, now };
 
@@ -137,7 +138,7 @@ impl Stores {
             let new = keys.value.chains(*side, now);
             check
                 .verify_replacement(&replaced, &new, own_hosts)
-                .map_err(|cause| file.error(cause))?;
+                .map_err(|rejection| Problem::Rejected(rejection.describe(file)))?;
         }
         Ok(())
     }
@@ -212,20 +213,19 @@ impl KeyStore {
             if active.validity_error(side, now).is_none()
                 && let Some(error) = new.validity_error(side, now)
             {
-                return Err(error);
+                return Err(Problem::Unusable(error));
             }
 
             check
                 .verify_replacement(&active.chains(side, now), &new.chains(side, now), own_hosts)
-                .map_err(|cause| self.file.error(cause))?;
+                .map_err(|rejection| Problem::Rejected(rejection.describe(&self.file)))?;
             Ok(new)
         })
     }
 
-    fn check_active(&self, check: &SelfCheck<'_>, expects_self_trust: bool) -> Option<OptionError> {
+    fn check_active(&self, check: &SelfCheck<'_>, expects_self_trust: bool) -> Option<Problem> {
         let result = check.verify(&self.keys.value.chains(self.side, check.now));
-        let cause = result.err()?.into_active_cause(expects_self_trust)?;
-        Some(self.file.error(cause))
+        result.err()?.into_active_problem(&self.file, expects_self_trust)
     }
 }
 

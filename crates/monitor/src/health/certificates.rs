@@ -4,7 +4,7 @@
 //! anything from hours to decades.
 
 use super::Severity;
-use oxkeeper_tls::{Cause, CredentialKind, Date, OptionError, ValidityPeriod};
+use oxkeeper_tls::{CredentialKind, Date, Problem, ValidityPeriod};
 
 const DAY: i64 = 86_400;
 
@@ -29,7 +29,7 @@ pub struct CertificateStatus {
     /// The dates of what is in use.
     pub lifetimes: Vec<ValidityPeriod>,
     /// Why files cannot be used at present, or why peers would reject the active certificate.
-    pub problems: Vec<OptionError>,
+    pub problems: Vec<Problem>,
 }
 
 /// A finding of the kind `certificate`.
@@ -125,36 +125,37 @@ fn check_validity(
     })
 }
 
-fn file_finding(problem: &OptionError) -> CertificateFinding {
-    if let Cause::ActiveRejected { subject, .. } = &problem.cause {
+fn file_finding(problem: &Problem) -> CertificateFinding {
+    if let Problem::ActiveRejected { certificate, .. } = problem {
         return CertificateFinding {
             severity: Severity::Warning,
-            subject: format!("{} {subject}", problem.option),
+            subject: format!("{} {}", certificate.option, certificate.subject),
             message: format!("the active quorum certificate fails verification ({problem})"),
             remedy: "correct the key store, trust store or CRLs before the next election; changed \
                      files are reloaded without a restart",
         };
     }
 
-    let (severity, remedy) = match problem.cause {
-        Cause::Rejected { .. } => (
+    let (severity, remedy) = match problem {
+        Problem::Rejected(_) => (
             Severity::Warning,
             "reissue the certificate, or add its CA to the trust stores of all members; the server \
              retries every few seconds. Do not restart it, because it would load the new file",
         ),
-        Cause::NotYetValid(_) => {
+        _ if problem.is_not_yet_valid() => {
             (Severity::Note, "it is loaded automatically when it becomes valid")
         }
         _ => (Severity::Warning, "fix the file; the server retries every few seconds"),
     };
     let message = format!("cannot reload a TLS file; still using its previous content ({problem})");
-    CertificateFinding { severity, subject: problem.option.clone(), message, remedy }
+    CertificateFinding { severity, subject: problem.option().to_owned(), message, remedy }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use Severity::{Critical, Note, Warning};
+    use oxkeeper_tls::{Cause, OptionError};
 
     /// 2026-12-23 16:15:00 UTC.
     const NOW: i64 = 1_798_042_500;
@@ -202,7 +203,7 @@ mod tests {
 
     #[test]
     fn each_certificate_finding_is_reported_once_with_its_date() {
-        let problem = |cause| OptionError { option: "ssl.x".to_owned(), file: None, cause };
+        let problem = |cause| OptionError { option: "ssl.x".to_owned(), file: None, cause }.into();
         let problems = vec![problem(Cause::NotYetValid(NOW + 8)), problem(Cause::OtherKey)];
         let one = CertificateStatus { problems, ..credentials(CredentialKind::Own, DAY, -60) };
         let other = CertificateStatus { purpose: "the AdminServer", ..one.clone() };

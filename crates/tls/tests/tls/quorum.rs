@@ -2,7 +2,7 @@
 
 use crate::common::issued::{Files, TestCertificate};
 use crate::common::{exchange, handshake};
-use oxkeeper_tls::{Cause, Context, Family, Options, PortMode, Reload, Side};
+use oxkeeper_tls::{Context, Family, Options, PortMode, Problem, Reload, Side};
 use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rcgen::SanType;
 
@@ -180,9 +180,9 @@ fn ca_rotation_completes_in_any_order() {
 fn failing_active_certificate_is_reported_and_can_be_replaced() {
     let ca = TestCertificate::ca("root", None);
     let other = TestCertificate::ca("other", None);
-    let is_conclusive = |context: &Context| match context.problems()[0].cause {
-        Cause::ActiveRejected { is_conclusive, .. } => is_conclusive,
-        ref cause => panic!("{cause:?}"),
+    let is_conclusive = |context: &Context| match context.problems()[0] {
+        Problem::ActiveRejected { is_conclusive, .. } => is_conclusive,
+        ref problem => panic!("{problem:?}"),
     };
 
     let files = files_of(&ca);
@@ -215,8 +215,11 @@ fn fault_that_lets_a_member_follow_but_not_lead_is_conclusive() {
         files.write("client-key", &store_for(&ca, ClientAuth));
         files.write(file, &content);
 
-        let cause = &member(&files, &[setting]).problems()[0].cause;
-        assert!(matches!(cause, Cause::ActiveRejected { is_conclusive: true, .. }), "{setting:?}");
+        let problem = &member(&files, &[setting]).problems()[0];
+        assert!(
+            matches!(problem, Problem::ActiveRejected { is_conclusive: true, .. }),
+            "{setting:?}"
+        );
     }
 }
 
@@ -247,7 +250,8 @@ fn each_role_uses_its_own_stores() {
     files.write("key", &store_for(&servers, ServerAuth));
     files.write("client-key", &store_for(&servers, ClientAuth));
     context.reload();
-    let faulty: Vec<_> = context.problems().into_iter().map(|problem| problem.option).collect();
+    let faulty: Vec<_> =
+        context.problems().iter().map(|problem| problem.option().to_owned()).collect();
     assert_eq!(faulty, ["ssl.quorum.client.keyStore.location"]);
     assert_eq!(presented(&context), "CN=new");
     assert_eq!(handshake(&context, &context), Ok(()));

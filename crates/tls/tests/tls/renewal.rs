@@ -3,7 +3,7 @@
 use crate::common;
 
 use crate::common::issued::{Files, LONG_VALIDITY, TestCertificate};
-use oxkeeper_tls::{Cause, Context, CredentialKind, Reload, Side};
+use oxkeeper_tls::{Cause, Context, CredentialKind, Problem, Reload, Side};
 
 /// 2026-12-23 16:15:00 UTC.
 const START: i64 = 1_798_042_500;
@@ -29,7 +29,9 @@ fn a_valid_certificate_stays_until_its_successor_is_valid() {
         files.write("key", &store("old", LONG_VALIDITY.start..START + 100));
         let context = Context::open_at(files.options(&[]).unwrap(), Side::Both, START).unwrap();
         files.write("key", &new);
-        let Reload::Failed(error) = context.reload_at(START) else { panic!("{taken_at}") };
+        let Reload::Failed(Problem::Unusable(error)) = context.reload_at(START) else {
+            panic!("{taken_at}")
+        };
         assert!(matches!(error.cause, Cause::NotYetValid(_) | Cause::Expired(_)), "{error}");
         assert!(error.to_string().contains(" 2026-12-23 16:"), "{error}");
         assert!(matches!(context.reload_at(START + taken_at - 1), Reload::Unchanged));
@@ -48,7 +50,9 @@ fn renewed_certificate_is_not_used_until_its_key_arrives() {
     files.write("secret", &old.key_pem());
     let context = files.open(Side::Both, &[("ssl.keyStore.keyLocation", "secret")]);
     files.write("key", &new.pem());
-    assert!(matches!(context.reload(), Reload::Failed(it) if matches!(it.cause, Cause::OtherKey)));
+    assert!(
+        matches!(context.reload(), Reload::Failed(Problem::Unusable(it)) if matches!(it.cause, Cause::OtherKey))
+    );
     assert_eq!(
         (presented(&context).as_str(), common::handshake(&context, &context)),
         ("CN=old", Ok(()))

@@ -1,0 +1,58 @@
+//! What can be wrong with the stores of an open context.
+
+use crate::error::{Cause, OptionError};
+use std::path::PathBuf;
+
+/// Why a file is not in use, or why peers would reject the active certificate.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Problem {
+    /// A file cannot be loaded.
+    #[error(transparent)]
+    Unusable(#[from] OptionError),
+    /// Quorum peers accept the active certificate, but would reject its replacement.
+    #[error(transparent)]
+    Rejected(RejectedCertificate),
+    /// The active quorum certificate fails against this member's own trust store or CRLs.
+    #[error("{certificate}")]
+    ActiveRejected {
+        /// The active certificate.
+        certificate: RejectedCertificate,
+        /// False if the trust store never covered this member: it may list only the others.
+        is_conclusive: bool,
+    },
+}
+
+/// A certificate of this member that peers would reject.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(
+    "{option}={}: members with the same trust store would reject certificate {subject:?} with this \
+     error: {reason}",
+    .file.display()
+)]
+pub struct RejectedCertificate {
+    /// The full name of the key store's option.
+    pub option: String,
+    /// The key store.
+    pub file: PathBuf,
+    /// The certificate's subject.
+    pub subject: String,
+    /// The error that a peer would log.
+    pub reason: String,
+}
+
+impl Problem {
+    /// Returns the full name of the option that it concerns.
+    pub fn option(&self) -> &str {
+        match self {
+            Self::Unusable(error) => &error.option,
+            Self::Rejected(certificate) | Self::ActiveRejected { certificate, .. } => {
+                &certificate.option
+            }
+        }
+    }
+
+    /// Whether a new certificate only waits for its validity period to begin.
+    pub fn is_not_yet_valid(&self) -> bool {
+        matches!(self, Self::Unusable(OptionError { cause: Cause::NotYetValid(_), .. }))
+    }
+}
