@@ -6,6 +6,7 @@ pub(crate) mod kerberos_watch;
 pub(crate) mod peer_tickets;
 mod registry;
 mod renewal;
+mod ticket_versions;
 
 pub(crate) use registry::SaslRegistry;
 

@@ -40,9 +40,14 @@ impl KerberosFixture {
     /// Starts a server without waiting. The library's replay cache could not be written, as on a
     /// full or read-only disk.
     fn spawn(&self, name: &str, options: Options) -> Server {
-        let module = self.kdc.module(SERVICE, "zookeeper.keytab");
-        let sections = ["Server", "QuorumServer", "QuorumLearner"];
-        let jaas = sections.map(|section| format!("{section} {{ {module} }};\n")).concat();
+        // A test may give a section its own keytab.
+        let section = |section: &str| {
+            let own = format!("{section}.keytab");
+            let keytab = if self.kdc.file(&own).exists() { &own } else { "zookeeper.keytab" };
+            format!("{section} {{ {} }};\n", self.kdc.module(SERVICE, keytab))
+        };
+        let jaas = ["Server", "QuorumServer", "QuorumLearner"].map(section).concat();
+
         // A test may give the servers a configuration that the CLI does not read.
         let krb5_conf =
             if self.kdc.file("server.conf").exists() { "server.conf" } else { "krb5.conf" };

@@ -8,7 +8,7 @@ use crate::library::{
     UNKNOWN_KEY_VERSION,
 };
 use crate::token::InitialToken;
-use crate::{KerberosError, replay, settings};
+use crate::{KerberosError, ServiceTicket, replay, settings};
 use oxkeeper_sasl::{GssContext, GssStep, KerberosLogin, Refusal};
 use std::ffi::CString;
 use std::ptr::null_mut;
@@ -225,14 +225,20 @@ impl Context {
         Self::new(credential, Side::Initiator { target, aliases })
     }
 
-    /// Puts the service ticket into the credential's cache. Returns the name that the KDC knows,
-    /// and the ticket's lifetime in seconds.
-    pub fn fetch_ticket(&mut self) -> Result<(Arc<Owned>, u32), Refusal> {
-        self.initiate(&[])?;
-        match &self.side {
-            Side::Initiator { target, .. } => Ok((target.clone(), self.lifetime_s)),
-            Side::Acceptor(_) => unreachable!("other modules create only initiator contexts"),
-        }
+    /// Puts the service ticket into the credential's cache.
+    pub fn fetch_ticket(mut self) -> Result<ServiceTicket, Refusal> {
+        let token = self.initiate(&[])?.token.unwrap_or_default();
+        let key_version = InitialToken::parse(&token).map_or(0, |token| token.key_version());
+
+        let Side::Initiator { target, .. } = &self.side else {
+            unreachable!("other modules create only initiator contexts")
+        };
+        Ok(ServiceTicket {
+            credential: self.credential.clone(),
+            target: target.clone(),
+            lifetime_s: self.lifetime_s,
+            key_version,
+        })
     }
 
     fn reset(&mut self) {

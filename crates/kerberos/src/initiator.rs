@@ -6,7 +6,7 @@ use crate::krb5::MemoryCache;
 use crate::library::{
     CallError, Handle, Library, Oid, PRINCIPAL_NAME_TYPE, SERVICE_NAME_TYPE, Store,
 };
-use crate::{GrantingTicket, KerberosError};
+use crate::{FetchError, GrantingTicket, KerberosError};
 use oxkeeper_sasl::{GssContext, KerberosLogin};
 use std::ffi::CString;
 use std::ptr::null_mut;
@@ -101,7 +101,7 @@ impl Initiator {
     /// that may.
     pub fn context_for(&self, service: ServiceName) -> Result<Box<dyn GssContext>, KerberosError> {
         // Acquired each time, so that the library renews the TGT before it expires.
-        let ticket = self.acquire(&self.cache, false)?;
+        let ticket = self.acquire(&self.cache, false).map_err(|error| error.cause)?;
         Ok(Box::new(service.context(ticket.credential)?))
     }
 
@@ -120,11 +120,11 @@ impl Initiator {
 
     /// Checks that there is a valid ticket, or that the keytab yields one. May wait for the KDC.
     pub fn check_ticket(&self) -> Result<(), KerberosError> {
-        self.acquire(&self.cache, true).map(drop)
+        self.acquire(&self.cache, true).map(drop).map_err(|error| error.cause)
     }
 
     /// Returns the TGT of `kinit`, or else asks the KDC for a new one and waits for it.
-    pub fn fetch_granting_ticket(&self) -> Result<GrantingTicket, KerberosError> {
+    pub fn fetch_granting_ticket(&self) -> Result<GrantingTicket, FetchError> {
         self.acquire(&Arc::new(MemoryCache::new(self.library)?), true)
     }
 
@@ -134,7 +134,7 @@ impl Initiator {
         &self,
         cache: &Arc<MemoryCache>,
         needs_ticket: bool,
-    ) -> Result<GrantingTicket, KerberosError> {
+    ) -> Result<GrantingTicket, FetchError> {
         let name = self
             .principal
             .as_deref()
@@ -156,15 +156,13 @@ impl Initiator {
         }
 
         let text = errors.iter().map(CallError::to_string).collect::<Vec<_>>().join("; ");
-        match errors.last() {
-            Some(CallError::KeyRejected(_)) => Err(KerberosError::KeyRejected(text)),
-            _ => Err(KerberosError::Library(text)),
-        }
+        let is_key_rejected = matches!(errors.last(), Some(CallError::KeyRejected(_)));
+        Err(FetchError { cause: KerberosError::Library(text), is_key_rejected })
     }
 
     /// Checks that credentials exist, even if they have expired.
     pub(crate) fn check_credentials(&self) -> Result<(), KerberosError> {
-        self.acquire(&self.cache, false).map(drop)
+        self.acquire(&self.cache, false).map(drop).map_err(|error| error.cause)
     }
 }
 

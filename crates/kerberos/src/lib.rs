@@ -29,7 +29,7 @@ pub use initiator::{Initiator, ServiceName};
 pub use profile::Profile;
 pub use replay::{export_replay_cache, import_replay_cache};
 pub use settings::Settings;
-pub use ticket::{GrantingTicket, ServiceTicket};
+pub use ticket::{FetchError, GrantingTicket, ServiceTicket};
 
 use library::Library;
 use oxkeeper_sasl::KerberosLogin;
@@ -40,7 +40,7 @@ use std::path::Path;
 #[derive(Clone, Copy)]
 pub struct Kerberos(&'static Library);
 
-/// Why Kerberos cannot be used.
+/// Why Kerberos cannot be used. Part of the driver's stable API: add no variant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KerberosError {
     /// The library is not there; the text is the system's.
@@ -51,8 +51,6 @@ pub enum KerberosError {
     Name(String),
     /// A call of the library has failed; the text has its message and a remedy.
     Library(String),
-    /// The KDC has rejected the key. Each such attempt counts towards an account lockout.
-    KeyRejected(String),
 }
 
 impl fmt::Display for KerberosError {
@@ -81,7 +79,7 @@ impl fmt::Display for KerberosError {
                 write!(f, "the login module has no {what}; add it to the JAAS file")
             }
             Self::Name(name) => write!(f, "invalid Kerberos principal or file name {name:?}"),
-            Self::Library(text) | Self::KeyRejected(text) => write!(f, "Kerberos: {text}"),
+            Self::Library(text) => write!(f, "Kerberos: {text}"),
         }
     }
 }

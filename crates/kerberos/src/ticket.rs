@@ -20,22 +20,35 @@ pub struct GrantingTicket {
 /// A ticket for one service.
 #[derive(Clone)]
 pub struct ServiceTicket {
-    credential: Arc<Credential>,
+    pub(crate) credential: Arc<Credential>,
     /// The name that the KDC knows.
-    target: Arc<Owned>,
+    pub(crate) target: Arc<Owned>,
     /// The remaining lifetime when it was fetched.
     pub lifetime_s: u32,
+    /// The version number (kvno) of the service's key, or 0 if the ticket has none.
+    pub key_version: u32,
+}
+
+/// Why a ticket could not be fetched.
+#[derive(Debug)]
+pub struct FetchError {
+    /// What has failed.
+    pub cause: KerberosError,
+    /// Whether the KDC has rejected the key. Each such attempt counts towards an account lockout.
+    pub is_key_rejected: bool,
+}
+
+impl From<KerberosError> for FetchError {
+    fn from(cause: KerberosError) -> Self {
+        Self { cause, is_key_rejected: false }
+    }
 }
 
 impl GrantingTicket {
     /// Asks the KDC for a new service ticket, and waits for it.
     pub fn fetch(&self, service: ServiceName) -> Result<ServiceTicket, KerberosError> {
-        let credential = Arc::new(self.copy()?);
-        let mut context = service.context(credential.clone())?;
-        let (target, lifetime_s) = context
-            .fetch_ticket()
-            .map_err(|refusal| KerberosError::Library(refusal.to_string()))?;
-        Ok(ServiceTicket { credential, target, lifetime_s })
+        let context = service.context(Arc::new(self.copy()?))?;
+        context.fetch_ticket().map_err(|refusal| KerberosError::Library(refusal.to_string()))
     }
 
     fn copy(&self) -> Result<Credential, KerberosError> {

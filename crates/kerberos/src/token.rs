@@ -36,6 +36,12 @@ impl<'a> InitialToken<'a> {
         Some(Self { bytes, key_version, fingerprint })
     }
 
+    /// Returns the ticket's key version number, or 0 if it has none.
+    pub fn key_version(&self) -> u32 {
+        let digits = &self.bytes[self.key_version.clone().unwrap_or_default()];
+        digits.iter().fold(0, |sum, &digit| sum << 8 | u32::from(digit))
+    }
+
     /// Returns a copy whose ticket has key version 0, for which the library takes the principal's
     /// newest key. The number is only a hint for finding the key, and no checksum covers it.
     pub fn without_key_version(&self) -> Option<Vec<u8>> {
@@ -99,6 +105,7 @@ mod tests {
     fn the_key_version_does_not_change_the_fingerprint() {
         let token = InitialToken::parse(TOKEN).unwrap();
         assert!(TOKEN.ends_with(&token.fingerprint.to_be_bytes()));
+        assert_eq!(token.key_version(), 2);
         let copy = token.without_key_version().unwrap();
         let changed: Vec<_> = TOKEN.iter().zip(&copy).filter(|(old, new)| old != new).collect();
         assert_eq!(changed, [(&2, &0)]);

@@ -27,6 +27,14 @@ pub struct QuorumSasl {
     initiator: Option<Initiator>,
 }
 
+/// One authentication to another server.
+pub struct Attempt {
+    /// Makes and checks the packets.
+    pub exchange: QuorumInitiator,
+    /// Of the Kerberos ticket in use.
+    key_version: Option<u32>,
+}
+
 /// How this server authenticates elsewhere.
 enum Initiator {
     Digest {
@@ -156,7 +164,8 @@ impl QuorumSasl {
     ///
     /// # Errors
     /// Kerberos has no credentials for this server.
-    pub fn dial(&self, host: &str) -> Result<Option<QuorumInitiator>, KerberosError> {
+    pub fn dial(&self, host: &str) -> Result<Option<Attempt>, KerberosError> {
+        let mut key_version = None;
         let initiator: Box<dyn oxkeeper_sasl::Initiator> = match &self.initiator {
             None => return Ok(None),
             Some(Initiator::Digest { user, password }) => Box::new(DigestInitiator::new(
@@ -167,10 +176,19 @@ impl QuorumSasl {
                 oxkeeper_tls::random(),
             )),
             Some(Initiator::Kerberos { tickets, .. }) => {
-                Box::new(GssInitiator::new(tickets.context(host)?))
+                let ticket = tickets.ticket(host)?;
+                key_version = Some(ticket.key_version);
+                Box::new(GssInitiator::new(ticket.context()))
             }
         };
-        Ok(Some(QuorumInitiator::new(initiator)))
+        Ok(Some(Attempt { exchange: QuorumInitiator::new(initiator), key_version }))
+    }
+
+    /// Records a failed attempt, so that the next one uses another ticket.
+    pub fn on_rejected(&self, host: &str, attempt: &Attempt) {
+        if let Some((tickets, key_version)) = self.tickets().zip(attempt.key_version) {
+            tickets.on_rejected(host, key_version);
+        }
     }
 }
 

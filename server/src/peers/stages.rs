@@ -256,16 +256,16 @@ impl Handshake {
         host: &str,
         mut unsent: Vec<u8>,
     ) -> Result<(), String> {
-        let exchange =
-            sasl.map_or(Ok(None), |sasl| sasl.dial(host).map_err(|error| error.to_string()));
-        self.is_auth_refused = exchange.is_err();
-        let Some(mut exchange) = exchange? else { return self.send(&mut unsent) };
+        let Some(sasl) = sasl else { return self.send(&mut unsent) };
+        let attempt = sasl.dial(host).map_err(|error| error.to_string());
+        self.is_auth_refused = attempt.is_err();
+        let Some(mut attempt) = attempt? else { return self.send(&mut unsent) };
+
         loop {
-            let progress = exchange.receive(&mut self.received, &mut unsent);
+            let progress = attempt.exchange.receive(&mut self.received, &mut unsent);
             self.is_auth_refused = progress.is_err();
-            if let Some(tickets) = sasl.and_then(QuorumSasl::tickets).filter(|_| progress.is_err())
-            {
-                tickets.on_rejected(host);
+            if self.is_auth_refused {
+                sasl.on_rejected(host, &attempt);
             }
             let progress = progress.map_err(|error| error.to_string())?;
             self.send(&mut unsent)?;

@@ -159,11 +159,11 @@ fn watch_files() {
         }
 
         for (index, acceptor) in acceptors().iter().enumerate() {
-            match acceptor.check_keytab() {
-                Ok(version) => {
-                    let previous = keytab_versions.insert(index, version);
-                    has_changed |= previous.is_some_and(|previous| previous != version);
-                }
+            // A repair counts as a change, also if the keytab has been unusable since the start.
+            let checked = acceptor.check_keytab();
+            let previous = keytab_versions.insert(index, checked.clone().ok());
+            match checked {
+                Ok(version) => has_changed |= previous.is_some_and(|it| it != Some(version)),
                 // Several JAAS sections usually share one keytab.
                 Err(_) if problems.iter().any(|it| it.subject == acceptor.keytab()) => {}
                 Err(error) => {

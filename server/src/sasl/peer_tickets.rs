@@ -3,12 +3,13 @@
 //! One thread schedules the renewals. Each fetch runs on its own thread, without a lock, because a
 //! hung KDC delays every request.
 
-use super::renewal::Renewal;
+use super::renewal::{Held, Renewal};
+use super::ticket_versions::TicketVersions;
 use crate::system::clock::now_ms;
 use crate::system::locks::unpoisoned;
+use log::info;
 use oxkeeper_kerberos::{GrantingTicket, Initiator, KerberosError, ServiceName, ServiceTicket};
 use oxkeeper_monitor::health::KerberosProblem;
-use oxkeeper_sasl::GssContext;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -67,7 +68,13 @@ pub struct PeerTickets {
 struct Renewals {
     granting: Renewal<GrantingTicket>,
     /// By [`ServicePrincipal::instance`]. Only members have an entry.
-    peers: BTreeMap<String, Renewal<ServiceTicket>>,
+    peers: BTreeMap<String, Peer>,
+}
+
+#[derive(Default)]
+struct Peer {
+    renewal: Renewal<()>,
+    tickets: TicketVersions<ServiceTicket>,
 }
 
 impl PeerTickets {
@@ -103,24 +110,27 @@ impl PeerTickets {
         });
     }
 
-    /// Returns a context for the member on a host. Waits for the KDC only without a valid ticket.
-    pub fn context(&self, host: &str) -> Result<Box<dyn GssContext>, KerberosError> {
+    /// Returns a ticket for the member on a host. Waits for the KDC only without a valid one.
+    pub fn ticket(&self, host: &str) -> Result<ServiceTicket, KerberosError> {
         let instance = self.target.instance(host);
-        let held = self.lock().peers.get(&instance).and_then(|it| it.ticket(now_ms()).cloned());
-        if let Some(ticket) = held {
-            return Ok(ticket.context());
+        if let Some(peer) = self.lock().peers.get(&instance)
+            && let Some(ticket) = peer.tickets.choose(host, now_ms())
+        {
+            return Ok(ticket.clone());
         }
 
         let held = self.lock().granting.ticket(now_ms()).cloned();
-        let granting = held.map_or_else(|| self.initiator.fetch_granting_ticket(), Ok)?;
-        Ok(granting.fetch(self.target.name(&instance))?.context())
+        let granting = held.map_or_else(|| self.initiator.fetch_granting_ticket(), Ok);
+        granting.map_err(|error| error.cause)?.fetch(self.target.name(&instance))
     }
 
-    /// Replaces the ticket that the member on this host has rejected: its key may have changed.
-    pub fn on_rejected(&self, host: &str) {
+    /// Handles a ticket that the member on this host has rejected. Its key may be older or newer,
+    /// so this both switches to another held ticket and fetches a new one.
+    pub fn on_rejected(&self, host: &str, key_version: u32) {
         self.update(|renewals| {
-            if let Some(renewal) = renewals.peers.get_mut(&self.target.instance(host)) {
-                renewal.request();
+            if let Some(peer) = renewals.peers.get_mut(&self.target.instance(host)) {
+                peer.tickets.on_rejected(host, key_version);
+                peer.renewal.request();
             }
         });
     }
@@ -147,8 +157,8 @@ impl PeerTickets {
             return vec![KerberosProblem::ticket("krbtgt", cause)];
         }
 
-        let problems = renewals.peers.iter().filter_map(|(instance, renewal)| {
-            let cause = renewal.problem(now_ms)?;
+        let problems = renewals.peers.iter().filter_map(|(instance, peer)| {
+            let cause = peer.renewal.problem(now_ms)?;
             Some(KerberosProblem::ticket(&format!("{}/{instance}", self.target.service), cause))
         });
         problems.collect()
@@ -163,7 +173,8 @@ impl PeerTickets {
         }
 
         let Some(granting) = renewals.granting.ticket(now_ms).cloned() else { return };
-        for (instance, renewal) in renewals.peers.iter_mut().filter(|(_, it)| it.is_due(now_ms)) {
+        let due = renewals.peers.iter_mut().filter(|(_, peer)| peer.renewal.is_due(now_ms));
+        for (instance, Peer { renewal, .. }) in due {
             let tickets = self.clone();
             let granting = granting.clone();
             let instance = instance.clone();
@@ -177,8 +188,8 @@ impl PeerTickets {
         self.update(|renewals| {
             // A service ticket expires with the TGT that was used to fetch it.
             if fetched.is_ok() {
-                for renewal in renewals.peers.values_mut() {
-                    renewal.request();
+                for peer in renewals.peers.values_mut() {
+                    peer.renewal.request();
                 }
             }
             renewals.granting.finish(fetched, started_ms, now_ms());
@@ -187,15 +198,25 @@ impl PeerTickets {
 
     fn fetch_peer(&self, granting: &GrantingTicket, instance: &str, started_ms: u64) {
         let fetched = granting.fetch(self.target.name(instance));
-        let fetched = fetched.map(|it| (it.clone(), it.lifetime_s));
         self.update(|renewals| {
             // The KDC may no longer accept the TGT.
             if fetched.is_err() {
                 renewals.granting.request_if_older(RELOGIN_INTERVAL_MS, now_ms());
             }
-            if let Some(renewal) = renewals.peers.get_mut(instance) {
-                renewal.finish(fetched, started_ms, now_ms());
+
+            let Some(peer) = renewals.peers.get_mut(instance) else { return };
+            if let Ok(ticket) = &fetched {
+                if !peer.tickets.contains(ticket.key_version) {
+                    info!(
+                        "Obtained a Kerberos ticket for {}/{instance} with key version {}",
+                        self.target.service, ticket.key_version
+                    );
+                }
+                let held = Held::new(ticket.clone(), ticket.lifetime_s, started_ms, now_ms());
+                peer.tickets.insert(ticket.key_version, held, now_ms());
             }
+            let outcome = fetched.map(|ticket| ((), ticket.lifetime_s)).map_err(Into::into);
+            peer.renewal.finish(outcome, started_ms, now_ms());
         });
     }
 
@@ -216,14 +237,14 @@ fn spawn_fetch<T>(renewal: &mut Renewal<T>, now_ms: u64, fetch: impl FnOnce() + 
     renewal.start(now_ms);
     if let Err(error) = Builder::new().name("TicketFetch".to_owned()).spawn(fetch) {
         let error = KerberosError::Library(format!("cannot start a thread: {error}"));
-        renewal.finish(Err(error), now_ms, now_ms);
+        renewal.finish(Err(error.into()), now_ms, now_ms);
     }
 }
 
 /// Returns an error's text for a message that already mentions Kerberos.
 pub(super) fn cause(error: KerberosError) -> String {
     match error {
-        KerberosError::Library(text) | KerberosError::KeyRejected(text) => text,
+        KerberosError::Library(text) => text,
         other => other.to_string(),
     }
 }

@@ -2,7 +2,7 @@
 //! I/O.
 
 use super::peer_tickets::cause;
-use oxkeeper_kerberos::KerberosError;
+use oxkeeper_kerberos::FetchError;
 
 /// A ticket is replaced at least this often, to find keys that have changed in the KDC.
 const MAX_AGE_MS: u64 = 300_000;
@@ -24,7 +24,7 @@ const MAX_RUNNING: u32 = 4;
 const EXPIRY_MARGIN_MS: u64 = 1_000;
 
 /// A ticket and its lifetime in seconds, or why there is none.
-pub type Fetched<T> = Result<(T, u32), KerberosError>;
+pub type Fetched<T> = Result<(T, u32), FetchError>;
 
 pub struct Renewal<T> {
     held: Option<Held<T>>,
@@ -39,10 +39,22 @@ pub struct Renewal<T> {
     error: Option<String>,
 }
 
-struct Held<T> {
+/// A ticket and its times.
+pub struct Held<T> {
     ticket: T,
-    requested_ms: u64,
+    pub requested_ms: u64,
     expires_ms: u64,
+}
+
+impl<T> Held<T> {
+    pub fn new(ticket: T, lifetime_s: u32, requested_ms: u64, now_ms: u64) -> Self {
+        Self { ticket, requested_ms, expires_ms: now_ms + u64::from(lifetime_s) * 1_000 }
+    }
+
+    /// Returns the ticket unless it has expired.
+    pub fn ticket(&self, now_ms: u64) -> Option<&T> {
+        (now_ms + EXPIRY_MARGIN_MS < self.expires_ms).then_some(&self.ticket)
+    }
 }
 
 impl<T> Default for Renewal<T> {
@@ -63,8 +75,7 @@ impl<T> Default for Renewal<T> {
 impl<T> Renewal<T> {
     /// Returns the ticket unless it has expired.
     pub fn ticket(&self, now_ms: u64) -> Option<&T> {
-        let held = self.held.as_ref()?;
-        (now_ms + EXPIRY_MARGIN_MS < held.expires_ms).then_some(&held.ticket)
+        self.held.as_ref()?.ticket(now_ms)
     }
 
     /// Asks for a replacement as soon as the rate limit allows.
@@ -102,8 +113,7 @@ impl<T> Renewal<T> {
         match fetched {
             Ok((ticket, lifetime_s)) => {
                 let lifetime_ms = u64::from(lifetime_s) * 1_000;
-                let expires_ms = now_ms + lifetime_ms;
-                self.held = Some(Held { ticket, requested_ms: started_ms, expires_ms });
+                self.held = Some(Held::new(ticket, lifetime_s, started_ms, now_ms));
                 // Early enough that several requests can each wait for a hung KDC.
                 self.due_ms = now_ms + (lifetime_ms / 3).clamp(MIN_INTERVAL_MS, MAX_AGE_MS);
                 self.backoff_ms = MIN_INTERVAL_MS;
@@ -111,15 +121,14 @@ impl<T> Renewal<T> {
                 self.error = None;
             }
             Err(error) => {
-                let delay_ms = match error {
-                    KerberosError::KeyRejected(_) => {
-                        self.backoff_ms.clamp(MIN_REJECTED_BACKOFF_MS, MAX_REJECTED_BACKOFF_MS)
-                    }
-                    _ => self.backoff_ms.min(MAX_BACKOFF_MS),
+                let delay_ms = if error.is_key_rejected {
+                    self.backoff_ms.clamp(MIN_REJECTED_BACKOFF_MS, MAX_REJECTED_BACKOFF_MS)
+                } else {
+                    self.backoff_ms.min(MAX_BACKOFF_MS)
                 };
                 self.due_ms = now_ms + delay_ms;
                 self.backoff_ms = delay_ms * 2;
-                self.error = Some(cause(error));
+                self.error = Some(cause(error.cause));
             }
         }
     }
@@ -134,6 +143,11 @@ impl<T> Renewal<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_kerberos::KerberosError;
+
+    fn failure(is_key_rejected: bool) -> Fetched<&'static str> {
+        Err(FetchError { cause: KerberosError::Library("refused".to_owned()), is_key_rejected })
+    }
 
     fn holding(lifetime_s: u32) -> Renewal<&'static str> {
         let mut renewal = Renewal::default();
@@ -150,13 +164,31 @@ mod tests {
             if renewal.is_due(now_ms) {
                 attempts_s.push(now_ms / 1_000);
                 renewal.start(now_ms);
-                renewal.finish(Err(KerberosError::Library("refused".to_owned())), now_ms, now_ms);
+                renewal.finish(failure(false), now_ms, now_ms);
             }
             assert_eq!(renewal.ticket(now_ms), Some(&"old"));
             assert_eq!(renewal.problem(now_ms), (now_ms >= 35_000).then_some("refused"));
         }
         assert_eq!(attempts_s, [30, 31, 33, 37, 45, 53]);
         assert_eq!(renewal.ticket(90_000), None);
+    }
+
+    #[test]
+    fn new_keytab_ends_the_backoff_after_a_rejected_key() {
+        let mut renewal = holding(36_000);
+        renewal.start(1_000);
+        renewal.finish(failure(true), 1_000, 1_000);
+        assert!(!renewal.is_due(300_000));
+
+        // The keytab changes during the next attempt, which still has the old key.
+        renewal.start(301_000);
+        renewal.request();
+        renewal.finish(failure(true), 301_000, 301_000);
+        assert!(renewal.is_due(302_000));
+
+        renewal.start(302_000);
+        renewal.finish(failure(false), 302_000, 302_000);
+        assert!(renewal.is_due(310_000));
     }
 
     #[test]

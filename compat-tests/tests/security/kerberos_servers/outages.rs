@@ -142,6 +142,29 @@ fn outdated_key_does_not_lock_the_account() {
 }
 
 #[test]
+fn failover_succeeds_before_the_new_key_is_installed() {
+    let fixture = KerberosFixture::new();
+    let learner_keytab = fixture.kdc.file("QuorumLearner.keytab");
+    fs::copy(fixture.kdc.file("zookeeper.keytab"), &learner_keytab).unwrap();
+    let mut servers = fixture.ensemble(3);
+    let wait_for_tickets = |key_version: u32| {
+        for server in &servers {
+            server.wait_for_log(&format!("ticket for {SERVICE} with key version {key_version}"));
+        }
+    };
+    wait_for_tickets(2);
+
+    // Each new learner keytab starts a renewal, but the members accept only the first key.
+    for key_version in [3, 4] {
+        fixture.kdc.add_principal(SERVICE, "new.keytab");
+        fs::rename(fixture.kdc.file("new.keytab"), &learner_keytab).unwrap();
+        wait_for_tickets(key_version);
+    }
+
+    fail_over(&mut servers);
+}
+
+#[test]
 fn rejected_ticket_is_replaced() {
     let fixture = KerberosFixture::new();
     let mut servers = fixture.ensemble(2);
