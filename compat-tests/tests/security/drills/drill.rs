@@ -17,6 +17,8 @@ use crate::drills::site::{MEMBERS, Site};
 /// How long health may take to report an action.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
+/// One per second, for longer than a failing ticket renewal takes to be reported.
+const CLEAN_POLLS: u32 = 6;
 const CLIENT_RETRY: Wait = Wait::DEFAULT.every(Duration::from_millis(500));
 
 /// Runs the drill of a seed. Returns the number of acknowledged writes, or a report of the failure.
@@ -83,8 +85,10 @@ impl Drill {
                 "server {} did not warn",
                 index + 1
             );
-            if action.must_refuse_reload() && killed != Some(index) {
-                self.check_reload_is_refused(index);
+            if let Some(cause) = action.reload_refusal()
+                && killed != Some(index)
+            {
+                self.check_reload_is_refused(index, cause);
             }
         }
 
@@ -94,6 +98,11 @@ impl Drill {
             self.site.members[index].server.spawn();
         }
         self.check_recovery();
+
+        for _ in 0..CLEAN_POLLS {
+            sleep(Duration::from_secs(1));
+            assert_eq!(self.site.check_health(), Ok(()), "warning after the repair");
+        }
     }
 
     /// Kills the leader and returns its index. The client must then write on each other member.
@@ -121,9 +130,10 @@ impl Drill {
         }
     }
 
-    fn check_reload_is_refused(&self, index: usize) {
+    fn check_reload_is_refused(&self, index: usize, cause: &str) {
         let outcome = try_reload(self.site.members[index].server.process_id());
         assert_eq!(outcome.code, Some(1), "reload of server {}: {outcome:?}", index + 1);
+        assert!(outcome.errors.contains(cause), "the refusal does not name {cause:?}: {outcome:?}");
     }
 
     /// Waits until all members serve without a warning, and checks that they have every write.

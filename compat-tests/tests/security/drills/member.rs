@@ -124,9 +124,16 @@ impl Member {
         Ok(findings)
     }
 
+    /// Whether one of these checks has a finding. Only `files-damaged` may be critical.
     pub fn reports(&self, checks: &[&str]) -> bool {
-        let warnings = self.warnings().unwrap_or_else(|error| panic!("no health report: {error}"));
-        warnings.iter().any(|warning| checks.iter().any(|check| warning["kind"] == *check))
+        let mut findings =
+            self.warnings().unwrap_or_else(|error| panic!("no health report: {error}"));
+        findings.retain(|finding| checks.iter().any(|check| finding["kind"] == *check));
+
+        for finding in findings.iter().filter(|finding| finding["kind"] != "files-damaged") {
+            assert_eq!(finding["severity"], "warning", "server {}: {finding}", self.id);
+        }
+        !findings.is_empty()
     }
 }
 

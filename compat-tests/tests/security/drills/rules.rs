@@ -1,6 +1,7 @@
 //! What the manual promises after each action.
 
-use crate::drills::plan::{Action, Directory, KeytabFault};
+use crate::drills::member::{KEY_STORE, KEYTAB};
+use crate::drills::plan::{Action, KeytabFault};
 
 impl Action {
     /// Whether it must cause no warning.
@@ -26,28 +27,31 @@ impl Action {
         match self {
             Self::RenewWrongly(_) | Self::BreakKrb5Conf(_) => true,
             Self::HangKdcs(_) | Self::HangKdcsPastExpiry(1) => true,
+            Self::BreakKeytab(KeytabFault::Outdated) => true,
             _ => self.is_correct(),
         }
     }
 
     /// Whether each affected member must report it even if a failover succeeds.
     pub fn must_be_reported(self) -> bool {
-        self.must_refuse_reload()
+        self.reload_refusal().is_some()
             || matches!(
                 self,
                 Self::RevokeActive
                     | Self::TrustOnlyOtherCa
-                    | Self::MakeReadOnly(Directory::Data)
+                    | Self::MakeReadOnly(_)
                     | Self::FailDataDisk
                     | Self::HangKdcsPastExpiry(2)
             )
     }
 
-    pub fn must_refuse_reload(self) -> bool {
+    /// If a reload must be refused, the cause that the refusal must name.
+    pub fn reload_refusal(self) -> Option<&'static str> {
         match self {
-            Self::RenewWrongly(_) | Self::BreakKrb5Conf(_) => true,
-            Self::BreakKeytab(fault) => fault != KeytabFault::Outdated,
-            _ => false,
+            Self::RenewWrongly(_) => Some(KEY_STORE),
+            Self::BreakKrb5Conf(_) => Some("the Kerberos configuration is unusable"),
+            Self::BreakKeytab(fault) if fault != KeytabFault::Outdated => Some(KEYTAB),
+            _ => None,
         }
     }
 }
