@@ -159,7 +159,7 @@ fn statically_linked_cyrus_sasl_and_openssl_are_used() {
 }
 
 #[test]
-fn fully_static_program_connects_or_is_told_how_to_link() {
+fn fully_static_program_connects_or_gets_the_linker_flags() {
     let secure = SecureServer::start(Subject::Oxkeeper, |options| options);
     let cases: [(Threading, &[&str], &[&str]); 3] = [
         (Threading::Multi, &[STATIC_OPENSSL], &["connected, connected"]),

@@ -2,7 +2,7 @@
 
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::RealDisk;
-use oxkeeper_store::format::log::{Survey, survey};
+use oxkeeper_store::format::log::{Inspection, inspect};
 use oxkeeper_store::txn_log::reader::LogFile;
 use std::io;
 use std::path::Path;
@@ -11,19 +11,19 @@ use std::time::Duration;
 /// Time for a concurrent `write` to finish before a file is read again.
 pub(crate) const REREAD_DELAY: Duration = Duration::from_millis(20);
 
-/// Surveys a log that a server may be writing, from the start or from the offset of a record. The
+/// Inspects a log that a server may be writing, from the start or from the offset of a record. The
 /// result shows only corruption that two reads have found at the same offset.
-pub(crate) fn survey_live_log(path: &Path, offset: Option<u64>) -> io::Result<Survey> {
+pub(crate) fn inspect_live_log(path: &Path, offset: Option<u64>) -> io::Result<Inspection> {
     let directory = path.parent().unwrap_or(path);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     confirm(|| {
         let log = LogFile::open_as(&RealDisk::shared(), directory, &name, Zxid::ZERO)?;
-        survey(&mut log.from(offset).bytes(), |_| Ok(()))
+        inspect(&mut log.from(offset).bytes(), |_| Ok(()))
     })
 }
 
 /// Reads more than twice only while each read races with another write.
-fn confirm(mut read: impl FnMut() -> io::Result<Survey>) -> io::Result<Survey> {
+fn confirm(mut read: impl FnMut() -> io::Result<Inspection>) -> io::Result<Inspection> {
     let mut suspected = None;
     loop {
         let found = read()?;
@@ -43,10 +43,10 @@ mod tests {
     #[test]
     fn corruption_counts_only_if_it_persists_at_one_offset() {
         for (offsets, is_corrupt) in [([100, 100], true), ([100, 200], false)] {
-            let mut reads = offsets.into_iter().map(|valid_end| Survey {
+            let mut reads = offsets.into_iter().map(|valid_end| Inspection {
                 valid_end,
                 has_corrupt_tail: true,
-                ..Survey::default()
+                ..Inspection::default()
             });
             let found = confirm(|| Ok(reads.next().unwrap_or_default())).unwrap();
             assert_eq!(found.has_corrupt_records(), is_corrupt);

@@ -8,7 +8,7 @@ mod time;
 pub use snapshot_file::SnapshotFile;
 
 use crate::access::{CopyDisk, Owner, Readers};
-use crate::corruption::survey_live_log;
+use crate::corruption::inspect_live_log;
 use crate::snapshot::{Snapshot, exact_from, load_from_disk, verify};
 use crate::{Calendar, Failure, OnProgress, earlier};
 use oxkeeper_proto::Zxid;
@@ -482,7 +482,7 @@ fn replay(
 
 /// Searches a log whose replay has stopped at `after` for later transactions.
 fn skipped_records(log: &Path, after: Zxid) -> Result<Option<SkippedRecords>, Failure> {
-    let found = survey_live_log(log, None).map_err(|error| Failure::of_file(log, &error))?;
+    let found = inspect_live_log(log, None).map_err(|error| Failure::of_file(log, &error))?;
     let Some(reason) = found.corruption() else { return Ok(None) };
     let Some(last) = found.last.filter(|last| *last > after) else { return Ok(None) };
 

@@ -1,7 +1,7 @@
 //! Prints, repairs and truncates transaction logs as Java's TxnLogToolkit does, and verifies them
 //! by stricter rules.
 
-use crate::corruption::survey_live_log;
+use crate::corruption::inspect_live_log;
 use crate::txn_text::line;
 use crate::{Calendar, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_proto::Zxid;
@@ -512,7 +512,7 @@ pub fn verify_strictly(path: &Path) -> Result<Verdict, Failure> {
         return Ok(verdict);
     }
 
-    let found = survey_live_log(path, None).map_err(|error| Failure::of_file(path, &error))?;
+    let found = inspect_live_log(path, None).map_err(|error| Failure::of_file(path, &error))?;
     if let (Some(reason), Some(last), Some(_)) = (found.corruption(), found.last, found.resumed) {
         verdict.problem = Some(format!("{reason}; valid records follow, up to zxid {last}"));
         verdict.note = None;

@@ -9,7 +9,7 @@ use crate::{Failure, OnProgress};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::RealDisk;
 use oxkeeper_store::disk::{Disk as _, FileRef, OpenMode};
-use oxkeeper_store::format::log::{FILE_HEADER, LogEnd, survey};
+use oxkeeper_store::format::log::{FILE_HEADER, LogEnd, inspect};
 use oxkeeper_store::txn_log::reader::LogWindow;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ pub(super) struct CopiedLog {
     /// Whether it is the rest of a corrupt log of the source, once that is known.
     pub is_salvaged: Option<bool>,
     /// The source's mtime when its end was last searched for corruption.
-    pub surveyed: Option<SystemTime>,
+    pub inspected: Option<SystemTime>,
     /// Set to the source's mtime if the log is complete, since there is a later one.
     pub finished: Option<SystemTime>,
     needs_header: bool,
@@ -50,7 +50,7 @@ impl CopiedLog {
         let state = size_and_mtime(path);
         let mut bytes = LogWindow::of(RealDisk.open(path, OpenMode::Read)?)?;
         let mut last_record = FILE_HEADER.len() as u64;
-        let found = survey(&mut bytes, |record| {
+        let found = inspect(&mut bytes, |record| {
             last_record = record.offset as u64;
             Ok(())
         })?;

@@ -2,7 +2,7 @@
 
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::{FileRef, read_full};
-use oxkeeper_store::format::log::{FILE_HEADER, scan, survey, write_record};
+use oxkeeper_store::format::log::{FILE_HEADER, inspect, scan, write_record};
 use oxkeeper_store::format::log_bytes::LogBytes as _;
 use oxkeeper_store::txn_log::reader::LogWindow;
 use std::io;
@@ -26,7 +26,7 @@ impl Difference {
         let mut common = None;
         let mut encoded = Vec::new();
 
-        survey(&mut LogWindow::of(copy)?, |record| {
+        inspect(&mut LogWindow::of(copy)?, |record| {
             encoded.clear();
             write_record(&mut encoded, record.payload);
             let offset = record.offset;

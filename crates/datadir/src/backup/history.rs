@@ -1,13 +1,13 @@
 //! Detects that the server has abandoned the history in the backup, and sets that history aside.
 
 use super::difference::{Difference, equal};
-use super::logs::survey_source;
+use super::logs::inspect_source;
 use super::source::gaps;
 use super::{Backup, Pass, size_and_mtime};
 use crate::{Failure, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::OpenMode;
-use oxkeeper_store::format::log::{Survey, follows};
+use oxkeeper_store::format::log::{Inspection, follows};
 use oxkeeper_store::names;
 use std::io;
 
@@ -111,7 +111,7 @@ impl Backup {
         let copied_log = self.logs.get_mut(&zxid).expect("a log of the target");
 
         if copied_log.is_salvaged.is_none() {
-            let origin = survey_source(&self.source.logs().join(names::log_name(*origin)), None)?;
+            let origin = inspect_source(&self.source.logs().join(names::log_name(*origin)), None)?;
             let is_salvaged =
                 origin.is_some_and(|it| it.resumed.is_some() && it.last >= Some(zxid));
             copied_log.is_salvaged = Some(is_salvaged);
@@ -150,7 +150,7 @@ impl Backup {
             || !equal(&source, &target, from, copied_log.end).map_err(read)?
         {
             // No server empties a log.
-            let Some(found) = survey_source(&path, None)?.filter(|it| it.data_end > 0) else {
+            let Some(found) = inspect_source(&path, None)?.filter(|it| it.data_end > 0) else {
                 return Ok(CommonPrefix::Purged);
             };
             if let Some(difference) = Difference::find(source, target).map_err(read)? {
@@ -172,7 +172,12 @@ impl Backup {
 
     /// Decides whether the server has abandoned the records that its log lacks. Otherwise the log
     /// is corrupt, and the backup has the only good copy.
-    fn is_fork(&self, difference: &Difference, source: &Survey, next_log: Option<Zxid>) -> bool {
+    fn is_fork(
+        &self,
+        difference: &Difference,
+        source: &Inspection,
+        next_log: Option<Zxid>,
+    ) -> bool {
         if difference.is_rewritten || difference.offset < source.valid_end {
             return true;
         }

@@ -2,11 +2,11 @@
 
 use super::copied_log::CopiedLog;
 use super::{Backup, Pass};
-use crate::corruption::survey_live_log;
+use crate::corruption::inspect_live_log;
 use crate::{Failure, OnProgress};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::read_full;
-use oxkeeper_store::format::log::{FILE_HEADER, Survey, follows};
+use oxkeeper_store::format::log::{FILE_HEADER, Inspection, follows};
 use oxkeeper_store::names;
 use std::path::Path;
 use std::{fs, io};
@@ -24,9 +24,12 @@ pub(super) fn reaches(snapshot: Zxid, first: Zxid) -> bool {
     snapshot >= first || follows(snapshot, first)
 }
 
-/// Surveys a log of the source. `None` if the server has just purged it.
-pub(super) fn survey_source(path: &Path, offset: Option<u64>) -> Result<Option<Survey>, Failure> {
-    match survey_live_log(path, offset) {
+/// Inspects a log of the source. `None` if the server has just purged it.
+pub(super) fn inspect_source(
+    path: &Path,
+    offset: Option<u64>,
+) -> Result<Option<Inspection>, Failure> {
+    match inspect_live_log(path, offset) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         found => found.map(Some).map_err(|error| Failure::of_file(path, &error)),
     }
@@ -118,7 +121,7 @@ impl Backup {
             let mut magic = [0; 4];
             read_full(&*source, &mut magic, 0).map_err(read)?;
             let is_unwritten = magic != FILE_HEADER[..4]
-                && survey_source(&path, None)?.is_none_or(|found| !found.has_corrupt_header);
+                && inspect_source(&path, None)?.is_none_or(|found| !found.has_corrupt_header);
             if is_unwritten {
                 return Ok(());
             }
@@ -141,12 +144,13 @@ impl Backup {
         let is_advancing = appended.is_clean
             && appended.transactions > 0
             && !self.corrupt_logs.contains_key(&zxid);
-        if next_log.is_none() && copied_log.surveyed.is_some_and(|it| it == changed || is_advancing)
+        if next_log.is_none()
+            && copied_log.inspected.is_some_and(|it| it == changed || is_advancing)
         {
             return Ok(());
         }
-        let Some(found) = survey_source(&path, Some(copied_log.end))? else { return Ok(()) };
-        copied_log.surveyed = Some(changed);
+        let Some(found) = inspect_source(&path, Some(copied_log.end))? else { return Ok(()) };
+        copied_log.inspected = Some(changed);
         let is_finished = next_log.is_some() && found.valid_end as u64 == copied_log.end;
         copied_log.finished = is_finished.then_some(changed);
 
@@ -177,7 +181,7 @@ impl Backup {
     }
 
     /// Records which transactions corruption keeps out of the backup. `found` begins behind the copy.
-    fn record_corruption(&mut self, zxid: Zxid, next_log: Option<Zxid>, found: &Survey) {
+    fn record_corruption(&mut self, zxid: Zxid, next_log: Option<Zxid>, found: &Inspection) {
         // After a crash, ZooKeeper leaves an invalid tail behind and continues in a new log.
         let first_missing = self.logs[&zxid].last_zxid.map_or(zxid, Zxid::next);
         if !found.has_corrupt_records() || next_log == Some(first_missing) {

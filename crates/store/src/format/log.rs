@@ -10,10 +10,10 @@
 //! digest. These are pure functions of bytes. Whether corruption is harmless also depends on the
 //! neighbouring files, which [`crate::recovery`] reads.
 
-mod survey;
+mod inspect;
 
 pub use super::log_bytes::FILE_HEADER;
-pub use survey::{Survey, survey};
+pub use inspect::{Inspection, inspect};
 
 use super::log_bytes::{LogBytes, MAX_UNVERIFIED_BYTES, WINDOW_BYTES};
 use oxkeeper_proto::zxid::Zxid;

@@ -215,7 +215,7 @@ impl OpenLog {
     }
 
     /// Makes its records and its name durable. A failure is final: see [`SyncError`].
-    fn fsync(
+    fn make_durable(
         &mut self,
         disk: &DiskRef,
         directory: &Path,
@@ -600,7 +600,7 @@ impl TxnLog {
         // A file that the record names must survive a power cut, also without `forceSync`.
         let must_sync = self.options.force_sync || current.is_to_be_recorded;
         if must_sync && current.durable_position < current.position {
-            current.fsync(&self.disk, &self.directory, &self.failed)?;
+            current.make_durable(&self.disk, &self.directory, &self.failed)?;
             // The record comes before the first acknowledgement, so that a start after any crash
             // knows that there are logs. Later files are not recorded: that would make each roll
             // wait for the disk of the snapshots.
@@ -651,7 +651,7 @@ impl TxnLog {
     fn fsync_before_roll(&mut self) -> Result<(), SyncError> {
         let Some(current) = &mut self.current else { return Ok(()) };
         if current.fsynced_position < current.position {
-            current.fsync(&self.disk, &self.directory, &self.failed)?;
+            current.make_durable(&self.disk, &self.directory, &self.failed)?;
         }
         if !self.options.force_sync {
             self.durable_end.advance(current.prefix(self.last));

@@ -10,9 +10,9 @@ use super::{
 use oxkeeper_proto::Zxid;
 use std::io;
 
-/// The result of [`survey`].
+/// The result of [`inspect`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Survey {
+pub struct Inspection {
     /// The end of the valid records before the first invalid one.
     pub valid_end: usize,
     /// The end of the last byte that is not zero.
@@ -27,7 +27,7 @@ pub struct Survey {
     pub has_corrupt_tail: bool,
 }
 
-impl Survey {
+impl Inspection {
     /// Returns whether any record is corrupt.
     pub fn has_corrupt_records(&self) -> bool {
         self.resumed.is_some() || self.has_corrupt_tail
@@ -43,14 +43,15 @@ impl Survey {
 }
 
 /// Shows each valid record from [`LogBytes::begin`] on. Holds one record at a time.
-pub fn survey(
+pub fn inspect(
     bytes: &mut impl LogBytes,
     mut visit: impl FnMut(&Record<'_>) -> io::Result<()>,
-) -> io::Result<Survey> {
+) -> io::Result<Inspection> {
     let data_end = data_end(bytes)?;
     let has_corrupt_header = data_end > FILE_HEADER.len() && bytes.get(0..4)? != &FILE_HEADER[..4];
     let mut offset = bytes.begin();
-    let mut found = Survey { valid_end: offset, data_end, has_corrupt_header, ..Survey::default() };
+    let mut found =
+        Inspection { valid_end: offset, data_end, has_corrupt_header, ..Inspection::default() };
 
     let mut previous_end = offset;
     while offset < data_end {
