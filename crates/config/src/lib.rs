@@ -57,8 +57,8 @@ pub use secrets::{is_secret, mask_key, mask_value};
 
 use crate::four_letter::Whitelist;
 use oxkeeper_net::AddressOrder;
-use oxkeeper_replica::limits::multi_read::MultiReadLimits;
 use oxkeeper_replica::limits::rates::Rule;
+use oxkeeper_replica::multi_read_limits::MultiReadLimits;
 use rustix::fs::Access;
 
 /// Exit code for errors without a code of their own (Java's `UNEXPECTED_ERROR`).

@@ -3,7 +3,7 @@
 //! commit order.
 
 use crate::frame::SharedPart;
-use crate::limits::multi_read::MultiReadLimits;
+use crate::multi_read_limits::MultiReadLimits;
 use crate::request::ConnId;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{AclList, EventType, OpCode, SessionId};

@@ -26,6 +26,7 @@ pub mod inbox;
 pub mod java_address;
 pub mod limits;
 pub mod meter;
+pub mod multi_read_limits;
 mod overlay;
 pub mod prepare;
 pub mod read;

@@ -2,7 +2,6 @@
 //! byte budgets for requests in progress. All fronts share them, and each front enforces them on
 //! its connections. [`Budget`] is the budget for replies, and [`rates`] the rate limits.
 
-pub mod multi_read;
 pub mod rates;
 
 use crate::flow::Budget;

@@ -9,8 +9,8 @@ pub use clickhouse::{ReadPart, decode_multi_read};
 
 use crate::frame::{self, MIN_SHARED_BYTES, SharedPart};
 use crate::inbox::FrontShared;
-use crate::limits::multi_read::MultiReadLimits;
 use crate::meter::Meter;
+use crate::multi_read_limits::MultiReadLimits;
 use crate::request::Identities;
 use oxkeeper_auth::{Identity, PermissionCache, Schemes, user_name};
 use oxkeeper_proto::acl::{is_open, to_records};

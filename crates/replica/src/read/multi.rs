@@ -3,7 +3,7 @@
 use super::{
     ExceededLimit, MULTI_READ_LIMIT_BYTES, ReadContext, ReadError, end_multi, shared_part_bytes,
 };
-use crate::limits::multi_read::counted_bytes;
+use crate::multi_read_limits::counted_bytes;
 use crate::request::{MultiRequest, ReadRequest, read_multi};
 use oxkeeper_auth::PermissionCache;
 use oxkeeper_proto::records::{ErrorResponse, MultiHeader};
