@@ -143,22 +143,23 @@ impl Context {
     pub fn lifetimes(&self) -> Vec<ValidityPeriod> {
         let current = self.current();
         let mut found = Vec::new();
+
+        // The two roles usually share their stores. Within one role, equal periods are those of
+        // CRLs with different scopes.
+        let mut add = |mut periods: Vec<ValidityPeriod>| {
+            periods.retain(|period| !found.contains(period));
+            found.extend(periods);
+        };
+
         for (leaf, issuers) in current.own.iter().filter_map(|chain| chain.split_first()) {
-            found.push(ValidityPeriod::of(CredentialKind::Own, leaf));
-            found.extend(ValidityPeriod::latest_per_subject(CredentialKind::Issuer, issuers));
+            let mut periods = vec![ValidityPeriod::of(CredentialKind::Own, leaf)];
+            periods.extend(ValidityPeriod::latest_per_subject(CredentialKind::Issuer, issuers));
+            add(periods);
         }
         for validator in current.validators.iter().flatten() {
-            found.extend(validator.lifetimes(&current.own));
+            add(validator.lifetimes(&current.own));
         }
-
-        // The two roles usually share their stores.
-        let mut distinct = Vec::new();
-        for period in found {
-            if !distinct.contains(&period) {
-                distinct.push(period);
-            }
-        }
-        distinct
+        found
     }
 
     /// Why files could not be used at the last [`reload`](Self::reload), and why peers would reject
