@@ -4,47 +4,41 @@
 //! reads, keeps the digest, and reads and writes the bodies of snapshots. [`watches::Watches`]
 //! belong to one server only. `replica` makes the transactions and checks permissions, and `store`
 //! has the files.
+//!
+//! The modules are grouped by subject:
+//!
+//! - `memory` and `tables`: allocators and collections.
+//! - `znode`: data, children, ACLs, owners and digests.
+//! - `tree`: lookups, quotas and scans.
+//! - `txn`: applying transactions.
+//! - [`snapshot`]: reading and writing the body of a snapshot.
+//! - [`watches`]: watches and their index.
 
 #![forbid(unsafe_code)]
 
-mod acls;
-mod apply;
-mod blocks;
-pub mod body_scanner;
-mod charset;
-mod children;
-mod contents;
-pub mod digest;
-mod free_slots;
-mod id_set;
-mod id_table;
-mod outliers;
-mod owned;
-mod owners;
-mod parent_cache;
-mod plan;
-pub mod quota;
-mod reports;
-pub mod shared;
-mod shrinking;
-mod slab;
-mod slots;
+mod memory;
 pub mod snapshot;
+mod tables;
 mod tree;
-mod view;
+mod txn;
 pub mod watches;
+mod znode;
 
-pub use apply::{Applied, Change, ChangeSink, DigestMismatch, NoopSink, OpResult, SubResult};
-pub use blocks::PrefaultRange;
-pub use charset::CHARSET_EXPLANATION;
-pub use digest::NodeDigest;
-pub use outliers::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, OutlierKind};
-pub use owned::ReapCursor;
-pub use owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};
-pub use parent_cache::ParentCache;
-pub use plan::{ChildKey, NodeId, Plan, PlannedOp, enable_plan_verification};
-pub use quota::{QuotaStatus, StatsTrack};
-pub use reports::EphemeralCursor;
-pub use shrinking::ShrinkCursor;
+pub use memory::blocks::PrefaultRange;
+pub use memory::shared;
+pub use snapshot::body_scanner;
+pub use snapshot::view::{SavedBytes, View};
+pub use tree::outliers::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, OutlierKind};
+pub use tree::owned::ReapCursor;
+pub use tree::parent_cache::ParentCache;
+pub use tree::quota;
+pub use tree::quota::{QuotaStatus, StatsTrack};
+pub use tree::reports::EphemeralCursor;
+pub use tree::shrinking::ShrinkCursor;
 pub use tree::{Node, Tree, TreeOptions};
-pub use view::{SavedBytes, View};
+pub use txn::apply::{Applied, Change, ChangeSink, DigestMismatch, NoopSink, OpResult, SubResult};
+pub use txn::charset::CHARSET_EXPLANATION;
+pub use txn::plan::{ChildKey, NodeId, Plan, PlannedOp, enable_plan_verification};
+pub use znode::digest;
+pub use znode::digest::NodeDigest;
+pub use znode::owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};

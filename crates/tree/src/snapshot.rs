@@ -21,17 +21,20 @@
 //!
 //! So a duplicate path may go unnoticed until the index is built.
 
-use crate::acls;
-use crate::blocks::PrefaultRange;
-use crate::charset;
-use crate::contents::{Contents, NO_ADDRESS, NewContent};
-use crate::digest::{self, NodeDigest};
-use crate::id_table::TableBuilder;
-use crate::outliers::{self, OutlierKind};
-use crate::owners::{NO_OWNER, OwnerKind};
-use crate::parent_cache;
-use crate::slots::NONE;
+pub mod body_scanner;
+pub(crate) mod view;
+
+use crate::memory::blocks::PrefaultRange;
+use crate::tables::id_table::TableBuilder;
+use crate::tree::outliers::{self, OutlierKind};
+use crate::tree::parent_cache;
 use crate::tree::{NewNode, ROOT, Tree, TreeOptions, utf16_length};
+use crate::txn::charset;
+use crate::znode::acls;
+use crate::znode::contents::{Contents, NO_ADDRESS, NewContent};
+use crate::znode::digest::{self, NodeDigest};
+use crate::znode::owners::{NO_OWNER, OwnerKind};
+use crate::znode::slots::NONE;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclEntry, AclList, Reader, Record as _, java_string};

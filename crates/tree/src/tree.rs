@@ -5,20 +5,25 @@
 //! The slot of a child is always greater than that of its parent. A scan of the slots therefore
 //! reaches parents first, as the snapshot needs it (`view`). Transactions are applied in `apply`.
 
-use crate::acls::{self, Acls};
-use crate::charset::CharsetEvidence;
-use crate::contents::{Content, ModifiedStat, NewContent};
-use crate::digest::{self, NodeDigest};
-use crate::id_table::{IdTable, Vacancy};
-use crate::outliers::{
-    self, CHILD_LIST_OVERHEAD_BYTES, LONG_REPLY_BYTES, OutlierKind, OutlierSlots,
-};
-use crate::owners::{OwnerKind, Owners};
-use crate::parent_cache::{self, ParentCache};
-use crate::plan::NodeId;
-use crate::quota::QuotaRoots;
-use crate::slots::{ExtraFields, NONE, Record, Slots};
-use crate::view::ActiveView;
+pub(crate) mod outliers;
+pub(crate) mod owned;
+pub(crate) mod parent_cache;
+pub mod quota;
+pub(crate) mod reports;
+pub(crate) mod shrinking;
+
+use self::outliers::{CHILD_LIST_OVERHEAD_BYTES, LONG_REPLY_BYTES, OutlierKind, OutlierSlots};
+use self::parent_cache::ParentCache;
+use self::quota::QuotaRoots;
+use crate::snapshot::view::ActiveView;
+use crate::tables::id_table::{IdTable, Vacancy};
+use crate::txn::charset::CharsetEvidence;
+use crate::txn::plan::NodeId;
+use crate::znode::acls::{self, Acls};
+use crate::znode::contents::{Content, ModifiedStat, NewContent};
+use crate::znode::digest::{self, NodeDigest};
+use crate::znode::owners::{OwnerKind, Owners};
+use crate::znode::slots::{ExtraFields, NONE, Record, Slots};
 use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::records::{Stat, StatPersisted};
 use oxkeeper_proto::{AclList, SessionId, Zxid, java_string};

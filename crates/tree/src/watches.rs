@@ -17,11 +17,11 @@ pub use reload::WatchKinds;
 pub use reports::{WatchSummary, path_visit_cost};
 
 use self::index::Kind;
-use crate::apply::Change;
-use crate::id_set::IdSet;
-use crate::id_table::IdTable;
-use crate::slab::Slab;
+use crate::memory::slab::Slab;
+use crate::tables::id_set::IdSet;
+use crate::tables::id_table::IdTable;
 use crate::tree::Tree;
+use crate::txn::apply::Change;
 use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::records::SetWatches2;
 use oxkeeper_proto::{AclList, EventType, Zxid};

@@ -3,7 +3,7 @@
 //! lock.
 
 use super::{Kind, Mode, Table, Watches};
-use crate::id_set::IdSet;
+use crate::tables::id_set::IdSet;
 
 /// Counts for `wchs`. As in Java they cover the data table only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

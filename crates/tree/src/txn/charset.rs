@@ -8,7 +8,7 @@
 //! with another charset. Two signs of such a gap hold in every charset: a znode's version skips a
 //! number, or the digests differ by more than the non-ASCII paths can contribute.
 
-use crate::digest::is_excluded;
+use crate::znode::digest::is_excluded;
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::Txn;
 

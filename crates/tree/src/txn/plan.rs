@@ -5,12 +5,12 @@
 //! [`FULL_APPLY_INTERVAL`] transactions take [`Tree::apply`], which repeats the lookups and
 //! computes the digest from the tree.
 
-use crate::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, TxnStamp};
-use crate::digest::NodeDigest;
-use crate::owners::{CONTAINER, OwnerKind, ttl_owner};
-use crate::parent_cache;
-use crate::slots::NONE;
 use crate::tree::Tree;
+use crate::tree::parent_cache;
+use crate::txn::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, TxnStamp};
+use crate::znode::digest::NodeDigest;
+use crate::znode::owners::{CONTAINER, OwnerKind, ttl_owner};
+use crate::znode::slots::NONE;
 use oxkeeper_proto::records::{Stat, TxnDigest, TxnHeader};
 use oxkeeper_proto::txn::{Creation, DIGEST_LENGTH, Effect, OpSummaries, OpSummary};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid};

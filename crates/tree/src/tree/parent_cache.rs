@@ -2,9 +2,9 @@
 //! lookup can start there and skip the earlier path components. Other lookups start at the nearest
 //! common ancestor.
 
-use crate::plan::NodeId;
-use crate::slots::NONE;
 use crate::tree::{Node, ROOT, Tree};
+use crate::txn::plan::NodeId;
+use crate::znode::slots::NONE;
 use oxkeeper_proto::path;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -4,16 +4,16 @@
 //! replayed after them. So a create may find its node, and a delete may find none. Both are handled
 //! as in Java.
 
-use crate::charset;
-use crate::contents::{ModifiedStat, NewContent};
-use crate::digest::NodeDigest;
-use crate::outliers::{self, OutlierKind};
-use crate::owners::{self, OwnerKind};
-use crate::parent_cache;
-use crate::plan::ChildKey;
-use crate::quota;
-use crate::slots::ExtraFields;
+use crate::tree::outliers::{self, OutlierKind};
+use crate::tree::parent_cache;
+use crate::tree::quota;
 use crate::tree::{NewNode, ROOT, Tree, stat_of, utf16_length};
+use crate::txn::charset;
+use crate::txn::plan::ChildKey;
+use crate::znode::contents::{ModifiedStat, NewContent};
+use crate::znode::digest::NodeDigest;
+use crate::znode::owners::{self, OwnerKind};
+use crate::znode::slots::ExtraFields;
 use oxkeeper_proto::records::{Acl, Stat, StatPersisted};
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, OpSummary, Txn};
 use oxkeeper_proto::{AclList, ErrorCode, OpCode, SessionId, Zxid, clickhouse, java_string, path};

@@ -2,7 +2,7 @@
 //!
 //! Nodes refer to an ACL by its place in the table.
 
-use crate::id_table::IdTable;
+use crate::tables::id_table::IdTable;
 use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::{AclEntry, AclList, acl};
 use std::hash::BuildHasher;

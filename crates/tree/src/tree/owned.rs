@@ -1,9 +1,9 @@
 //! Finds nodes by their owner: the ephemerals of a session, and the containers and TTL nodes that
 //! are due for deletion.
 
-use crate::owners::OwnerKind;
-use crate::slots::NONE;
 use crate::tree::Tree;
+use crate::znode::owners::OwnerKind;
+use crate::znode::slots::NONE;
 use oxkeeper_proto::java_string::is_ascii;
 use oxkeeper_proto::{SessionId, Write as _};
 

@@ -4,11 +4,11 @@
 //! parent's children. Fields that most nodes do not need (children, a changed ACL, a `pzxid` of its
 //! own) are in a second table.
 
-use crate::children::ChildNames;
-use crate::contents::{Content, Contents, ModifiedStat, NO_ADDRESS, NewContent};
-use crate::digest::NodeDigest;
-use crate::free_slots::FreeSlots;
-use crate::slab::{SEGMENT, Slab};
+use crate::memory::slab::{SEGMENT, Slab};
+use crate::tables::free_slots::FreeSlots;
+use crate::znode::children::ChildNames;
+use crate::znode::contents::{Content, Contents, ModifiedStat, NO_ADDRESS, NewContent};
+use crate::znode::digest::NodeDigest;
 
 /// Stands for "no slot", as the parent of the root.
 pub(crate) const NONE: u32 = u32::MAX;
@@ -25,7 +25,7 @@ pub(crate) struct Record {
     pub name: u32,
     /// Share in the digest of the tree; 0 without one.
     pub digest: NodeDigest,
-    /// Number of the ACL in [`crate::acls::Acls`].
+    /// Number of the ACL in [`crate::znode::acls::Acls`].
     pub acl: u32,
     /// Number of the [`ExtraFields`], or `NONE`.
     pub extra: u32,

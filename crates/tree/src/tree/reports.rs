@@ -1,9 +1,9 @@
 //! Tree scans for admin commands. Each is resumable, so that a long report holds the tree's lock
 //! only briefly at a time.
 
-use crate::owners::OwnerKind;
 use crate::tree::{Node, ROOT, Tree};
 use crate::watches::path_visit_cost;
+use crate::znode::owners::OwnerKind;
 use oxkeeper_proto::SessionId;
 
 /// How far a walk over all ephemeral nodes has come.

@@ -12,9 +12,9 @@
 //! A list of several chunks is encoded once for all replies that wait to be sent at the same time.
 //! Once it has been sorted it keeps its order, since a lock lists its contenders after each change.
 
-use crate::plan::NodeId;
-use crate::shared::{Shared, SharedCache};
+use crate::memory::shared::{Shared, SharedCache};
 use crate::tree::Tree;
+use crate::txn::plan::NodeId;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Write as _, java_string};
 use std::sync::{Mutex, MutexGuard};

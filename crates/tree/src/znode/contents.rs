@@ -10,11 +10,11 @@
 
 mod compaction;
 
-use crate::blocks::{Blocks, PrefaultRange};
-use crate::owners;
-use crate::shared::{Allocation, Shared};
-use crate::slab::Slab;
+use crate::memory::blocks::{Blocks, PrefaultRange};
+use crate::memory::shared::{Allocation, Shared};
+use crate::memory::slab::Slab;
 use crate::tree::Node;
+use crate::znode::owners;
 use bytes::BytesMut;
 use oxkeeper_proto::records::StatPersisted;
 

@@ -1,0 +1,5 @@
+//! Allocators and shared buffers, which know nothing of znodes.
+
+pub(crate) mod blocks;
+pub mod shared;
+pub(crate) mod slab;

@@ -1,0 +1,5 @@
+//! Applies transactions to the tree, and checks their digests.
+
+pub(crate) mod apply;
+pub(crate) mod charset;
+pub(crate) mod plan;
