@@ -632,7 +632,7 @@ mod tests {
             let last = open(&disk).last_zxid;
             let epochs = crate::load_durable_state(&open(&disk).store, Sid(1), false);
             let epochs = epochs.unwrap_or_else(|corrupt| {
-                panic!("stopped before operation {nth}, seed {seed}: {}", corrupt.reason)
+                panic!("stopped before operation {nth}, seed {seed}: {corrupt}")
             });
             if last == zxid {
                 assert!(outcome.is_err() && epochs.current == 3, "{epochs:?}");

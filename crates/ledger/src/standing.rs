@@ -2,8 +2,8 @@
 //! its files show data loss.
 
 use log::warn;
-use oxkeeper_proto::{EpochStarts, Standing};
-use oxkeeper_store::{Corrupt, StartupFindings, Store};
+use oxkeeper_proto::EpochStarts;
+use oxkeeper_store::{EpochError, Evidence, StartupFindings, Store};
 use oxkeeper_zab::{DurableState, Sid};
 
 /// Classifies the files of the member `me` (see [`oxkeeper_store::recovery::standing`]), tells the
@@ -20,7 +20,7 @@ pub fn load_durable_state(
     store: &Store,
     me: Sid,
     is_allowed_by_operator: bool,
-) -> Result<DurableState, Corrupt> {
+) -> Result<DurableState, EpochError> {
     let (found, logged) = (store.startup_findings(), store.log_summary());
     let epochs = store.epochs().load(
         StartupFindings { server: Some(me.0), is_allowed_by_operator, ..found },
@@ -28,19 +28,18 @@ pub fn load_durable_state(
         |zxid| store.mark_at(zxid),
     )?;
     store.data_directories().remember_state_files(true);
-    match epochs.standing {
-        Standing::Gap => warn!(
-            "{} This server cannot vote until it has synced with a leader. Check that the \
+    match epochs.evidence {
+        Some(evidence @ Evidence::Loss(_)) => warn!(
+            "{evidence} This server cannot vote until it has synced with a leader. Check that the \
              dataLogDir disk is mounted; if it is, wait for the other servers to form a quorum. \
              Only if they never can, because the data is permanently lost or all servers were \
              restored from an older copy: start the others first, then create the file \
-             `initialize` in dataLogDir (or dataDir, if that is not set) and restart this server.",
-            epochs.reason
+             `initialize` in dataLogDir (or dataDir, if that is not set) and restart this server."
         ),
-        Standing::New if !epochs.reason.is_empty() => {
-            warn!("{} This server joins the ensemble like a new member.", epochs.reason)
+        Some(evidence @ (Evidence::Foreign(_) | Evidence::AcceptedLoss(_))) => {
+            warn!("{evidence} This server joins the ensemble like a new member.")
         }
-        Standing::New | Standing::Whole => {}
+        None => {}
     }
 
     let mut durable = DurableState {

@@ -25,7 +25,8 @@ pub mod txn_log;
 
 pub use disk::write_back::Pace;
 pub use disk::{Directories, Disk, DiskFile, DiskRef, FileRef, RealDisk};
-pub use recovery::epochs::{EpochFiles, Epochs, mark_as_new_member};
+pub use recovery::epochs::{EpochError, EpochFiles, Epochs, mark_as_new_member};
+pub use recovery::evidence::Evidence;
 pub use recovery::standing::StartupFindings;
 pub use recovery::{Corrupt, LogHandoff, LogSummary, OpenError, OpenOptions};
 pub use store::{Opened, Store};

@@ -17,6 +17,7 @@
 
 pub(crate) mod background_copy;
 pub mod epochs;
+pub mod evidence;
 mod handoff;
 mod history;
 mod log_copy;

@@ -28,7 +28,7 @@ use oxkeeper_replica::front::Flow;
 use oxkeeper_replica::inbox::{Item, Service};
 use oxkeeper_replica::reload::State;
 use oxkeeper_replica::request::Now;
-use oxkeeper_store::{AppendError, DiskRef, LogOptions, OpenOptions, Store};
+use oxkeeper_store::{AppendError, DiskRef, EpochError, LogOptions, OpenOptions, Store};
 use oxkeeper_tree::{ReapCursor, ShrinkCursor, Tree};
 use oxkeeper_zab::{
     Config, ConfigStep, DiskStep, LinkId, PacketKind, Peer, PeerOptions, PeerStep, Role, Sid,
@@ -222,18 +222,12 @@ impl Member {
             handoff.and_then(State::applied).map(|at| ReplayTarget { at, may_have_tail: true }),
         )?;
         let start = |error: &dyn std::fmt::Display| ExitReason::Recovery(error.to_string());
-        let mut durable =
-            oxkeeper_ledger::load_durable_state(&store, sid, false).map_err(|corruption| {
-                match corruption.to_string() {
-                    // A start may have to write.
-                    reason
-                        if reason.contains("injected") || reason.contains("cannot be written") =>
-                    {
-                        ExitReason::Recovery(reason)
-                    }
-                    reason => ExitReason::Corrupt(reason),
-                }
-            })?;
+        let mut durable = oxkeeper_ledger::load_durable_state(&store, sid, false).map_err(
+            |error| match error {
+                EpochError::Io(_) => ExitReason::Recovery(error.to_string()),
+                EpochError::Invalid(_) => ExitReason::Corrupt(error.to_string()),
+            },
+        )?;
         if !recovery.digest_matches {
             durable.mark_diverged();
         }

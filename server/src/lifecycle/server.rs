@@ -588,7 +588,7 @@ fn open_peer(
     };
     let mut durable: DurableState =
         oxkeeper_ledger::load_durable_state(store, ensemble.my_id, config.storage.new_member_votes)
-            .map_err(unexpected)?;
+            .map_err(|error| Failure::unexpected(error.to_string()))?;
     if replayed.has_diverged && store.startup_findings().is_initialized {
         warn!(
             "Digest mismatch after recovery: voting with the data as it is, because the file \

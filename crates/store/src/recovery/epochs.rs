@@ -12,6 +12,7 @@ use crate::disk::atomic_file::{replace, write_atomically};
 use crate::disk::{DiskRef, is_no_space};
 use crate::format::epoch_record::{EpochRecord, parse_epoch};
 use crate::names::{self, ACCEPTED_EPOCH as ACCEPTED, CURRENT_EPOCH as CURRENT};
+use crate::recovery::evidence::Evidence;
 use crate::recovery::standing::{Classification, EpochNumbers, StartupFindings, classify};
 use crate::recovery::{Corrupt, LogSummary};
 use crate::txn_log::directory::LogDirectory;
@@ -35,14 +36,25 @@ pub struct Epochs {
     pub current: i64,
     /// Whether the history is complete, which decides what the member's vote is worth.
     pub standing: Standing,
-    /// The reason if `standing` is not [`Standing::Whole`], for the log; empty if there is none.
-    pub reason: String,
+    /// What is wrong with the files; `None` if they are complete, or simply new.
+    pub evidence: Option<Evidence>,
     /// Logs are missing that only a snapshot can make up for.
     pub has_hole: bool,
     /// The last transaction that is known to be committed.
     pub last_committed: Option<Milestone>,
     /// The first transaction of each epoch, as far as the record lists them.
     pub epoch_starts: EpochStarts,
+}
+
+/// Why a member's epochs were not loaded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EpochError {
+    /// A file cannot be read or written. A later start may succeed.
+    #[error("{0}")]
+    Io(Corrupt),
+    /// A file does not contain an epoch.
+    #[error("{0}")]
+    Invalid(Corrupt),
 }
 
 /// Looks for a hole in the committed history that zxids alone do not show. Any epoch may follow any
@@ -117,7 +129,7 @@ impl EpochFiles {
         mut found: StartupFindings,
         logged: &LogSummary,
         mark_at: impl FnOnce(Zxid) -> Mark,
-    ) -> Result<Epochs, Corrupt> {
+    ) -> Result<Epochs, EpochError> {
         let _changing = self.lock();
         let files = EpochNumbers { accepted: self.read(ACCEPTED)?, current: self.read(CURRENT)? };
         let mut record = self.read_record();
@@ -139,7 +151,7 @@ impl EpochFiles {
             }
         }
 
-        let Classification { standing, reason, accepted, current, last_committed } =
+        let Classification { standing, evidence, accepted, current, last_committed } =
             classify(files, record.as_ref(), &found);
         debug_assert!(
             files.accepted <= Some(accepted)
@@ -149,7 +161,7 @@ impl EpochFiles {
 
         // If the files do not match the record, its list of epochs may describe another history.
         let epoch_starts = match &record {
-            Some(record) if reason.is_empty() => record.epoch_starts.clone(),
+            Some(record) if evidence.is_none() => record.epoch_starts.clone(),
             _ => EpochStarts::default(),
         };
         // An announcement is left by a catch-up that did not finish. The record must still explain
@@ -178,13 +190,13 @@ impl EpochFiles {
         // the gap again until a leader has filled it (`gap-has-no-vote`).
         if standing != Standing::Gap {
             self.write_classification(files, &new, logged)
-                .map_err(|error| self.write_failed("The epoch files", &error))?;
+                .map_err(|error| EpochError::Io(self.write_failed("The epoch files", &error)))?;
         }
         Ok(Epochs {
             accepted,
             current,
             standing,
-            reason,
+            evidence,
             // The first log of a DIFF would replace the evidence of missing logs, and after a crash
             // in the middle the member would count as whole. A snapshot arrives as a whole.
             // A DIFF would also keep a tail that an unfinished snapshot was to replace.
@@ -389,7 +401,7 @@ impl EpochFiles {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn announced(&self) -> Result<Option<i64>, Corrupt> {
+    pub fn announced(&self) -> Result<Option<i64>, EpochError> {
         self.read(CURRENT_TEMPORARY)
     }
 
@@ -520,17 +532,19 @@ impl EpochFiles {
         }
     }
 
-    fn read(&self, name: &str) -> Result<Option<i64>, Corrupt> {
+    fn read(&self, name: &str) -> Result<Option<i64>, EpochError> {
         let bytes = match self.disk.read(&self.directory.join(name)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(self.corrupt(format!("Cannot read {name}: {error}"))),
+            Err(error) => {
+                return Err(EpochError::Io(self.corrupt(format!("Cannot read {name}: {error}"))));
+            }
         };
         match parse_epoch(&bytes) {
             Some(epoch) => Ok(Some(epoch)),
             // The file was half written at a power cut, and announces nothing.
             None if name == CURRENT_TEMPORARY => Ok(None),
-            None => Err(self.corrupt(format!("Invalid epoch in {name}"))),
+            None => Err(EpochError::Invalid(self.corrupt(format!("Invalid epoch in {name}")))),
         }
     }
 

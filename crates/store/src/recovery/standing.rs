@@ -10,6 +10,7 @@
 //! has the rules as a table.
 
 use crate::format::epoch_record::EpochRecord;
+use crate::recovery::evidence::{DataLoss, Evidence, ForeignData};
 use oxkeeper_proto::lineage::{Mark, Milestone, Standing};
 use oxkeeper_proto::zxid::Zxid;
 
@@ -55,8 +56,8 @@ pub struct EpochNumbers {
 pub struct Classification {
     /// Whether the history is complete, which decides what the member's vote is worth.
     pub standing: Standing,
-    /// The reason if it is not; empty for a directory that is simply new.
-    pub reason: String,
+    /// The reason if it is not; `None` for a directory that is simply new.
+    pub evidence: Option<Evidence>,
     /// The highest promised epoch.
     pub accepted: i64,
     /// The epoch of its history.
@@ -79,23 +80,31 @@ pub fn classify(
     // too high would elect a member that lacks committed transactions. If the files are not the
     // ones that this member left, `currentEpoch` proves nothing. The last transaction always proves
     // its own epoch.
-    let is_foreign = verdict.standing == Standing::New && !verdict.reason.is_empty();
-    let explained = if is_foreign { 0 } else { explained_epoch(files, record) };
+    let explained = match verdict.evidence {
+        Some(Evidence::Foreign(_) | Evidence::AcceptedLoss(_)) => 0,
+        Some(Evidence::Loss(_)) | None => explained_epoch(files, record),
+    };
     let current = explained.max(epoch_of_last);
 
     // `epoch-promised-once`: here the safe side is the higher number. Java's promises are only in
     // the epoch files, and either file may be corrupt, so every sign of an epoch counts.
     let accepted = promised.max(epoch_of_last).max(files.current.unwrap_or(0));
 
-    let Verdict { standing, reason, last_committed } = verdict;
-    Classification { standing, reason, accepted, current, last_committed }
+    let Verdict { standing, evidence, last_committed } = verdict;
+    Classification { standing, evidence, accepted, current, last_committed }
 }
 
 /// A [`Classification`] without the epochs.
 struct Verdict {
     standing: Standing,
-    reason: String,
+    evidence: Option<Evidence>,
     last_committed: Option<Milestone>,
+}
+
+impl Verdict {
+    fn from_evidence(evidence: Evidence, last_committed: Option<Milestone>) -> Self {
+        Self { standing: evidence.standing(), evidence: Some(evidence), last_committed }
+    }
 }
 
 /// Decides the standing; the first rule that fits counts. `promised` is the higher one of
@@ -114,18 +123,16 @@ fn classify_standing(
     if let Some(reason) = foreign_data_reason(files.accepted.unwrap_or(0), record, found) {
         let last_committed =
             last_committed.filter(|committed| found.mark_at_last_committed.is_same(committed.mark));
-        return Verdict { standing: Standing::New, reason, last_committed };
+        return Verdict::from_evidence(Evidence::Foreign(reason), last_committed);
     }
 
     // The member has lost transactions that it may have acknowledged. Its vote could elect a leader
     // that lacks them, too (`gap-has-no-vote`). Only the operator can accept the loss.
     if let Some(reason) = data_loss_reason(promised, last_committed, found) {
         if !found.is_initialized {
-            return Verdict { standing: Standing::Gap, reason, last_committed };
+            return Verdict::from_evidence(Evidence::Loss(reason), last_committed);
         }
-        let reason =
-            format!("{reason} Accepting the data as it is, because the file `initialize` exists.");
-        return Verdict { standing: Standing::New, reason, last_committed: None };
+        return Verdict::from_evidence(Evidence::AcceptedLoss(reason), None);
     }
 
     let is_new = match record {
@@ -135,20 +142,17 @@ fn classify_standing(
         None => files.accepted.is_none(),
     };
     if is_new {
-        return Verdict { standing: Standing::New, reason: String::new(), last_committed };
+        return Verdict { standing: Standing::New, evidence: None, last_committed };
     }
 
     // A member promises an epoch before it logs a transaction of it, so these logs were copied
     // here.
     if epoch_of_last > promised {
-        let reason = format!(
-            "The data appears to be copied from another server: its epoch {epoch_of_last:x} is \
-             higher than this server's accepted epoch."
-        );
-        return Verdict { standing: Standing::New, reason, last_committed };
+        let reason = ForeignData::UnacceptedEpoch(epoch_of_last);
+        return Verdict::from_evidence(Evidence::Foreign(reason), last_committed);
     }
 
-    Verdict { standing: Standing::Whole, reason: String::new(), last_committed }
+    Verdict { standing: Standing::Whole, evidence: None, last_committed }
 }
 
 /// Returns the number in `currentEpoch` if something explains it, and otherwise the record's.
@@ -169,30 +173,20 @@ fn foreign_data_reason(
     accepted: i64,
     record: Option<&EpochRecord>,
     found: &StartupFindings,
-) -> Option<String> {
+) -> Option<ForeignData> {
     let record = record?;
     if let (Some(before), Some(now)) = (record.server, found.server)
         && before != now
     {
-        return Some(format!(
-            "The data files were written by server {before}, but this is server {now}."
-        ));
+        return Some(ForeignData::OtherServer { before, now });
     }
     if let Some(committed) = record.last_committed
         && found.mark_at_last_committed.differs(committed.mark)
     {
-        return Some(format!(
-            "Transaction {} in the log differs from the one that this server committed.",
-            committed.zxid
-        ));
+        return Some(ForeignData::OtherTransaction(committed.zxid));
     }
     let promised = record.accepted;
-    (accepted < promised).then(|| {
-        format!(
-            "The data files are an older copy: acceptedEpoch is {accepted}, but this server had \
-             already accepted epoch {promised}."
-        )
-    })
+    (accepted < promised).then_some(ForeignData::OlderCopy { accepted, promised })
 }
 
 /// Returns the evidence that the directory once had more transactions than now, if there is any.
@@ -200,34 +194,28 @@ fn data_loss_reason(
     epoch: i64,
     last_committed: Option<Milestone>,
     found: &StartupFindings,
-) -> Option<String> {
+) -> Option<DataLoss> {
     if let Some(committed) = last_committed
         && committed.zxid > found.last
     {
-        return Some(format!(
-            "Committed transactions are missing: the data ends at zxid {}, but had reached {}.",
-            Zxid(found.last.0.max(0)),
-            committed.zxid
-        ));
+        return Some(DataLoss::EndsEarly {
+            last: found.last.max(Zxid::ZERO),
+            committed: committed.zxid,
+        });
     }
     if let Some(zxid) = found.missing_log {
-        return Some(format!("The transaction logs are missing from zxid {zxid} onwards."));
+        return Some(DataLoss::MissingLogs(zxid));
     }
     if let Some(zxid) = found.missing {
-        return Some(format!("The transaction log with zxid {zxid} is missing."));
+        return Some(DataLoss::Hole(zxid));
     }
     if let Some(zxid) = found.unfinished {
-        return Some(format!(
-            "The data ends at zxid {}, and the newer snapshot {zxid} is incomplete.",
-            found.last
-        ));
+        return Some(DataLoss::UnfinishedSnapshot { last: found.last, snapshot: zxid });
     }
     if found.is_empty && epoch >= 1 {
-        return Some(format!(
-            "Found no transaction log or snapshot, although this server had reached epoch {epoch}."
-        ));
+        return Some(DataLoss::Emptied(epoch));
     }
-    (found.last.0 < 0).then(|| "There is no database, and db.autocreate is false.".to_owned())
+    (found.last.0 < 0).then_some(DataLoss::NoDatabase)
 }
 
 #[cfg(test)]

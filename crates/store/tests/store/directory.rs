@@ -547,12 +547,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
         )
         .unwrap();
     let loaded = load(&other, 1);
-    assert_eq!(
-        (loaded.standing, loaded.last_committed),
-        (Standing::New, None),
-        "{}",
-        loaded.reason
-    );
+    assert_eq!((loaded.standing, loaded.last_committed), (Standing::New, None), "{loaded:?}");
     assert_eq!(load(&disk.fork(), 2).standing, Standing::New, "of another member");
     // Or they end too early.
     let shorter = disk.fork();
@@ -595,8 +590,7 @@ fn the_last_committed_transaction_is_known_until_a_restore() {
     assert_eq!(
         (loaded.standing, loaded.last_committed, loaded.accepted),
         (Standing::New, None, 1),
-        "{}",
-        loaded.reason
+        "{loaded:?}"
     );
     // `oxkeeper restore --member` says so before it puts files there.
     mark_as_new_member(&shared(&disk), Path::new(DIRECTORY)).unwrap();
