@@ -21,6 +21,7 @@ impl BumpAllocator {
         if bytes.len() > MAX_PIECE {
             return Bytes::copy_from_slice(bytes);
         }
+
         if self.block.capacity() < bytes.len() {
             self.block.reserve(BLOCK_BYTES);
         }
@@ -35,6 +36,7 @@ impl BumpAllocator {
         if length > MAX_PIECE {
             return [head, body].concat().into();
         }
+
         if self.block.capacity() < length {
             self.block.reserve(BLOCK_BYTES);
         }

@@ -107,10 +107,9 @@ impl Source {
 pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<SyncPlan> {
     // Find the mark that this history has at the learner's last zxid.
     let learner_mark = last_mark(learner);
-    let leader_mark = match (
-        shared.history.lookup(learner.last),
-        shared.history.epoch_starts().start_of_epoch(learner.last.epoch()),
-    ) {
+    let local_txn = shared.history.lookup(learner.last);
+    let epoch_start = shared.history.epoch_starts().start_of_epoch(learner.last.epoch());
+    let leader_mark = match (local_txn, epoch_start) {
         (Lookup::At(mark), _) if mark != Mark::UNKNOWN => mark,
         (_, EpochStart::At(begin)) if begin.zxid == learner.last => begin.mark,
         // A snapshot ends here, and only the log may tell what its last transaction was.
@@ -121,6 +120,7 @@ pub(crate) fn plan(shared: &Shared, learner: &Learner, through: Zxid) -> Option<
         }
         _ => Mark::UNKNOWN,
     };
+
     // `one-history`: the same zxid with another mark is another transaction. A DIFF would append
     // this leader's history to a different one.
     let is_other_history = leader_mark.differs(learner_mark) && !mutant!(HistoriesMixed);
@@ -143,6 +143,7 @@ pub(crate) fn adapt_plan_to_version(
     let Some(reader) = OldReader::of(learner, shared.options.compatible_with) else {
         return Ok(plan);
     };
+
     let after = match plan {
         Some(SyncPlan::Diff { after } | SyncPlan::Trunc { to: after }) => after,
         // The storage layer checks what it sends. Proposals follow from memory.
@@ -150,6 +151,7 @@ pub(crate) fn adapt_plan_to_version(
     };
     let newest_first = shared.history.cached_through(shared.history.last_logged()).rev();
     let mut missing = newest_first.take_while(|(zxid, _)| *zxid > after);
+
     // Types are not the only obstacle: an earlier transaction may exceed the learner's size limit.
     let keeps_failing = shared.failing_learners.persistent_failures(learner).is_some();
     match missing.find(|(_, payload)| !reader.version.can_read(payload)) {
@@ -174,6 +176,7 @@ pub fn plan_from_log(
     if !is_transaction(last) {
         return SyncPlan::Snap;
     }
+
     let mut before = None;
     for zxid in log {
         if zxid == last {
@@ -187,6 +190,7 @@ pub fn plan_from_log(
         }
         before = Some(zxid);
     }
+
     // The learner has a tail that the log lacks. If `before` is of the tail's epoch, the learner
     // has it, too, since that epoch's leader proposed in order. If it is of an earlier epoch, the
     // learner may never have logged it, and would be left with a hole.
@@ -215,12 +219,14 @@ fn plan_from_memory(
     if mutant!(EmptyGetsDiff) && last.counter() == 0 {
         return Some(SyncPlan::Diff { after: history.base() });
     }
+
     if !is_transaction(last) {
         return Some(SyncPlan::Snap);
     }
     if last < history.base() {
         return None;
     }
+
     // The learner ends with a proposal of this leader that is not committed yet. So it has all that
     // precedes it, whatever the epoch, and gets the proposal again after NEWLEADER.
     if last > through
@@ -232,6 +238,7 @@ fn plan_from_memory(
         }
         return Some(SyncPlan::Trunc { to: through });
     }
+
     let zxids = std::iter::once(history.base())
         .chain(history.cached_through(through).map(|(zxid, _)| *zxid));
     Some(plan_from_log(last, is_oxkeeper, zxids))
@@ -256,6 +263,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
     let Shared { history, outputs, counts, options, .. } = shared;
     let Learner { link, sid, last, is_oxkeeper, .. } = *learner;
     let reads_marks = learner.summary.is_some();
+
     let (kind, zxid, after) = match plan {
         Some(SyncPlan::Diff { after }) => (PacketKind::DIFF, through, after),
         Some(SyncPlan::Trunc { to }) => (PacketKind::TRUNC, to, to),
@@ -280,6 +288,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
             return outputs.push_back(Output::Peer(PeerStep::Synchronise { link, job }));
         }
     };
+
     // Worded as Java's log line, which tools search for.
     info!("Sending {kind} zxid={zxid}  for peer sid: {sid}");
     counts.diffs += 1;
@@ -291,6 +300,7 @@ pub(crate) fn begin(shared: &mut Shared, learner: &Learner, plan: Option<SyncPla
         packet.data = Some(encode_milestones(&[Milestone { zxid, mark }]));
     }
     outputs.push_back(Output::Peer(PeerStep::Send { link, packet }));
+
     // `only-committed-is-served`: each transaction goes out with its COMMIT, so the learner applies
     // it at UPTODATE. A proposal among them could be read there and still be lost in an election.
     let through = if mutant!(UncommittedServed) { history.last_logged() } else { through };
@@ -352,7 +362,8 @@ mod tests {
 
     #[test]
     fn the_sync_plan_comes_from_memory_if_the_cache_reaches_the_learner() {
-        let (mut history, mut outputs) = (History::new(z(1, 2), 3, 1000), VecDeque::new());
+        let mut history = History::new(z(1, 2), 3, 1000);
+        let mut outputs = VecDeque::new();
         for zxid in [z(1, 3), z(1, 4), z(2, 1), z(2, 2), z(4, 1), z(4, 2)] {
             history.append(zxid, Bytes::new(), &mut outputs);
         }

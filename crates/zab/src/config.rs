@@ -186,6 +186,7 @@ impl Config {
                 return Err(ConfigError::new(format!("Unrecognised parameter: {key}")));
             }
         }
+
         if groups.is_empty() && config.weights.is_empty() {
             return Ok(config);
         }
@@ -197,6 +198,7 @@ impl Config {
         if let Some(duplicate) = groups.values().flatten().find(|sid| !grouped.insert(**sid)) {
             return Err(ConfigError::new(format!("Server {duplicate} is in multiple groups")));
         }
+
         for (sid, member) in &self.members {
             if member.role == MemberRole::Participant {
                 if !grouped.contains(sid) {
@@ -210,6 +212,7 @@ impl Config {
                 "Server {sid} is in a group, but is not a participant and has no weight"
             )));
         }
+
         // Java keeps the groups in a table by server, so the text of each group is in the order of
         // that table.
         let written: Vec<i64> = groups.values().flatten().map(|sid| sid.0).collect();
@@ -225,6 +228,7 @@ impl Config {
                 )
             })
             .collect();
+
         let numbers = hash_map_order(self.groups.iter().map(|(number, _)| *number), |_| 0);
         self.groups.sort_by_key(|(number, _)| numbers.iter().position(|other| other == number));
         Ok(self)
@@ -238,6 +242,7 @@ impl Config {
         for sid in hash_map_order(self.members.keys().map(|sid| sid.0), by_key) {
             text.push_str(&format!("server.{sid}={}\n", self.members[&Sid(sid)]));
         }
+
         for (group, members) in &self.groups {
             let members: Vec<String> = members.iter().map(Sid::to_string).collect();
             text.push_str(&format!("group.{group}={}\n", members.join(":")));
@@ -248,6 +253,7 @@ impl Config {
                 text.push_str(&format!("weight.{sid}={}\n", self.weights[&Sid(sid)]));
             }
         }
+
         text.push_str(&format!("version={:x}", self.version));
         text
     }
@@ -295,9 +301,10 @@ impl Config {
         if !other.members.contains_key(&sid) {
             return AddressMatch::Absent;
         }
-        match self.has_same_address(sid, other).unwrap_or_else(|| self.shares_a_member(other)) {
-            true => AddressMatch::Here,
-            false => AddressMatch::Elsewhere,
+        if self.has_same_address(sid, other).unwrap_or_else(|| self.shares_a_member(other)) {
+            AddressMatch::Here
+        } else {
+            AddressMatch::Elsewhere
         }
     }
 
@@ -308,12 +315,13 @@ impl Config {
 
     /// Returns whether a server has a common address in both; `None` if one of them has a wildcard.
     fn has_same_address(&self, sid: Sid, other: &Config) -> Option<bool> {
-        let (ours, theirs) =
-            (&self.members.get(&sid)?.addresses, &other.members.get(&sid)?.addresses);
+        let ours = &self.members.get(&sid)?.addresses;
+        let theirs = &other.members.get(&sid)?.addresses;
         let ports = |address: &MemberAddress| (address.quorum_port, address.election_port);
         if !ours.iter().any(|our| theirs.iter().any(|their| ports(our) == ports(their))) {
             return Some(false);
         }
+
         let has_real_host = !ours.iter().chain(theirs).any(MemberAddress::is_wildcard);
         has_real_host.then(|| ours.iter().any(|address| theirs.contains(address)))
     }
@@ -335,6 +343,7 @@ impl Config {
                 .map(|line| &line.addresses)
                 .find(|addresses| !addresses.iter().all(MemberAddress::is_wildcard));
             let earlier = earlier.into_iter().flatten().filter(|address| !address.is_wildcard());
+
             for wildcard in &wildcards {
                 // Of several networks, the one with the same ports is meant. If there is none, the
                 // ports have changed.
@@ -350,6 +359,7 @@ impl Config {
                     }
                 }
             }
+
             if !real.is_empty() {
                 real.sort_by(|left, right| left.host.cmp(&right.host));
                 member.addresses = real;
@@ -392,6 +402,7 @@ impl Member {
                  host:port:port[:participant|:observer][;[address:]port], addresses joined by |"
             ))
         };
+
         let parts = split(value, ';');
         if parts.len() > 3 {
             return Err(format_error());
@@ -400,7 +411,9 @@ impl Member {
             None | Some(&"") => Ok(None),
             Some(text) => client(text).map(Some).ok_or_else(format_error),
         };
-        let (client, secure_client) = (client_at(1)?, client_at(2)?);
+        let client = client_at(1)?;
+        let secure_client = client_at(2)?;
+
         let mut addresses: Vec<MemberAddress> = Vec::new();
         let mut role = None;
         for address in split(parts[0], '|') {
@@ -410,6 +423,7 @@ impl Member {
                 [host, quorum, election, role] => (host, quorum, election, Some(role)),
                 _ => return Err(format_error()),
             };
+
             let port_of = |port: &str| {
                 let message =
                     || format!("server.{sid}: {port} is not a port; the address is {host}:{port}");
@@ -420,13 +434,15 @@ impl Member {
                     is_unchecked_exception: is_number,
                 })
             };
-            let (quorum_port, election_port) = (port_of(quorum_port)?, port_of(election_port)?);
+            let quorum_port = port_of(quorum_port)?;
+            let election_port = port_of(election_port)?;
             if quorum_port == election_port {
                 return Err(ConfigError::new(format!(
                     "server.{sid}: the quorum and the election port must be different, and both \
                      are {quorum_port}"
                 )));
             }
+
             if let Some(role_name) = role_name {
                 let role_name = match role_name.trim().to_ascii_lowercase().as_str() {
                     "participant" => MemberRole::Participant,
@@ -444,11 +460,13 @@ impl Member {
                 }
                 role = Some(role_name);
             }
+
             let address = MemberAddress { host: java_host(host), quorum_port, election_port };
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
         }
+
         addresses.sort_by(|left, right| left.host.cmp(&right.host));
         Ok(Self { addresses, role: role.unwrap_or(MemberRole::Participant), client, secure_client })
     }
@@ -467,6 +485,7 @@ impl fmt::Display for Member {
                 address.election_port
             )?;
         }
+
         formatter.write_str(match self.role {
             MemberRole::Participant => ":participant",
             MemberRole::Observer => ":observer",
@@ -490,6 +509,7 @@ fn property(line: &str) -> Result<Option<(&str, &str)>, ConfigError> {
     if line.contains('\\') {
         return Err(ConfigError::new(format!("backslashes are not supported: {line}")));
     }
+
     let end = line.find([' ', '\t', '\x0c', '=', ':']).unwrap_or(line.len());
     let value = line[end..].trim_start_matches(BLANK);
     let value = value.strip_prefix(['=', ':']).unwrap_or(value);
@@ -545,6 +565,7 @@ fn java_host(host: &str) -> String {
     if host.is_empty() {
         return "localhost".to_owned();
     }
+
     let (address, scope) = match host.split_once('%') {
         Some((address, scope)) => (address, format!("%{scope}")),
         None => (host, String::new()),
@@ -576,10 +597,12 @@ fn ipv4(text: &str) -> Option<Ipv4Addr> {
     if bytes.len() > 3 || !parts.iter().all(is_number) {
         return None;
     }
+
     let mut address: u32 = 0;
     for (index, byte) in bytes.iter().enumerate() {
         address |= u32::from(byte.parse::<u8>().ok()?) << (24 - 8 * index);
     }
+
     let rest: u64 = last.parse().ok()?;
     if rest >> (8 * (4 - bytes.len())) != 0 {
         return None;
@@ -599,6 +622,7 @@ fn hash_map_order(keys: impl Iterator<Item = i64>, put_order: impl Fn(&i64) -> u
     while keys.len() > buckets / 4 * 3 {
         buckets *= 2;
     }
+
     keys.sort_by_cached_key(|key| {
         let hash = (key ^ ((*key as u64) >> 32) as i64) as u32;
         ((hash ^ (hash >> 16)) as usize & (buckets - 1), put_order(key))
@@ -612,6 +636,7 @@ fn properties_bucket(key: &str, keys: usize) -> usize {
     while keys >= buckets / 4 * 3 {
         buckets *= 2;
     }
+
     let hash =
         key.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
     (hash ^ (hash >> 16)) as usize & 0x7fff_ffff & (buckets - 1)

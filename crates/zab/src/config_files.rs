@@ -48,21 +48,17 @@ impl DynamicConfigFiles {
         let active = active.version;
         let files =
             Self { me, active, last_seen: last_seen.map_or(active, |config| config.version) };
-        (
-            files,
-            last_seen.filter(|config| config.version <= active).map(|_| ConfigFileStep::RemoveNext),
-        )
+        let is_next_outdated = last_seen.is_some_and(|config| config.version <= active);
+        (files, is_next_outdated.then_some(ConfigFileStep::RemoveNext))
     }
 
     /// Records a proposed configuration. If it is the active one, an earlier proposal has failed.
     pub fn propose(&mut self, config: &Config) -> ConfigFileStep {
         self.last_seen = config.version;
-        match config.version <= self.active {
-            true => ConfigFileStep::RemoveNext,
-            false => ConfigFileStep::Replace {
-                suffix: Self::NEXT.to_owned(),
-                text: sorted(config, true),
-            },
+        if config.version <= self.active {
+            ConfigFileStep::RemoveNext
+        } else {
+            ConfigFileStep::Replace { suffix: Self::NEXT.to_owned(), text: sorted(config, true) }
         }
     }
 
@@ -112,10 +108,8 @@ mod tests {
     #[test]
     fn an_active_configuration_replaces_the_proposed_one() {
         let parse = |text: &str| Config::parse(text).unwrap();
-        let (first, second) = (
-            parse("server.1=a:1:2\nversion=0"),
-            parse("server.2=b:1:2\nserver.1=a:1:2;7\nversion=1f"),
-        );
+        let first = parse("server.1=a:1:2\nversion=0");
+        let second = parse("server.2=b:1:2\nserver.1=a:1:2;7\nversion=1f");
         let (mut files, at_once) = DynamicConfigFiles::new(Sid(1), &first, None);
         assert_eq!(at_once, None);
         let text = "server.1=a:1:2:participant;0.0.0.0:7\nserver.2=b:1:2:participant";

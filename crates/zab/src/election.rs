@@ -236,6 +236,7 @@ impl Election {
             followed: LeaderDetector::default(),
             outputs: VecDeque::new(),
         };
+
         election.set_config(config, None);
         election
     }
@@ -330,16 +331,19 @@ impl Election {
             self.followed.clear();
             self.original_vote = OriginalVote::default();
         }
+
         self.candidate = candidate;
         self.phase = Phase::Voting;
         self.round = self.round.wrapping_add(1);
         self.received.clear();
         self.decided_votes.clear();
         self.seen_voters.clear();
+
         self.unreachable.begin_election(now_ms);
         self.wait_ms = self.options.min_notification_ms;
         self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
-        (self.proposal, self.is_first_proposal) = (self.own_vote(), true);
+        self.proposal = self.own_vote();
+        self.is_first_proposal = true;
     }
 
     /// Ignores votes for the last elected leader, which lacks transactions committed here
@@ -360,6 +364,7 @@ impl Election {
             .copied()
             .unwrap_or_default()
             .max((vote.peer_epoch, vote.zxid));
+
         // A server without weight cannot lead, and its acknowledgements have committed nothing.
         let is_candidate = |sid: &Sid| *sid != vote.leader && self.may_lead(*sid);
         // A restored server understates its epoch, but may have the only copy of recent writes.
@@ -368,6 +373,7 @@ impl Election {
             let is_later = *offer > leaders || by_data(*offer) > by_data(leaders);
             is_later && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
         };
+
         VoterSummary {
             has_newer_voter: self.offers.iter().any(has_newer_voter),
             are_all_present: self
@@ -387,6 +393,7 @@ impl Election {
         if let Some((from, version)) = refused {
             return Some(Obstacle::OtherAddress { from, version });
         }
+
         let has_gap = |sid: Sid| self.seen_voters.get(&sid) == Some(&true);
         let votes = |sid: Sid| {
             sid == self.me || (self.seen_voters.get(&sid) == Some(&false) && is_connected(&sid))
@@ -429,12 +436,14 @@ impl Election {
         self.former_leader.take_if(|(leader, _)| {
             *leader == from && notification.state == Some(PeerState::Looking)
         });
+
         if let Some(Ok(config)) = notification.config.take()
             && config.version > self.config.version
             && !self.consider_config(from, config, &notification)
         {
             return;
         }
+
         self.take(from, notification);
         self.drain(now_ms);
         self.join_followed();
@@ -466,6 +475,7 @@ impl Election {
                 return is_led && notification.leader != self.me;
             }
         };
+
         if is_taken && !matches!(self.phase, Phase::Decided { .. }) {
             self.outputs.push_back(ElectionOutput::NewerConfig { from, config });
         }
@@ -494,19 +504,13 @@ impl Election {
             Phase::Voting if Some(now_ms) >= self.next_timer_ms() => {
                 // The answers repeat the votes that were ignored until now.
                 self.unreachable.advance(now_ms);
-                let urgent_ms = if self.is_urgent {
-                    URGENT_WAIT_MS.max(self.options.min_notification_ms)
-                } else {
-                    u64::MAX
-                };
-                self.wait_ms = self
-                    .wait_ms
-                    .saturating_mul(2)
-                    .min(self.options.max_notification_ms)
-                    .min(urgent_ms);
+
+                self.wait_ms = self.wait_ms.saturating_mul(2).min(self.max_wait_ms());
                 self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
+
                 self.notify_all();
                 self.drain(now_ms);
+
                 // The oracle's answer may have changed. The wait for better votes is over already.
                 if self.oracle() == Some(true)
                     && !self.candidate.has_gap
@@ -516,6 +520,16 @@ impl Election {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Returns the longest interval between two notifications to all voters.
+    fn max_wait_ms(&self) -> u64 {
+        let ElectionOptions { min_notification_ms, max_notification_ms, .. } = self.options;
+        if self.is_urgent {
+            URGENT_WAIT_MS.max(min_notification_ms).min(max_notification_ms)
+        } else {
+            max_notification_ms
         }
     }
 
@@ -569,9 +583,11 @@ impl Election {
             }
             return;
         }
+
         let Some(state) = notification.state else {
             return;
         };
+
         // Worded as Java's log line, which tools search for.
         info!(
             "Notification: my state:{}; n.sid:{from}, n.state:{state}, n.leader:{}, \
@@ -583,6 +599,7 @@ impl Election {
             notification.zxid,
             notification.version.max(0),
         );
+
         self.original_vote.record_notification(from, &notification);
         if let Some(restored) = &mut self.restored {
             restored.record_vote(from, &vote_of(&notification, 0));
@@ -593,6 +610,7 @@ impl Election {
             self.seen_voters.insert(from, notification.zxid == -1);
             self.record_offer(from, &notification);
         }
+
         match self.phase {
             Phase::Decided { vote, .. } => {
                 if is_looking && from != self.me {
@@ -668,6 +686,7 @@ impl Election {
                 }
                 self.phase = Phase::Voting;
             }
+
             self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
             self.handle(now_ms, from, &notification);
         }
@@ -717,12 +736,14 @@ impl Election {
         if vote.election_epoch < self.round {
             return;
         }
+
         // Only a later round makes the others drop a vote.
         let is_obsolete = self.is_for_lost_data(&vote);
         if vote.election_epoch > self.round || is_obsolete {
             self.round = vote.election_epoch.saturating_add(i64::from(is_obsolete));
             self.received.clear();
-            (self.proposal, self.is_first_proposal) = (self.own_vote(), true);
+            self.proposal = self.own_vote();
+            self.is_first_proposal = true;
             if is_for_a_voter && self.is_better(&vote) {
                 self.propose(&vote);
             }
@@ -737,6 +758,7 @@ impl Election {
             // rank, so that of two servers that cannot agree only one answers.
             self.send_correction(from);
         }
+
         if is_obsolete {
             return;
         }
@@ -746,6 +768,7 @@ impl Election {
             // until it begins again.
             return;
         }
+
         self.received.insert(from, vote);
         if self.has_quorum(&self.received, &self.proposal) {
             self.phase = Phase::Finalizing {
@@ -763,6 +786,7 @@ impl Election {
         {
             return self.decide(Vote { state: PeerState::Looking, ..vote });
         }
+
         if vote.rank() != self.proposal.rank() || vote.election_epoch != self.round {
             return;
         }
@@ -782,6 +806,7 @@ impl Election {
         if self.is_refused(&vote) || self.is_for_former_leader(&vote) {
             return;
         }
+
         // Like Java, takes round and epoch of the leader from the notification.
         let final_vote = Vote { state: PeerState::Looking, version: 0, ..vote };
         if vote.election_epoch == self.round {
@@ -793,6 +818,7 @@ impl Election {
                 return;
             }
         }
+
         self.decided_votes.insert(from, vote);
         // A ZooKeeper leader that this server failed to reach waits for initLimit, and has no
         // quorum to show until this server follows it again.
@@ -801,6 +827,7 @@ impl Election {
         {
             return self.decide(final_vote);
         }
+
         if self.has_follower_quorum(&self.decided_votes, &vote)
             && self.can_lead(&self.decided_votes, &vote)
         {
@@ -826,6 +853,7 @@ impl Election {
     fn notify_all(&mut self) {
         self.proposal.election_epoch = self.round;
         self.notify_others();
+
         if self.voters.contains(&self.me) {
             let own = self.proposal;
             self.waiting.push_back((

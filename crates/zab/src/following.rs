@@ -124,6 +124,7 @@ impl Following {
         } else {
             shared.options.init_limit
         };
+
         let mut following = Self {
             upstream,
             leader,
@@ -152,6 +153,7 @@ impl Following {
             prober: Prober::default(),
             progress: ProgressReports::default(),
         };
+
         following.dial(shared, 0);
         following
     }
@@ -333,14 +335,8 @@ impl Following {
             Input::TransferLeadership { to, .. }
                 if to == Some(shared.me()) && self.may_lead_next() =>
             {
-                self.send(
-                    shared,
-                    Packet::with_data(
-                        PacketKind::PING,
-                        Zxid(-1),
-                        Bytes::from_static(WANTS_TO_LEAD),
-                    ),
-                );
+                let data = Bytes::from_static(WANTS_TO_LEAD);
+                self.send(shared, Packet::with_data(PacketKind::PING, Zxid(-1), data));
             }
             Input::Tick => return self.tick(now_ms, shared),
             // Links of an earlier role, and inputs for leaders.
@@ -418,16 +414,19 @@ impl Following {
         if self.is_lease_overdue(now_ms, shared) {
             return Err("no lease within syncLimit; the observer master may follow another leader");
         }
+
         if let Stage::Connecting { attempts, retry_ms } = self.stage
             && self.link.is_none()
             && now_ms >= retry_ms
         {
             self.dial(shared, attempts);
         }
+
         self.recheck_promise(now_ms, shared)?;
         if self.needs_ticks() {
             self.renew_lease(now_ms, shared);
         }
+
         let is_leased = self.is_leased();
         self.with_observer_master(|observer_master| {
             observer_master.tick(now_ms, shared, is_leased)

@@ -146,6 +146,7 @@ impl History {
         if zxid > self.last_logged {
             return Lookup::Beyond;
         }
+
         let found = [&self.committed, &self.tail].into_iter().find_map(|part| {
             let at = part.binary_search_by_key(&zxid, |(zxid, _)| *zxid).ok()?;
             Some(Mark::of(&part[at].1))
@@ -176,6 +177,7 @@ impl History {
         if !self.are_commits_final {
             return self.committed_on_disk;
         }
+
         let at = match self.committed.partition_point(|(zxid, _)| *zxid <= self.durable) {
             0 if self.base <= self.durable => Milestone { zxid: self.base, mark: self.base_mark },
             0 => return self.committed_on_disk,
@@ -251,8 +253,10 @@ impl History {
     pub fn commit_first(&mut self, outputs: &mut VecDeque<Output>) {
         let (zxid, payload) = self.tail.pop_front().expect("the caller has looked");
         self.last_committed = zxid;
+
         if self.cache_entries == 0 {
-            (self.base, self.base_mark) = (zxid, Mark::of(&payload));
+            self.base = zxid;
+            self.base_mark = Mark::of(&payload);
         } else {
             self.committed_bytes += payload.len();
             self.committed.push_back((zxid, payload.clone()));
@@ -261,9 +265,11 @@ impl History {
             {
                 let Some((zxid, payload)) = self.committed.pop_front() else { break };
                 self.committed_bytes -= payload.len();
-                (self.base, self.base_mark) = (zxid, Mark::of(&payload));
+                self.base = zxid;
+                self.base_mark = Mark::of(&payload);
             }
         }
+
         outputs.push_back(Output::Commit { zxid, payload });
     }
 
@@ -284,9 +290,11 @@ impl History {
             commits
                 .extend(self.tail.drain(..self.tail.partition_point(|(zxid, _)| *zxid <= through)));
         }
+
         if let Some((zxid, payload)) = commits.back() {
             self.last_committed = *zxid;
-            (self.base, self.base_mark) = (*zxid, Mark::of(payload));
+            self.base = *zxid;
+            self.base_mark = Mark::of(payload);
         }
     }
 
@@ -303,11 +311,14 @@ impl History {
             self.committed_bytes -= payload.len();
         }
         if zxid < self.base {
-            (self.base, self.base_mark) = (zxid, Mark::UNKNOWN);
+            self.base = zxid;
+            self.base_mark = Mark::UNKNOWN;
         }
+
         self.epoch_starts.cut(zxid);
         self.last_logged = zxid;
         self.last_committed = self.last_committed.min(zxid);
+
         // `roles-do-not-overlap`: what is appended after the cut may have zxids that were durable
         // before. It must not be acknowledged until the disk reports it again.
         if !mutant!(StaleReportCounts) {
@@ -344,8 +355,10 @@ impl History {
     pub fn restore_tail(&mut self, applied: Milestone, tail: Vec<(Zxid, Bytes)>) {
         let Some((last, _)) = tail.last() else { return };
         debug_assert!(*last == self.last_logged && self.committed.is_empty());
-        (self.base, self.base_mark) = (applied.zxid, applied.mark);
-        (self.last_committed, self.tail) = (applied.zxid, tail.into());
+        self.base = applied.zxid;
+        self.base_mark = applied.mark;
+        self.last_committed = applied.zxid;
+        self.tail = tail.into();
     }
 
     /// Drops everything from `from` on after a failed log write. Returns whether anything was
@@ -354,6 +367,7 @@ impl History {
         if self.last_logged < from {
             return false;
         }
+
         let stays = self
             .tail
             .iter()
@@ -362,6 +376,7 @@ impl History {
             .find(|zxid| *zxid < from)
             .unwrap_or(self.last_committed);
         self.cut(stays);
+
         outputs.retain(|output| !matches!(output, Output::Append { zxid, .. } if *zxid >= from));
         outputs.push_back(Output::Withdrawn { zxid: from });
         true
@@ -373,8 +388,8 @@ mod tests {
     use super::*;
 
     fn filled(entries: usize) -> (History, VecDeque<Output>) {
-        let (mut history, mut outputs) =
-            (History::new(Zxid::new(1, 2), entries, 1000), VecDeque::new());
+        let mut history = History::new(Zxid::new(1, 2), entries, 1000);
+        let mut outputs = VecDeque::new();
         for counter in 3..=8 {
             history.append(Zxid::new(1, counter), Bytes::from_static(b"payload"), &mut outputs);
         }
@@ -401,7 +416,8 @@ mod tests {
                 "{entries} entries"
             );
         }
-        let (mut history, mut outputs) = (History::new(Zxid::ZERO, 100, 20), VecDeque::new());
+        let mut history = History::new(Zxid::ZERO, 100, 20);
+        let mut outputs = VecDeque::new();
         for counter in 1..=5 {
             history.append(Zxid::new(0, counter), Bytes::from_static(b"payload"), &mut outputs);
             history.commit_first(&mut outputs);
@@ -466,7 +482,8 @@ mod tests {
 
     #[test]
     fn only_final_and_durable_commits_count_as_committed_on_disk() {
-        let (mut history, mut outputs) = (History::new(Zxid::new(1, 2), 2, 1000), VecDeque::new());
+        let mut history = History::new(Zxid::new(1, 2), 2, 1000);
+        let mut outputs = VecDeque::new();
         let payload = |counter: u32| Bytes::from(vec![counter as u8; 32]);
         let milestone =
             |counter: u32| Some(Milestone::of(Zxid::new(1, counter), &payload(counter)));

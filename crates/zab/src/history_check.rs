@@ -20,19 +20,22 @@ pub(crate) fn compare_histories(
     is_established: bool,
 ) -> HistoryMatch {
     // An uncommitted tail may be missing here, but no other transaction can have its zxid.
-    if matches!(history.lookup(summary.last.zxid), Lookup::At(leader_start) if leader_start.differs(summary.last.mark))
+    if let Lookup::At(mark) = history.lookup(summary.last.zxid)
+        && mark.differs(summary.last.mark)
     {
         return HistoryMatch::Lacks;
     }
     if has_missed_restore(history, summary) {
         return HistoryMatch::Lacks;
     }
+
     let Some(committed) = summary.last_committed else {
         // The learner has recorded no commit. It may still have acknowledged writes that were
         // committed, so it is not overwritten if its last epoch is provably of another history.
         let is_other_history = epoch_began_differently(history, summary.begin, summary.last.zxid);
         return if is_other_history { HistoryMatch::Lacks } else { HistoryMatch::Unknown };
     };
+
     match history.lookup(committed.zxid) {
         Lookup::At(mark) if mark.differs(committed.mark) => HistoryMatch::Lacks,
         Lookup::At(mark) if mark.is_same(committed.mark) => HistoryMatch::Contains,
@@ -57,6 +60,7 @@ pub(crate) fn identifying_epoch_start(
     {
         return Some(*first);
     }
+
     match epoch_starts.start_of_epoch(committed.map_or(last, |at| at.zxid).epoch()) {
         EpochStart::At(begin) => Some(begin),
         EpochStart::Absent | EpochStart::Unknown => None,
@@ -74,12 +78,14 @@ fn uncovered_restore(epoch_starts: &EpochStarts, committed: Option<Milestone>) -
 /// (`restore-spares-others`). Its whole log counts as committed: after a crash its record is stale,
 /// and the members that acknowledged the last writes with it may be the restored ones.
 fn has_missed_restore(history: &History, summary: &HistorySummary) -> bool {
-    let (epoch_starts, last) = (history.epoch_starts(), summary.last.zxid);
+    let epoch_starts = history.epoch_starts();
+    let last = summary.last.zxid;
     let Some(point) = uncovered_restore(epoch_starts, summary.last_committed) else { return false };
+
     let has_served = summary.was_member || summary.last_committed.is_some();
-    let is_contained = last <= Zxid::ZERO
-        || last == point
-        || matches!(history.lookup(last), Lookup::At(leader_start) if leader_start.is_same(summary.last.mark));
+    let has_last =
+        matches!(history.lookup(last), Lookup::At(mark) if mark.is_same(summary.last.mark));
+    let is_contained = last <= Zxid::ZERO || last == point || has_last;
     let continues_restore = match summary.begin {
         Some(begin) if !epoch_starts.list().contains(&begin) => false,
         Some(begin) if begin.mark != Mark::UNKNOWN => true,
@@ -88,6 +94,7 @@ fn has_missed_restore(history: &History, summary: &HistorySummary) -> bool {
         // A learner on 0.3.0, or with `forceSync=no`, may name no transaction after the restore.
         _ => matches!(epoch_starts.start_of_epoch(last.epoch()), EpochStart::At(_)),
     };
+
     has_served && !is_contained && !continues_restore
 }
 
@@ -98,9 +105,8 @@ fn epoch_began_differently(
     learner_start: Option<Milestone>,
     zxid: Zxid,
 ) -> bool {
-    let (EpochStart::At(leader_start), Some(learner_start)) =
-        (history.epoch_starts().start_of_epoch(zxid.epoch()), learner_start)
-    else {
+    let Some(learner_start) = learner_start else { return false };
+    let EpochStart::At(leader_start) = history.epoch_starts().start_of_epoch(zxid.epoch()) else {
         return false;
     };
     leader_start.zxid == learner_start.zxid && leader_start.mark.differs(learner_start.mark)
@@ -121,6 +127,7 @@ pub(crate) fn compare_epochs(
     if epoch_began_differently(history, learner_start, committed) {
         return HistoryMatch::Lacks;
     }
+
     // An epoch has one leader and one order. If it began alike, and this history has a later
     // transaction of it, then it has the committed one, too. If memory begins in a later epoch, it
     // is unknown how far this one went.
@@ -157,8 +164,8 @@ mod tests {
     #[test]
     fn a_restored_leader_rejects_learners_that_missed_the_restore() {
         let point = Milestone::unmarked(z(3, 4));
-        let (leader_start, other) =
-            (|epoch| milestone(z(epoch, 1), 1), |epoch| milestone(z(epoch, 1), 2));
+        let leader_start = |epoch| milestone(z(epoch, 1), 1);
+        let other = |epoch| milestone(z(epoch, 1), 2);
         let mut history = History::new(Zxid::ZERO, 0, 0);
         history.reset(&HistoryEnd {
             at: leader_start(7),

@@ -31,6 +31,7 @@ impl LeaderDetector {
         if self.votes.len() >= MAX_SENDERS && !self.votes.contains_key(&from) {
             return;
         }
+
         let leader = notification.leader;
         let vote = Vote {
             leader,
@@ -60,6 +61,7 @@ impl LeaderDetector {
                 && config.version >= config_version
                 && config.quorum().is_reached(is_for_it)
         };
+
         self.votes
             .values()
             .filter_map(|(vote, config)| Some((vote, config.as_ref()?)))

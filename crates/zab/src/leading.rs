@@ -88,6 +88,7 @@ impl Leading {
         shared
             .outputs
             .push_back(Output::Peer(PeerStep::Listen { on: true, port: LearnerPort::Quorum }));
+
         let mut leading = Self {
             phase: Phase::Discovery,
             is_standalone: false,
@@ -97,6 +98,7 @@ impl Leading {
             elected_ms: now_ms,
             ..Self::standalone(shared)
         };
+
         // An ensemble of one has its quorum at once. If there is no later epoch, the deadline ends
         // the role.
         let _ = leading.choose_epoch(now_ms, shared);
@@ -184,6 +186,7 @@ impl Leading {
         if self.is_standalone {
             return u64::MAX;
         }
+
         let silence = self.learners.next_timer_ms(shared);
         let phase = if self.is_established() { u64::MAX } else { self.deadline_ms };
         let own = self.next_heartbeat_ms(shared).min(self.transfer_deadline_ms());
@@ -306,16 +309,21 @@ impl Leading {
     fn is_quorum(&self, shared: &Shared, is_included: impl Fn(&Learner) -> bool) -> bool {
         self.is_granted(shared)
             || shared.is_quorum(|sid| {
-                sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && is_included(l))
+                sid == shared.me()
+                    || self
+                        .learners
+                        .iter()
+                        .any(|learner| learner.sid == sid && is_included(learner))
             })
     }
 
     /// Returns whether the followers that have caught up are a quorum by this rule. Observers
     /// acknowledge nothing, so they cannot be part of one.
     pub fn has_synced_quorum(&self, shared: &Shared, quorum: &Quorum) -> bool {
-        let follows = |l: &Learner| l.stage >= Stage::CaughtUp && !l.is_observer;
+        let follows = |learner: &Learner| learner.stage >= Stage::CaughtUp && !learner.is_observer;
         quorum.is_reached(|sid| {
-            sid == shared.me() || self.learners.iter().any(|l| l.sid == sid && follows(l))
+            sid == shared.me()
+                || self.learners.iter().any(|learner| learner.sid == sid && follows(learner))
         })
     }
 
@@ -327,6 +335,7 @@ impl Leading {
         packet: Packet,
     ) -> Result<(), Reason> {
         self.learners[index].record_activity(now_ms);
+
         match (self.learners[index].stage, packet.kind) {
             (Stage::Connected, PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO) => {
                 return self.register(now_ms, shared, index, &packet);
@@ -396,6 +405,7 @@ impl Leading {
         if self.is_standalone {
             return Ok(());
         }
+
         self.ask_oracle(now_ms, shared)?;
         if !self.is_established() && now_ms >= self.deadline_ms {
             return Err(match self.phase {
@@ -404,18 +414,22 @@ impl Leading {
                 _ => "timed out waiting for a quorum to synchronise",
             });
         }
+
         self.learners.close_silent(now_ms, shared);
         self.check_heartbeats(now_ms, shared)?;
+
         if now_ms < self.ping_ms {
             return Ok(());
         }
         if self.is_deposed {
             return Err("a reconfiguration changed the leader");
         }
+
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         self.ping_rounds += 1;
         self.start_pending_catch_ups(now_ms, shared);
         self.check_progress(now_ms, shared)?;
+
         // Like Java, with every second round of PINGs.
         if self.is_established()
             && self.ping_rounds.is_multiple_of(2)
@@ -423,6 +437,7 @@ impl Leading {
         {
             return Err(TOO_FEW_FOLLOWERS);
         }
+
         self.track_unleased_reports(now_ms, shared);
         self.ping(now_ms, shared, true);
         Ok(())

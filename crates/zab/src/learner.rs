@@ -152,9 +152,10 @@ impl Learner {
     /// Returns for how many ticks it may make no progress after UPTODATE. A ZooKeeper leader counts
     /// resent proposals as part of the catch-up, and its followers cannot report their transfer.
     pub fn progress_limit(&self, shared: &Shared) -> u32 {
-        match !self.supports_probes && self.durable < self.last_resent {
-            true => shared.options.init_limit.max(shared.options.sync_limit),
-            false => shared.options.sync_limit,
+        if !self.supports_probes && self.durable < self.last_resent {
+            shared.options.init_limit.max(shared.options.sync_limit)
+        } else {
+            shared.options.sync_limit
         }
     }
 
@@ -194,7 +195,9 @@ impl AckTimer {
 
     /// Begins to count the time again: until now the follower was busy with its catch-up.
     pub fn restart(&mut self, now_ms: u64) {
-        self.oldest.iter_mut().chain(&mut self.next).for_each(|(_, sent_ms)| *sent_ms = now_ms);
+        for (_, sent_ms) in self.oldest.iter_mut().chain(&mut self.next) {
+            *sent_ms = now_ms;
+        }
     }
 
     pub fn handle_ack(&mut self, zxid: Zxid) {
@@ -347,11 +350,9 @@ impl Learners {
 
     /// Closes the links on which nothing has arrived for too long.
     pub fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
-        while let Some(index) = self
-            .list
-            .iter()
-            .position(|l| l.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms))
-        {
+        while let Some(index) = self.list.iter().position(|learner| {
+            learner.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms)
+        }) {
             self.close(shared, index, "read timed out");
         }
     }
@@ -380,11 +381,14 @@ impl Learners {
                 return false;
             }
         };
+
         let learner = &mut self.list[index];
-        (learner.sid, learner.stage) = (sid, Stage::Registered);
+        learner.sid = sid;
+        learner.stage = Stage::Registered;
         learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
-        (learner.is_oxkeeper, learner.summary, learner.supports_leases) =
-            (info.is_oxkeeper, info.summary, info.supports_leases);
+        learner.is_oxkeeper = info.is_oxkeeper;
+        learner.summary = info.summary;
+        learner.supports_leases = info.supports_leases;
         learner.supports_probes = info.supports_probes;
         learner.supports_cumulative_commits = info.supports_cumulative_commits;
         learner.is_3_4 = info.config_version.is_none();
@@ -410,16 +414,18 @@ impl Learners {
         {
             return Err("its configuration version is newer");
         }
+
         let Some(sid) = info.sid.map(Sid) else {
             self.anonymous_count += 1;
             return Ok(Sid(-self.anonymous_count));
         };
+
         // `one-server-a-number`. PINGs go out twice in a tick, so a learner that has lost its link
         // gets in again when the old link has been silent for a tick.
-        let answers = |l: &Learner| {
-            l.sid == sid
-                && l.stage == Stage::Serving
-                && now_ms < l.heard_ms + shared.options.tick_ms
+        let answers = |learner: &Learner| {
+            learner.sid == sid
+                && learner.stage == Stage::Serving
+                && now_ms < learner.heard_ms + shared.options.tick_ms
         };
         if self.list.iter().any(answers) { Err(DUPLICATE_ID) } else { Ok(sid) }
     }
@@ -436,6 +442,7 @@ impl Learners {
         let learner = &mut self.list[index];
         learner.stage = Stage::Informed;
         learner.heard_ms = now_ms;
+
         let info = shared.leader_info(learner.summary.as_ref(), is_established);
         if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == HistoryMatch::Lacks) {
             warn!(
@@ -457,30 +464,28 @@ impl Learners {
         index: usize,
         target: CatchUpTarget,
     ) -> Option<&mut Learner> {
-        let (link, sid) = (self.list[index].link, self.list[index].sid);
+        let link = self.list[index].link;
+        let sid = self.list[index].sid;
+
         // Acknowledgements on an older link would count for transactions that are about to be
         // truncated.
-        while let Some(older) = self
-            .list
-            .iter()
-            .position(|l| l.sid == sid && l.link < link && l.stage > Stage::Connected)
-        {
+        while let Some(older) = self.list.iter().position(|learner| {
+            learner.sid == sid && learner.link < link && learner.stage > Stage::Connected
+        }) {
             self.close(shared, older, "a newer connection replaces it");
         }
         let index = self.find(link).expect("only older links were closed");
+
         let plan = catch_up::plan(shared, &self.list[index], target.through);
-        let plan = match catch_up::adapt_plan_to_version(
-            shared,
-            &self.list[index],
-            plan,
-            target.through,
-        ) {
+        let plan = catch_up::adapt_plan_to_version(shared, &self.list[index], plan, target.through);
+        let plan = match plan {
             Ok(plan) => plan,
             Err(zxid) => {
                 self.close_too_old(now_ms, shared, index, zxid);
                 return None;
             }
         };
+
         let source = Source::of(plan);
         if self.list[index].is_observer
             && self.count_catching_up(source) >= source.limit(&shared.options)
@@ -488,25 +493,25 @@ impl Learners {
             self.close(shared, index, "too many concurrent learner syncs");
             return None;
         }
+
         let learner = &mut self.list[index];
         if learner.supports_probes {
             shared.send_without_data(link, PacketKind::PROGRESS, packet::REPORT_WHILE_SERVING);
         }
         catch_up::begin(shared, learner, plan, target.through);
+
         // NEWLEADER precedes the proposals that are not committed: a follower of 3.8 forgets those
         // that come before it (ZOOKEEPER-4394), and must not acknowledge them first
         // (ZOOKEEPER-4685).
-        shared.send(
-            link,
-            Packet::with_data(
-                PacketKind::NEWLEADER,
-                epoch_zxid(target.epoch),
-                Bytes::from(target.config),
-            ),
-        );
-        (learner.source, learner.stage) = (source, Stage::CatchingUp);
-        (learner.heard_ms, learner.durable, learner.caught_up_to) =
-            (now_ms, Zxid(-1), target.through);
+        let config = Bytes::from(target.config);
+        shared
+            .send(link, Packet::with_data(PacketKind::NEWLEADER, epoch_zxid(target.epoch), config));
+
+        learner.source = source;
+        learner.stage = Stage::CatchingUp;
+        learner.heard_ms = now_ms;
+        learner.durable = Zxid(-1);
+        learner.caught_up_to = target.through;
         Some(learner)
     }
 

@@ -33,11 +33,13 @@ impl ObserverMasterSelector {
                 self.order.swap(at, other);
             }
         }
+
         let candidates = self.order.iter().filter(|sid| **sid != leader).count();
         if self.failed >= ROUNDS * candidates {
             self.failed = 0;
             return Upstream { sid: leader, port: LearnerPort::Quorum };
         }
+
         self.failed += 1;
         loop {
             let master = self.order[self.next];

@@ -59,6 +59,7 @@ pub fn recorded_membership(
     if drops_peers || is_discarded || !listed.members.contains_key(&me) {
         return None;
     }
+
     record.override_files(listed);
     Some(record)
 }
@@ -170,6 +171,7 @@ impl Membership {
                 .or(self.blocked.clone())
                 .or(surplus.map(Wait::Surplus));
         }
+
         let voters = || view.config.voters().chain(view.proposed.iter().flat_map(Config::voters));
         let is_unlisted = |sid: Sid| !self.listed.members.contains_key(&sid);
         if voters().any(is_unlisted) {
@@ -189,6 +191,7 @@ impl Membership {
         if !view.is_stable() {
             return Action::Retry;
         }
+
         // A leader without the option gives the configuration no version, and changes nothing.
         let change = (view.config.version != 0).then(|| self.change(view, answers)).flatten();
         change.unwrap_or_else(|| self.verify(now_ms, view, answers))
@@ -197,8 +200,8 @@ impl Membership {
     /// Returns the next step towards the wanted members, if one is possible.
     fn change(&mut self, view: &View, answers: Option<&Answers>) -> Option<Action> {
         let config = &view.config;
-        let (is_joining, is_member) =
-            (self.phase == Phase::Joining, config.members.contains_key(&self.me));
+        let is_joining = self.phase == Phase::Joining;
+        let is_member = config.members.contains_key(&self.me);
         let mut next = config.clone();
         if !self.is_surplus(config, self.me) && (is_joining || !is_member) {
             // A voter that nobody can connect to would only raise the quorum.
@@ -209,6 +212,7 @@ impl Membership {
             self.was_removed |= !is_joining;
             next.members.insert(self.me, self.listed.members.get(&self.me)?.clone());
         }
+
         let is_unwanted = |sid: Sid| {
             self.is_surplus(config, sid) || (is_joining && !self.listed.members.contains_key(&sid))
         };
@@ -228,6 +232,7 @@ impl Membership {
                     Some(Wait::Remaining(wanted.voters().filter(|sid| !is_up(*sid)).collect()));
             }
         }
+
         if is_joining || self.is_ready() {
             self.blocked = blocked;
         }
@@ -249,6 +254,7 @@ impl Membership {
         };
         self.phase = Phase::Verifying(passed);
         let Some(answers) = answers else { return self.poll(view) };
+
         let members = &view.config.members;
         let has_peers = members.contains_key(&self.me) && members.len() > 1;
         self.blocked = match answers.other_leader(view) {
@@ -259,15 +265,17 @@ impl Membership {
                 .filter(|servers| !servers.is_empty())
                 .map(Wait::Unreachable),
         };
-        let action;
-        (self.phase, action) = match self.blocked {
-            Some(_) => (Phase::Verifying(0), Action::Idle),
-            None if passed + 1 < REACHABILITY_CHECKS => {
-                (Phase::Verifying(passed + 1), Action::Retry)
-            }
-            None => (Phase::Ready, Action::Idle),
-        };
-        action
+
+        if self.blocked.is_some() {
+            self.phase = Phase::Verifying(0);
+            Action::Idle
+        } else if passed + 1 < REACHABILITY_CHECKS {
+            self.phase = Phase::Verifying(passed + 1);
+            Action::Retry
+        } else {
+            self.phase = Phase::Ready;
+            Action::Idle
+        }
     }
 
     fn step_stopping(&mut self, waited_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
@@ -276,35 +284,48 @@ impl Membership {
         self.was_removed &= answers.is_none_or(|all| {
             config.voters().any(|sid| all.status_matches(sid, |it| it.omits_sender))
         });
+
         let is_leaving = self.is_leaving(config);
         let is_involved = is_leaving || config.voters().any(|sid| self.may_leave(config, sid));
         let has_left = !config.members.contains_key(&self.me) && view.is_stable();
         if !is_involved || has_left || config.version == 0 || waited_ms >= STOP_TIMEOUT_MS {
             return Action::Exit;
         }
+
         // Otherwise the first server of a full shutdown would leave, and the ensemble could not
         // restart with just any majority.
         if waited_ms < STOP_SKEW_MS {
             return Action::Retry;
         }
+
         let Some(answers) = answers else { return self.poll(view) };
         let has_answered = |sid| sid == self.me || answers.has_answered(sid);
-        let stays =
-            |sid| answers.has_answered(sid) && !answers.status_matches(sid, |it| it.is_stopping);
+        let stays = |sid| answers.is_staying(sid);
         let is_full_stop = !config.voters().any(stays) && self.wanted_size.is_none();
         if is_full_stop || !config.quorum().is_reached(has_answered) {
             return Action::Exit;
         }
-        let leaves = |sid| sid == self.me || answers.status_matches(sid, |it| it.is_leaving);
+
         // Those that leave need the answer and the vote of this server. And a server that has left
         // waits for a leader, since the others may need its vote to learn of its removal.
         if !is_leaving || !view.is_stable() {
-            let is_needed = is_leaving || config.voters().any(|sid| sid != self.me && leaves(sid));
-            return if is_needed { Action::Retry } else { Action::Exit };
+            let others_leave = config.voters().any(|sid| sid != self.me && answers.is_leaving(sid));
+            return if is_leaving || others_leave { Action::Retry } else { Action::Exit };
         }
-        let is_needed = !config.quorum().is_reached(stays);
-        let is_gone = |sid| is_needed && !has_answered(sid) && self.may_leave(config, sid);
+
+        self.leave(view, answers)
+    }
+
+    /// Removes this stopping server and the others that leave, if the remaining voters can do
+    /// without them.
+    fn leave(&mut self, view: &View, answers: &Answers) -> Action {
+        let config = &view.config;
+        let has_answered = |sid| sid == self.me || answers.has_answered(sid);
+        let leaves = |sid| sid == self.me || answers.is_leaving(sid);
+        let loses_quorum = !config.quorum().is_reached(|sid| answers.is_staying(sid));
+        let is_gone = |sid| loses_quorum && !has_answered(sid) && self.may_leave(config, sid);
         let next = without(config, |sid| leaves(sid) || is_gone(sid));
+
         // `leave-keeps-tolerance`: while a remaining voter is down, the quorum may need this
         // server when it returns, and it could not join again without a quorum.
         // But if this is a shrink, and the remaining voters are too few to remove the others
@@ -317,9 +338,10 @@ impl Membership {
             // If others stop too, this may be a shrink in which a remaining voter is restarting.
             let others_stop =
                 config.voters().any(|sid| answers.status_matches(sid, |it| it.is_stopping));
-            let may_recover = next.voters().all(has_answered) || (is_needed && others_stop);
+            let may_recover = next.voters().all(has_answered) || (loses_quorum && others_stop);
             return if may_recover { Action::Retry } else { Action::Exit };
         }
+
         if view.leader.is_some_and(|leader| leader != self.me && leaves(leader)) {
             // That leader transfers the leadership first.
             return Action::Retry;
@@ -336,6 +358,7 @@ impl Membership {
             next.is_voter(**sid)
                 && !answers.is_some_and(|all| all.status_matches(**sid, |it| it.is_stopping))
         };
+
         match view.successors.iter().find(is_fit) {
             Some(successor) if must_follow && self.transfer_epoch != Some(view.epoch) => {
                 self.transfer_epoch = Some(view.epoch);

@@ -80,6 +80,7 @@ impl FromStr for MembershipRecord {
         if u64::from_str_radix(checksum.trim_end(), 16) != Ok(checksum_of(text)) {
             return Err(CorruptMembershipRecord::WrongChecksum);
         }
+
         let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
         let (head, configs) = rest.split_once('\n').ok_or(CorruptMembershipRecord::NoFileList)?;
         let resolved: Vec<&str> =
@@ -91,6 +92,7 @@ impl FromStr for MembershipRecord {
         let (active, proposed) = configs
             .split_once(PROPOSED)
             .map_or((configs, None), |(first, second)| (first, Some(second)));
+
         let config = |text: &str| Config::parse(text).map_err(CorruptMembershipRecord::BadConfig);
         let active = config(active)?;
         Ok(Self {
@@ -132,6 +134,7 @@ impl MembershipRecord {
         let resolved: Vec<String> =
             differing.map(|(sid, member)| format!("{RESOLVED}server.{sid}={member}\n")).collect();
         let resolved = resolved.concat();
+
         let mut text =
             format!("{HEAD}{resolved}{SUPERSEDED}{}\n{}\n", sums.join(","), self.active.to_text());
         if let Some(proposed) = &self.proposed {
@@ -152,7 +155,8 @@ impl MembershipRecord {
     pub fn activate(&mut self, config: &Config) {
         let before = checksum_of(&self.active.to_text());
         self.supersede(before);
-        (self.active, self.resolved) = (config.clone(), self.with_known_hosts(config));
+        self.active = config.clone();
+        self.resolved = self.with_known_hosts(config);
         self.proposed.take_if(|proposed| proposed.version <= config.version);
     }
 
@@ -186,36 +190,42 @@ impl MembershipRecord {
         let is_known = |copy: &Self| {
             copy.superseded.contains(&sum) || checksum_of(&copy.active.to_text()) == sum
         };
+
         // The hosts also count after an operator has edited the files, but not in another ensemble.
         let earlier = copy
             .as_ref()
             .filter(|copy| is_known(copy) || copy.resolved.shares_a_member(&files))
             .map(|copy| copy.resolved.clone());
         let hosts: Vec<&Config> = [&files].into_iter().chain(&earlier).collect();
+
         let Some(mut copy) = copy.filter(is_known) else {
             let copy = Self { resolved: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
             return KnownConfigs { copy, active: files, last_seen: next, is_from_record: false };
         };
+
         let latest = |one: Option<Config>, other: Option<Config>| {
             one.into_iter().chain(other).max_by_key(|config| config.version)
         };
         let last_seen = latest(copy.proposed.clone(), next);
         if copy.active.version <= files.version {
-            (copy.active, copy.resolved) = (files.clone(), files.with_hosts_from(&hosts));
+            copy.active = files.clone();
+            copy.resolved = files.with_hosts_from(&hosts);
             return KnownConfigs { active: files, last_seen, copy, is_from_record: false };
         }
+
         // The same files may be there at each start.
         copy.supersede(sum);
         copy.resolved = copy.active.with_hosts_from(&hosts);
         let active = copy.active.clone();
-        match active.members.contains_key(&me) {
-            true => KnownConfigs { active, last_seen, copy, is_from_record: true },
-            false => KnownConfigs {
+        if active.members.contains_key(&me) {
+            KnownConfigs { active, last_seen, copy, is_from_record: true }
+        } else {
+            KnownConfigs {
                 active: files,
                 last_seen: latest(Some(active), last_seen),
                 copy,
                 is_from_record: true,
-            },
+            }
         }
     }
 }
@@ -286,7 +296,8 @@ mod tests {
         let with = |host: &str, more: &str| {
             Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap()
         };
-        let (first, leader_config) = (with("b", ""), with("0.0.0.0", "version=10"));
+        let first = with("b", "");
+        let leader_config = with("0.0.0.0", "version=10");
         let mut copy = MembershipRecord::new(first.clone());
         copy.activate(&leader_config);
         let foreign = Config::parse("server.1=x:1:2\nserver.2=0:1:2").unwrap();

@@ -75,6 +75,7 @@ impl Notification {
         if length < 28 {
             return Err(WireError(format!("a notification of {length} bytes is too short")));
         }
+
         let state = PeerState::from_wire(rest.i32().ok_or_else(short)?);
         let leader = Sid(rest.i64().ok_or_else(short)?);
         let zxid = rest.i64().ok_or_else(short)?;
@@ -86,6 +87,7 @@ impl Notification {
             UNVERSIONED_BYTES => UNVERSIONED,
             _ => rest.i32().ok_or_else(short)?,
         };
+
         let config = if version > 1 {
             let promised = rest.i32().ok_or_else(short)?;
             let text = usize::try_from(promised).ok().and_then(|promised| rest.bytes(promised));
@@ -99,6 +101,7 @@ impl Notification {
         } else {
             None
         };
+
         let elected_epoch = match version {
             UNVERSIONED => Some(peer_epoch),
             _ => rest.0.strip_prefix(ELECTED_EPOCH_MAGIC).and_then(|epoch| Reader(epoch).i64()),
@@ -191,6 +194,7 @@ impl InitialMessage {
             &self.addresses[..self.addresses.len().min(1)]
         };
         let text = addresses.iter().map(HostPort::to_string).collect::<Vec<_>>().join("|");
+
         let mut message = Vec::with_capacity(20 + text.len());
         message.put_i64(if several { VERSION_2 } else { VERSION_1 });
         message.put_i64(self.sid.0);
@@ -223,9 +227,9 @@ impl InitialMessage {
         if first != VERSION_1 && first != VERSION_2 {
             return Err(WireError(format!("unknown protocol version {first}")));
         }
-        let (Some(sid), Some(promised)) = (rest.i64(), rest.i32()) else {
-            return Ok(None);
-        };
+
+        let Some(sid) = rest.i64() else { return Ok(None) };
+        let Some(promised) = rest.i32() else { return Ok(None) };
         let length = usize::try_from(promised)
             .ok()
             .filter(|length| (1..=MAX_ADDRESS_BYTES).contains(length))
@@ -233,6 +237,7 @@ impl InitialMessage {
         let Some(text) = rest.bytes(length) else {
             return Ok(None);
         };
+
         let text = java_string::decode(text);
         let mut addresses = Vec::new();
         for address in text.trim_end_matches('|').split('|') {

@@ -61,14 +61,13 @@ impl ObserverMaster {
     /// Begins to feed observers; `leader` is the link to the leader of `epoch`.
     pub fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
         let ping_ms = now_ms + shared.options.tick_ms / 2;
-        let (syncs, revalidations) = (VecDeque::new(), VecDeque::new());
         Self {
             epoch,
             leader,
             observers: Learners::default(),
             ping_ms,
-            syncs,
-            revalidations,
+            syncs: VecDeque::new(),
+            revalidations: VecDeque::new(),
             report_markers: BTreeMap::new(),
         }
     }
@@ -114,6 +113,7 @@ impl ObserverMaster {
         if now_ms < self.ping_ms {
             return;
         }
+
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
             let data = observer
@@ -138,6 +138,7 @@ impl ObserverMaster {
     ) {
         let Some(index) = self.observers.find(link) else { return };
         self.observers[index].record_activity(now_ms);
+
         match (self.observers[index].stage, packet.kind) {
             (Stage::Connected, PacketKind::OBSERVERINFO) => {
                 if self.observers.register(now_ms, shared, index, &packet) {
@@ -210,6 +211,7 @@ impl ObserverMaster {
         let through =
             if mutant!(FedUncommitted) { history.last_logged() } else { history.last_committed() };
         let target = CatchUpTarget { epoch: self.epoch, through, config: shared.config.to_text() };
+
         if let Some(observer) = self.observers.catch_up(now_ms, shared, index, target) {
             info!("Forwarding commits to observer {} after zxid {through}", observer.sid.0);
         }
@@ -223,6 +225,7 @@ impl ObserverMaster {
         if self.observers.is_empty() {
             return;
         }
+
         let Some(Output::Commit { payload, .. }) = shared.outputs.back() else {
             unreachable!("the last output is the commit")
         };
@@ -233,6 +236,7 @@ impl ObserverMaster {
                 Packet::with_data(PacketKind::INFORMANDACTIVATE, zxid, data)
             }
         };
+
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
             shared.send(observer.link, packet.clone());
         }
@@ -286,6 +290,7 @@ impl ObserverMaster {
                 .outputs
                 .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid }));
         };
+
         if is_valid {
             shared.outputs.push_back(Output::Client(ClientEvent::Touched {
                 from: shared.me(),
@@ -293,6 +298,7 @@ impl ObserverMaster {
             }));
             shared.outputs.push_back(Output::Client(ClientEvent::Moved { session }));
         }
+
         if self.observers.find(link).is_some() {
             let data = packet::encode_revalidated(session, is_valid);
             shared.send(link, Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));

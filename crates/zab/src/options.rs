@@ -156,6 +156,7 @@ pub struct DurableState {
 impl DurableState {
     /// Handles a digest mismatch after recovery: the server may not vote, and requests a snapshot.
     pub fn mark_diverged(&mut self) {
-        (self.has_diverged, self.standing) = (true, Standing::Gap);
+        self.has_diverged = true;
+        self.standing = Standing::Gap;
     }
 }

@@ -148,10 +148,13 @@ impl Packet {
     #[inline]
     pub fn decode(buffer: &mut BytesMut, max_length: usize) -> Result<Option<Packet>, PacketError> {
         let Some(end) = find_end(buffer, max_length)? else { return Ok(None) };
+
         let mut head = &buffer[..];
-        let (kind, zxid) = (PacketKind(head.get_i32()), Zxid(head.get_i64()));
+        let kind = PacketKind(head.get_i32());
+        let zxid = Zxid(head.get_i64());
         let length = usize::try_from(head.get_i32()).ok();
         buffer.advance(HEAD_LENGTH + 4);
+
         let data = length.map(|length| buffer.split_to(length).freeze());
         let auth = if buffer.starts_with(&NULL) {
             buffer.advance(NULL.len());
@@ -189,13 +192,16 @@ fn find_end(bytes: &[u8], max_length: usize) -> Result<Option<usize>, PacketErro
         }
         Some(length) => Ok(Some(at + 4 + length as usize)),
     };
+
     let Some(end_of_data) = length_at(at)? else { return Ok(None) };
     at = end_of_data;
+
     let Some(count) = int_at(at) else { return Ok(None) };
     at += 4;
     if !(-1..=MAX_IDENTITIES).contains(&count) {
         return Err(PacketError::UnreasonableLength(count));
     }
+
     for _ in 0..2 * count.max(0) {
         let Some(end) = length_at(at)? else { return Ok(None) };
         at = end;
@@ -285,6 +291,7 @@ impl LeaderInfo {
             2 => HistoryMatch::Lacks,
             _ => HistoryMatch::Unknown,
         };
+
         Some(Self {
             was_member: *was_member != 0,
             is_established: *is_established != 0,
@@ -355,8 +362,11 @@ impl LeaderFlags {
             | flag(self.asks_for_sessions, Self::SESSIONS)
             | flag(self.is_stalled, Self::STALLED)
             | flag(self.successor.is_some(), Self::SUCCESSOR);
+
         let mut out = vec![flags];
-        self.successor.iter().for_each(|sid| out.long(sid.0));
+        if let Some(successor) = self.successor {
+            out.long(successor.0);
+        }
         out.into()
     }
 }
@@ -398,6 +408,7 @@ impl HistorySummary {
         let [last, last_committed, begin, ..] = decode_milestones(data.get(9..))[..] else {
             return None;
         };
+
         let known =
             |milestone: Milestone| Some(milestone).filter(|milestone| *milestone != NO_MILESTONE);
         Some(Self {
@@ -434,6 +445,7 @@ impl LearnerInfo {
             data.get(8..12).map(|b| i32::from_be_bytes(b.try_into().expect("four bytes")));
         let added = data.get(20..).and_then(|rest| rest.strip_prefix(EXTENSION_MAGIC));
         let flags = added.and_then(|added| added.get(HistorySummary::BYTES)).copied().unwrap_or(0);
+
         Self {
             sid: long(0),
             protocol_version: version.unwrap_or(1),
@@ -452,6 +464,7 @@ impl LearnerInfo {
         out.long(self.sid.unwrap_or_default());
         out.int(self.protocol_version);
         out.long(self.config_version.unwrap_or_default());
+
         if self.is_oxkeeper {
             out.extend_from_slice(EXTENSION_MAGIC);
         }
@@ -623,7 +636,8 @@ mod tests {
         let (stream, packets): (Vec<_>, Vec<_>) = captured().into_iter().unzip();
         let stream = stream.concat();
         for chunk in 1..=stream.len() {
-            let (mut buffer, mut seen) = (BytesMut::new(), Vec::new());
+            let mut buffer = BytesMut::new();
+            let mut seen = Vec::new();
             for part in stream.chunks(chunk) {
                 buffer.extend_from_slice(part);
                 while let Some(packet) = Packet::decode(&mut buffer, 1000).unwrap() {

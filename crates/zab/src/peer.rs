@@ -90,6 +90,7 @@ impl Peer {
     pub fn standalone(me: Sid, last_zxid: Zxid) -> Self {
         let options = PeerOptions { cache_entries: 0, ..PeerOptions::new(me) };
         let config = Config::majority([(me, Member::participant("localhost", 0, 0))].into());
+
         let mut history = History::new(last_zxid, 0, 0);
         if last_zxid == Zxid::ZERO {
             history.reset(&HistoryEnd {
@@ -98,6 +99,7 @@ impl Peer {
             });
         }
         history.mark_commits_final();
+
         let shared =
             Shared::new(options, config, history, DurableState::default()).without_epochs();
         Self {
@@ -130,7 +132,9 @@ impl Peer {
             min_notification_ms: options.min_notification_ms,
             max_notification_ms: options.max_notification_ms,
         };
-        let (me, last_seen) = (options.me, options.last_seen.clone());
+        let me = options.me;
+        let last_seen = options.last_seen.clone();
+
         let mut history =
             History::new(durable.last_zxid, options.cache_entries, options.cache_bytes);
         history.reset(&HistoryEnd {
@@ -138,12 +142,14 @@ impl Peer {
             epoch_starts: durable.epoch_starts.clone(),
         });
         history.set_committed_on_disk(durable.last_committed);
+
         let mut shared = Shared::new(options, config, history, durable);
         shared.bootstrap = Bootstrap::begin(now_ms, &shared.options);
         if let Some(last_seen) = last_seen {
             shared.record_proposed_config(*last_seen);
             shared.outputs.clear();
         }
+
         let mut election =
             Election::new(me, shared.is_observer(), election_options, &shared.config);
         election.auto_reconfig = shared.options.listed_voters.is_some();
@@ -155,6 +161,7 @@ impl Peer {
             shared.current = epoch_of(shared.history.last_logged());
             election.restored = Some(RestoreGuard::new(shared.history.last_logged()));
         }
+
         let mut peer = Self {
             shared,
             election: Some(election),
@@ -171,6 +178,7 @@ impl Peer {
             masters: ObserverMasterSelector::default(),
             requests: RequestEncoder::default(),
         };
+
         peer.shared.update_lease_quorums();
         peer.start_election(now_ms);
         peer.poll_election(now_ms);
@@ -189,6 +197,7 @@ impl Peer {
         ) {
             return self.handle_for_election(now_ms, input);
         }
+
         let is_tick = matches!(input, Input::Tick);
         match input {
             Input::TruncateRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
@@ -199,6 +208,7 @@ impl Peer {
             }
             _ => {}
         }
+
         let result = match &mut self.state {
             State::Leading(_) | State::Following(_) if matches!(input, Input::DiskBlocked) => {
                 Err("the data directory is not writable")
@@ -218,6 +228,7 @@ impl Peer {
             }
             self.end_role(now_ms, reason);
         }
+
         if is_tick {
             self.check_leader_liveness(now_ms);
             self.check_bootstrap(now_ms);
@@ -281,6 +292,7 @@ impl Peer {
         if let Input::ElectionLink { peer, is_up: true } = input {
             self.shared.failing_learners.record_reconnect(peer);
         }
+
         match (input, &mut self.election) {
             (Input::Notification { from, message }, Some(_)) => {
                 if let Some(suspicion) = Suspicion::decode(&message) {
@@ -305,6 +317,7 @@ impl Peer {
             }
             _ => {}
         }
+
         self.poll_election(now_ms);
     }
 
@@ -315,11 +328,13 @@ impl Peer {
             self.record_joining_server(now_ms, from);
             self.adapt_heartbeat_timeout(now_ms, from, &vote);
         }
+
         let was_supporter =
             self.election.as_ref().is_some_and(|election| election.is_supporter(from));
         if let Some(election) = &mut self.election {
             election.notification(now_ms, from, vote.clone());
         }
+
         if is_looking
             && let Some(reason) = self.reason_to_end_role(now_ms, from, was_supporter, &vote)
         {
@@ -329,6 +344,7 @@ impl Peer {
                 election.notification(now_ms, from, vote);
             }
         }
+
         self.poll_election(now_ms);
         self.recheck_promise(now_ms);
         self.report_restore();
@@ -340,9 +356,11 @@ impl Peer {
         if self.shared.standing != Standing::New {
             return;
         }
+
         if let Some(election) = &self.election {
             self.shared.voter_summary = election.voter_summary();
         }
+
         let result = match &mut self.state {
             State::Leading(leading) => {
                 leading.finish_discovery(now_ms, &mut self.shared);
@@ -351,6 +369,7 @@ impl Peer {
             State::Following(following) => following.recheck_promise(now_ms, &mut self.shared),
             _ => Ok(()),
         };
+
         if let Err(reason) = result {
             self.end_role(now_ms, reason);
             self.after_role_change(now_ms);
@@ -522,6 +541,7 @@ impl Peer {
         if !self.shared.is_observer() {
             return 0;
         }
+
         let before_election_ms = self.shared.random_below(self.shared.options.observer_delay_ms);
         // Like Java, only after all observer masters were tried.
         let is_next_master = self.shared.options.observer_masters && !self.masters.is_exhausted();
@@ -536,11 +556,13 @@ impl Peer {
             self.state = State::Pausing { until_ms: u64::MAX };
             return;
         }
+
         self.shared.history.mark_all_durable();
         self.state = State::Looking;
         self.shared.counts.looking_count += 1;
         self.shared.joining_servers.clear();
         self.looking_since_ms.get_or_insert(now_ms);
+
         // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
         // contain. With its vote, a quorum could elect a leader that lacks them.
         let has_gap = self.shared.standing == Standing::Gap && !mutant!(GapVotes);
@@ -554,12 +576,14 @@ impl Peer {
             },
             has_gap,
         };
+
         election.bootstrap_rule = self.shared.bootstrap_rule();
         let successor = self.shared.successor;
         election.designate(self.shared.designated.take().or(successor));
-        match successor == Some(self.shared.me()) {
-            true => election.lead_as_successor(now_ms, candidate),
-            false => election.start(now_ms, candidate),
+        if successor == Some(self.shared.me()) {
+            election.lead_as_successor(now_ms, candidate)
+        } else {
+            election.start(now_ms, candidate)
         }
     }
 
@@ -569,10 +593,8 @@ impl Peer {
         match &self.state {
             State::Leading(leading) if leading.is_established() => {
                 let lease_confirmed_ms = self.shared.leases.lock().confirmed_ms(now_ms, self.me());
-                Some((
-                    leading.confirmed_ms().max(lease_confirmed_ms.unwrap_or(0)),
-                    leading.is_leased(),
-                ))
+                let confirmed_ms = leading.confirmed_ms().max(lease_confirmed_ms.unwrap_or(0));
+                Some((confirmed_ms, leading.is_leased()))
             }
             State::Following(following) if following.is_serving() => {
                 Some((following.last_heard_ms(&self.shared), following.is_leased()))
@@ -653,17 +675,20 @@ impl Peer {
         if !is_decided || !matches!(self.state, State::Looking) {
             return;
         }
+
         debug_assert!(!self.shared.has_pending_epoch(), "roles-do-not-overlap: epoch not durable");
         debug_assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
         debug_assert!(
             self.shared.leases.lock().has_resigned(),
             "told-before-expiry: still renewing the leases of the previous role"
         );
+
         self.count_election(now_ms);
         let Some(election) = &self.election else { return };
         self.shared.voter_summary = election.voter_summary();
         let connect_timeout_ms = election.unreachable.connect_timeout_ms();
         let is_successor = self.shared.successor.take() == Some(self.shared.me());
+
         self.state = if leader == self.shared.me() {
             let epoch_timeout_ms = if is_successor {
                 leadership_transfer::SUCCESSOR_TIMEOUT_MS + self.shared.handshake_ms(now_ms)
@@ -673,9 +698,10 @@ impl Peer {
             State::Leading(Leading::begin(now_ms, &mut self.shared, epoch_timeout_ms))
         } else {
             let is_observer = self.shared.is_observer();
-            let upstream = match is_observer && self.shared.options.observer_masters {
-                true => self.masters.next(&mut self.shared, leader),
-                false => Upstream { sid: leader, port: LearnerPort::Quorum },
+            let upstream = if is_observer && self.shared.options.observer_masters {
+                self.masters.next(&mut self.shared, leader)
+            } else {
+                Upstream { sid: leader, port: LearnerPort::Quorum }
             };
             State::Following(Following::begin(
                 now_ms,
@@ -706,6 +732,7 @@ impl Peer {
             State::Following(following) if following.is_serving() => following.synced_epoch(),
             _ => None,
         };
+
         if self.announced != epoch
             && let Some(epoch) = epoch
         {
@@ -778,7 +805,8 @@ mod tests {
             Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
         let durable = DurableState::default();
         let mut peer = Peer::member(options, config, durable, 0);
-        let (mut now_ms, mut led) = (0, 0);
+        let mut now_ms = 0;
+        let mut led = 0;
         let mut appended = Vec::new();
         for _ in 0..100 {
             let outputs: Vec<Output> = std::iter::from_fn(|| peer.poll()).collect();
@@ -829,7 +857,8 @@ mod tests {
                 let [full, short] = &mut peers;
                 match step.to_digit(10) {
                     Some(count) => {
-                        let (through, mut commits) = (Zxid::new(1, 7 + count), VecDeque::new());
+                        let through = Zxid::new(1, 7 + count);
+                        let mut commits = VecDeque::new();
                         full.handle(0, Input::LogSynced { through });
                         short.log_synced(0, through, &mut commits);
                         outputs[1].extend(

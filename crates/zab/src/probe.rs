@@ -91,7 +91,9 @@ impl Prober {
             (Input::LinkUp { link }, Some(accepted)) => _ = accepted.insert(*link),
             (Input::LinkDown { link }, accepted) => {
                 self.dials.remove(link);
-                accepted.iter_mut().for_each(|accepted| _ = accepted.remove(link));
+                if let Some(accepted) = accepted {
+                    accepted.remove(link);
+                }
             }
             _ => {}
         }

@@ -56,16 +56,17 @@ pub(crate) fn apply_change(
     if change.from_version != -1 && change.from_version != from.version.cast_signed() {
         return Err(Refusal::OtherVersion);
     }
+
     let config = match change.members {
         Some(members) => replaced(members, rules)?,
         None => adjusted(from, change, rules)?,
     };
+
     let min_voters = if rules.standalone_enabled { 2 } else { 1 };
-    match config.voters().count() < min_voters {
-        true => {
-            refuse(&format!("the new configuration must have at least {min_voters} participants"))
-        }
-        false => Ok(config),
+    if config.voters().count() < min_voters {
+        refuse(&format!("the new configuration must have at least {min_voters} participants"))
+    } else {
+        Ok(config)
     }
 }
 
@@ -74,8 +75,10 @@ fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
     for (sid, member) in &config.members {
         check_supported(*sid, member, rules)?;
     }
+
     // Java runs the check for files at a start here, and does not catch its exceptions.
-    let (voters, observers) = (config.voters().count(), config.observers().count());
+    let voters = config.voters().count();
+    let observers = config.observers().count();
     let is_impossible = match voters {
         0 => !rules.standalone_enabled || observers > 0,
         1 => rules.standalone_enabled && observers > 0,
@@ -88,6 +91,7 @@ fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, 
     if from.is_hierarchical() {
         return refuse("incremental reconfig is not supported with groups");
     }
+
     let mut config = from.clone();
     for sid in change.leaving.into_iter().flat_map(split_list) {
         config.members.remove(&Sid(sid.parse().map_err(|_| Refusal::Unreadable)?));
@@ -110,9 +114,11 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     let [name, value] = parts[..] else {
         return refuse(&format!("{joiner} is not of the form server.N=..."));
     };
+
     let number = name.rsplit_once('.').map_or(name, |(_, number)| number);
     let sid = Sid(number.parse().map_err(|_| Refusal::Unreadable)?);
     let member = Member::parse(sid, value).or_else(to_refusal)?;
+
     check_supported(sid, &member, rules)?;
     if member.client.is_none() {
         return refuse(&format!("server {sid}: a joining server must specify its client port"));

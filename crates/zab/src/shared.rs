@@ -314,6 +314,7 @@ impl Shared {
             self.current,
             self.accepted
         );
+
         // The disk carries this out after all earlier appends. In the other order, a crash could
         // leave the new epoch with an old history, which would win an election against members that
         // have more (`epoch-claimed-as-proven`).
@@ -338,6 +339,7 @@ impl Shared {
         if let Some((_, epoch)) = self.committing.take_if(|(at, _)| *at <= step) {
             self.current = epoch;
         }
+
         // `epochs-in-order`: the promised epoch is never below that of the history.
         assert!(
             self.accepted >= self.current,
@@ -375,6 +377,7 @@ impl Shared {
             .listed_voters
             .as_ref()
             .filter(|_| !self.is_allowed_by_operator && !is_founded())?;
+
         // An orchestrator that signals the size starts all servers, so waiting for them costs
         // little. Elsewhere a first start may leave a minority stopped, as ZooKeeper allows.
         let is_stopped = |sid: &Sid| {
@@ -392,6 +395,7 @@ impl Shared {
         if !self.options.reconfig_enabled || config.version <= self.last_seen().version {
             return;
         }
+
         self.outputs.push_back(Output::Config(ConfigStep::Propose(Box::new(config.clone()))));
         let quorum = config.quorum();
         self.proposed = Some((config, quorum));
@@ -404,14 +408,14 @@ impl Shared {
         if !self.options.reconfig_enabled || config.version == self.last_seen().version {
             return;
         }
+
         self.proposed = None;
-        match config.version > self.config.version {
-            true => self.record_proposed_config(config),
-            false => {
-                self.config_has_changed = true;
-                self.outputs
-                    .push_back(Output::Config(ConfigStep::Propose(Box::new(self.config.clone()))));
-            }
+        if config.version > self.config.version {
+            self.record_proposed_config(config)
+        } else {
+            self.config_has_changed = true;
+            self.outputs
+                .push_back(Output::Config(ConfigStep::Propose(Box::new(self.config.clone()))));
         }
     }
 
@@ -420,11 +424,13 @@ impl Shared {
         if !self.options.reconfig_enabled || config.version <= self.config.version {
             return false;
         }
+
         let has_changed = !self.config.is_same(&config);
         info!(
             "Activated configuration version {:x}, replacing {:x}",
             config.version, self.config.version
         );
+
         self.quorum = config.quorum();
         self.config = config;
         if !self.config.members.contains_key(&self.me()) {
@@ -432,6 +438,7 @@ impl Shared {
             // leader takes it.
             self.options.is_observer = false;
         }
+
         self.proposed.take_if(|(proposed, _)| proposed.version <= self.config.version);
         self.config_has_changed = true;
         self.outputs.push_back(Output::Config(ConfigStep::Activate(Box::new(self.config.clone()))));
@@ -454,6 +461,7 @@ impl Shared {
         {
             return None;
         }
+
         let Ok(LoggedTxn { txn: Txn::Reconfig(change), .. }) = LoggedTxn::read(payload) else {
             return None;
         };
@@ -523,7 +531,8 @@ impl Shared {
 
     /// Returns what this server tells a leader about its history.
     pub fn history_summary(&self) -> HistorySummary {
-        let (last, last_committed) = (self.history.end().at, self.history.last_committed_on_disk());
+        let last = self.history.end().at;
+        let last_committed = self.history.last_committed_on_disk();
         let begin = identifying_epoch_start(self.history.epoch_starts(), last.zxid, last_committed);
         HistorySummary {
             was_member: self.was_member(),
@@ -539,17 +548,21 @@ impl Shared {
     pub fn leader_info(&self, summary: Option<&HistorySummary>, is_established: bool) -> Bytes {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
         let Some(summary) = summary else { return Bytes::from_static(&VERSION) };
+
         // A leader has every transaction of its own epoch, so a later one is of another ensemble.
         // That protects a learner that crashed before it recorded any commit.
         let last = summary.last.zxid;
         let is_of_other_leader = is_established
             && epoch_of(last) == self.current
             && last > self.history.last_logged().max(epoch_zxid(self.current));
-        let answer = match is_of_other_leader && summary.last_committed.is_none() {
-            true => HistoryMatch::Lacks,
-            false => compare_histories(&self.history, summary, is_established),
+        let answer = if is_of_other_leader && summary.last_committed.is_none() {
+            HistoryMatch::Lacks
+        } else {
+            compare_histories(&self.history, summary, is_established)
         };
-        let (was_member, keeper_features) = (self.was_member(), self.keeper_features);
+
+        let was_member = self.was_member();
+        let keeper_features = self.keeper_features;
         LeaderInfo { was_member, is_established, answer, keeper_features }.encode()
     }
 

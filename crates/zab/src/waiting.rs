@@ -186,7 +186,8 @@ impl Obstacle {
 /// Both texts as sentences, for the log.
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [mut what, mut remedy] = [self.problem(), self.remedy()];
+        let mut what = self.problem();
+        let mut remedy = self.remedy();
         what[..1].make_ascii_uppercase();
         remedy[..1].make_ascii_uppercase();
         write!(f, "{what}. {remedy}.")

@@ -31,6 +31,7 @@ impl Election {
             (false, false) => PeerState::Following,
             (false, true) => PeerState::Observing,
         };
+
         let is_for = |other: &Vote| {
             other.leader == vote.leader && other.election_epoch == vote.election_epoch
         };
@@ -41,9 +42,11 @@ impl Election {
             .filter(|(_, other)| is_for(other))
             .map(|(sid, _)| *sid)
             .collect();
+
         self.phase = Phase::Decided { state, vote };
         self.original_vote.record_decision(vote);
         self.waiting.clear();
+
         self.outputs.push_back(ElectionOutput::Elected {
             state,
             leader: vote.leader,
@@ -56,7 +59,8 @@ impl Election {
     /// Returns whether the sender of a notification has moved on from the decision: to a later
     /// round, or to a better candidate. Its other votes may have been sent before the decision.
     pub(crate) fn is_withdrawal(&self, notification: &Notification) -> bool {
-        let (decision, vote) = (self.vote(), vote_of(notification, 0));
+        let decision = self.vote();
+        let vote = vote_of(notification, 0);
         vote.state == PeerState::Looking
             && (vote.election_epoch, self.rank(&vote))
                 > (decision.election_epoch, self.rank(&decision))
@@ -107,6 +111,7 @@ impl Election {
                 .get(&leader)
                 .is_some_and(|own| own.leader == leader && own.state == PeerState::Leading);
         }
+
         let follows = |sid| {
             sid == self.me
                 || self.decided_votes.get(&sid).is_some_and(|vote| vote.leader == self.me)
@@ -166,10 +171,12 @@ impl Election {
             && self.unreachable.is_avoided(self.me)
             && (vote.peer_epoch, vote.zxid) == (own.peer_epoch, own.zxid);
         let outranks = self.rank(vote) > self.rank(&self.proposal);
-        let is_preferred = match vote.leader == self.me {
-            true => outranks,
-            false => (outranks || gives_way) && !self.unreachable.is_avoided(vote.leader),
+        let is_preferred = if vote.leader == self.me {
+            outranks
+        } else {
+            (outranks || gives_way) && !self.unreachable.is_avoided(vote.leader)
         };
+
         let is_electable = !self.auto_reconfig
             || self.quorum.is_voter(vote.leader)
             || self.is_needed_joiner(vote.leader);
@@ -215,6 +222,7 @@ impl Election {
             (false, true) => (-1, self.candidate.epoch),
             (false, false) => (self.candidate.zxid, self.candidate.epoch),
         };
+
         Vote {
             leader,
             zxid,

@@ -692,8 +692,8 @@ fn a_newer_configuration_is_offered_while_looking() {
 
 #[test]
 fn a_configuration_in_a_vote_cannot_change_the_local_address() {
-    let (previous_process, without_us) =
-        ("server.1=old-a:1:2\nserver.2=b:1:2\nserver.3=c:1:2", "server.2=b:1:2\nserver.3=c:1:2");
+    let previous_process = "server.1=old-a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
+    let without_us = "server.2=b:1:2\nserver.3=c:1:2";
     for (servers, state, leader, is_offered, is_heard) in [
         (previous_process, Looking, 2, false, false),
         (previous_process, Following, 1, false, false),

@@ -51,7 +51,8 @@ impl UnreachableLeaders {
 
     pub(super) fn begin_election(&mut self, now_ms: u64) {
         self.failed_ms.retain(|_, at_ms| now_ms < *at_ms + REMEMBER_MS);
-        (self.began_ms, self.elapsed_ms) = (now_ms, 0);
+        self.began_ms = now_ms;
+        self.elapsed_ms = 0;
     }
 
     /// When [`Self::advance`] makes more servers eligible.

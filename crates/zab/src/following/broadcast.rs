@@ -82,15 +82,16 @@ impl Following {
             shared.successor = Some(successor);
             return Err(LEADERSHIP_TRANSFERRED);
         }
+
         if let Some(flags) = leader_flags {
             self.apply_leader_flags(now_ms, shared, flags);
         }
-        match leader_flags.is_none_or(|leader_flags| leader_flags.asks_for_sessions) {
-            true => {
-                self.progress.record_session_report(now_ms);
-                shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid }))
-            }
-            false => self.send(shared, Packet::new(PacketKind::PING, packet.zxid)),
+
+        if leader_flags.is_none_or(|leader_flags| leader_flags.asks_for_sessions) {
+            self.progress.record_session_report(now_ms);
+            shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid }))
+        } else {
+            self.send(shared, Packet::new(PacketKind::PING, packet.zxid))
         }
         Ok(())
     }
@@ -103,6 +104,7 @@ impl Following {
     ) -> Result<(), Reason> {
         let zxid = packet.zxid;
         let Some(payload) = packet.data else { return Err("a proposal without a transaction") };
+
         self.compare_tail(shared, zxid, &payload);
         let last = shared.history.last_logged();
         if zxid <= last {
@@ -116,12 +118,14 @@ impl Following {
             );
             return Err("a gap in the leader's proposals");
         }
+
         if let Some(config) = shared.decode_reconfig(&payload) {
             shared.record_proposed_config(config);
         }
         if shared.options.compatible_with.is_some_and(|version| !version.can_read(&payload)) {
             shared.first_incompatible_txn.get_or_insert(zxid);
         }
+
         shared.append(zxid, payload);
         Ok(())
     }
@@ -137,18 +141,21 @@ impl Following {
             return Err("reconfig commit without a leader id");
         };
         let designated = Sid(data.get_i64());
+
         if packet.kind == PacketKind::INFORMANDACTIVATE {
             self.handle_proposal(
                 shared,
                 Packet::with_data(PacketKind::PROPOSAL, packet.zxid, data),
             )?;
         }
+
         let proposal = shared
             .history
             .tail_after(self.committed)
             .next()
             .filter(|(zxid, _)| *zxid == packet.zxid);
         let config = proposal.and_then(|(_, payload)| shared.decode_reconfig(payload));
+
         self.commit_as(shared, packet.zxid, Some(designated))?;
         config.map_or(Ok(()), |config| self.activate(shared, config, Some(designated)))
     }
@@ -167,18 +174,21 @@ impl Following {
             let member = config.members.get(&self.leader).filter(|_| config.is_voter(self.leader));
             member.and_then(|member| member.addresses.first()).map(|address| address.quorum())
         };
+
         let before = address(&shared.config);
         let has_changed = shared.activate(config);
         let has_other_leader = match designated {
             Some(designated) => designated != self.leader,
             None => before.is_none() || before != address(&shared.config),
         };
+
         if has_changed && has_other_leader {
             shared.designated = designated;
         }
-        match has_changed && (has_other_leader || shared.is_observer() != self.is_observer) {
-            true => Err("a reconfiguration changed the leader or this server's role"),
-            false => Ok(()),
+        if has_changed && (has_other_leader || shared.is_observer() != self.is_observer) {
+            Err("a reconfiguration changed the leader or this server's role")
+        } else {
+            Ok(())
         }
     }
 
@@ -194,6 +204,7 @@ impl Following {
                 count += 1;
             }
         }
+
         self.commit(shared, zxid)?;
         Ok(count)
     }
@@ -212,6 +223,7 @@ impl Following {
         if zxid <= self.committed {
             return Ok(());
         }
+
         let expected = shared.history.next_outstanding(self.committed);
         if expected != Some(zxid) {
             let next = expected.map_or_else(
@@ -221,6 +233,7 @@ impl Following {
             warn!("The leader {} committed {zxid}, but {next}", self.upstream.sid.0);
             return Err("a commit that does not match the proposals");
         }
+
         self.committed = zxid;
         if self.stage == Stage::Serving {
             shared.history.commit_first(&mut shared.outputs);
@@ -247,6 +260,7 @@ impl Following {
         {
             return;
         }
+
         debug_assert_eq!(shared.current, self.epoch, "newleader-first: ACK before NEWLEADER");
         let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
         let mut zxid = self.acknowledged.next().max(first_of_epoch);
@@ -274,12 +288,15 @@ impl Following {
             .filter(|(last_mismatch, same, _)| last_mismatch.next() == zxid && *same == by);
         let count = before.map_or(1, |(.., count)| count + 1);
         self.last_mismatch = Some((zxid, by, count));
+
         let is_proven = self.is_upstream_oxkeeper || count >= MISMATCH_THRESHOLD;
         if !is_proven || !self.is_continued || shared.snapshot_request_epoch == Some(self.epoch) {
             return Ok(());
         }
+
         warn!("Digest mismatch with leader {}; requesting a snapshot", self.upstream.sid.0);
-        (shared.snapshot_request_epoch, shared.has_diverged) = (Some(self.epoch), true);
+        shared.snapshot_request_epoch = Some(self.epoch);
+        shared.has_diverged = true;
         Err("the tree differs from the leader's: a snapshot is needed")
     }
 }

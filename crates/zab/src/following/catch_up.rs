@@ -23,8 +23,8 @@ impl Following {
         packet: &Packet,
     ) -> Result<(), Reason> {
         let last = self.common.unwrap_or(shared.history.last_logged());
-        let milestones = || packet::decode_milestones(packet.data.as_deref());
         self.is_continued = packet.kind != PacketKind::SNAP && self.reported == last;
+
         // A restored tree need not be the one that the ensemble had at that zxid: the restore may
         // have expired sessions, or used the backup of another ensemble.
         let is_unverified =
@@ -36,6 +36,7 @@ impl Following {
             self.request_snapshot(now_ms, shared);
             return Ok(());
         }
+
         info!(
             "Synchronising with leader {} from zxid {last} using {} {}",
             self.upstream.sid.0, packet.kind, packet.zxid
@@ -46,6 +47,7 @@ impl Following {
             self.connect_again(now_ms, shared);
             return Ok(());
         }
+
         match packet.kind {
             PacketKind::DIFF => {
                 if self.reported != last {
@@ -55,66 +57,73 @@ impl Following {
                 }
                 self.begin_transactions(now_ms, shared);
             }
-            PacketKind::TRUNC => {
-                if packet.zxid > self.reported || packet.zxid.0 < 0 {
-                    return Err("the leader sent TRUNC with a zxid that this server does not have");
-                }
-                // A snapshot from an idle leader has the zxid of its epoch, with counter 0. A
-                // leader on ZooKeeper 3.4 finds no such transaction, and cuts back to the one
-                // before it. It lacks nothing, but the snapshot here cannot be truncated.
-                let truncates_into_snapshot =
-                    |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
-                let committed = shared.history.last_committed_on_disk();
-                if !self.is_upstream_oxkeeper
-                    && (truncates_into_snapshot(self.reported)
-                        || committed
-                            .is_some_and(|committed| truncates_into_snapshot(committed.zxid)))
-                {
-                    info!("Cannot truncate to {}: asking for a snapshot", packet.zxid);
-                    self.request_snapshot(now_ms, shared);
-                    return Ok(());
-                }
-                // `committed-stays`, also under a ZooKeeper leader, which has not compared the
-                // histories.
-                if self.guards_commits()
-                    && committed.is_some_and(|committed| committed.zxid > packet.zxid)
-                {
-                    self.check_committed(shared, HistoryMatch::Lacks)?;
-                }
-                // `one-history`: if the transaction at the cut is not the leader's, neither is
-                // what precedes it.
-                let is_other = |cut: &Milestone| match shared.history.lookup(cut.zxid) {
-                    Lookup::At(local_txn) => local_txn.differs(cut.mark),
-                    Lookup::Absent | Lookup::Beyond | Lookup::Earlier => false,
-                };
-                if milestones().first().is_some_and(is_other) && !mutant!(HistoriesMixed) {
-                    warn!(
-                        "History differs from leader {} at the TRUNC zxid: a snapshot is needed",
-                        self.upstream.sid.0
-                    );
-                    self.request_snapshot(now_ms, shared);
-                    return Ok(());
-                }
-                // After a restart only the end of the history is in memory, so the check above may
-                // have found nothing. The disk gets the mark and compares it with the log.
-                let mark = milestones()
-                    .first()
-                    .filter(|cut| cut.zxid == packet.zxid)
-                    .map_or(Mark::UNKNOWN, |cut| cut.mark);
-                shared.truncate(Milestone { zxid: packet.zxid, mark });
-                self.common = None;
-                self.begin_transactions(now_ms, shared);
-            }
+            PacketKind::TRUNC => self.handle_trunc(now_ms, shared, packet)?,
             PacketKind::SNAP => {
                 if packet.zxid.0 < 0 {
                     return Err("a snapshot without a zxid");
                 }
                 self.common = None;
-                self.epoch_starts = EpochStarts::new(milestones());
+                let milestones = packet::decode_milestones(packet.data.as_deref());
+                self.epoch_starts = EpochStarts::new(milestones);
                 self.stage = Stage::Receiving { zxid: packet.zxid };
             }
             _ => return Err("expected DIFF, TRUNC or SNAP from the leader"),
         }
+        Ok(())
+    }
+
+    /// Truncates the history, or asks for a snapshot if that would not leave a prefix of the
+    /// leader's.
+    fn handle_trunc(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
+        if packet.zxid > self.reported || packet.zxid.0 < 0 {
+            return Err("the leader sent TRUNC with a zxid that this server does not have");
+        }
+
+        // A snapshot from an idle leader has the zxid of its epoch, with counter 0. A leader on
+        // ZooKeeper 3.4 finds no such transaction, and cuts back to the one before it. It lacks
+        // nothing, but the snapshot here cannot be truncated.
+        let is_later_snapshot = |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
+        let committed = shared.history.last_committed_on_disk().map(|committed| committed.zxid);
+        let truncates_into_snapshot =
+            is_later_snapshot(self.reported) || committed.is_some_and(is_later_snapshot);
+        if truncates_into_snapshot && !self.is_upstream_oxkeeper {
+            info!("Cannot truncate to {}: asking for a snapshot", packet.zxid);
+            self.request_snapshot(now_ms, shared);
+            return Ok(());
+        }
+
+        // `committed-stays`, also under a ZooKeeper leader, which has not compared the histories.
+        if self.guards_commits() && committed.is_some_and(|committed| committed > packet.zxid) {
+            self.check_committed(shared, HistoryMatch::Lacks)?;
+        }
+
+        // `one-history`: if the transaction at the cut is not the leader's, neither is what
+        // precedes it.
+        let cut = packet::decode_milestones(packet.data.as_deref()).first().copied();
+        let is_other_history = cut.is_some_and(|cut| match shared.history.lookup(cut.zxid) {
+            Lookup::At(local_txn) => local_txn.differs(cut.mark),
+            Lookup::Absent | Lookup::Beyond | Lookup::Earlier => false,
+        });
+        if is_other_history && !mutant!(HistoriesMixed) {
+            warn!(
+                "History differs from leader {} at the TRUNC zxid: a snapshot is needed",
+                self.upstream.sid.0
+            );
+            self.request_snapshot(now_ms, shared);
+            return Ok(());
+        }
+
+        // After a restart only the end of the history is in memory, so the check above may have
+        // found nothing. The disk gets the mark and compares it with the log.
+        let mark = cut.filter(|cut| cut.zxid == packet.zxid).map_or(Mark::UNKNOWN, |cut| cut.mark);
+        shared.truncate(Milestone { zxid: packet.zxid, mark });
+        self.common = None;
+        self.begin_transactions(now_ms, shared);
         Ok(())
     }
 
@@ -167,6 +176,7 @@ impl Following {
             *at == zxid
                 && (!Mark::of(local_txn).differs(Mark::of(payload)) || mutant!(HistoriesMixed))
         });
+
         if is_same {
             self.common = Some(zxid);
         } else {
@@ -190,6 +200,7 @@ impl Following {
         let Stage::Receiving { zxid } = self.stage else {
             return Err("received a snapshot without a SNAP packet");
         };
+
         shared.install(zxid, std::mem::take(&mut self.epoch_starts));
         self.begin_transactions(now_ms, shared);
         Ok(())
@@ -236,11 +247,8 @@ impl Following {
                 if let Some(config) = self.new_config.take() {
                     self.activate(shared, config, None)?;
                 }
-                self.handle_up_to_date(
-                    now_ms,
-                    shared,
-                    LeaderFlags::decode(packet.data.as_deref()).unwrap_or_default(),
-                );
+                let flags = LeaderFlags::decode(packet.data.as_deref()).unwrap_or_default();
+                self.handle_up_to_date(now_ms, shared, flags);
                 Ok(())
             }
             PacketKind::UPTODATE | PacketKind::NEWLEADER => {
@@ -256,18 +264,21 @@ impl Following {
         if packet.zxid != epoch_zxid(self.epoch) {
             return Err("NEWLEADER has the wrong epoch");
         }
+
         // This is the last moment to refuse. A snapshot is only staged so far, and the old files
         // still count if the role ends here (`staged-until-complete`).
         if self.guards_commits() {
             self.check_committed(shared, self.compare_committed(shared))?;
         }
         self.truncate_tail(shared);
+
         // Every later release sends its configuration here.
         shared.is_upstream_3_4 = !self.is_upstream_oxkeeper && packet.data.is_none();
         self.new_config = read_config(shared, packet.data.as_deref());
         if let Some(config) = &self.new_config {
             shared.adopt_proposed_config(config.clone());
         }
+
         // The proposals before NEWLEADER are not acknowledged one by one (`newleader-first`).
         self.acknowledged = self.committed;
         self.stage = Stage::Persisting { step: shared.commit_epoch(self.epoch) };
@@ -293,9 +304,11 @@ impl Following {
     /// (`durable-before-acknowledged`).
     pub(super) fn acknowledge_new_leader(&mut self, now_ms: u64, shared: &mut Shared) {
         debug_assert_eq!(shared.current, self.epoch, "durable-before-acknowledged: NEWLEADER");
+
         // Whatever this server had forgotten, it now has all that was ever committed.
         shared.standing = Standing::Whole;
         shared.has_diverged &= self.is_continued;
+
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
         self.stage = Stage::AwaitingUpToDate;
         self.extend_deadline(now_ms, shared);
@@ -304,12 +317,15 @@ impl Following {
 
     fn handle_up_to_date(&mut self, now_ms: u64, shared: &mut Shared, flags: LeaderFlags) {
         debug_assert!(!shared.is_replacing(), "staged-until-complete");
+
         // ZooKeeper followers acknowledge NEWLEADER a second time, which leaders ignore.
         self.acknowledge_one(shared, epoch_zxid(self.epoch));
         self.stage = Stage::Serving;
         self.extend_deadline(now_ms, shared);
+
         shared.commit_through(self.committed);
         shared.history.mark_commits_final();
+
         let counts = &mut shared.counts;
         if self.is_observer {
             counts.observer_syncs += 1;
@@ -321,8 +337,10 @@ impl Following {
             "Up to date with leader {} in epoch {:x} at {}",
             self.upstream.sid.0, self.epoch, self.committed
         );
+
         self.apply_leader_flags(now_ms, shared, flags);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
+
         if let Some(link) =
             self.link.filter(|_| shared.options.observer_masters && !self.is_observer)
         {

@@ -109,6 +109,7 @@ impl Following {
         shared.obstacle.take_if(|obstacle| matches!(obstacle, Obstacle::Unreachable(_)));
         self.stage = Stage::Registering;
         self.extend_deadline(now_ms, shared);
+
         let kind =
             if self.is_observer { PacketKind::OBSERVERINFO } else { PacketKind::FOLLOWERINFO };
         let summary = shared.history_summary();
@@ -135,11 +136,13 @@ impl Following {
         if packet.kind != PacketKind::LEADERINFO {
             return Err("expected LEADERINFO from the leader");
         }
+
         // These obstacles show again at once if they are still there.
         shared.obstacle.take_if(|obstacle| {
             matches!(obstacle, Obstacle::RejectedByLeader(_) | Obstacle::AcceptedLaterEpoch { .. })
         });
         shared.rejected_connections = None;
+
         self.epoch = epoch_of(packet.zxid);
         let info = LeaderInfo::decode(packet.data.as_deref());
         self.is_upstream_oxkeeper = info.is_some();
@@ -149,6 +152,7 @@ impl Following {
             info.map_or(shared.voter_summary.leader_epoch > 0, |info| info.was_member);
         self.is_upstream_established = info.is_some_and(|info| info.is_established);
         self.check_committed(shared, info.map_or(HistoryMatch::Unknown, |info| info.answer))?;
+
         // An observer's promise elects nobody. Binding it to a later epoch than that of its history
         // could lock it out, since no leader raises its epoch for an observer.
         let is_bound = !self.is_observer || self.epoch < shared.current;
@@ -163,6 +167,7 @@ impl Following {
             shared.pause_ms = shared.options.tick_ms;
             return Err("the leader's epoch is lower than the accepted epoch");
         }
+
         // `epoch-promised-once`: two candidates can choose the same epoch. If this server has
         // promised it already, perhaps to the other one and before a crash, it may follow, but its
         // answer (-1) must not count towards a quorum. A new promise is answered only when it is
@@ -186,6 +191,7 @@ impl Following {
         if answer != HistoryMatch::Lacks || mutant!(CommittedGivenUp) {
             return Ok(());
         }
+
         let at = shared
             .history
             .last_committed_on_disk()
@@ -202,6 +208,7 @@ impl Following {
     /// Answers LEADERINFO, now that the promise is durable.
     pub(super) fn answer_leader_info(&mut self, now_ms: u64, shared: &mut Shared) {
         let counts = shared.counts_towards_quorum(self.was_upstream_member);
+
         // The answer cannot be taken back. After a power failure, a new server and a stale one may
         // be up a moment before the voter that has the latest writes, and would elect a leader
         // without them. So a new server waits up to a tick for the voters that it has not heard
@@ -211,6 +218,7 @@ impl Following {
             || shared.voter_summary.are_all_present;
         let elects_nobody =
             self.is_observer || self.is_upstream_established || shared.standing == Standing::Gap;
+
         if elects_nobody || (counts && is_everybody_known) {
             self.acknowledge_epoch(shared, if counts { shared.current } else { -1 });
         } else {
@@ -232,6 +240,7 @@ impl Following {
         if shared.voter_summary.has_newer_voter && !had_newer_voter {
             return Err("a voter has newer data than the leader");
         }
+
         if counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
             self.acknowledge_epoch(shared, shared.current);
         } else if now_ms >= until_ms {
@@ -248,12 +257,14 @@ impl Following {
             "epoch-promised-once: the promise of {} is not durable",
             self.epoch
         );
+
         // A promise that counts must name the true end of the log, so that the candidate can check
         // that it lacks nothing. One that does not count may name less: zxid 0 makes the leader
         // send a snapshot, and `common` hides a tail from a ZooKeeper leader.
         self.common = self.common.filter(|_| current == -1 && !self.wants_snapshot);
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };
+
         let mut data = (current as i32).to_be_bytes().to_vec();
         data.extend((shared.wants_diff && self.is_upstream_oxkeeper).then_some(WANTS_DIFF));
         self.send(shared, Packet::with_data(PacketKind::ACKEPOCH, self.reported, data.into()));

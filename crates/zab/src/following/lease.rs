@@ -3,6 +3,7 @@
 
 use super::Following;
 use crate::lease::message::LeaseMessage;
+use crate::observer_master::ObserverMaster;
 use crate::packet::{LeaderFlags, Packet};
 use crate::shared::Shared;
 use oxkeeper_proto::mutant;
@@ -17,18 +18,17 @@ impl Following {
     ) {
         let was_leased = std::mem::replace(&mut self.flags, flags).grants_leases;
         shared.is_stalled = flags.is_stalled;
+
         let mut leases = shared.leases.lock();
         leases.set_enabled(now_ms, flags.grants_leases || flags.has_frequent_pings);
-        match flags.grants_leases {
-            true => leases.follow(
-                now_ms,
-                self.leader,
-                self.epoch,
-                if self.uses_observer_master() { self.upstream.sid } else { shared.me() },
-            ),
-            false => leases.resign(),
+        if flags.grants_leases {
+            let via = if self.uses_observer_master() { self.upstream.sid } else { shared.me() };
+            leases.follow(now_ms, self.leader, self.epoch, via);
+        } else {
+            leases.resign();
         }
         drop(leases);
+
         if !was_leased {
             self.renew_lease(now_ms, shared);
         }
@@ -68,14 +68,11 @@ impl Following {
             let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };
             leases.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));
         }
-        leases.set_unleased(
-            now_ms,
-            self.is_leased()
-                && self
-                    .observer_master
-                    .as_ref()
-                    .is_some_and(|observer_master| observer_master.has_unleased_learner()),
-        );
+
+        let has_unleased_learner =
+            self.observer_master.as_ref().is_some_and(ObserverMaster::has_unleased_learner);
+        leases.set_unleased(now_ms, self.is_leased() && has_unleased_learner);
+
         // Also renew over the quorum connection, although replies may be slow there. ZooKeeper does
         // not need the election connection between elections, so a firewall that drops it must not
         // disconnect clients here either.
@@ -107,6 +104,7 @@ impl Following {
             .as_mut()
             .map(|observer_master| observer_master.take_report_markers())
             .unwrap_or_default();
+
         let Some(own) = shared.leases.lock().session_report_marker() else { return };
         for heartbeat in observer_markers.into_values().chain([own]) {
             self.send(shared, heartbeat.to_packet());

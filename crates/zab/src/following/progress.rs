@@ -32,6 +32,7 @@ impl Following {
     pub(super) fn handle_partial_packet(&mut self, now_ms: u64, shared: &mut Shared) {
         self.extend_deadline(now_ms, shared);
         self.report_overdue_sessions(now_ms, shared);
+
         // A follower with a hung disk receives data too, and must still be dropped.
         if shared.history.durable() >= shared.history.last_logged() {
             self.report_progress(now_ms, shared);

@@ -30,11 +30,13 @@ impl Leading {
     ) -> Result<(), Reason> {
         assert!(self.is_established(), "proposals need an established leader");
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
+
         // `handed-over-complete`: the successor would lack this proposal, and refuse this server as
         // a follower. The request goes to the successor instead.
         if self.has_named_successor() && !mutant!(ProposedDuringTransfer) {
             return Err(LEADERSHIP_TRANSFERRED);
         }
+
         // A counter that overflows would make a zxid of the next epoch, which nobody has promised.
         let ends_epoch = !self.is_standalone && zxid.counter() >= shared.options.last_counter;
         if ends_epoch && !mutant!(CounterRunsOver) {
@@ -45,10 +47,12 @@ impl Leading {
             "epochs-in-order: proposing {zxid} after accepting epoch {}",
             shared.accepted
         );
+
         if let Some(config) = shared.decode_reconfig(&payload) {
             shared.record_proposed_config(config.clone());
             self.reconfiguration = Some(Reconfiguration { zxid, quorum: config.quorum(), config });
         }
+
         self.last_proposed = zxid;
         if !self.is_standalone {
             let size = payload.len();
@@ -56,13 +60,19 @@ impl Leading {
             self.proposal_sizes = Some([size, min.min(size), max.max(size)]);
             shared.counts.proposals += 1;
         }
+
         // 3.4 would acknowledge a multi with an unknown part, and apply only some of it.
         while let Some(index) = self.learners.iter().position(|learner| {
             learner.is_3_4 && learner.gets_broadcasts() && !V3_4.can_read(&payload)
         }) {
             self.learners.close_too_old(now_ms, shared, index, zxid);
         }
-        for learner in self.learners.iter_mut().filter(|l| l.gets_broadcasts() && !l.is_observer) {
+
+        for learner in self
+            .learners
+            .iter_mut()
+            .filter(|learner| learner.gets_broadcasts() && !learner.is_observer)
+        {
             learner.unacknowledged.record_sent(now_ms, zxid);
             shared.outputs.push_back(Output::Peer(PeerStep::Send {
                 link: learner.link,
@@ -89,6 +99,7 @@ impl Leading {
         if zxid.counter() == 0 || epoch_of(zxid) < self.epoch {
             return;
         }
+
         if zxid > self.last_proposed {
             return self.learners.close(
                 shared,
@@ -96,9 +107,11 @@ impl Leading {
                 &format!("it acknowledged {zxid}, and the last proposal is {}", self.last_proposed),
             );
         }
+
         let learner = &mut self.learners[index];
         learner.durable = learner.durable.max(zxid);
         learner.unacknowledged.handle_ack(zxid);
+
         if shared.history.first_outstanding().is_some_and(|first| first <= zxid) {
             self.commit(shared);
         }
@@ -109,6 +122,7 @@ impl Leading {
         if !self.is_established() || self.is_deposed {
             return;
         }
+
         // SYNC and COMMITANDACTIVATE must follow the COMMIT of everything before them.
         let may_accumulate = self.syncs.len() == 0 && self.reconfiguration.is_none();
         let mut committable = self.next_committable(shared);
@@ -119,11 +133,13 @@ impl Leading {
             while let Some(origin) = self.syncs.next_before(first) {
                 self.answer_sync(shared, origin);
             }
+
             shared.history.commit_first(&mut shared.outputs);
             shared.counts.commits += u64::from(!self.is_standalone);
             if let Some(next) = self.reconfiguration.take_if(|next| next.zxid == first) {
                 return self.reconfigure(shared, next);
             }
+
             committable = self.next_committable(shared);
             let is_covered_by_next = may_accumulate
                 && committable.is_some()
@@ -147,13 +163,15 @@ impl Leading {
         if self.is_standalone {
             return own >= zxid;
         }
+
         let has_logged = |sid| {
             if sid == shared.options.me {
                 own >= zxid
             } else {
-                self.learners.iter().any(|l| l.sid == sid && l.durable >= zxid)
+                self.learners.iter().any(|learner| learner.sid == sid && learner.durable >= zxid)
             }
         };
+
         let is_enough_later = self
             .reconfiguration
             .as_ref()
@@ -168,12 +186,14 @@ impl Leading {
             let can_wait = learner.supports_cumulative_commits && !learner.is_observer;
             learner.gets_broadcasts() && !(is_covered_by_next && can_wait)
         };
+
         let mut payload = None;
         for learner in self.learners.iter().filter(needs_packet) {
             let payload = payload.get_or_insert_with(|| last_committed(shared));
-            let packet = match learner.is_observer {
-                true => Packet::with_data(PacketKind::INFORM, zxid, payload.clone()),
-                false => Packet::new(PacketKind::COMMIT, zxid),
+            let packet = if learner.is_observer {
+                Packet::with_data(PacketKind::INFORM, zxid, payload.clone())
+            } else {
+                Packet::new(PacketKind::COMMIT, zxid)
             };
             shared.outputs.push_back(Output::Peer(PeerStep::Send { link: learner.link, packet }));
         }
@@ -183,20 +203,19 @@ impl Leading {
     fn reconfigure(&mut self, shared: &mut Shared, next: Reconfiguration) {
         let payload = last_committed(shared);
         let designated = self.designated_leader(shared, &next.config, next.zxid);
+
         let number = designated.0.to_be_bytes();
-        let (committed, informed) =
-            (Bytes::copy_from_slice(&number), Bytes::from([&number[..], &payload].concat()));
-        for learner in self.learners.iter().filter(|l| l.gets_broadcasts()) {
-            let packet = match learner.is_observer {
-                true => {
-                    Packet::with_data(PacketKind::INFORMANDACTIVATE, next.zxid, informed.clone())
-                }
-                false => {
-                    Packet::with_data(PacketKind::COMMITANDACTIVATE, next.zxid, committed.clone())
-                }
+        let committed = Bytes::copy_from_slice(&number);
+        let informed = Bytes::from([&number[..], &payload].concat());
+        for learner in self.learners.iter().filter(|learner| learner.gets_broadcasts()) {
+            let packet = if learner.is_observer {
+                Packet::with_data(PacketKind::INFORMANDACTIVATE, next.zxid, informed.clone())
+            } else {
+                Packet::with_data(PacketKind::COMMITANDACTIVATE, next.zxid, committed.clone())
             };
             shared.outputs.push_back(Output::Peer(PeerStep::Send { link: learner.link, packet }));
         }
+
         self.is_deposed = !self.activate(shared, next.config, next.zxid);
         shared.designated = self.is_deposed.then_some(designated);
         self.answer_confirmed_syncs(shared, next.zxid);
@@ -222,12 +241,17 @@ impl Leading {
         if config.is_voter(me) && address(config) == address(&shared.config) {
             return me;
         }
-        let has_logged = |l: &&Learner| {
-            config.is_voter(l.sid)
-                && l.stage >= Stage::CaughtUp
-                && (l.durable >= zxid || zxid <= self.initial)
+
+        let has_logged = |learner: &&Learner| {
+            config.is_voter(learner.sid)
+                && learner.stage >= Stage::CaughtUp
+                && (learner.durable >= zxid || zxid <= self.initial)
         };
-        self.learners.iter().filter(has_logged).max_by_key(|l| l.durable).map_or(me, |l| l.sid)
+        self.learners
+            .iter()
+            .filter(has_logged)
+            .max_by_key(|learner| learner.durable)
+            .map_or(me, |learner| learner.sid)
     }
 
     /// See [`crate::Peer::announce_session_move`].
@@ -238,7 +262,9 @@ impl Leading {
         owner: Option<LinkId>,
     ) {
         let others = self.learners.iter().filter(|learner| Some(learner.first_link) != owner);
-        for learner in others.filter(|l| l.supports_probes && l.stage == Stage::Serving) {
+        for learner in
+            others.filter(|learner| learner.supports_probes && learner.stage == Stage::Serving)
+        {
             let data = Bytes::copy_from_slice(&session.0.to_be_bytes());
             shared.send(learner.link, Packet::with_data(PacketKind::MOVED, Zxid(-1), data));
         }
@@ -249,6 +275,7 @@ impl Leading {
         let Some(request) = RequestData::decode(packet.data.as_ref()) else {
             return self.learners.close(shared, index, "malformed REQUEST");
         };
+
         shared.outputs.push_back(Output::Client(ClientEvent::Request {
             link: self.learners[index].link,
             session: request.session,

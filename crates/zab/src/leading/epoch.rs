@@ -33,6 +33,7 @@ impl Leading {
             return Ok(());
         }
         self.is_granted &= self.learners[index].is_observer;
+
         let learner = &mut self.learners[index];
         // Sessions belong to a learner's first link. An Oxkeeper server outside the configuration
         // is recorded, too: it serves clients, and a reconfiguration adds it without a new link. A
@@ -43,6 +44,7 @@ impl Leading {
         if is_remembered {
             learner.first_link = *self.first_links.entry(learner.sid).or_insert(learner.link);
         }
+
         match self.phase {
             Phase::Discovery => self.choose_epoch(now_ms, shared),
             _ if self.justifies_election(shared, &self.learners[index]) => {
@@ -69,6 +71,7 @@ impl Leading {
         {
             return false;
         }
+
         // `stranger-deposes-nobody`: a server with the files of another ensemble may have any
         // epoch, and would be unable to join after an election, too. So a leader that serves
         // resigns only for a learner that has described its history, and whose history fits this
@@ -87,12 +90,12 @@ impl Leading {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
         }
-        let voters = self
-            .learners
-            .iter()
-            .filter(|l| l.stage == Stage::Registered && shared.quorum.is_voter(l.sid));
+
+        let voters = self.learners.iter().filter(|learner| {
+            learner.stage == Stage::Registered && shared.quorum.is_voter(learner.sid)
+        });
         let promised = voters
-            .map(|l| l.accepted)
+            .map(|learner| learner.accepted)
             .max()
             .unwrap_or(0)
             .max(shared.accepted)
@@ -101,6 +104,7 @@ impl Leading {
             return Err("the epoch has reached its maximum");
         }
         self.epoch = promised + 1;
+
         if shared.last_seen().version == 0 {
             // The first leader of a dynamic ensemble numbers its configuration, so that it outranks
             // the one that servers which join later have in their files (ZOOKEEPER-1783).
@@ -109,6 +113,7 @@ impl Leading {
                 ..shared.config.clone()
             });
         }
+
         // LEADERINFO goes out while this promise is still being written to disk, so that the fsyncs
         // of all members overlap. That is safe, since `finish_discovery` waits for it: if a crash
         // loses the promise, this server has not led in that epoch.
@@ -116,6 +121,7 @@ impl Leading {
         shared.accept_epoch(self.epoch);
         self.phase = Phase::Promises;
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
+
         for index in 0..self.learners.len() {
             if self.learners[index].stage == Stage::Registered {
                 self.send_leader_info(now_ms, shared, index);
@@ -150,24 +156,23 @@ impl Leading {
         index: usize,
         packet: &Packet,
     ) -> Result<(), Reason> {
-        let Some(current) = packet
-            .data
-            .as_ref()
-            .and_then(|data| data.get(..4))
-            .map(|b| i32::from_be_bytes(b.try_into().expect("four")))
-        else {
+        let Some(current) = packet.data.as_deref().and_then(<[u8]>::first_chunk) else {
             self.learners.close(shared, index, "malformed ACKEPOCH");
             return Ok(());
         };
+        let current = i32::from_be_bytes(*current);
+
         let learner = &mut self.learners[index];
         learner.last = packet.zxid;
         learner.wants_diff = crate::catch_up::wants_diff(packet);
         learner.stage = Stage::Promised;
         learner.was_member |= learner.summary.is_none() && current > 0;
+
         if self.phase != Phase::Promises {
             self.start_pending_catch_ups(now_ms, shared);
             return Ok(());
         }
+
         // -1 is the answer of a server whose promise does not count.
         if current != -1 {
             // The election should have chosen the latest history, but votes can be stale. The
@@ -191,6 +196,7 @@ impl Leading {
             }
             self.learners[index].has_promised = packet.zxid != Zxid(-1);
         }
+
         self.finish_discovery(now_ms, shared);
         Ok(())
     }
@@ -213,6 +219,7 @@ impl Leading {
         if !self.is_own_counted(shared) {
             return Some(Obstacle::Newcomer);
         }
+
         // A member also answers with -1 if it had promised this epoch before.
         let is_uncounted = |learner: &&Learner| {
             let is_new = learner.summary.is_some_and(|summary| !summary.was_member);
@@ -248,6 +255,7 @@ impl Leading {
         if self.phase != Phase::Promises || !is_own_durable || !self.is_promised(shared) {
             return;
         }
+
         self.initial = shared.history.last_logged();
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
         self.phase = Phase::CatchingUp { own_step: Some(shared.commit_epoch(self.epoch)) };
@@ -261,6 +269,7 @@ impl Leading {
         if matches!(self.phase, Phase::Discovery | Phase::Promises) {
             return;
         }
+
         while let Some(index) = self.learners.iter().position(|learner| {
             let failures = shared.failing_learners.persistent_failures(learner);
             learner.stage == Stage::Promised
@@ -280,6 +289,7 @@ impl Leading {
         let config = if self.is_established() { &shared.config } else { shared.last_seen() };
         let target = CatchUpTarget { epoch: self.epoch, through, config: config.to_text() };
         let Some(learner) = self.learners.catch_up(now_ms, shared, index, target) else { return };
+
         if !learner.is_observer {
             let Shared { history, outputs, .. } = shared;
             for (zxid, payload) in history.tail_after(through) {
@@ -297,8 +307,10 @@ impl Leading {
         learner.stage = Stage::CaughtUp;
         learner.log.reset();
         learner.unacknowledged.restart(now_ms);
+
         shared.joining_servers.remove(&self.learners[index].sid);
         shared.failing_learners.record_success(self.learners[index].sid);
+
         if self.is_established() {
             self.update_leases(now_ms, shared);
             self.send_up_to_date(now_ms, shared, index);
@@ -310,27 +322,34 @@ impl Leading {
     /// Commits the initial history and serves, once a quorum has made that history durable.
     fn establish(&mut self, now_ms: u64, shared: &mut Shared) {
         if self.phase != (Phase::CatchingUp { own_step: None })
-            || !self.is_quorum(shared, |l| l.stage >= Stage::CaughtUp)
+            || !self.is_quorum(shared, |learner| learner.stage >= Stage::CaughtUp)
         {
             return;
         }
+
         debug_assert!(
             shared.current == self.epoch && shared.history.durable() >= self.initial,
             "durable-before-acknowledged: the leader's own history and epoch"
         );
+
         self.phase = Phase::Established;
-        (self.established_ms, self.confirmed_ms) = (now_ms, now_ms);
+        self.established_ms = now_ms;
+        self.confirmed_ms = now_ms;
         self.ping_ms = now_ms + shared.options.tick_ms / 2;
         self.last_proposed = epoch_zxid(self.epoch);
+
         shared.commit_through(self.initial);
         debug_assert_eq!(shared.history.outstanding(), 0, "settled-first: undecided proposals");
         shared.history.mark_commits_final();
         info!("Leading in epoch {:x} from {}", self.epoch, self.initial);
+
         // A configuration that an earlier leader proposed is committed with the initial history.
         self.is_deposed = !self.activate(shared, shared.last_seen().clone(), self.initial);
+
         shared.update_lease_quorums();
         shared.leases.lock().lead(self.epoch, self.elected_ms);
         self.update_leases(now_ms, shared);
+
         shared.outputs.push_back(Output::Role(RoleChange::Lead { epoch: self.epoch }));
         for index in 0..self.learners.len() {
             if self.learners[index].stage == Stage::CaughtUp {
@@ -342,11 +361,14 @@ impl Leading {
     /// Lets one of two voters lead alone if the oracle says so and nobody follows. Asks only when
     /// PINGs are due, so that the other voter has had the time to connect.
     pub(super) fn ask_oracle(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
-        let is_followed =
-            self.learners.iter().any(|l| l.stage > Stage::Connected && !l.is_observer);
+        let is_followed = self
+            .learners
+            .iter()
+            .any(|learner| learner.stage > Stage::Connected && !learner.is_observer);
         if now_ms < self.ping_ms {
             return Ok(());
         }
+
         self.is_granted =
             shared.quorum.has_two_voters() && !is_followed && shared.oracle == Some(true);
         if self.is_granted {

@@ -72,9 +72,11 @@ impl Leading {
     }
 
     pub(super) fn transfer_deadline_ms(&self) -> u64 {
-        self.transfer.as_ref().map_or(u64::MAX, |it| match it.step {
-            Step::Probing | Step::Draining => it.deadline_ms.min(it.reachability.next_timer_ms()),
-            Step::Announced => it.deadline_ms,
+        self.transfer.as_ref().map_or(u64::MAX, |transfer| match transfer.step {
+            Step::Probing | Step::Draining => {
+                transfer.deadline_ms.min(transfer.reachability.next_timer_ms())
+            }
+            Step::Announced => transfer.deadline_ms,
         })
     }
 
@@ -85,8 +87,9 @@ impl Leading {
         departure: AfterTransfer,
         to: Option<Sid>,
     ) {
-        let is_under_way = self.transfer.as_ref().is_some_and(|it| {
-            it.departure != AfterTransfer::Follow || (it.departure, it.to) == (departure, to)
+        let is_under_way = self.transfer.as_ref().is_some_and(|transfer| {
+            transfer.departure != AfterTransfer::Follow
+                || (transfer.departure, transfer.to) == (departure, to)
         });
         if !self.is_established()
             || self.is_standalone
@@ -98,10 +101,12 @@ impl Leading {
         if departure == AfterTransfer::Follow && !self.can_transfer_leadership(shared, to) {
             return warn!("Leadership transfer failed: no eligible follower");
         }
+
         info!(
             "Starting leadership transfer with {} outstanding proposals",
             shared.history.outstanding()
         );
+
         let deadline_ms = now_ms + PROBE_TIMEOUT_MS + shared.handshake_ms(now_ms);
         let reachability =
             self.transfer.take().map(|earlier| earlier.reachability).unwrap_or_default();
@@ -132,7 +137,9 @@ impl Leading {
     }
 
     pub fn cancel_probes(&mut self, shared: &mut Shared) {
-        self.transfer.iter_mut().for_each(|transfer| transfer.reachability.prober.close(shared));
+        if let Some(transfer) = &mut self.transfer {
+            transfer.reachability.prober.close(shared);
+        }
     }
 
     /// Takes the next steps of a transfer, if one is in progress.
@@ -150,68 +157,83 @@ impl Leading {
             self.transfer = Some(transfer);
             return Ok(());
         }
+
         transfer.reachability.prober.close(shared);
         if transfer.step == Step::Announced || transfer.departure != AfterTransfer::Follow {
             // Without a successor the others hold an election, as when a ZooKeeper leader stops.
             return Err(LEADERSHIP_TRANSFERRED);
         }
+
         warn!(
             "Leadership transfer failed: no follower is up to date, reachable on its quorum port \
              and not stopping; this server remains the leader"
         );
-        for learner in self.learners.iter().filter(|l| supports_transfer(l) && l.supports_probes) {
+        for learner in self
+            .learners
+            .iter()
+            .filter(|learner| supports_transfer(learner) && learner.supports_probes)
+        {
             shared.send(learner.link, Probe::Cancel.to_packet());
         }
         Ok(())
     }
 
     /// Returns whether the transfer has to wait for more.
-    fn advance(&self, now_ms: u64, shared: &mut Shared, it: &mut LeadershipTransfer) -> bool {
-        if it.step == Step::Announced {
+    fn advance(&self, now_ms: u64, shared: &mut Shared, transfer: &mut LeadershipTransfer) -> bool {
+        if transfer.step == Step::Announced {
             debug_assert!(
                 shared.history.outstanding() == 0
                     || mutant!(HandedOverEarly)
                     || mutant!(ProposedDuringTransfer),
                 "handed-over-complete: uncommitted proposals after naming the successor"
             );
-            return now_ms < it.deadline_ms && self.learners.iter().any(is_notified);
+            return now_ms < transfer.deadline_ms && self.learners.iter().any(is_notified);
         }
+
         let voters: Vec<_> =
             self.learners.iter().filter(|learner| supports_transfer(learner)).collect();
-        let candidates: Vec<_> = self.candidates(shared, it.to).map(|l| l.sid).collect();
-        it.reachability.send_probes(now_ms, shared, &voters, &candidates);
-        it.accepts_unprobed |=
-            it.step == Step::Probing && now_ms + UNPROBED_FALLBACK_MS >= it.deadline_ms;
-        let accepts_unprobed =
-            it.accepts_unprobed || self.candidates(shared, it.to).all(|l| !l.supports_probes);
+        let candidates: Vec<_> =
+            self.candidates(shared, transfer.to).map(|learner| learner.sid).collect();
+        transfer.reachability.send_probes(now_ms, shared, &voters, &candidates);
+
+        transfer.accepts_unprobed |=
+            transfer.step == Step::Probing && now_ms + UNPROBED_FALLBACK_MS >= transfer.deadline_ms;
+        let accepts_unprobed = transfer.accepts_unprobed
+            || self.candidates(shared, transfer.to).all(|learner| !learner.supports_probes);
         let eligible: Vec<_> = self
-            .candidates(shared, it.to)
-            .filter(|l| self.is_eligible(shared, it, l, accepts_unprobed))
+            .candidates(shared, transfer.to)
+            .filter(|learner| self.is_eligible(shared, transfer, learner, accepts_unprobed))
             .collect();
+
         let round_trip_ms = shared.leases.lock().probes.max_round_trip_ms(now_ms);
-        let must_leave = it.departure != AfterTransfer::Follow;
+        let must_leave = transfer.departure != AfterTransfer::Follow;
         let is_hopeless =
-            now_ms >= it.deadline_ms || !self.may_have_successor(shared, it.departure);
-        if it.step == Step::Probing && (!eligible.is_empty() || (must_leave && is_hopeless)) {
-            it.step = Step::Draining;
-            it.deadline_ms = now_ms + DRAIN_TIMEOUT_MS + round_trip_ms;
+            now_ms >= transfer.deadline_ms || !self.may_have_successor(shared, transfer.departure);
+        if transfer.step == Step::Probing && (!eligible.is_empty() || (must_leave && is_hopeless)) {
+            transfer.step = Step::Draining;
+            transfer.deadline_ms = now_ms + DRAIN_TIMEOUT_MS + round_trip_ms;
         }
+
         // `handed-over-complete`: wait until every proposal is committed, so that its client has
         // the answer before the links close.
         let is_drained = shared.history.outstanding() == 0 || mutant!(HandedOverEarly);
-        if it.step == Step::Draining && is_drained {
+        if transfer.step == Step::Draining && is_drained {
             let last = shared.history.last_committed();
-            let successor =
-                eligible.iter().filter(|l| l.has_acked_through(last)).map(|l| l.sid).max();
+            let successor = eligible
+                .iter()
+                .filter(|learner| learner.has_acked_through(last))
+                .map(|learner| learner.sid)
+                .max();
             let Some(successor) = successor else {
-                return !eligible.is_empty() && now_ms < it.deadline_ms;
+                return !eligible.is_empty() && now_ms < transfer.deadline_ms;
             };
             info!("Transferring leadership to server {successor}; last committed zxid is {last}");
             self.announce(shared, successor);
-            it.step = Step::Announced;
-            it.deadline_ms = now_ms + DISCONNECT_TIMEOUT_MS + round_trip_ms;
+            transfer.step = Step::Announced;
+            transfer.deadline_ms = now_ms + DISCONNECT_TIMEOUT_MS + round_trip_ms;
         }
-        now_ms < it.deadline_ms
+
+        now_ms < transfer.deadline_ms
     }
 
     /// Returns whether a follower could take over, or `to` if that is one, while this server
@@ -222,11 +244,11 @@ impl Leading {
     }
 
     fn candidates(&self, shared: &Shared, to: Option<Sid>) -> impl Iterator<Item = &Learner> {
-        let can_lead = move |l: &&Learner| {
-            supports_transfer(l)
-                && shared.quorum.is_voter(l.sid)
-                && shared.quorum.weight(l.sid) != 0
-                && to.is_none_or(|wanted| wanted == l.sid)
+        let can_lead = move |learner: &&Learner| {
+            supports_transfer(learner)
+                && shared.quorum.is_voter(learner.sid)
+                && shared.quorum.weight(learner.sid) != 0
+                && to.is_none_or(|wanted| wanted == learner.sid)
         };
         self.learners.iter().filter(can_lead)
     }
@@ -241,14 +263,17 @@ impl Leading {
         accepts_unprobed: bool,
     ) -> bool {
         let has_reached = |sid| transfer.reachability.has_reached(sid, candidate);
-        let follows = |l: &Learner| {
-            supports_transfer(l)
-                && if l.supports_probes { has_reached(l.sid) } else { accepts_unprobed }
+        let follows = |learner: &Learner| {
+            supports_transfer(learner)
+                && if learner.supports_probes { has_reached(learner.sid) } else { accepts_unprobed }
         };
         follows(candidate)
-            && shared.is_quorum(|sid| match sid == shared.me() {
-                true => transfer.departure == AfterTransfer::Follow && has_reached(sid),
-                false => self.learners.iter().any(|l| l.sid == sid && follows(l)),
+            && shared.is_quorum(|sid| {
+                if sid == shared.me() {
+                    transfer.departure == AfterTransfer::Follow && has_reached(sid)
+                } else {
+                    self.learners.iter().any(|learner| learner.sid == sid && follows(learner))
+                }
             })
     }
 
@@ -257,7 +282,10 @@ impl Leading {
         let stays = departure == AfterTransfer::Follow;
         shared.is_quorum(|sid| {
             (stays && sid == shared.me())
-                || self.learners.iter().any(|l| l.sid == sid && supports_transfer(l))
+                || self
+                    .learners
+                    .iter()
+                    .any(|learner| learner.sid == sid && supports_transfer(learner))
         })
     }
 

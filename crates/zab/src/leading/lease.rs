@@ -35,7 +35,9 @@ impl Leading {
     fn all_voters(&self, shared: &Shared, predicate: impl Fn(&Learner) -> bool) -> bool {
         self.learners
             .iter()
-            .filter(|l| l.stage > Stage::Connected && shared.quorum.is_voter(l.sid))
+            .filter(|learner| {
+                learner.stage > Stage::Connected && shared.quorum.is_voter(learner.sid)
+            })
             .all(predicate)
     }
 
@@ -45,7 +47,7 @@ impl Leading {
         self.is_established()
             && shared.supports_leases()
             && shared.oracle.is_none()
-            && self.all_voters(shared, |l| l.supports_leases)
+            && self.all_voters(shared, |learner| learner.supports_leases)
     }
 
     /// Returns whether the role is about to end as planned, so that followers are expected to
@@ -59,9 +61,13 @@ impl Leading {
         let is_leased = self.may_lease(shared);
         let since_ms = &mut self.heartbeats.leased_since_ms;
         *since_ms = is_leased.then(|| since_ms.unwrap_or(now_ms));
+
         let mut leases = shared.leases.lock();
         leases.set_learners(
-            self.learners.iter().filter(|l| l.stage >= Stage::CaughtUp).map(|l| l.sid),
+            self.learners
+                .iter()
+                .filter(|learner| learner.stage >= Stage::CaughtUp)
+                .map(|learner| learner.sid),
         );
         leases.set_unleased(now_ms, is_leased && self.learners.has_unleased_learner());
         leases.set_enabled(now_ms, is_leased);
@@ -71,8 +77,11 @@ impl Leading {
     /// Delays the expiry of sessions whose learner has no lease and cannot report them in time.
     /// Call before each round of PINGs.
     pub(super) fn track_unleased_reports(&self, now_ms: u64, shared: &Shared) {
-        for learner in self.learners.iter().filter(|l| !(self.is_leased() && l.supports_leases)) {
+        for learner in
+            self.learners.iter().filter(|learner| !(self.is_leased() && learner.supports_leases))
+        {
             let Some(replied_ms) = learner.pings.replied_ms else { continue };
+
             // Replies are half a tick apart. A learner that has fallen silent gets no extension.
             let due_ms = replied_ms + shared.options.tick_ms * 3 / 4;
             let active_ms = Some(learner.heard_ms())
@@ -93,12 +102,14 @@ impl Leading {
         if now_ms < self.next_heartbeat_ms(shared) {
             return Ok(());
         }
+
         self.heartbeats.next_ms = now_ms + HEARTBEAT_MS;
         let was_leased = self.is_leased();
         self.update_leases(now_ms, shared);
         if was_leased != self.is_leased() {
             self.ping(now_ms, shared, false);
         }
+
         self.check_links(shared)
     }
 
@@ -107,6 +118,7 @@ impl Leading {
     pub fn is_quorum_silent(&self, now_ms: u64, shared: &Shared) -> bool {
         let since_ms = self.heartbeats.leased_since_ms.filter(|_| !self.is_departing());
         let Some(since_ms) = since_ms else { return false };
+
         let timeout_ms = shared.heartbeat_timeout_ms();
         !self.is_quorum(shared, |learner| {
             // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the
@@ -167,7 +179,7 @@ impl Leading {
         LeaderFlags {
             grants_leases: self.is_leased() && learner.supports_leases,
             supports_transfer: shared.oracle.is_none()
-                && self.all_voters(shared, |l| l.summary.is_some()),
+                && self.all_voters(shared, |learner| learner.summary.is_some()),
             asks_for_sessions,
             is_stalled: shared.is_stalled,
             ..LeaderFlags::default()

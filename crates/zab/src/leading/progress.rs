@@ -89,6 +89,7 @@ impl Leading {
         if !self.is_established() || self.is_departing() {
             return Ok(());
         }
+
         let history = &shared.history;
         self.stalls.commit.observe(history.first_outstanding());
         let own_position = Some(history.durable()).filter(|zxid| *zxid < history.last_logged());
@@ -96,6 +97,7 @@ impl Leading {
         for learner in self.learners.iter_mut() {
             learner.log.observe(learner.unacknowledged.since_ms().map(|_| learner.durable));
         }
+
         let tick_ms = shared.options.tick_ms;
         while let Some(index) = self.learners.iter().position(|learner| {
             let limit_ms = shared.ticks_ms(learner.progress_limit(shared));
@@ -103,6 +105,7 @@ impl Leading {
         }) {
             self.learners.close(shared, index, "a proposal was not acknowledged in time");
         }
+
         self.report_stall(shared);
         self.check_stuck_followers(now_ms, shared)
     }
@@ -117,6 +120,7 @@ impl Leading {
             self.stalls.first_links.clear();
             return Ok(());
         }
+
         let tick_ms = shared.options.tick_ms;
         // A ZooKeeper follower reports no progress, so its catch-up may only be slow.
         let has_waited = |learner: &Learner, limit_ms: u64| {
@@ -128,9 +132,11 @@ impl Leading {
         for learner in self.learners.iter().filter(|learner| is_stalled(learner)) {
             self.stalls.first_links.entry(learner.sid).or_insert(learner.link);
         }
+
         let is_stalled_again = |learner: &Learner| {
             is_stalled(learner) && self.stalls.first_links.get(&learner.sid) != Some(&learner.link)
         };
+
         // No lease is renewed while the followers synchronise, so waiting for a second full stall
         // would cost short sessions. The ACK of NEWLEADER is no progress: that packet is small.
         let is_commit_overdue =
@@ -140,6 +146,7 @@ impl Leading {
             let has_advanced = learner.log.has_transfer_advanced || learner.durable > Zxid::ZERO;
             learner.reports_promptly() && !has_advanced && has_waited(learner, start_limit_ms)
         };
+
         let is_stuck = |learner: &Learner| {
             is_stalled_again(learner) || (is_commit_overdue && has_not_begun(learner))
         };
@@ -158,10 +165,14 @@ impl Leading {
         let tick_ms = shared.options.tick_ms;
         let has_own_log = !self.stalls.own_log.is_stall(tick_ms);
         let logs = |learner: &Learner| learner.gets_broadcasts() && !learner.log.is_stall(tick_ms);
-        let can_log = |sid| match sid == shared.me() {
-            true => has_own_log,
-            false => self.learners.iter().any(|learner| learner.sid == sid && logs(learner)),
+        let can_log = |sid| {
+            if sid == shared.me() {
+                has_own_log
+            } else {
+                self.learners.iter().any(|learner| learner.sid == sid && logs(learner))
+            }
         };
+
         // With an oracle, the leader needs no follower once it has been granted to continue alone.
         let can_commit = shared.is_quorum(can_log) || (shared.oracle == Some(true) && has_own_log);
         shared.is_stalled = self.stalls.commit.is_stall(tick_ms) || !can_commit;

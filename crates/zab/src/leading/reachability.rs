@@ -40,6 +40,7 @@ impl ReachabilityCheck {
             return;
         }
         self.next_ms = now_ms + REPEAT_MS;
+
         for &candidate in candidates {
             let is_open = self.reached.contains(&(candidate, candidate));
             let is_wanted =

@@ -47,7 +47,8 @@ impl PendingSyncs {
     /// Takes the oldest sync if the leader is confirmed for it and nothing behind `committed`
     /// precedes it.
     fn next_confirmed(&mut self, committed: Zxid) -> Option<SyncOrigin> {
-        let (round, is_round_on) = (self.round, self.is_round_on);
+        let round = self.round;
+        let is_round_on = self.is_round_on;
         let is_confirmed =
             |sync: &PendingSync| sync.round < round || (sync.round == round && !is_round_on);
         self.next_if(|sync| sync.after <= committed && is_confirmed(sync))
@@ -59,6 +60,7 @@ impl Leading {
         if !self.is_established() {
             return;
         }
+
         // A round that is in progress may have been answered before the sync arrived.
         self.syncs.queue.push_back(PendingSync {
             origin,
@@ -73,6 +75,7 @@ impl Leading {
     fn begin_round(&mut self, shared: &mut Shared) {
         self.syncs.round += 1;
         self.syncs.is_round_on = true;
+
         for learner in self.learners.iter_mut() {
             learner.pings.begin_round();
             if learner.stage == Stage::Serving && shared.quorum.is_voter(learner.sid) {
@@ -91,11 +94,11 @@ impl Leading {
         {
             return;
         }
+
         self.syncs.is_round_on = false;
-        self.answer_confirmed_syncs(
-            shared,
-            shared.history.last_committed().max(epoch_zxid(self.epoch)),
-        );
+        let committed = shared.history.last_committed().max(epoch_zxid(self.epoch));
+        self.answer_confirmed_syncs(shared, committed);
+
         if self.syncs.queue.iter().any(|sync| sync.round > self.syncs.round) {
             self.begin_round(shared);
         }
@@ -104,7 +107,9 @@ impl Leading {
     /// Stops syncs from waiting for withdrawn proposals, whose zxids will be reused.
     pub(super) fn forget_withdrawn(&mut self, shared: &mut Shared) {
         let last = self.last_proposed;
-        self.syncs.queue.iter_mut().for_each(|sync| sync.after = sync.after.min(last));
+        for sync in &mut self.syncs.queue {
+            sync.after = sync.after.min(last);
+        }
         self.answer_confirmed_syncs(shared, shared.history.last_committed());
     }
 
@@ -149,10 +154,9 @@ impl Leading {
         index: usize,
         asks_for_sessions: bool,
     ) {
-        shared.send(
-            self.learners[index].link,
-            self.ping_for(shared, &self.learners[index], asks_for_sessions),
-        );
+        let ping = self.ping_for(shared, &self.learners[index], asks_for_sessions);
+        shared.send(self.learners[index].link, ping);
+
         let learner = &mut self.learners[index];
         if learner.stage == Stage::Serving {
             learner.pings.record_sent();
@@ -173,13 +177,10 @@ impl Leading {
         packet: &Packet,
     ) {
         if packet.data.as_deref() == Some(WANTS_TO_LEAD) {
-            return self.begin_transfer(
-                now_ms,
-                shared,
-                AfterTransfer::Follow,
-                Some(self.learners[index].sid),
-            );
+            let successor = self.learners[index].sid;
+            return self.begin_transfer(now_ms, shared, AfterTransfer::Follow, Some(successor));
         }
+
         self.learners[index].pings.record_reply();
         let confirmed_ms = self.learners[index].pings.confirmed_ms;
         if confirmed_ms > self.confirmed_ms
@@ -187,6 +188,7 @@ impl Leading {
         {
             self.confirmed_ms = confirmed_ms;
         }
+
         self.learners[index].handle_session_report(now_ms, shared, packet);
         self.end_round(shared);
     }

@@ -87,6 +87,7 @@ impl Grants {
         if !is_carried || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to)) {
             return false;
         }
+
         // An observer behind an observer master drops its clients during an election, so there is
         // no need to wait for its first report.
         let holder = self.holders.entry(to).or_insert(Holder {
@@ -99,8 +100,10 @@ impl Grants {
                 self.previous_connections.pop_front();
             }
             self.previous_connections.push_back(*holder);
-            (holder.since_ms, holder.reported_ms) = (since_ms, holder.reported_ms.map(|_| 0));
+            holder.since_ms = since_ms;
+            holder.reported_ms = holder.reported_ms.map(|_| 0);
         }
+
         holder.granted_ms = holder.granted_ms.max(now_ms);
         holder.confirmed_ms = holder.confirmed_ms.max(echo_ms);
         holder.report_routes |= member_bit(via);
@@ -125,6 +128,7 @@ impl Grants {
             let new = Holder { report_routes: member_bit(sid), ..Holder::default() };
             self.unleased.entry(sid).or_insert(new);
         }
+
         if let Some(holder) = self.unleased.get_mut(&sid) {
             holder.reported_ms = holder.reported_ms.max(Some(reported_ms));
             holder.granted_ms = active_ms.unwrap_or(holder.granted_ms);
@@ -154,6 +158,7 @@ impl Grants {
             }
             None => true,
         };
+
         let last_ms = self
             .holders
             .values()

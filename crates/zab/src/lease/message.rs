@@ -75,10 +75,18 @@ impl LeaseMessage {
     /// Reads a message of the election port; `None` if it is not a heartbeat.
     pub fn decode(message: &[u8]) -> Option<Self> {
         let mut rest = message.get(..LENGTH)?.strip_prefix(MAGIC)?;
-        let (from, to, epoch, via) =
-            (Sid(rest.get_i64()), Sid(rest.get_i64()), rest.get_i64(), Sid(rest.get_i64()));
-        let (_version, kind, flag) = (rest.get_i32(), rest.get_u8(), rest.get_u8() != 0);
-        let [since_ms, sent_ms, echo_ms, span_ms] = std::array::from_fn(|_| rest.get_u64());
+        let from = Sid(rest.get_i64());
+        let to = Sid(rest.get_i64());
+        let epoch = rest.get_i64();
+        let via = Sid(rest.get_i64());
+        let _version = rest.get_i32();
+        let kind = rest.get_u8();
+        let flag = rest.get_u8() != 0;
+        let since_ms = rest.get_u64();
+        let sent_ms = rest.get_u64();
+        let echo_ms = rest.get_u64();
+        let span_ms = rest.get_u64();
+
         let body = match kind {
             1 => LeaseMessageKind::Renew {
                 since_ms,
@@ -122,14 +130,17 @@ impl LeaseMessage {
             LeaseMessageKind::Probe => (4, false, 0, [0; 4]),
             LeaseMessageKind::ProbeReply { is_leaderless } => (5, is_leaderless, 0, [0; 4]),
         };
+
         let mut out = Vec::with_capacity(LENGTH);
         out.put_slice(MAGIC);
-        [self.from.0, self.to.0, self.epoch, via]
-            .into_iter()
-            .for_each(|number| out.put_i64(number));
+        for number in [self.from.0, self.to.0, self.epoch, via] {
+            out.put_i64(number);
+        }
         out.put_i32(VERSION);
         out.put_slice(&[kind, u8::from(flag)]);
-        times_ms.into_iter().for_each(|ms| out.put_u64(ms));
+        for time_ms in times_ms {
+            out.put_u64(time_ms);
+        }
         out.into()
     }
 

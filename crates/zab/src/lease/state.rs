@@ -155,10 +155,12 @@ impl Leases {
         }
         state.next_ms = now_ms + HEARTBEAT_MS;
         state.confirm(now_ms);
+
         let is_probe_due = state.is_probe_due(now_ms);
         if is_probe_due {
             state.probes.record_sent(now_ms);
         }
+
         let voters = state
             .quorums
             .iter()
@@ -227,7 +229,8 @@ impl State {
     /// Stops granting or renewing leases. Must be called before accepting another leader's epoch,
     /// because every renewal confirms the old leader.
     pub fn resign(&mut self) {
-        (self.role, self.has_unleased_learner) = (LeaseRole::None, false);
+        self.role = LeaseRole::None;
+        self.has_unleased_learner = false;
     }
 
     pub fn has_resigned(&self) -> bool {
@@ -269,7 +272,9 @@ impl State {
     /// Continues with the lease of the process before a reload. It has not lapsed in between.
     pub fn restore(&mut self, base_ms: u64) {
         self.base_ms = base_ms;
-        self.readers.iter().for_each(|lease| lease.renew(base_ms, 0));
+        for lease in &self.readers {
+            lease.renew(base_ms, 0);
+        }
     }
 
     /// Moves the base forward.
@@ -288,12 +293,16 @@ impl State {
     }
 
     pub fn set_outage(&self, outage: Outage) {
-        self.readers.iter().for_each(|lease| lease.set_outage(outage));
+        for lease in &self.readers {
+            lease.set_outage(outage);
+        }
     }
 
     fn set_base(&mut self, now_ms: u64, base_ms: u64) {
         let age_ms = now_ms.saturating_sub(std::mem::replace(&mut self.base_ms, base_ms));
-        self.readers.iter().for_each(|lease| lease.renew(base_ms, age_ms));
+        for lease in &self.readers {
+            lease.renew(base_ms, age_ms);
+        }
     }
 
     /// Renews the lease of a leader: its base is the last confirmation by a quorum.
@@ -339,6 +348,7 @@ impl State {
     ) -> Option<LeaseMessage> {
         let LeaseMessage { from, to, epoch, body } = heartbeat;
         let is_voter = self.quorums.iter().any(|quorum| quorum.is_voter(from));
+
         let answer = match (body, &mut self.role) {
             _ if to != self.me => return None,
             (
@@ -355,11 +365,13 @@ impl State {
                 if echo_ms > now_ms || !grants.grant(now_ms, from, via, since_ms, echo_ms) {
                     return None;
                 }
+
                 if is_voter {
                     self.round_trip_ms = round_trip_ms;
                 }
                 self.note_unleased(now_ms, has_unleased_learner);
                 self.confirm(now_ms);
+
                 // `told-before-expiry`: a grant is only as fresh as this leader's last confirmation
                 // by a quorum. If it was partitioned together with the learner, a successor may
                 // have been counting session timeouts since then.
@@ -382,8 +394,8 @@ impl State {
                 LeaseMessageKind::Grant { sent_ms, echo_ms, age_ms, has_unleased_learner },
                 LeaseRole::HeldLease(holding),
             ) if (holding.leader, holding.epoch) == (from, epoch) && echo_ms <= now_ms => {
-                (holding.echo_ms, holding.heard_ms) =
-                    (holding.echo_ms.max(sent_ms), holding.heard_ms.max(now_ms));
+                holding.echo_ms = holding.echo_ms.max(sent_ms);
+                holding.heard_ms = holding.heard_ms.max(now_ms);
                 if is_direct {
                     self.round_trip_ms = now_ms - echo_ms;
                 }
@@ -416,6 +428,7 @@ impl State {
                 return None;
             }
         };
+
         Some(LeaseMessage { from: self.me, to: from, epoch, body: answer })
     }
 
@@ -431,7 +444,8 @@ impl State {
 
     /// Returns the renewal request to send, if this server holds a lease.
     pub fn renewal(&self, now_ms: u64) -> Option<LeaseMessage> {
-        let (round_trip_ms, has_unleased_learner) = (self.round_trip_ms, self.has_unleased_learner);
+        let round_trip_ms = self.round_trip_ms;
+        let has_unleased_learner = self.has_unleased_learner;
         self.to_leader(|holding| LeaseMessageKind::Renew {
             since_ms: holding.since_ms,
             sent_ms: now_ms,
@@ -478,7 +492,8 @@ impl State {
 
     /// Records whether this member hears no leader, and until when the voters are to be probed.
     pub fn set_leaderless(&mut self, is_leaderless: bool, probes_until_ms: u64) {
-        (self.is_leaderless, self.probes_until_ms) = (is_leaderless, probes_until_ms);
+        self.is_leaderless = is_leaderless;
+        self.probes_until_ms = probes_until_ms;
     }
 
     /// Records that a voter was heard, and whether it has no leader.

@@ -84,7 +84,9 @@ impl LeaderPauses {
 
     /// Records that the election connection with a server has broken or was replaced.
     pub fn mark_offline(&mut self, sid: Sid) {
-        self.suspect.iter_mut().for_each(|suspect| suspect.is_offline |= suspect.leader == sid);
+        if let Some(suspect) = &mut self.suspect {
+            suspect.is_offline |= suspect.leader == sid;
+        }
     }
 
     /// Records a vote of a server. Returns the suspect if it is that server.
@@ -105,6 +107,7 @@ impl LeaderPauses {
                 ..Self::default()
             };
         }
+
         self.observed_ms = Some(now_ms);
         let pause_ms = now_ms.saturating_sub(suspect.heard_ms);
         if is_recurring || pause_ms <= MAX_HARMLESS_PAUSE_MS {

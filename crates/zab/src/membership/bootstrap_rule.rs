@@ -34,6 +34,7 @@ impl BootstrapRule {
         if self.needs_all(last) {
             return self.listed.iter().all(|sid| is_present(*sid));
         }
+
         let is_unknown = |sid: &&Sid| !is_present(**sid) && !self.stopped.contains(sid);
         let may_exist = |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
         self.listed.first().is_none_or(|first| is_present(*first))

@@ -28,10 +28,12 @@ impl SplitBrainCheck {
     ) -> Action {
         let is_absent = |sid: &Sid| *sid != me && !view.followers.contains(sid);
         let servers: Vec<Sid> = listed.voters().filter(is_absent).collect();
+
         if view.leader != Some(me) || servers.is_empty() {
             self.found = None;
         } else if let Some(answers) = answers {
-            (self.found, self.next_ms) = (answers.other_leader(view), now_ms + INTERVAL_MS);
+            self.found = answers.other_leader(view);
+            self.next_ms = now_ms + INTERVAL_MS;
         } else if self.found.is_some() || now_ms >= self.next_ms {
             // A finding is checked again at once, since it may be the tail of an election.
             return Action::Poll { servers, probes: false };

@@ -41,6 +41,7 @@ impl Status {
         if flags.iter().any(|flag| *flag > 1) || !rest.is_empty() {
             return None;
         }
+
         let [has_leader, is_stopping, is_leaving, reaches_sender, omits_sender] =
             flags.map(|flag| flag == 1);
         let mut ids = ids.iter().map(|id| Sid(i64::from_be_bytes(*id)));
@@ -89,6 +90,14 @@ impl Answers {
 
     pub(super) fn has_answered(&self, sid: Sid) -> bool {
         self.0.get(&sid).is_some_and(|answer| *answer != Answer::Silent)
+    }
+
+    pub(super) fn is_staying(&self, sid: Sid) -> bool {
+        self.has_answered(sid) && !self.status_matches(sid, |status| status.is_stopping)
+    }
+
+    pub(super) fn is_leaving(&self, sid: Sid) -> bool {
+        self.status_matches(sid, |status| status.is_leaving)
     }
 
     pub(super) fn is_serving(&self, sid: Sid) -> bool {

@@ -84,7 +84,8 @@ fn a_starting_server_adds_itself_and_removes_unwanted_servers() {
 
 #[test]
 fn a_server_updates_its_own_config_entry_only_at_startup() {
-    let (mut server, mut view) = (server("123", None, "u.u"), view("123"));
+    let mut server = server("123", None, "u.u");
+    let mut view = view("123");
     view.config.members.get_mut(&Sid(2)).unwrap().addresses[0].election_port = 9;
     assert_eq!(step(&mut server, &view, "u.u"), to("123"));
     server.phase = Phase::Ready;
@@ -144,8 +145,8 @@ fn a_server_is_first_ready_when_the_serving_voters_reach_it() {
         (true, "u.f", Some(Wait::Unreachable(ids("3").collect()))),
         (true, "u.a", Some(Wait::OtherLeader { server: Sid(3), leader: Sid(9) })),
     ] {
-        let (mut server, view) =
-            (server("123", None, states), View { is_listening, ..view("123") });
+        let mut server = server("123", None, states);
+        let view = View { is_listening, ..view("123") };
         for _ in 0..REACHABILITY_CHECKS {
             assert!(!server.is_ready());
             step(&mut server, &view, states);
@@ -225,7 +226,8 @@ fn a_ready_leader_reports_another_leader_until_that_is_gone() {
 
 #[test]
 fn a_single_server_does_not_wait_for_its_own_dns_name() {
-    let (mut server, view) = (server("1", None, "."), View { is_listening: false, ..view("1") });
+    let mut server = server("1", None, ".");
+    let view = View { is_listening: false, ..view("1") };
     for _ in 0..REACHABILITY_CHECKS {
         step(&mut server, &view, ".");
     }

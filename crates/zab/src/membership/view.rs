@@ -31,7 +31,8 @@ pub struct View {
 impl View {
     /// Returns the state of a peer whose ports are open.
     pub fn of(peer: &Peer) -> Self {
-        let (config, last_seen) = (peer.config(), peer.last_seen_config());
+        let config = peer.config();
+        let last_seen = peer.last_seen_config();
         let learners = peer.learners();
         let follows = |sid: &Sid| learners.iter().any(|it| it.sid == *sid && it.is_synced);
         let followers = || config.voters().filter(follows);

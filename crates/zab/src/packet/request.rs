@@ -84,6 +84,7 @@ impl RequestEncoder {
         out.put_i64(request.session.0);
         out.put_i32(request.cxid);
         out.put_i32(request.op.0);
+
         let data = Some(self.0.concat(&header, &request.body));
         Packet { kind: PacketKind::REQUEST, zxid: Zxid(-1), data, auth }
     }

@@ -27,10 +27,12 @@ impl Bootstrap {
 impl Peer {
     /// Returns whom this server needs to found an ensemble, until it has been part of one.
     pub(crate) fn bootstrap_wait(&self) -> Option<Wait> {
-        let (rule, election) = (self.shared.bootstrap_rule()?, self.election.as_ref()?);
+        let rule = self.shared.bootstrap_rule()?;
+        let election = self.election.as_ref()?;
         let absent = rule.listed.iter().copied().filter(|sid| !election.is_present(*sid));
         let vote = election.vote();
         let needs_all = election.is_bootstrap_vote(&vote) && rule.needs_all(Zxid(vote.zxid));
+
         if needs_all && absent.clone().next().is_some() {
             let timeout_ms = self.shared.options.bootstrap_timeout_ms;
             return Some(Wait::Bootstrap { absent: absent.collect(), timeout_ms });
@@ -43,11 +45,13 @@ impl Peer {
         if self.shared.bootstrap.is_none() {
             return;
         }
+
         let (Some(wait), Some(bootstrap)) = (self.bootstrap_wait(), &mut self.shared.bootstrap)
         else {
             self.shared.bootstrap = None;
             return;
         };
+
         let is_blocked = matches!(wait, Wait::Bootstrap { .. });
         if now_ms >= bootstrap.until_ms {
             if is_blocked {

@@ -24,6 +24,7 @@ impl Peer {
     ) -> Option<Reason> {
         let election = self.election.as_ref().filter(|_| !self.is_serving())?;
         let handshake_ms = self.shared.handshake_ms(now_ms);
+
         match &self.state {
             State::Following(_) if !election.is_withdrawal(vote) => None,
             State::Following(following) if from == following.leader() => {
@@ -44,6 +45,7 @@ impl Peer {
                 let is_elected = election.is_supporter(self.me());
                 let needs_votes =
                     (is_elected || leading.has_quorum()) && self.shared.oracle.is_none();
+
                 let timeout_ms = election.unreachable.connect_timeout_ms() + handshake_ms;
                 let is_overdue = leading.is_quorum_overdue(now_ms, timeout_ms);
                 let can_win = self.shared.quorum.is_reached(|sid| {
@@ -51,6 +53,7 @@ impl Peer {
                         || leading.views().any(|learner| learner.sid == sid)
                         || (election.is_supporter(sid) && !is_overdue)
                 });
+
                 (can_vote && needs_votes && !can_win && !mutant!(AbandonedLeaderWaits))
                     .then_some("the remaining followers do not form a quorum")
             }
@@ -86,6 +89,7 @@ impl Peer {
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
+
         if let Some(leader) = self.upstream().filter(|_| is_unreachable)
             && let Some(election) = &mut self.election
         {

@@ -45,14 +45,19 @@ impl Peer {
             return;
         }
         let Some((since_ms, cause)) = self.leaderless.take() else { return };
-        (self.shared.obstacle, self.shared.rejected_connections) = (None, None);
+
+        self.shared.obstacle = None;
+        self.shared.rejected_connections = None;
         self.shared.wants_diff = false;
         self.update_isolation(now_ms);
+
         let ms = now_ms.saturating_sub(since_ms);
         let counts = &mut self.shared.counts;
         counts.leaders_found_by_cause[cause as usize] += 1;
         counts.leaderless_ms += ms;
-        (counts.last_leaderless_ms, counts.last_cause) = (ms, cause);
+        counts.last_leaderless_ms = ms;
+        counts.last_cause = cause;
+
         if self.election.is_some() {
             let leader = self.upstream().map_or(-1, |sid| sid.0);
             info!(

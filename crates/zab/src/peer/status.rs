@@ -200,6 +200,7 @@ impl Peer {
         if last_seen.version != self.shared.config.version {
             return Err(Refusal::InProgress);
         }
+
         let options = &self.shared.options;
         let rules = Rules {
             standalone_enabled: options.standalone_enabled,

@@ -15,17 +15,20 @@ impl Peer {
             State::Leading(leading) => leading.join_step()?,
             State::Following(following) => following.join_step()?,
         };
+
         let election_obstacle = || {
             let election = self.election.as_ref().filter(|_| step == JoinStep::Electing)?;
             let has_gap = self.shared.standing == Standing::Gap && !self.shared.is_observer();
             has_gap.then_some(Obstacle::Gap).or_else(|| election.obstacle())
         };
+
         // A running sync shows that earlier obstacles are gone. The exception is missing committed
         // data, which with a ZooKeeper leader is detected only at the end.
         let is_advancing = matches!(step, JoinStep::Receiving(_) | JoinStep::Synchronising);
         let earlier = self.shared.obstacle.filter(|obstacle| {
             !is_advancing || matches!(obstacle, Obstacle::LeaderLacksCommits { .. })
         });
+
         let obstacle = self.obstacle_of_role(now_ms).or(earlier).or_else(election_obstacle);
         Some(Waiting { step, obstacle })
     }

@@ -49,12 +49,11 @@ impl Peer {
         // A leader that has lost its quorum may still be able to send. Its packets must not keep
         // this server from the election, so only the lease counts then. A renewal arrives a round
         // trip after its base.
-        let heard_ms = match self.suspicions.has_agreed(now_ms, following.leader()) {
-            true => {
-                let leases = self.shared.leases.lock();
-                leases.base_ms().saturating_add(leases.round_trip_ms())
-            }
-            false => following.last_heard_ms(&self.shared),
+        let heard_ms = if self.suspicions.has_agreed(now_ms, following.leader()) {
+            let leases = self.shared.leases.lock();
+            leases.base_ms().saturating_add(leases.round_trip_ms())
+        } else {
+            following.last_heard_ms(&self.shared)
         };
         following.is_leased().then(|| self.shared.pause_tracker.silence_ms(heard_ms, now_ms))
     }
@@ -114,7 +113,8 @@ impl Peer {
         if self.is_pause_tolerated(now_ms) {
             return self.pauses.record_tolerated_pause(now_ms);
         }
-        let (me, epoch) = (self.me(), self.epoch());
+        let me = self.me();
+        let epoch = self.epoch();
         let agrees = |sid| sid != leader && (sid == me || self.suspicions.has_agreed(now_ms, sid));
         if leader == me {
             if !self.shared.is_quorum(|sid| !agrees(sid)) || mutant!(ResignsOnSilence) {
@@ -176,7 +176,8 @@ impl Peer {
     /// Sends a suspicion to the other voters. A leader also tells its observers.
     fn send_suspicions(&mut self, leader: Sid, suspicion: Suspicion) {
         let Some(election) = &mut self.election else { return };
-        let (me, config) = (self.shared.me(), &self.shared.config);
+        let me = self.shared.me();
+        let config = &self.shared.config;
         let others = config.members.keys().filter(|sid| ![me, leader].contains(sid));
         for to in others.filter(|sid| leader == me || config.is_voter(**sid)) {
             election.send_suspicion(*to, suspicion);

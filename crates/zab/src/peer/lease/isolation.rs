@@ -144,9 +144,10 @@ impl Peer {
         let is_leaderless = has_heartbeat_timed_out || self.leaderless.is_some();
         // A server that is still in its role may be heard again at any moment, so any quorum in
         // reach is a prospect for it.
-        let leader_expected_ms = match is_leaderless && !is_joining {
-            true => self.shared.leases.lock().quorum_reached_ms(now_ms, !has_heartbeat_timed_out),
-            false => now_ms,
+        let leader_expected_ms = if is_leaderless && !is_joining {
+            self.shared.leases.lock().quorum_reached_ms(now_ms, !has_heartbeat_timed_out)
+        } else {
+            now_ms
         };
         self.isolation.leader_expected_ms =
             self.isolation.leader_expected_ms.max(leader_expected_ms);
@@ -210,9 +211,10 @@ impl Peer {
         }
         self.shared.leases.lock().set_outage(outage);
         if outage == Outage::Isolated {
-            let cause = match self.isolation.is_awaiting_network {
-                true => "No leader has answered yet",
-                false => "Neither a leader nor a quorum is reachable",
+            let cause = if self.isolation.is_awaiting_network {
+                "No leader has answered yet"
+            } else {
+                "Neither a leader nor a quorum is reachable"
             };
             info!(
                 "{cause}; refusing new clients, and keeping connected ones while they can still \
