@@ -4,7 +4,13 @@
 //! files. It matches ZooKeeper's byte for byte, including the iteration order of Java's hash
 //! tables. The caller reads the files and checks whether this server can run with the result.
 
-use crate::quorum::{Hierarchy, Quorum, Sid};
+pub(crate) mod files;
+pub(crate) mod options;
+pub(crate) mod quorum;
+pub(crate) mod reconfig;
+pub(crate) mod record;
+
+use crate::config::quorum::{Hierarchy, Quorum, Sid};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, BTreeSet};

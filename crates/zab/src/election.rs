@@ -8,23 +8,23 @@
 //! that. The wait only improves the choice and is not needed for safety.
 
 mod decision;
+mod leader_detector;
 mod original_vote;
 mod restored;
 #[cfg(test)]
 mod tests;
 mod unreachable;
 
+use crate::config::quorum::{Quorum, Sid};
 use crate::config::{AddressMatch, Config};
-use crate::leader_detector::LeaderDetector;
+use crate::interface::waiting::Obstacle;
 use crate::membership::BootstrapRule;
-use crate::notification::{
+use crate::wire::notification::{
     Notification, Suspicion, UNVERSIONED, WireError, append_elected_epoch, encode_notification,
 };
-use crate::quorum::{Quorum, Sid};
-use crate::shared::VoterSummary;
-use crate::vote::{PeerState, Vote};
-use crate::waiting::Obstacle;
+use crate::wire::vote::{PeerState, Vote};
 use bytes::Bytes;
+use leader_detector::LeaderDetector;
 use log::{info, warn};
 use original_vote::OriginalVote;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -63,6 +63,17 @@ pub struct Candidate {
     /// Its history has a gap: it has no vote, cannot be elected, and joins only a leader that a
     /// quorum without it follows (`gap-has-no-vote`).
     pub has_gap: bool,
+}
+
+/// What a new server has heard of the other voters (`newcomer-waits`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct VoterSummary {
+    /// A voter has offered a later history than the leader's since this server started.
+    pub has_newer_voter: bool,
+    /// Every voter has been heard in this election, none with a gap in its history.
+    pub are_all_present: bool,
+    /// The epoch that the leader offered.
+    pub leader_epoch: i64,
 }
 
 /// What an election asks for.

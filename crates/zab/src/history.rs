@@ -4,7 +4,9 @@
 //! It survives role changes. The storage layer maintains the log on disk by executing
 //! [`Output::Append`] and [`DiskStep::Truncate`].
 
-use crate::output::{DiskStep, Output};
+pub(crate) mod check;
+
+use crate::interface::output::{DiskStep, Output};
 use bytes::Bytes;
 use oxkeeper_proto::{EpochStarts, Mark, Milestone, Zxid, mutant};
 use std::collections::VecDeque;

@@ -17,14 +17,13 @@
 //! constant, so that servers need not negotiate it.
 
 mod grants;
-pub(crate) mod message;
 mod probes;
 pub(crate) mod state;
-pub(crate) mod timeout;
 
+use crate::config::quorum::Sid;
+use crate::failover::pauses::HEARTBEAT_MS;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use timeout::HEARTBEAT_MS;
 
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
@@ -137,14 +136,14 @@ impl SessionLocation {
 
     /// Records activity of the session, seen by the learner `through` or by the leader itself.
     #[inline]
-    pub fn touch(&mut self, now_ms: u64, timeout_ms: u64, through: Option<crate::Sid>) {
+    pub fn touch(&mut self, now_ms: u64, timeout_ms: u64, through: Option<Sid>) {
         self.members |= through.map_or(0, member_bit);
         self.silent_ms = self.silent_ms.max(now_ms + timeout_ms - timeout_ms / 3);
         self.timeout_ms = self.timeout_ms.max(timeout_ms);
     }
 }
 
-pub(crate) fn member_bit(sid: crate::Sid) -> u64 {
+pub(crate) fn member_bit(sid: Sid) -> u64 {
     1 << sid.0.rem_euclid(64)
 }
 

@@ -7,6 +7,21 @@
 //! Transactions are mostly opaque here. The crate hashes their headers, and decodes a `reconfig`
 //! because it changes the quorums as soon as it is proposed.
 //!
+//! # Layers
+//!
+//! Each module uses only those before it, which a test enforces:
+//!
+//! 1. `config`: servers, quorum rules, options, and the files that store them.
+//! 2. `wire`: the messages between servers.
+//! 3. `interface`: the inputs, outputs and status reports of a peer.
+//! 4. `history`: the end of the transaction log, and its comparison with another server's.
+//! 5. [`lease`]: heartbeats, and for how long a server may answer its clients.
+//! 6. [`membership`]: when a server founds, joins or leaves an ensemble.
+//! 7. `election`: votes, and the candidates that are excluded from them.
+//! 8. `failover`: when a silent leader is replaced, and how long clients wait.
+//! 9. `role`: leader, follower and observer.
+//! 10. [`peer`]: the state machine that connects them.
+//!
 //! # Terms
 //!
 //! - *History*: the sequence of transactions that a server has. Its *tail* is logged but not
@@ -21,58 +36,40 @@
 
 #![forbid(unsafe_code)]
 
-mod blocks;
-mod catch_up;
 mod config;
-mod config_files;
 mod election;
-mod following;
+mod failover;
 mod history;
-mod history_check;
-mod input;
-mod leader_detector;
-mod leading;
-mod learner;
+mod interface;
 pub mod lease;
-mod master_selector;
 pub mod membership;
-mod membership_record;
-mod notification;
-mod observer_master;
-mod old_learners;
-mod options;
-mod output;
-pub mod packet;
 pub mod peer;
-mod probe;
-mod quorum;
-mod reconfig;
-mod shared;
-mod views;
-mod vote;
-mod waiting;
+mod role;
+mod wire;
 
-pub use blocks::BumpAllocator;
-pub use catch_up::{SyncJob, SyncPlan, committed_packets, plan_from_log};
+pub use config::files::{ConfigFileStep, DynamicConfigFiles};
+pub use config::options::{DurableState, PeerOptions};
+pub use config::quorum::{Hierarchy, Quorum, Sid};
+pub use config::reconfig::{Change, Refusal};
+pub use config::record::{CorruptMembershipRecord, KnownConfigs, MembershipRecord};
 pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddress, MemberRole};
-pub use config_files::{ConfigFileStep, DynamicConfigFiles};
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
-pub use leading::stall_threshold_ms;
-pub use lease::message::LeaseMessage;
+pub use interface::input::{AfterTransfer, Input, LearnerPort, LinkId, SyncOrigin};
+pub use interface::output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
+pub use interface::role_end::ElectionCause;
+pub use interface::sync_job::{OldReader, SyncJob};
+pub use interface::views::{LeaderView, LearnerView, PeerCounts, Role};
+pub use interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
 pub use lease::state::Leases;
-pub use membership_record::{CorruptMembershipRecord, KnownConfigs, MembershipRecord};
-pub use notification::{
+pub use peer::{Peer, ServingState, Tail};
+pub use role::learner::catch_up::{SyncPlan, committed_packets, plan_from_log};
+pub use role::learner::stall::stall_threshold_ms;
+pub use role::old_learners::SyncFailures;
+pub use wire::blocks::BumpAllocator;
+pub use wire::heartbeat::LeaseMessage;
+pub use wire::notification::{
     ANONYMOUS_SID, InitialMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES, Notification, Suspicion,
     WireError, encode_notification,
 };
-pub use old_learners::{OldReader, SyncFailures};
-pub use output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
-pub use packet::{Packet, PacketError, PacketKind};
-pub use peer::{
-    AfterTransfer, DurableState, ElectionCause, Input, LeaderView, LearnerPort, LearnerView,
-    LinkId, Peer, PeerCounts, PeerOptions, Role, ServingState, SyncOrigin, Tail,
-};
-pub use quorum::{Hierarchy, Quorum, Sid};
-pub use reconfig::{Change, Refusal};
-pub use vote::{PeerState, Vote};
-pub use waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
+pub use wire::packet::{self, Packet, PacketError, PacketKind};
+pub use wire::vote::{PeerState, Vote};

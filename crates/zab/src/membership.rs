@@ -18,14 +18,14 @@ mod tests;
 mod view;
 mod wait;
 
-pub(crate) use bootstrap_rule::BootstrapRule;
+pub(crate) use bootstrap_rule::{Bootstrap, BootstrapRule};
 pub use status::{Answer, Answers, Status};
 pub use view::View;
 pub use wait::Wait;
 
 use crate::config::Config;
-use crate::membership_record::MembershipRecord;
-use crate::quorum::Sid;
+use crate::config::quorum::Sid;
+use crate::config::record::MembershipRecord;
 use split_brain::SplitBrainCheck;
 use std::collections::BTreeSet;
 

@@ -6,41 +6,45 @@
 
 mod bootstrap;
 mod convergence;
+mod failure_detection;
+mod isolation;
 mod leadership_transfer;
-mod lease;
+mod lease_lapse;
+mod membership;
 mod reload;
 mod status;
 mod waiting;
 
+use crate::config::options::{DurableState, PeerOptions};
+use crate::config::quorum::Sid;
 use crate::config::{Config, Member};
 use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, RestoreGuard};
-use crate::following::{Following, Upstream};
+use crate::failover::pauses::LeaderPauses;
 use crate::history::{History, HistoryEnd};
-use crate::leading::Leading;
-use crate::lease::timeout::LeaderPauses;
-use crate::master_selector::ObserverMasterSelector;
-use crate::notification::{Notification, Suspicion};
-use crate::observer_master::ObserverMaster;
-use crate::output::{DiskStep, Output, PeerStep, RoleChange};
-use crate::packet::{self, AuthIds, Packet, PacketKind, RequestData, RequestEncoder};
-use crate::quorum::Sid;
-use crate::shared::{LEADERSHIP_TRANSFERRED, Reason, Shared, epoch_of};
-use crate::vote::PeerState;
+use crate::interface::input::{AfterTransfer, Input, LearnerPort, LinkId};
+use crate::interface::output::{DiskStep, Output, PeerStep, RoleChange};
+use crate::interface::role_end::{ElectionCause, LEADERSHIP_TRANSFERRED, Reason};
+use crate::membership::Bootstrap;
+use crate::role::following::{Following, Upstream};
+use crate::role::leading::Leading;
+use crate::role::master_selector::ObserverMasterSelector;
+use crate::role::observer_master::ObserverMaster;
+use crate::role::shared::Shared;
+use crate::wire::notification::{Notification, Suspicion};
+use crate::wire::packet::{
+    self, AuthIds, Packet, PacketKind, RequestData, RequestEncoder, epoch_of,
+};
+use crate::wire::vote::PeerState;
 use bytes::Bytes;
-use lease::failure_detection::Suspicions;
-use lease::isolation::Isolation;
-use lease::lapse::LeaseLapse;
+use failure_detection::Suspicions;
+use isolation::Isolation;
+use lease_lapse::LeaseLapse;
 use log::{info, warn};
 use oxkeeper_proto::{EpochStarts, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use std::collections::VecDeque;
 
-pub(crate) use bootstrap::Bootstrap;
-pub use lease::isolation::ISOLATION_GRACE_MS;
+pub use isolation::ISOLATION_GRACE_MS;
 pub use reload::{ServingState, Tail};
-
-pub use crate::input::{AfterTransfer, Input, LearnerPort, LinkId, SyncOrigin};
-pub use crate::options::{DurableState, PeerOptions};
-pub use crate::views::{ElectionCause, LeaderView, LearnerView, PeerCounts, Role};
 
 enum State {
     /// The last role has ended. The election begins when everything that the role wrote is durable,
@@ -793,7 +797,7 @@ impl Peer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Member;
+    use crate::interface::input::SyncOrigin;
 
     /// Several sessions expire at one time, and the epoch's counter is at its end with the first of
     /// them.

@@ -100,7 +100,7 @@ impl Membership {
 /// Returns the signalled number of voters, and what the server waits for.
 pub fn report(dispatcher: &Dispatcher) -> (Option<usize>, Option<Wait>) {
     let Some(state) = &dispatcher.services.membership else { return (None, None) };
-    let view = View::of(dispatcher.core().peer());
+    let view = dispatcher.core().peer().membership_view();
     let state = unpoisoned(state.lock());
     (state.wanted_size(), state.wait(&view))
 }
@@ -163,7 +163,7 @@ impl Context {
     }
 
     fn view(&self) -> View {
-        let mut view = View::of(self.dispatcher.core().peer());
+        let mut view = self.dispatcher.core().peer().membership_view();
         view.is_listening = self.peers.is_listening();
         view.takes_clients = self.dispatcher.services.status.get().accepts_clients();
         view

@@ -1,9 +1,9 @@
 //! Compares votes and decides when an election is over.
 
 use super::{Election, ElectionOutput, Phase, vote_of};
-use crate::notification::Notification;
-use crate::quorum::Sid;
-use crate::vote::{PeerState, Vote};
+use crate::config::quorum::Sid;
+use crate::wire::notification::Notification;
+use crate::wire::vote::{PeerState, Vote};
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 

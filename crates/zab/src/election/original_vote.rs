@@ -5,9 +5,9 @@
 //! instead, so a restarted 3.4.5 server would never find a quorum in a mixed ensemble.
 
 use super::vote_of;
-use crate::notification::Notification;
-use crate::quorum::Sid;
-use crate::vote::{PeerState, Vote};
+use crate::config::quorum::Sid;
+use crate::wire::notification::Notification;
+use crate::wire::vote::{PeerState, Vote};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

@@ -5,10 +5,10 @@
 //! does not support an unrestored candidate with a lower zxid either, because the operator may be
 //! about to restore that one too. It waits.
 
-use crate::quorum::Sid;
-use crate::shared::epoch_of;
-use crate::vote::{PeerState, Vote};
-use crate::waiting::Obstacle;
+use crate::config::quorum::Sid;
+use crate::interface::waiting::Obstacle;
+use crate::wire::packet::epoch_of;
+use crate::wire::vote::{PeerState, Vote};
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //! are ignored for a moment, in which the others can elect one of themselves. That is as safe as a
 //! partition of that server. If there is no quorum without it, it gets another try.
 
-use crate::quorum::Sid;
+use crate::config::quorum::Sid;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 

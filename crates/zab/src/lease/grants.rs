@@ -15,8 +15,8 @@
 //!
 //! Leases are per server, not per session, so heartbeats do not grow with the number of clients.
 
+use crate::config::quorum::Sid;
 use crate::lease::{self, SessionLocation, member_bit};
-use crate::quorum::Sid;
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, VecDeque};
 

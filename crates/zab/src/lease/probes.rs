@@ -4,7 +4,7 @@
 //! seconds, so that firewalls and proxies keep the election connections open, and broken ones are
 //! replaced before a failover needs them (`election-links-stay-open`).
 
-use crate::quorum::Sid;
+use crate::config::quorum::Sid;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 

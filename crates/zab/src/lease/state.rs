@@ -17,12 +17,12 @@
 //!
 //! Each timestamp is compared only on the server that took it, so clocks need not be synchronised.
 
+use crate::config::quorum::{Quorum, Sid};
+use crate::failover::pauses::HEARTBEAT_MS;
 use crate::lease::grants::Grants;
-use crate::lease::message::{LeaseMessage, LeaseMessageKind};
 use crate::lease::probes::VoterProbes;
-use crate::lease::timeout::HEARTBEAT_MS;
 use crate::lease::{Lease, Outage, SessionLocation, UNLIMITED};
-use crate::quorum::{Quorum, Sid};
+use crate::wire::heartbeat::{LeaseMessage, LeaseMessageKind};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;

@@ -9,7 +9,9 @@
 //! any prefix of the list. That always requires the first server. From five servers on it requires
 //! more, because the first server may have lost its volume.
 
-use crate::quorum::Sid;
+use crate::config::options::PeerOptions;
+use crate::config::quorum::Sid;
+use crate::membership::Wait;
 use oxkeeper_proto::Zxid;
 
 /// The rule for a server that has never been part of an ensemble.
@@ -39,5 +41,33 @@ impl BootstrapRule {
         let may_exist = |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
         self.listed.first().is_none_or(|first| is_present(*first))
             && !(1..self.listed.len()).any(may_exist)
+    }
+}
+
+/// Exists from startup until `oxkeeper.bootstrapTimeoutMs` has passed or an ensemble exists.
+pub(crate) struct Bootstrap {
+    pub until_ms: u64,
+    /// Servers that start together find each other before this time, and log nothing.
+    quiet_until_ms: u64,
+    logged: Option<Wait>,
+}
+
+impl Bootstrap {
+    pub fn begin(now_ms: u64, options: &PeerOptions) -> Option<Self> {
+        let timeout_ms = options.bootstrap_timeout_ms.unwrap_or(u64::MAX);
+        (options.listed_voters.is_some() && timeout_ms > 0).then(|| Self {
+            until_ms: now_ms.saturating_add(timeout_ms),
+            quiet_until_ms: now_ms + options.tick_ms,
+            logged: None,
+        })
+    }
+
+    /// Records what the server waits for. Returns whether that is to be logged.
+    pub fn record_wait(&mut self, now_ms: u64, wait: &Wait) -> bool {
+        let is_due = now_ms >= self.quiet_until_ms && self.logged.as_ref() != Some(wait);
+        if is_due {
+            self.logged = Some(wait.clone());
+        }
+        is_due
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{Action, Answers, View, Wait};
 use crate::config::Config;
-use crate::quorum::Sid;
+use crate::config::quorum::Sid;
 
 const INTERVAL_MS: u64 = 10_000;
 

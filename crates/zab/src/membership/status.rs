@@ -2,7 +2,7 @@
 //! the conclusions from one round of answers.
 
 use super::{View, Wait};
-use crate::quorum::Sid;
+use crate::config::quorum::Sid;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a server says about itself.

@@ -1,6 +1,6 @@
 //! Why `oxkeeper.autoReconfig` holds a server back, with the texts for the health check.
 
-use crate::quorum::Sid;
+use crate::config::quorum::Sid;
 use std::collections::BTreeSet;
 
 /// What a server waits for.

@@ -1,28 +1,9 @@
 //! Times and reports the wait of an empty server for all listed voters (`founder-takes-part`).
 
-use super::{Peer, PeerOptions, State};
+use super::{Peer, State};
 use crate::membership::Wait;
 use log::warn;
 use oxkeeper_proto::Zxid;
-
-/// Exists from startup until `oxkeeper.bootstrapTimeoutMs` has passed or an ensemble exists.
-pub(crate) struct Bootstrap {
-    pub until_ms: u64,
-    /// Servers that start together find each other before this time, and log nothing.
-    quiet_until_ms: u64,
-    logged: Option<Wait>,
-}
-
-impl Bootstrap {
-    pub(super) fn begin(now_ms: u64, options: &PeerOptions) -> Option<Self> {
-        let timeout_ms = options.bootstrap_timeout_ms.unwrap_or(u64::MAX);
-        (options.listed_voters.is_some() && timeout_ms > 0).then(|| Self {
-            until_ms: now_ms.saturating_add(timeout_ms),
-            quiet_until_ms: now_ms + options.tick_ms,
-            logged: None,
-        })
-    }
-}
 
 impl Peer {
     /// Returns whom this server needs to found an ensemble, until it has been part of one.
@@ -58,13 +39,9 @@ impl Peer {
                 warn!("oxkeeper.bootstrapTimeoutMs has passed; no longer waiting for all voters");
             }
             self.end_bootstrap(now_ms);
-        } else if is_blocked
-            && now_ms >= bootstrap.quiet_until_ms
-            && bootstrap.logged.as_ref() != Some(&wait)
-        {
+        } else if is_blocked && bootstrap.record_wait(now_ms, &wait) {
             let (problem, remedy) = wait.describe();
             warn!("Not serving: {problem}. To continue, {remedy}");
-            bootstrap.logged = Some(wait);
         }
     }
 

@@ -2,11 +2,11 @@
 //! (`nobody-waits-in-vain`). ZooKeeper waits for `initLimit` in these cases.
 
 use super::{Peer, State};
-use crate::lease::timeout::HEARTBEAT_MS;
-use crate::notification::Notification;
-use crate::quorum::Sid;
-use crate::shared::{LEADER_TIMED_OUT, Reason};
-use crate::waiting::JoinStep;
+use crate::config::quorum::Sid;
+use crate::failover::pauses::HEARTBEAT_MS;
+use crate::interface::role_end::{LEADER_TIMED_OUT, Reason};
+use crate::interface::waiting::JoinStep;
+use crate::wire::notification::Notification;
 use oxkeeper_proto::mutant;
 
 /// A role that ends sooner than this without a connection says nothing about the quorum port: the

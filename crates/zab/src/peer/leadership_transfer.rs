@@ -1,7 +1,8 @@
 //! Reports the state of a leadership transfer, and measures the time spent without a leader.
 
-use super::{ElectionCause, Peer, State};
-use crate::quorum::Sid;
+use super::{Peer, State};
+use crate::config::quorum::Sid;
+use crate::interface::role_end::ElectionCause;
 use log::info;
 
 /// How long a named successor waits until a quorum has connected, milliseconds. Then there is an

@@ -1,12 +1,14 @@
 //! Accessors for a peer's role, history and configuration.
 
-use super::{LeaderView, LearnerView, LinkId, Peer, PeerCounts, Role, State};
+use super::{Peer, State};
 use crate::config::Config;
+use crate::config::quorum::Sid;
+use crate::config::reconfig::{self, Change, Refusal, Rules};
+use crate::interface::input::LinkId;
+use crate::interface::views::{LeaderView, LearnerView, PeerCounts, Role};
 use crate::lease::state::Leases;
-use crate::observer_master::ObserverMaster;
-use crate::old_learners::SyncFailures;
-use crate::quorum::Sid;
-use crate::reconfig::{self, Change, Refusal, Rules};
+use crate::role::observer_master::ObserverMaster;
+use crate::role::old_learners::SyncFailures;
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{Standing, Zxid};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! Reports why a peer is not serving, or cannot commit, for the health checks.
 
 use super::{Peer, State};
-use crate::quorum::Sid;
-use crate::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
+use crate::config::quorum::Sid;
+use crate::interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
 use oxkeeper_proto::Standing;
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ mod replacements;
 
 use super::*;
 use oxkeeper_zab::AfterTransfer;
-use oxkeeper_zab::membership::{Action, Answer, Answers, Membership, View};
+use oxkeeper_zab::membership::{Action, Answer, Answers, Membership};
 
 const MAX_PODS: usize = 7;
 const CHANGES: usize = 6;
@@ -277,7 +277,7 @@ impl Scaling {
             pod.signal = Some(self.size);
         }
         pod.signal.into_iter().for_each(|size| membership.set_wanted_size(size));
-        let view = View::of(member.peer());
+        let view = member.peer().membership_view();
         let mut action = membership.step(now_ms, &view, None);
         if let Action::Poll { servers, .. } = &action {
             let answers =
@@ -290,7 +290,7 @@ impl Scaling {
 
     fn poll_status(&self, from: usize, sid: Sid) -> Option<(Sid, Answer)> {
         let to = sid.0 as usize - 1;
-        let view = View::of(self.cluster.hosts[to].member.as_ref()?.peer());
+        let view = self.cluster.hosts[to].member.as_ref()?.peer().membership_view();
         let status = self.pods[to].as_ref()?.membership.as_ref()?.status(&view, sid_of(from), true);
         let is_connected =
             !self.cluster.is_partitioned(from, to) && !self.cluster.is_partitioned(to, from);

@@ -1,0 +1,162 @@
+//! The inputs for starting a peer: its options and the state recovered from disk.
+
+use crate::config::Config;
+use crate::config::quorum::Sid;
+use oxkeeper_proto::clickhouse::Features;
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Standing, ZooKeeperVersion, Zxid};
+
+/// The options of a peer. Those in parentheses are ZooKeeper's names.
+#[derive(Clone, Debug)]
+pub struct PeerOptions {
+    /// The server's id (`myid`).
+    pub me: Sid,
+    /// The role if the configuration does not name this server: an observer, or else a follower.
+    pub is_observer: bool,
+    /// `tickTime`, milliseconds.
+    pub tick_ms: u64,
+    /// `initLimit`, ticks.
+    pub init_limit: u32,
+    /// `syncLimit`, ticks.
+    pub sync_limit: u32,
+    /// How long a leader may be silent before the members elect another one
+    /// (`oxkeeper.leaderSilenceMs`), milliseconds. With 0 only `syncLimit` counts, and there are no
+    /// leases.
+    pub silence_ms: u64,
+    /// `maxSessionTimeout`, milliseconds.
+    pub max_session_ms: u64,
+    /// `connectToLearnerMasterLimit`, ticks; 0 stands for `initLimit`.
+    pub connect_limit: u32,
+    /// The number of committed transactions that stay in memory for learners
+    /// (`zookeeper.commitLogCount`).
+    pub cache_entries: usize,
+    /// Their bytes at most.
+    pub cache_bytes: usize,
+    /// The seed of the random delays of observers.
+    pub seed: u64,
+    /// The longest delay before an observer looks for a leader again
+    /// (`zookeeper.observer.election.DelayMs`), milliseconds.
+    pub observer_delay_ms: u64,
+    /// The longest further delay before it connects again (`zookeeper.observer.reconnectDelayMs`),
+    /// milliseconds.
+    pub reconnect_delay_ms: u64,
+    /// `observerMasterPort` is set: a follower serves observers there, and an observer connects to
+    /// followers.
+    pub observer_masters: bool,
+    /// The pause between two attempts to connect to the leader
+    /// (`zookeeper.leaderConnectDelayDuringRetryMs`), milliseconds.
+    pub connect_retry_delay_ms: u64,
+    /// `zookeeper.forceSnapshotSync`.
+    pub force_snapshot_sync: bool,
+    /// The number of learners that catch up from the files at a time before an observer is
+    /// refused (`zookeeper.leader.maxConcurrentSnapSyncs`).
+    pub max_snap_syncs: usize,
+    /// The same for learners that catch up from memory
+    /// (`zookeeper.leader.maxConcurrentDiffSyncs`).
+    pub max_diff_syncs: usize,
+    /// `zookeeper.fastleader.minNotificationInterval`, milliseconds.
+    pub min_notification_ms: u64,
+    /// `zookeeper.fastleader.maxNotificationInterval`, milliseconds.
+    pub max_notification_ms: u64,
+    /// How long a winning vote must stand unchallenged, milliseconds (200 in Java).
+    pub finalize_wait_ms: u64,
+    /// After this time an elected leader without a quorum resigns when a voter that elected it
+    /// looks for a leader again (`zookeeper.leader.maxTimeToWaitForEpoch`), milliseconds; `None`:
+    /// only `initLimit` counts.
+    pub epoch_timeout_ms: Option<u64>,
+    /// The counter at which a leader asks for a new epoch: the last one there is, except in tests.
+    pub last_counter: u32,
+    /// `reconfigEnabled`.
+    pub reconfig_enabled: bool,
+    /// With `oxkeeper.autoReconfig`, the listed voters by ascending id. New servers found an
+    /// ensemble only together with the first of them (`founder-takes-part`).
+    pub listed_voters: Option<Vec<Sid>>,
+    /// How long empty servers wait for all listed voters (`oxkeeper.bootstrapTimeoutMs`); `None`
+    /// for no limit.
+    pub bootstrap_timeout_ms: Option<u64>,
+    /// Whether `oxkeeper.ensembleSizeFile` is set.
+    pub has_ensemble_size_file: bool,
+    /// `standaloneEnabled`: a reconfiguration must leave two voters at least.
+    pub standalone_enabled: bool,
+    /// `multiAddress.enabled`.
+    pub multi_address_enabled: bool,
+    /// The writes of the ClickHouse Keeper extensions that this server executes if it leads, and
+    /// relays if it is an observer master.
+    pub keeper_features: Features,
+    /// `oxkeeper.compatibleWith`.
+    pub compatible_with: Option<ZooKeeperVersion>,
+    /// The last proposed configuration, if it is later than the active one.
+    pub last_seen: Option<Box<Config>>,
+}
+
+impl PeerOptions {
+    /// ZooKeeper's defaults for the member with this number.
+    pub fn new(me: Sid) -> Self {
+        Self {
+            me,
+            is_observer: false,
+            tick_ms: 2000,
+            init_limit: 10,
+            sync_limit: 5,
+            silence_ms: 700,
+            max_session_ms: 40_000,
+            connect_limit: 0,
+            cache_entries: 500,
+            cache_bytes: 16 << 20,
+            seed: 1,
+            observer_delay_ms: 200,
+            reconnect_delay_ms: 0,
+            observer_masters: false,
+            connect_retry_delay_ms: 100,
+            force_snapshot_sync: false,
+            max_snap_syncs: 10,
+            max_diff_syncs: 100,
+            min_notification_ms: 200,
+            max_notification_ms: 60_000,
+            finalize_wait_ms: 200,
+            epoch_timeout_ms: None,
+            last_counter: u32::MAX,
+            reconfig_enabled: false,
+            listed_voters: None,
+            bootstrap_timeout_ms: Some(300_000),
+            has_ensemble_size_file: false,
+            standalone_enabled: true,
+            multi_address_enabled: false,
+            keeper_features: Features::NONE,
+            compatible_with: None,
+            last_seen: None,
+        }
+    }
+}
+
+/// What the disk holds at the start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DurableState {
+    /// The last zxid of the history; all of it is durable.
+    pub last_zxid: Zxid,
+    /// The highest promised epoch (`acceptedEpoch`).
+    pub accepted: i64,
+    /// The epoch of the history (`currentEpoch`).
+    pub current: i64,
+    /// Whether the history is complete, which decides what the member's vote is worth.
+    pub standing: Standing,
+    /// The operator has confirmed that the promise of a new server counts although a voter is
+    /// missing (`newcomer-waits`).
+    pub is_allowed_by_operator: bool,
+    /// The tree does not match the history, because a log is missing or digests differ. Only a
+    /// snapshot repairs it.
+    pub has_diverged: bool,
+    /// The mark of the last transaction.
+    pub last_mark: Mark,
+    /// The last transaction that is known to be committed.
+    pub last_committed: Option<Milestone>,
+    /// The first transaction of each epoch of the history.
+    pub epoch_starts: EpochStarts,
+}
+
+impl DurableState {
+    /// Handles a digest mismatch after recovery: the server may not vote, and requests a snapshot.
+    pub fn mark_diverged(&mut self) {
+        self.has_diverged = true;
+        self.standing = Standing::Gap;
+    }
+}

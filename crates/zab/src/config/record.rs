@@ -1,0 +1,362 @@
+//! `oxkeeper.members`, the membership record: a copy of the ensemble configuration in the data
+//! directory. The files next to zoo.cfg may be read-only, or be reset with a container, and an
+//! acknowledged reconfiguration must survive that.
+//!
+//! The record overrides those files only if it recognises them, by checksum, as superseded
+//! versions. An operator can therefore still write a new server list, and a copied data directory
+//! does not carry its servers into another ensemble. ZooKeeper ignores the record.
+//!
+//! It also stores the real hosts of servers whose lines have a wildcard address, which the other
+//! files lose.
+
+use crate::config::quorum::Sid;
+use crate::config::{Config, ConfigError};
+use std::num::ParseIntError;
+use std::str::FromStr;
+
+/// The maximum number of superseded configurations to remember.
+const MAX_SUPERSEDED: usize = 64;
+const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it beside the history. \
+                    It counts while the files beside zoo.cfg are older.\n";
+const SUPERSEDED: &str = "superseded=";
+/// Begins the lines of the configuration with real hosts. They stand before the list of files,
+/// where Oxkeeper 0.1.0 skips them.
+const RESOLVED: &str = "reached.";
+const PROPOSED: &str = "[proposed]\n";
+const CHECKSUM: &str = "checksum=";
+
+/// The record, as it is on the disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MembershipRecord {
+    /// Checksums of the earlier files next to zoo.cfg, the latest last.
+    superseded: Vec<u64>,
+    active: Config,
+    proposed: Option<Config>,
+    /// `active` with the hosts that were last known in place of its wildcards.
+    resolved: Config,
+}
+
+/// The configurations that a member knows at its start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownConfigs {
+    /// The active configuration.
+    pub active: Config,
+    /// The last proposed configuration, if it is later.
+    pub last_seen: Option<Config>,
+    /// The record to continue.
+    pub copy: MembershipRecord,
+    /// Whether the record was later than the files next to zoo.cfg.
+    pub is_from_record: bool,
+}
+
+/// Why the text of a [`MembershipRecord`] cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CorruptMembershipRecord {
+    /// It ends before its checksum.
+    #[error("the file is truncated")]
+    Truncated,
+    /// Its checksum does not match.
+    #[error("checksum mismatch")]
+    WrongChecksum,
+    /// The list of superseded files is missing.
+    #[error("the list of superseded files is missing")]
+    NoFileList,
+    /// An entry of that list is not a number.
+    #[error("{0}")]
+    BadFileList(ParseIntError),
+    /// A configuration in it is invalid.
+    #[error("{0}")]
+    BadConfig(ConfigError),
+}
+
+/// Reads what [`MembershipRecord::to_text`] has written.
+impl FromStr for MembershipRecord {
+    type Err = CorruptMembershipRecord;
+
+    fn from_str(text: &str) -> Result<Self, CorruptMembershipRecord> {
+        let (text, checksum) =
+            text.rsplit_once(CHECKSUM).ok_or(CorruptMembershipRecord::Truncated)?;
+        if u64::from_str_radix(checksum.trim_end(), 16) != Ok(checksum_of(text)) {
+            return Err(CorruptMembershipRecord::WrongChecksum);
+        }
+
+        let (before, rest) = text.split_once(&format!("\n{SUPERSEDED}")).unwrap_or_default();
+        let (head, configs) = rest.split_once('\n').ok_or(CorruptMembershipRecord::NoFileList)?;
+        let resolved: Vec<&str> =
+            before.lines().filter_map(|line| line.strip_prefix(RESOLVED)).collect();
+        let superseded = head
+            .split_terminator(',')
+            .map(|sum| u64::from_str_radix(sum, 16))
+            .collect::<Result<_, _>>();
+        let (active, proposed) = configs
+            .split_once(PROPOSED)
+            .map_or((configs, None), |(first, second)| (first, Some(second)));
+
+        let config = |text: &str| Config::parse(text).map_err(CorruptMembershipRecord::BadConfig);
+        let active = config(active)?;
+        Ok(Self {
+            superseded: superseded.map_err(CorruptMembershipRecord::BadFileList)?,
+            resolved: active.with_hosts_from(&[&config(&resolved.join("\n"))?]),
+            active,
+            proposed: proposed.map(config).transpose()?,
+        })
+    }
+}
+
+impl MembershipRecord {
+    /// The name of the file in the snapshot directory.
+    pub const NAME: &str = "oxkeeper.members";
+
+    /// Returns the first record of a member, from the files next to zoo.cfg.
+    pub fn new(active: Config) -> Self {
+        Self { superseded: Vec::new(), resolved: active.clone(), active, proposed: None }
+    }
+
+    /// Returns a configuration with the hosts that were last known in place of its wildcards.
+    pub fn with_known_hosts(&self, config: &Config) -> Config {
+        config.with_hosts_from(&[&self.resolved])
+    }
+
+    /// Returns the active configuration, and then the proposed one if there is one.
+    pub fn configs(&self) -> impl Iterator<Item = &Config> {
+        [&self.active].into_iter().chain(&self.proposed)
+    }
+
+    /// The text of the file.
+    pub fn to_text(&self) -> String {
+        let sums: Vec<String> = self.superseded.iter().map(|sum| format!("{sum:x}")).collect();
+        let differing = self
+            .resolved
+            .members
+            .iter()
+            .filter(|(sid, member)| self.active.members.get(sid) != Some(member));
+        let resolved: Vec<String> =
+            differing.map(|(sid, member)| format!("{RESOLVED}server.{sid}={member}\n")).collect();
+        let resolved = resolved.concat();
+
+        let mut text =
+            format!("{HEAD}{resolved}{SUPERSEDED}{}\n{}\n", sums.join(","), self.active.to_text());
+        if let Some(proposed) = &self.proposed {
+            text.push_str(&format!("{PROPOSED}{}\n", proposed.to_text()));
+        }
+        text.push_str(&format!("{CHECKSUM}{:x}\n", checksum_of(&text)));
+        text
+    }
+
+    /// Records a proposed configuration. One that is not later than the active one withdraws an
+    /// earlier proposal.
+    pub fn propose(&mut self, config: &Config) {
+        self.proposed = Some(config.clone()).filter(|config| config.version > self.active.version);
+    }
+
+    /// Records a configuration that is active. Files with the one before are out of date from now
+    /// on.
+    pub fn activate(&mut self, config: &Config) {
+        let before = checksum_of(&self.active.to_text());
+        self.supersede(before);
+        self.active = config.clone();
+        self.resolved = self.with_known_hosts(config);
+        self.proposed.take_if(|proposed| proposed.version <= config.version);
+    }
+
+    /// Makes this record override `files` if they have a server in common.
+    pub fn override_files(&mut self, files: &Config) {
+        if self.resolved.shares_a_member(files) {
+            self.supersede(checksum_of(&files.to_text()));
+        }
+    }
+
+    fn supersede(&mut self, files: u64) {
+        self.superseded.retain(|sum| *sum != files);
+        self.superseded.push(files);
+        let surplus = self.superseded.len().saturating_sub(MAX_SUPERSEDED);
+        self.superseded.drain(..surplus);
+    }
+
+    /// Returns whether the configuration was active, and its transaction therefore committed, even
+    /// if the history here ends before it.
+    pub fn was_active(&self, config: &Config) -> bool {
+        self.active.version == config.version
+    }
+
+    /// Compares the files next to zoo.cfg with the record of an earlier run.
+    ///
+    /// If this server has left the ensemble by the record, it starts with the files and needs
+    /// quorums of both configurations. Otherwise servers that have left could form an ensemble of
+    /// their own.
+    pub fn begin(me: Sid, files: Config, next: Option<Config>, copy: Option<Self>) -> KnownConfigs {
+        let sum = checksum_of(&files.to_text());
+        let is_known = |copy: &Self| {
+            copy.superseded.contains(&sum) || checksum_of(&copy.active.to_text()) == sum
+        };
+
+        // The hosts also count after an operator has edited the files, but not in another ensemble.
+        let earlier = copy
+            .as_ref()
+            .filter(|copy| is_known(copy) || copy.resolved.shares_a_member(&files))
+            .map(|copy| copy.resolved.clone());
+        let hosts: Vec<&Config> = [&files].into_iter().chain(&earlier).collect();
+
+        let Some(mut copy) = copy.filter(is_known) else {
+            let copy = Self { resolved: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
+            return KnownConfigs { copy, active: files, last_seen: next, is_from_record: false };
+        };
+
+        let latest = |one: Option<Config>, other: Option<Config>| {
+            one.into_iter().chain(other).max_by_key(|config| config.version)
+        };
+        let last_seen = latest(copy.proposed.clone(), next);
+        if copy.active.version <= files.version {
+            copy.active = files.clone();
+            copy.resolved = files.with_hosts_from(&hosts);
+            return KnownConfigs { active: files, last_seen, copy, is_from_record: false };
+        }
+
+        // The same files may be there at each start.
+        copy.supersede(sum);
+        copy.resolved = copy.active.with_hosts_from(&hosts);
+        let active = copy.active.clone();
+        if active.members.contains_key(&me) {
+            KnownConfigs { active, last_seen, copy, is_from_record: true }
+        } else {
+            KnownConfigs {
+                active: files,
+                last_seen: latest(Some(active), last_seen),
+                copy,
+                is_from_record: true,
+            }
+        }
+    }
+}
+
+/// 64-bit FNV-1a.
+fn checksum_of(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
+        (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(version: u64, sids: &[i64]) -> Config {
+        let lines: Vec<String> =
+            sids.iter().map(|sid| format!("server.{sid}=h{sid}:1:2")).collect();
+        Config::parse(&format!("{}\nversion={version:x}", lines.join("\n"))).unwrap()
+    }
+
+    /// What a start knows: the active version, the one seen, whether the record was used.
+    fn begin(
+        me: i64,
+        files: Config,
+        next: Option<Config>,
+        copy: &MembershipRecord,
+    ) -> (u64, Option<u64>, bool) {
+        let copy = MembershipRecord::from_str(&copy.to_text()).unwrap();
+        let known = MembershipRecord::begin(Sid(me), files, next, Some(copy));
+        (known.active.version, known.last_seen.map(|config| config.version), known.is_from_record)
+    }
+
+    #[test]
+    fn a_newer_membership_record_overrides_only_superseded_config_files() {
+        let first = config(0, &[1, 2, 3]);
+        let mut copy = MembershipRecord::new(first.clone());
+        copy.propose(&config(0x10, &[3, 4, 5]));
+        assert_eq!(begin(1, first.clone(), None, &copy), (0, Some(0x10), false));
+        copy.activate(&config(0x10, &[3, 4, 5]));
+        copy.activate(&config(0x20, &[3, 4, 5, 6]));
+        assert_eq!(
+            begin(3, first.clone(), None, &copy),
+            (0x20, None, true),
+            "files that never change"
+        );
+        assert_eq!(
+            begin(3, config(0x10, &[3, 4, 5]), None, &copy),
+            (0x20, None, true),
+            "files that were written once"
+        );
+        assert_eq!(begin(3, config(0x20, &[3, 4, 5, 6]), None, &copy), (0x20, None, false));
+        assert_eq!(
+            begin(1, first.clone(), None, &copy),
+            (0, Some(0x20), true),
+            "a server that has left"
+        );
+        // An operator has written another list, or Java's server a later one; or this is another
+        // ensemble.
+        assert_eq!(begin(3, config(0, &[1, 2, 3, 4]), None, &copy), (0, None, false));
+        assert_eq!(begin(3, config(0x30, &[3, 4]), None, &copy), (0x30, None, false));
+        copy.propose(&config(0x30, &[3, 4]));
+        assert_eq!(begin(3, first, Some(config(0x28, &[3])), &copy), (0x20, Some(0x30), true));
+    }
+
+    #[test]
+    fn known_hosts_survive_wildcard_addresses_and_restarts() {
+        let with = |host: &str, more: &str| {
+            Config::parse(&format!("server.1=a:1:2\nserver.2={host}:1:2\n{more}")).unwrap()
+        };
+        let first = with("b", "");
+        let leader_config = with("0.0.0.0", "version=10");
+        let mut copy = MembershipRecord::new(first.clone());
+        copy.activate(&leader_config);
+        let foreign = Config::parse("server.1=x:1:2\nserver.2=0:1:2").unwrap();
+        for (files, host) in [
+            (first.clone(), "b"),
+            (leader_config.clone(), "b"),
+            (with("0", "server.3=c:1:2"), "b"),
+            (foreign, "0.0.0.0"),
+        ] {
+            let known = MembershipRecord::begin(
+                Sid(1),
+                files,
+                None,
+                Some(MembershipRecord::from_str(&copy.to_text()).unwrap()),
+            );
+            assert_eq!(
+                known.copy.with_known_hosts(&known.active).members[&Sid(2)].addresses[0].host,
+                host
+            );
+        }
+        let text = copy.to_text();
+        assert!(
+            !text.split_once(SUPERSEDED).unwrap().1.contains(RESOLVED),
+            "Oxkeeper 0.1.0 reads what follows the list of files"
+        );
+    }
+
+    #[test]
+    fn config_files_that_are_reset_at_each_start_stay_superseded() {
+        let first = config(0, &[1, 2]);
+        let mut copy = MembershipRecord::new(first.clone());
+        for version in 1..500 {
+            copy.activate(&config(version, &[1, 2]));
+            if version % 50 == 0 {
+                copy = MembershipRecord::begin(Sid(1), first.clone(), None, Some(copy)).copy;
+            }
+        }
+        assert_eq!(begin(1, first, None, &copy), (499, None, true));
+        assert_eq!(copy.superseded.len(), MAX_SUPERSEDED);
+    }
+
+    #[test]
+    fn a_corrupt_membership_record_is_rejected() {
+        let mut copy = MembershipRecord::new(config(1, &[1, 2]));
+        copy.activate(&config(2, &[1]));
+        copy.propose(&config(3, &[1, 2]));
+        let text = copy.to_text();
+        assert_eq!(MembershipRecord::from_str(&text), Ok(copy));
+        for at in 0..text.len() {
+            let mut bytes = text.clone().into_bytes();
+            bytes[at] ^= 1;
+            // The line's end after the checksum says nothing.
+            let is_refused =
+                MembershipRecord::from_str(&String::from_utf8(bytes).unwrap()).is_err();
+            assert!(is_refused || at + 1 == text.len(), "{at}");
+            assert!(
+                MembershipRecord::from_str(&text[..at]).is_err() || at + 1 == text.len(),
+                "{at}"
+            );
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The actions that a peer requests, grouped by the component that executes them.
+//!
+//! [`DiskStep`], [`PeerStep`] and [`ConfigStep`] are passed unchanged to the storage and network
+//! layers, so a new variant needs no glue code. [`RoleChange`] and [`ClientEvent`] go to the state
+//! machine that serves clients.
+
+use crate::config::Config;
+use crate::config::quorum::Sid;
+use crate::interface::input::{LearnerPort, LinkId};
+use crate::interface::sync_job::SyncJob;
+use crate::wire::packet::{AuthIds, Packet};
+use bytes::Bytes;
+use oxkeeper_proto::{Milestone, OpCode, SessionId, Zxid};
+
+/// An output. Outputs take effect in their order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Append a transaction to the log; answered by [`crate::Input::LogSynced`]. Many appends may
+    /// share one fsync, which is why this is no [`DiskStep`].
+    Append {
+        /// The transaction's zxid.
+        zxid: Zxid,
+        /// Its bytes.
+        payload: Bytes,
+    },
+    /// For the storage layer.
+    Disk(DiskStep),
+    /// For the network layer.
+    Peer(PeerStep),
+    /// For the owners of both.
+    Config(ConfigStep),
+    /// Apply a committed transaction. Transactions come in the order of their zxids, each once.
+    Commit {
+        /// The transaction's zxid.
+        zxid: Zxid,
+        /// Its bytes.
+        payload: Bytes,
+    },
+    /// Take back the proposals from this zxid on, which the log has refused.
+    Withdrawn {
+        /// The first zxid, which the next proposal gets again.
+        zxid: Zxid,
+    },
+    /// The server's role has begun or ended.
+    Role(RoleChange),
+    /// Another server asks or answers something about clients.
+    Client(ClientEvent),
+}
+
+/// A change of the files, other than an append. Each begins when everything before it is durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskStep {
+    /// Write this epoch into `acceptedEpoch`.
+    SaveAccepted(i64),
+    /// Write this epoch into `currentEpoch.tmp`, before the first record of the epoch. A restart
+    /// that finds such a record makes it the current epoch.
+    AnnounceEpoch(i64),
+    /// Write this epoch into `currentEpoch`. An installed snapshot and the transactions after it
+    /// replace the old history.
+    CommitEpoch(i64),
+    /// Truncate the log after this transaction, and rebuild the tree if it is ahead of it. Answered
+    /// by [`crate::Input::TruncateRefused`] if the log does not reach back so far, or has another
+    /// transaction there.
+    Truncate(Milestone),
+    /// Load the received snapshot of this zxid as the tree; a restart still finds the old history
+    /// until [`DiskStep::CommitEpoch`] (`staged-until-complete`). Zxid 0 has no snapshot and stands
+    /// for an empty history.
+    InstallSnapshot(Zxid),
+    /// Drop the installed snapshot, since the role has ended before it was complete, and rebuild
+    /// the tree from the old history.
+    AbandonSnapshot,
+    /// Answer with [`crate::Input::Done`] and this number when everything before is durable. The
+    /// numbers grow.
+    Barrier(u64),
+    /// Continue after [`crate::Input::TruncateRefused`]: steps and appends between that truncation
+    /// and this one are not executed.
+    Resume,
+}
+
+/// A change of the connections between servers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PeerStep {
+    /// Send an election message to another member.
+    Notify {
+        /// The member.
+        to: Sid,
+        /// The message, without its length.
+        message: Bytes,
+    },
+    /// Connect to the leader or to an observer master; answered by [`crate::Input::LinkUp`] or
+    /// [`crate::Input::LinkDown`].
+    Dial {
+        /// The id of the new link.
+        link: LinkId,
+        /// The server to connect to.
+        leader: Sid,
+        /// Its port.
+        port: LearnerPort,
+    },
+    /// Begin or stop to accept learners.
+    Listen {
+        /// Whether learners are accepted from now on.
+        on: bool,
+        /// The port of this server.
+        port: LearnerPort,
+    },
+    /// Send a packet.
+    Send {
+        /// The link.
+        link: LinkId,
+        /// The packet.
+        packet: Packet,
+    },
+    /// Bring a learner to the end of the committed history from the files. Packets that are sent
+    /// later follow it.
+    Synchronise {
+        /// The learner's link.
+        link: LinkId,
+        /// What the learner has and what it lacks.
+        job: SyncJob,
+    },
+    /// Close a link after what was sent on it. No input about the link may follow.
+    Close {
+        /// The link.
+        link: LinkId,
+    },
+}
+
+/// A configuration of the ensemble, to be written beside `zoo.cfg`. It names the servers to connect
+/// to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConfigStep {
+    /// Keep a proposed configuration, as Java does in `zoo.cfg.dynamic.next`. If it is the active
+    /// one, an earlier proposal has failed and is forgotten.
+    Propose(Box<Config>),
+    /// Use this configuration: it is committed.
+    Activate(Box<Config>),
+}
+
+/// A role change that starts or stops request processing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleChange {
+    /// The role has ended, and an election follows. Requests wait for [`RoleChange::Lead`] or
+    /// [`RoleChange::Serve`].
+    Look {
+        /// The reason, for the log.
+        reason: &'static str,
+    },
+    /// The server is the established leader. [`Output::Commit`] has come for everything that was
+    /// committed before.
+    Lead {
+        /// The leader's epoch.
+        epoch: i64,
+    },
+    /// The server is a learner that is up to date. [`Output::Commit`] has come for everything that
+    /// was committed before.
+    Serve,
+}
+
+/// Requests and replies from other servers that concern clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClientEvent {
+    /// Leader: a learner forwards a client's request.
+    Request {
+        /// The learner's link.
+        link: LinkId,
+        /// The client's session.
+        session: SessionId,
+        /// The client's xid for the request.
+        cxid: i32,
+        /// The operation; [`OpCode::SYNC`] is answered by [`crate::Input::Sync`].
+        op: OpCode,
+        /// The request's record.
+        body: Bytes,
+        /// The client's identities.
+        auth: Option<AuthIds>,
+    },
+    /// Leader or observer master: a learner has heard from these sessions.
+    Touched {
+        /// The learner.
+        from: Sid,
+        /// The sessions and their timeouts in milliseconds.
+        sessions: Vec<(SessionId, i32)>,
+    },
+    /// Leader: a learner asks whether a session is valid. Answer with
+    /// [`crate::Peer::answer_revalidate`].
+    Revalidate {
+        /// The learner's link.
+        link: LinkId,
+        /// The session.
+        session: SessionId,
+        /// The timeout of its connection, milliseconds.
+        timeout_ms: i32,
+    },
+    /// Observer master: a session has moved to an observer, and its connection here has to be
+    /// closed.
+    Moved {
+        /// The session.
+        session: SessionId,
+    },
+    /// Learner: a session was resumed on another server, so a connection that it still has here
+    /// must not write under the next leader.
+    ResumedElsewhere {
+        /// The session.
+        session: SessionId,
+    },
+    /// Learner: answer the leader with [`crate::Peer::answer_ping`] and the sessions that were
+    /// heard from.
+    Ping {
+        /// The zxid to send back.
+        zxid: Zxid,
+    },
+    /// Learner: a PING is overdue; call [`crate::Peer::report_sessions`].
+    SessionReportDue,
+    /// Learner: the answer to [`crate::Peer::revalidate`].
+    Revalidated {
+        /// The session.
+        session: SessionId,
+        /// Whether it is valid.
+        is_valid: bool,
+    },
+    /// Learner: the oldest pending sync is done. [`Output::Commit`] has come for everything that
+    /// was committed before it.
+    Synced,
+    /// Leader: the answer to [`crate::SyncOrigin::Local`].
+    SyncDone {
+        /// The ticket of the sync.
+        ticket: u64,
+    },
+}

@@ -1,0 +1,214 @@
+//! The reasons why a server is not serving, with their remedies. The log and the health checks
+//! share these texts. The protocol does not depend on them.
+
+use crate::config::quorum::Sid;
+use oxkeeper_proto::Zxid;
+use std::fmt;
+
+/// A server's current step in joining the ensemble. None needs operator action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinStep {
+    /// The next election waits until what the last role wrote is durable.
+    Flushing,
+    /// No leader is elected.
+    Electing,
+    /// A learner connects to the given server.
+    Connecting(Sid),
+    /// A learner waits until this leader has a quorum, or begins to send its history.
+    AwaitingLeader(Sid),
+    /// A learner receives the history of the given server.
+    Receiving(Sid),
+    /// A leader waits until a quorum has connected and promised its epoch.
+    AwaitingFollowers,
+    /// A leader sends its history to a quorum.
+    Synchronising,
+}
+
+/// What keeps a member from serving until another member, or the operator, does something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// This server is new, and its vote does not count while a voter is missing (`newcomer-waits`).
+    Newcomer,
+    /// This server has lost transactions, and has no vote (`gap-has-no-vote`).
+    Gap,
+    /// A quorum needs this other voter, whose vote does not count for one of these two reasons.
+    VoteUncounted(Sid),
+    /// The history of the leader lacks what is committed here (`committed-stays`).
+    LeaderLacksCommits {
+        /// The leader.
+        leader: Sid,
+        /// The last transaction that is committed here.
+        last_committed: Zxid,
+        /// The current epoch here.
+        epoch: i64,
+    },
+    /// This server has promised a later epoch than the leader's (`stranger-deposes-nobody`).
+    AcceptedLaterEpoch {
+        /// The leader.
+        leader: Sid,
+        /// Its epoch.
+        offered: i64,
+        /// The epoch that was promised here.
+        promised: i64,
+    },
+    /// This server was restored, and another member was not (`restored-yields`).
+    Restored {
+        /// The last zxid here.
+        last: Zxid,
+        /// The other member.
+        unrestored: Sid,
+    },
+    /// The given server was elected, and its quorum port does not answer.
+    Unreachable(Sid),
+    /// This leader has closed several links in a row without an answer.
+    RejectedByLeader(Sid),
+    /// A later configuration has this server at another address (`config-finds-me-here`).
+    OtherAddress {
+        /// The server that has the configuration.
+        from: Sid,
+        /// Its version.
+        version: u64,
+    },
+}
+
+impl Obstacle {
+    /// Returns the other member that it is about.
+    #[must_use]
+    pub fn member(self) -> Option<Sid> {
+        match self {
+            // A restored server also waits for a member that has stopped.
+            Self::Newcomer | Self::Gap | Self::Restored { .. } => None,
+            Self::VoteUncounted(sid)
+            | Self::LeaderLacksCommits { leader: sid, .. }
+            | Self::AcceptedLaterEpoch { leader: sid, .. }
+            | Self::Unreachable(sid)
+            | Self::RejectedByLeader(sid)
+            | Self::OtherAddress { from: sid, .. } => Some(sid),
+        }
+    }
+
+    /// Says what is wrong. The text begins in lower case and has no full stop.
+    #[must_use]
+    pub fn problem(self) -> String {
+        match self {
+            Self::Newcomer => "this server's vote does not count yet: its data directory is new, \
+                 and a missing voter may have newer writes"
+                .to_owned(),
+            Self::Gap => "this server has lost transactions, so it cannot vote and waits for the \
+                 others to elect a leader"
+                .to_owned(),
+            Self::VoteUncounted(sid) => format!(
+                "the vote of server {sid} does not count, since its files are new, copied or \
+                 incomplete, and there is no quorum without it"
+            ),
+            Self::LeaderLacksCommits { leader, last_committed, epoch } => format!(
+                "this server cannot join: it has committed {last_committed} (epoch {epoch}), which the \
+                 ensemble led by {leader} lacks. Its data is unchanged"
+            ),
+            Self::AcceptedLaterEpoch { leader, offered, promised } => format!(
+                "this server cannot join: leader {leader}'s epoch, {offered:x}, is lower than the \
+                 accepted epoch {promised:x}. It waits for a higher epoch"
+            ),
+            Self::Restored { last, unrestored } => format!(
+                "this server waits: it was restored from a backup, with zxid {last}, but server \
+                 {unrestored} was not, and may have committed writes that the backup lacks"
+            ),
+            Self::Unreachable(sid) => {
+                format!("server {sid} won the election, but its quorum port does not answer")
+            }
+            Self::RejectedByLeader(sid) => {
+                format!(
+                    "server {sid} closes every quorum connection from this server without a reply"
+                )
+            }
+            Self::OtherAddress { from, version } => format!(
+                "server {from} has a newer configuration, {version:x}, that lists this server at \
+                 another address. It is ignored unless a leader sends it"
+            ),
+        }
+    }
+
+    /// Says what to do, in the same form. The advice never deletes anything
+    /// (`advice-costs-nothing`).
+    #[must_use]
+    pub fn remedy(self) -> String {
+        const INITIALIZE: &str =
+            "create the empty file `initialize` in dataLogDir (default: dataDir)";
+        const CORRUPT_SNAPSHOT: &str =
+            "move any snapshot that the server logs as unreadable out of version-2";
+        const ASIDE: &str =
+            "stop this server, move its version-2 directories aside, keep them, and start it again";
+        match self {
+            Self::Newcomer => format!(
+                "start the missing voter. Only if it is permanently lost: {INITIALIZE}, and \
+                 restart this server"
+            ),
+            Self::Gap => format!(
+                "restore the files (is the disk of dataLogDir mounted?), or start all other \
+                 voters. Only if files and voters are permanently lost: start the remaining \
+                 voters, {INITIALIZE}, {CORRUPT_SNAPSHOT}, and restart this server"
+            ),
+            Self::VoteUncounted(sid) => format!(
+                "start the missing voters. Only if they are permanently lost: {INITIALIZE} of \
+                 server {sid}, {CORRUPT_SNAPSHOT}, and restart that server"
+            ),
+            Self::LeaderLacksCommits { .. } => format!(
+                "if the ensemble has the correct data, {ASIDE}. If this server has the correct \
+                 data, stop all servers, move the version-2 directories of the others aside, keep \
+                 them, start this server, wait until it has loaded its data, and then start the \
+                 others as described in docs/runbooks/cannot-join.md"
+            ),
+            Self::AcceptedLaterEpoch { .. } => {
+                format!("if its files come from another ensemble or an earlier deployment, {ASIDE}")
+            }
+            Self::Restored { .. } => format!(
+                "to keep the ensemble's data, {ASIDE}. To return to the backup, stop all members, \
+                 restore each of them, and start them again. See docs/runbooks/cannot-join.md"
+            ),
+            Self::Unreachable(sid) => format!(
+                "check that the host in the line server.{sid} resolves on this server (DNS), that \
+                 the host and the first port are correct, and that no firewall blocks that port"
+            ),
+            Self::RejectedByLeader(sid) => format!(
+                "see the log of server {sid} for the reason. Give each server a unique id in \
+                 myid, and use the same quorum TLS and SASL options on all"
+            ),
+            Self::OtherAddress { from, .. } => format!(
+                "if this server has moved, start the other voters so that it can join their \
+                 leader, then update its address with reconfig. If server {from} belongs to \
+                 another ensemble or an earlier deployment, stop it and correct its zoo.cfg and \
+                 its dynamic configuration file"
+            ),
+        }
+    }
+}
+
+/// Both texts as sentences, for the log.
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut what = self.problem();
+        let mut remedy = self.remedy();
+        what[..1].make_ascii_uppercase();
+        remedy[..1].make_ascii_uppercase();
+        write!(f, "{what}. {remedy}.")
+    }
+}
+
+/// A member that has asked for a leader, and has not caught up with this server since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JoiningServer {
+    /// When it asked first, milliseconds on the clock of [`crate::Peer::handle`].
+    pub first_ms: u64,
+    /// When it asked last.
+    pub last_ms: u64,
+}
+
+/// Why a member does not serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    /// What it does at the moment.
+    pub step: JoinStep,
+    /// What stands in its way. An obstacle outlasts the attempt to join that has met it, since the
+    /// member goes through elections and handshakes again and again.
+    pub obstacle: Option<Obstacle>,
+}

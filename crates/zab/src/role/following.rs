@@ -1,0 +1,447 @@
+//! The follower and observer roles. A learner connects and accepts the leader's epoch
+//! (`handshake.rs`), synchronises (`catch_up.rs`), and then logs, acknowledges and commits
+//! proposals (`broadcast.rs`).
+//!
+//! Nothing is applied to the tree before UPTODATE, or acknowledged before it is durable. At worst,
+//! an interrupted sync leaves a log that the next leader truncates or replaces
+//! (`staged-until-complete`).
+
+mod broadcast;
+mod catch_up;
+mod handshake;
+mod lease;
+mod probes;
+mod progress;
+
+use crate::config::Config;
+use crate::config::quorum::Sid;
+use crate::interface::input::{Input, LearnerPort, LinkId};
+use crate::interface::output::{Output, PeerStep};
+use crate::interface::role_end::{LEADER_TIMED_OUT, Reason};
+use crate::role::observer_master::ObserverMaster;
+use crate::role::probe::{Probe, Prober};
+use crate::role::shared::Shared;
+use crate::wire::packet::{LeaderFlags, Packet, PacketKind, WANTS_TO_LEAD};
+use bytes::Bytes;
+use log::warn;
+use oxkeeper_proto::{EpochStarts, Milestone, SessionId, Zxid};
+use progress::ProgressReports;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Connecting, or pausing between two attempts.
+    Connecting { attempts: u32, retry_ms: u64 },
+    /// FOLLOWERINFO or OBSERVERINFO is sent.
+    Registering,
+    /// The promise of the epoch is being written to disk.
+    Accepting { step: u64 },
+    /// A new server waits for votes of the voters that it has not heard yet (`newcomer-waits`).
+    AwaitingVoters { until_ms: u64, had_newer_voter: bool },
+    /// Waiting for DIFF, TRUNC or SNAP.
+    AwaitingSync,
+    /// A snapshot is arriving.
+    Receiving { zxid: Zxid },
+    /// Transactions are arriving, until NEWLEADER.
+    CatchingUp,
+    /// The history is being written to disk.
+    Persisting { step: u64 },
+    /// NEWLEADER is acknowledged; waiting for UPTODATE.
+    AwaitingUpToDate,
+    /// Up to date.
+    Serving,
+}
+
+/// The server from which a learner gets its transactions: the leader, or an observer master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Upstream {
+    pub sid: Sid,
+    pub port: LearnerPort,
+}
+
+/// The state of a follower or observer.
+pub(crate) struct Following {
+    upstream: Upstream,
+    /// The leader of the ensemble.
+    leader: Sid,
+    is_observer: bool,
+    stage: Stage,
+    /// The link to the upstream, open or being made.
+    link: Option<LinkId>,
+    epoch: i64,
+    /// When the role began, milliseconds.
+    began_ms: u64,
+    /// When the role ends unless something arrives, milliseconds.
+    deadline_ms: u64,
+    /// When the upstream was heard last, milliseconds.
+    heard_ms: u64,
+    /// What the upstream has said last about leases and leadership transfers, from UPTODATE on.
+    flags: LeaderFlags,
+    /// The configuration in NEWLEADER, which UPTODATE activates.
+    new_config: Option<Config>,
+    /// The last digest mismatch: its zxid, the difference, and how many consecutive transactions
+    /// had that difference.
+    last_mismatch: Option<(Zxid, u64, u32)>,
+    /// The upstream is an Oxkeeper server.
+    is_upstream_oxkeeper: bool,
+    /// The upstream has been part of an ensemble before.
+    was_upstream_member: bool,
+    /// The upstream is an established leader, which needs no promise.
+    is_upstream_established: bool,
+    /// The upstream continues this server's history, and does not replace it.
+    is_continued: bool,
+    /// A snapshot is required: the history is another one, or the log does not reach back to where
+    /// it must be truncated.
+    wants_snapshot: bool,
+    /// The first transaction of the epoch of the last committed one here. It is noted before the
+    /// catch-up, since a snapshot replaces the list of these.
+    begin: Option<Milestone>,
+    /// The first transactions of the epochs of the snapshot that is arriving.
+    epoch_starts: EpochStarts,
+    /// The end of the history in ACKEPOCH.
+    reported: Zxid,
+    /// The last transaction that is known to be in both histories. Set only while this learner has
+    /// not told the upstream of its uncommitted tail (`may_hide_tail`).
+    common: Option<Zxid>,
+    /// The last transaction that the upstream has committed; at most the last one here.
+    committed: Zxid,
+    /// Every proposal up to here is acknowledged, or needs no acknowledgement.
+    acknowledged: Zxid,
+    /// The observers that an observer master feeds once it is up to date.
+    observer_master: Option<ObserverMaster>,
+    prober: Prober,
+    progress: ProgressReports,
+}
+
+impl Following {
+    pub fn begin(
+        now_ms: u64,
+        shared: &mut Shared,
+        upstream: Upstream,
+        leader: Sid,
+        connect_timeout_ms: u64,
+    ) -> Self {
+        let limit = if shared.options.connect_limit > 0 {
+            shared.options.connect_limit
+        } else {
+            shared.options.init_limit
+        };
+
+        let mut following = Self {
+            upstream,
+            leader,
+            is_observer: shared.is_observer(),
+            stage: Stage::Connecting { attempts: 0, retry_ms: now_ms },
+            link: None,
+            epoch: 0,
+            began_ms: now_ms,
+            deadline_ms: now_ms + connect_timeout_ms.min(shared.ticks_ms(limit)),
+            heard_ms: now_ms,
+            flags: LeaderFlags::default(),
+            new_config: None,
+            last_mismatch: None,
+            is_upstream_oxkeeper: false,
+            was_upstream_member: false,
+            is_upstream_established: false,
+            is_continued: false,
+            wants_snapshot: shared.has_diverged,
+            begin: None,
+            epoch_starts: EpochStarts::default(),
+            reported: Zxid::ZERO,
+            common: None,
+            committed: shared.history.last_committed(),
+            acknowledged: Zxid::ZERO,
+            observer_master: None,
+            prober: Prober::default(),
+            progress: ProgressReports::default(),
+        };
+
+        following.dial(shared, 0);
+        following
+    }
+
+    pub fn upstream(&self) -> Sid {
+        self.upstream.sid
+    }
+
+    pub fn began_ms(&self) -> u64 {
+        self.began_ms
+    }
+
+    pub fn is_observer(&self) -> bool {
+        self.is_observer
+    }
+
+    pub fn is_serving(&self) -> bool {
+        self.stage == Stage::Serving
+    }
+
+    /// Whether the upstream is an observer master.
+    pub fn uses_observer_master(&self) -> bool {
+        self.upstream.port == LearnerPort::Observers
+    }
+
+    /// Whether the upstream is an Oxkeeper server of this release at least.
+    pub fn is_upstream_oxkeeper(&self) -> bool {
+        self.is_upstream_oxkeeper
+    }
+
+    /// Whether the upstream has answered, and the learner is on its way to serving.
+    pub fn is_admitted(&self) -> bool {
+        !matches!(self.stage, Stage::Connecting { .. } | Stage::Registering)
+    }
+
+    /// Whether an attempt to connect, authenticate and register is in progress.
+    pub fn is_connecting(&self) -> bool {
+        !self.is_admitted() && self.link.is_some()
+    }
+
+    /// Returns whether the learner has long been waiting for data from its upstream.
+    pub fn is_link_stalled(&self, now_ms: u64, shared: &Shared) -> bool {
+        let expects_data = match self.stage {
+            // A new server may have to wait for more voters (`newcomer-waits`).
+            Stage::AwaitingSync => self.was_upstream_member && shared.was_member(),
+            Stage::Receiving { .. }
+            | Stage::CatchingUp
+            | Stage::AwaitingUpToDate
+            | Stage::Serving => true,
+            Stage::Connecting { .. }
+            | Stage::Registering
+            | Stage::Accepting { .. }
+            | Stage::AwaitingVoters { .. }
+            | Stage::Persisting { .. } => false,
+        };
+        expects_data && now_ms >= self.heard_ms + shared.stalled_link_ms()
+    }
+
+    /// The leader's epoch, once it is that of the history here.
+    pub fn synced_epoch(&self) -> Option<i64> {
+        matches!(self.stage, Stage::AwaitingUpToDate | Stage::Serving).then_some(self.epoch)
+    }
+
+    /// The link to the upstream, open or being made.
+    pub fn link(&self) -> Option<LinkId> {
+        self.link
+    }
+
+    /// The leader's epoch; 0 before LEADERINFO.
+    pub fn epoch(&self) -> i64 {
+        self.epoch
+    }
+
+    /// The leader of the ensemble.
+    pub fn leader(&self) -> Sid {
+        self.leader
+    }
+
+    /// Whether the leader may transfer leadership to this server.
+    pub fn may_lead_next(&self) -> bool {
+        (self.flags.supports_transfer || self.flags.has_frequent_pings) && !self.is_observer
+    }
+
+    pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
+        let observer_master = self
+            .observer_master
+            .as_ref()
+            .map_or(u64::MAX, |observer_master| observer_master.next_timer_ms(shared));
+        match self.stage {
+            Stage::Connecting { retry_ms, .. } if self.link.is_none() => {
+                retry_ms.min(self.deadline_ms)
+            }
+            Stage::AwaitingVoters { until_ms, .. } => until_ms.min(self.deadline_ms),
+            Stage::Serving if self.needs_ticks() => {
+                observer_master.min(self.deadline_ms).min(shared.pause_tracker.next_tick_ms())
+            }
+            _ => observer_master.min(self.deadline_ms),
+        }
+    }
+
+    pub fn observer_master(&self) -> Option<&ObserverMaster> {
+        self.observer_master.as_ref()
+    }
+
+    /// Records that a client of this server has asked for a sync.
+    pub fn record_local_sync(&mut self) {
+        self.with_observer_master(ObserverMaster::record_local_sync);
+    }
+
+    /// Records that this server has asked whether a session is valid.
+    pub fn record_local_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
+        self.with_observer_master(|observer_master| {
+            observer_master.record_local_revalidation(session, timeout_ms)
+        });
+    }
+
+    /// # Errors
+    /// Why the role ends.
+    pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
+        match input {
+            _ if self.prober.owns(&input) => {
+                if let Some(reached) = self.prober.take(shared, &input) {
+                    self.send(shared, Probe::Port(reached).to_packet());
+                }
+            }
+            Input::Stopping(true) if self.prober.is_listening() => {
+                self.send(shared, Probe::Cancel.to_packet())
+            }
+            Input::LinkUp { link } if self.link == Some(link) => {
+                self.send_learner_info(now_ms, shared, link)
+            }
+            Input::LinkUp { link } => match &mut self.observer_master {
+                Some(observer_master) => observer_master.link_up(now_ms, link),
+                None => shared.outputs.push_back(Output::Peer(PeerStep::Close { link })),
+            },
+            Input::LinkDown { link } if self.link == Some(link) => {
+                return self.link_down(now_ms, shared);
+            }
+            Input::Packet { link, packet } if self.link == Some(link) => {
+                return self.packet(now_ms, shared, packet);
+            }
+            Input::SnapshotReceived { link } if self.link == Some(link) => {
+                return self.handle_snapshot(now_ms, shared);
+            }
+            Input::Progress { link } if self.link == Some(link) => {
+                self.handle_partial_packet(now_ms, shared)
+            }
+            Input::LinkDown { link } => {
+                self.with_observer_master(|observer_master| observer_master.link_down(link))
+            }
+            Input::Packet { link, packet } => {
+                let is_leased = self.is_leased();
+                self.with_observer_master(|observer_master| {
+                    observer_master.packet(now_ms, shared, link, packet, is_leased)
+                });
+            }
+            Input::Progress { link } => {
+                self.with_observer_master(|observer_master| observer_master.progress(now_ms, link))
+            }
+            Input::LogSynced { through } => {
+                shared.history.mark_durable(through);
+                self.acknowledge(shared);
+            }
+            Input::Done { step } => {
+                shared.handle_barrier_done(step);
+                self.handle_barrier_done(now_ms, shared, step);
+            }
+            Input::TruncateRefused => {
+                // A snapshot does not need the log to reach back. The promise has counted already.
+                warn!(
+                    "Cannot truncate the log as far back as leader {} requests: a snapshot is \
+                     needed",
+                    self.upstream.sid.0
+                );
+                shared.handle_truncate_refused();
+                self.request_snapshot(now_ms, shared);
+            }
+            Input::Diverged { zxid, by } => return self.handle_digest_mismatch(shared, zxid, by),
+            Input::TransferLeadership { to, .. }
+                if to == Some(shared.me()) && self.may_lead_next() =>
+            {
+                let data = Bytes::from_static(WANTS_TO_LEAD);
+                self.send(shared, Packet::with_data(PacketKind::PING, Zxid(-1), data));
+            }
+            Input::Tick => return self.tick(now_ms, shared),
+            // Links of an earlier role, and inputs for leaders.
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Calls a method of [`ObserverMaster`] if this server is an observer master.
+    fn with_observer_master(&mut self, with: impl FnOnce(&mut ObserverMaster)) {
+        if let Some(observer_master) = &mut self.observer_master {
+            with(observer_master);
+        }
+    }
+
+    fn packet(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
+        self.extend_deadline(now_ms, shared);
+        match self.stage {
+            Stage::Registering => self.handle_leader_info(shared, &packet),
+            Stage::AwaitingSync if packet.kind == PacketKind::PROGRESS => {
+                self.progress.handle_request(&packet);
+                Ok(())
+            }
+            Stage::AwaitingSync => self.handle_sync_start(now_ms, shared, &packet),
+            Stage::CatchingUp | Stage::Persisting { .. } | Stage::AwaitingUpToDate => {
+                self.handle_sync_packet(now_ms, shared, packet)
+            }
+            Stage::Serving => {
+                self.handle_broadcast(now_ms, shared, packet)?;
+                self.report_overdue_sessions(now_ms, shared);
+                Ok(())
+            }
+            Stage::Connecting { .. }
+            | Stage::Accepting { .. }
+            | Stage::AwaitingVoters { .. }
+            | Stage::Receiving { .. } => Err("unexpected packet from the leader"),
+        }
+    }
+
+    /// Extends the deadline by the read timeout of Java's socket: initLimit until NEWLEADER is
+    /// acknowledged, then syncLimit.
+    fn extend_deadline(&mut self, now_ms: u64, shared: &Shared) {
+        let limit = match self.stage {
+            Stage::AwaitingUpToDate | Stage::Serving => shared.options.sync_limit,
+            _ => shared.options.init_limit,
+        };
+        self.deadline_ms = now_ms + shared.ticks_ms(limit);
+        self.heard_ms = now_ms;
+    }
+
+    /// Continues when the disk has executed a step.
+    fn handle_barrier_done(&mut self, now_ms: u64, shared: &mut Shared, step: u64) {
+        match self.stage {
+            Stage::Accepting { step: awaited } if awaited <= step => {
+                self.answer_leader_info(now_ms, shared)
+            }
+            Stage::Persisting { step: awaited } if awaited <= step => {
+                self.acknowledge_new_leader(now_ms, shared)
+            }
+            _ => {}
+        }
+    }
+
+    fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+        if now_ms >= self.deadline_ms {
+            return Err(match self.stage {
+                Stage::Connecting { .. } => {
+                    self.mark_unreachable(shared);
+                    "timed out connecting to the leader"
+                }
+                Stage::Serving => LEADER_TIMED_OUT,
+                _ => "timed out synchronising with the leader",
+            });
+        }
+        if self.is_lease_overdue(now_ms, shared) {
+            return Err("no lease within syncLimit; the observer master may follow another leader");
+        }
+
+        if let Stage::Connecting { attempts, retry_ms } = self.stage
+            && self.link.is_none()
+            && now_ms >= retry_ms
+        {
+            self.dial(shared, attempts);
+        }
+
+        self.recheck_promise(now_ms, shared)?;
+        if self.needs_ticks() {
+            self.renew_lease(now_ms, shared);
+        }
+
+        let is_leased = self.is_leased();
+        self.with_observer_master(|observer_master| {
+            observer_master.tick(now_ms, shared, is_leased)
+        });
+        Ok(())
+    }
+
+    fn send(&self, shared: &mut Shared, packet: Packet) {
+        if let Some(link) = self.link {
+            shared.send(link, packet);
+        }
+    }
+
+    fn acknowledge_one(&self, shared: &mut Shared, zxid: Zxid) {
+        self.send(shared, Packet::new(PacketKind::ACK, zxid));
+    }
+}

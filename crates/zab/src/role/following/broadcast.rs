@@ -1,0 +1,305 @@
+//! The learner's side of the broadcast phase: logs, acknowledges and commits transactions, and
+//! handles the other packets that follow UPTODATE.
+
+use super::{Following, Stage};
+use crate::config::Config;
+use crate::config::quorum::Sid;
+use crate::interface::output::{ClientEvent, Output};
+use crate::interface::role_end::{LEADERSHIP_TRANSFERRED, Reason};
+use crate::role::shared::Shared;
+use crate::wire::packet::{
+    self, LeaderFlags, MAX_CUMULATIVE_TXNS, Packet, PacketKind, epoch_of, epoch_zxid,
+};
+use bytes::Buf;
+use log::warn;
+use oxkeeper_proto::{SessionId, Zxid, mutant};
+
+/// With a ZooKeeper leader, this many consecutive digest mismatches with the same difference prove
+/// that the tree has diverged.
+const MISMATCH_THRESHOLD: u32 = 3;
+
+impl Following {
+    /// Handles a packet after UPTODATE.
+    pub(super) fn handle_broadcast(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: Packet,
+    ) -> Result<(), Reason> {
+        match packet.kind {
+            PacketKind::PROPOSAL => {
+                shared.counts.proposals_received += 1;
+                return self.handle_proposal(shared, packet);
+            }
+            PacketKind::COMMIT => {
+                shared.counts.commits_received += self.handle_commit(shared, packet.zxid)?;
+            }
+            PacketKind::INFORM => {
+                shared.counts.commits_received += 1;
+                let zxid = packet.zxid;
+                self.handle_proposal(shared, packet)?;
+                return self.commit(shared, zxid);
+            }
+            PacketKind::COMMITANDACTIVATE | PacketKind::INFORMANDACTIVATE => {
+                return self.commit_and_activate(shared, packet);
+            }
+            PacketKind::PING => return self.handle_ping(now_ms, shared, &packet),
+            PacketKind::BEAT => self.handle_lease_message(now_ms, shared, packet),
+            PacketKind::PROBE => self.handle_probe(shared, &packet),
+            PacketKind::MOVED => {
+                let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
+                let session =
+                    SessionId(i64::from_be_bytes(*id.ok_or("MOVED packet without a session id")?));
+                shared.outputs.push_back(Output::Client(ClientEvent::ResumedElsewhere { session }));
+            }
+            PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
+                Some((session, is_valid)) => match &mut self.observer_master {
+                    Some(observer_master) => {
+                        observer_master.forward_revalidation_reply(shared, session, is_valid)
+                    }
+                    None => shared
+                        .outputs
+                        .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid })),
+                },
+                None => return Err("malformed REVALIDATE"),
+            },
+            PacketKind::SYNC => match &mut self.observer_master {
+                Some(observer_master) => observer_master.forward_sync_reply(shared),
+                None => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
+            },
+            kind => warn!("Ignoring unexpected packet {kind} {} from the leader", packet.zxid),
+        }
+        Ok(())
+    }
+
+    /// Answers a PING: with the sessions if it asks for them, as those of ZooKeeper leaders do, and
+    /// otherwise at once.
+    fn handle_ping(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
+        let leader_flags = LeaderFlags::decode(packet.data.as_deref());
+        if let Some(successor) = leader_flags.and_then(|leader_flags| leader_flags.successor) {
+            shared.successor = Some(successor);
+            return Err(LEADERSHIP_TRANSFERRED);
+        }
+
+        if let Some(flags) = leader_flags {
+            self.apply_leader_flags(now_ms, shared, flags);
+        }
+
+        if leader_flags.is_none_or(|leader_flags| leader_flags.asks_for_sessions) {
+            self.progress.record_session_report(now_ms);
+            shared.outputs.push_back(Output::Client(ClientEvent::Ping { zxid: packet.zxid }))
+        } else {
+            self.send(shared, Packet::new(PacketKind::PING, packet.zxid))
+        }
+        Ok(())
+    }
+
+    /// Logs a proposal.
+    pub(super) fn handle_proposal(
+        &mut self,
+        shared: &mut Shared,
+        packet: Packet,
+    ) -> Result<(), Reason> {
+        let zxid = packet.zxid;
+        let Some(payload) = packet.data else { return Err("a proposal without a transaction") };
+
+        self.compare_tail(shared, zxid, &payload);
+        let last = shared.history.last_logged();
+        if zxid <= last {
+            // The catch-up has brought it already.
+            return Ok(());
+        }
+        if !shared.history.is_next(zxid) || epoch_of(zxid) > self.epoch {
+            warn!(
+                "Out-of-order proposal from leader {}: got {zxid} after {last}",
+                self.upstream.sid.0
+            );
+            return Err("a gap in the leader's proposals");
+        }
+
+        if let Some(config) = shared.decode_reconfig(&payload) {
+            shared.record_proposed_config(config);
+        }
+        if shared.options.compatible_with.is_some_and(|version| !version.can_read(&payload)) {
+            shared.first_incompatible_txn.get_or_insert(zxid);
+        }
+
+        shared.append(zxid, payload);
+        Ok(())
+    }
+
+    /// Commits a reconfiguration. COMMITANDACTIVATE carries the leader of the new configuration,
+    /// INFORMANDACTIVATE also the transaction after it.
+    pub(super) fn commit_and_activate(
+        &mut self,
+        shared: &mut Shared,
+        packet: Packet,
+    ) -> Result<(), Reason> {
+        let Some(mut data) = packet.data.filter(|data| data.len() >= 8) else {
+            return Err("reconfig commit without a leader id");
+        };
+        let designated = Sid(data.get_i64());
+
+        if packet.kind == PacketKind::INFORMANDACTIVATE {
+            self.handle_proposal(
+                shared,
+                Packet::with_data(PacketKind::PROPOSAL, packet.zxid, data),
+            )?;
+        }
+
+        let proposal = shared
+            .history
+            .tail_after(self.committed)
+            .next()
+            .filter(|(zxid, _)| *zxid == packet.zxid);
+        let config = proposal.and_then(|(_, payload)| shared.decode_reconfig(payload));
+
+        self.commit_as(shared, packet.zxid, Some(designated))?;
+        config.map_or(Ok(()), |config| self.activate(shared, config, Some(designated)))
+    }
+
+    /// Activates a configuration; `designated` is its leader, if the upstream has named one.
+    ///
+    /// # Errors
+    /// When the new configuration gives this server another role, or another leader.
+    pub(super) fn activate(
+        &self,
+        shared: &mut Shared,
+        config: Config,
+        designated: Option<Sid>,
+    ) -> Result<(), Reason> {
+        let address = |config: &Config| {
+            let member = config.members.get(&self.leader).filter(|_| config.is_voter(self.leader));
+            member.and_then(|member| member.addresses.first()).map(|address| address.quorum())
+        };
+
+        let before = address(&shared.config);
+        let has_changed = shared.activate(config);
+        let has_other_leader = match designated {
+            Some(designated) => designated != self.leader,
+            None => before.is_none() || before != address(&shared.config),
+        };
+
+        if has_changed && has_other_leader {
+            shared.designated = designated;
+        }
+        if has_changed && (has_other_leader || shared.is_observer() != self.is_observer) {
+            Err("a reconfiguration changed the leader or this server's role")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Handles a COMMIT, and returns for how many transactions it stands. That of an Oxkeeper
+    /// leader also commits all earlier proposals.
+    pub(super) fn handle_commit(&mut self, shared: &mut Shared, zxid: Zxid) -> Result<u64, Reason> {
+        let mut count = 1;
+        if self.is_upstream_oxkeeper && shared.history.is_outstanding(zxid) {
+            while let Some(earlier) = shared.history.next_outstanding(self.committed)
+                && earlier < zxid
+            {
+                self.commit(shared, earlier)?;
+                count += 1;
+            }
+        }
+
+        self.commit(shared, zxid)?;
+        Ok(count)
+    }
+
+    pub(super) fn commit(&mut self, shared: &mut Shared, zxid: Zxid) -> Result<(), Reason> {
+        self.commit_as(shared, zxid, None)
+    }
+
+    /// Commits the next transaction; `designated` is the leader that a reconfiguration names.
+    fn commit_as(
+        &mut self,
+        shared: &mut Shared,
+        zxid: Zxid,
+        designated: Option<Sid>,
+    ) -> Result<(), Reason> {
+        if zxid <= self.committed {
+            return Ok(());
+        }
+
+        let expected = shared.history.next_outstanding(self.committed);
+        if expected != Some(zxid) {
+            let next = expected.map_or_else(
+                || "nothing was proposed".to_owned(),
+                |next| format!("{next} is the next proposal"),
+            );
+            warn!("The leader {} committed {zxid}, but {next}", self.upstream.sid.0);
+            return Err("a commit that does not match the proposals");
+        }
+
+        self.committed = zxid;
+        if self.stage == Stage::Serving {
+            shared.history.commit_first(&mut shared.outputs);
+            debug_assert!(shared.history.last_committed() <= zxid, "only-committed-is-served");
+            self.with_observer_master(|observer_master| {
+                observer_master.forward_commit(shared, zxid, designated)
+            });
+        }
+        Ok(())
+    }
+
+    /// Acknowledges the proposals of this epoch that are durable, committed meanwhile or not. A
+    /// ZooKeeper leader counts them one by one, and drops a follower that leaves one out. Every
+    /// Oxkeeper release takes an ACK for all earlier proposals, too.
+    pub(super) fn acknowledge(&mut self, shared: &mut Shared) {
+        // `durable-before-acknowledged`: the leader may commit on this ACK and answer its client,
+        // so the proposal has to survive a power failure here.
+        let history = &shared.history;
+        let durable =
+            if mutant!(LogNotAwaited) { history.last_logged() } else { history.durable() };
+        if self.is_observer
+            || durable <= self.acknowledged
+            || !matches!(self.stage, Stage::AwaitingUpToDate | Stage::Serving)
+        {
+            return;
+        }
+
+        debug_assert_eq!(shared.current, self.epoch, "newleader-first: ACK before NEWLEADER");
+        let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
+        let mut zxid = self.acknowledged.next().max(first_of_epoch);
+        let step = if self.is_upstream_oxkeeper { MAX_CUMULATIVE_TXNS } else { 1 };
+        while zxid <= durable {
+            zxid = durable.min(Zxid(zxid.0.saturating_add(i64::from(step - 1))));
+            self.acknowledge_one(shared, zxid);
+            zxid = zxid.next();
+        }
+        self.acknowledged = durable;
+    }
+
+    /// Requests a snapshot after a digest mismatch, at most once per leader: if digests still
+    /// differ afterwards, the leader's are wrong. ZooKeeper leaders occasionally send wrong
+    /// digests, even consecutively, but each is off by a different amount. With them,
+    /// [`MISMATCH_THRESHOLD`] equal differences in a row are required.
+    pub(super) fn handle_digest_mismatch(
+        &mut self,
+        shared: &mut Shared,
+        zxid: Zxid,
+        by: u64,
+    ) -> Result<(), Reason> {
+        let before = self
+            .last_mismatch
+            .filter(|(last_mismatch, same, _)| last_mismatch.next() == zxid && *same == by);
+        let count = before.map_or(1, |(.., count)| count + 1);
+        self.last_mismatch = Some((zxid, by, count));
+
+        let is_proven = self.is_upstream_oxkeeper || count >= MISMATCH_THRESHOLD;
+        if !is_proven || !self.is_continued || shared.snapshot_request_epoch == Some(self.epoch) {
+            return Ok(());
+        }
+
+        warn!("Digest mismatch with leader {}; requesting a snapshot", self.upstream.sid.0);
+        shared.snapshot_request_epoch = Some(self.epoch);
+        shared.has_diverged = true;
+        Err("the tree differs from the leader's: a snapshot is needed")
+    }
+}

@@ -1,0 +1,276 @@
+//! The learner's side of discovery: connects to the leader, and accepts (promises) or rejects its
+//! epoch.
+
+use super::{Following, Stage};
+use crate::interface::input::LinkId;
+use crate::interface::output::{Output, PeerStep};
+use crate::interface::role_end::{LINK_BROKEN, Reason};
+use crate::interface::waiting::{JoinStep, Obstacle};
+use crate::role::shared::Shared;
+use crate::wire::packet::{
+    HistoryMatch, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, WANTS_DIFF,
+    epoch_of, epoch_zxid,
+};
+use oxkeeper_proto::{Standing, Zxid, mutant};
+
+/// Attempts to connect, which take at least as long as Java's five.
+const CONNECT_ATTEMPTS: u32 = 9;
+/// The pause before the second attempt, milliseconds; it is doubled up to
+/// [`PeerOptions::connect_retry_delay_ms`]. Both sides decide an election at the same moment, so
+/// the leader may begin to listen a moment later.
+///
+/// [`PeerOptions::connect_retry_delay_ms`]: crate::PeerOptions::connect_retry_delay_ms
+const FIRST_PAUSE_MS: u64 = 10;
+/// This many consecutive connections closed before LEADERINFO mean that the leader refuses this
+/// server. One or two also occur when the leader steps down.
+const REJECTION_THRESHOLD: u32 = 3;
+
+impl Following {
+    /// Returns how far this learner is; `None` once it serves.
+    pub fn join_step(&self) -> Option<JoinStep> {
+        let sid = self.upstream.sid;
+        match self.stage {
+            Stage::Connecting { .. } => Some(JoinStep::Connecting(sid)),
+            Stage::Registering
+            | Stage::Accepting { .. }
+            | Stage::AwaitingVoters { .. }
+            | Stage::AwaitingSync
+            | Stage::AwaitingUpToDate => Some(JoinStep::AwaitingLeader(sid)),
+            Stage::Receiving { .. } | Stage::CatchingUp | Stage::Persisting { .. } => {
+                Some(JoinStep::Receiving(sid))
+            }
+            Stage::Serving => None,
+        }
+    }
+
+    /// Reports that the leader's own vote does not count, if the leader is a new server and has
+    /// made no progress for two ticks after an existing member's ACKEPOCH.
+    pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
+        let is_leader_new =
+            self.is_upstream_oxkeeper && !self.was_upstream_member && !self.is_upstream_established;
+        let is_overdue =
+            self.stage == Stage::AwaitingSync && now_ms >= self.heard_ms + shared.ticks_ms(2);
+        (is_leader_new && is_overdue && shared.was_member())
+            .then_some(Obstacle::VoteUncounted(self.leader))
+    }
+
+    /// Returns whether the leader's port has closed this link, and those before, without an answer.
+    pub fn is_rejected_by_leader(&self, shared: &Shared) -> bool {
+        let is_repeated = |(sid, links)| sid == self.upstream.sid && links >= REJECTION_THRESHOLD;
+        self.stage == Stage::Registering
+            && self.link.is_none()
+            && shared.rejected_connections.is_some_and(is_repeated)
+    }
+
+    /// Records that the leader cannot be reached. An observer just tries the next observer master.
+    pub(super) fn mark_unreachable(&self, shared: &mut Shared) {
+        if !self.uses_observer_master() {
+            shared.report_obstacle(Obstacle::Unreachable(self.upstream.sid));
+        }
+    }
+
+    pub(super) fn dial(&mut self, shared: &mut Shared, attempts: u32) {
+        let link = shared.new_link();
+        self.link = Some(link);
+        self.stage = Stage::Connecting { attempts: attempts + 1, retry_ms: 0 };
+        shared.outputs.push_back(Output::Peer(PeerStep::Dial {
+            link,
+            leader: self.upstream.sid,
+            port: self.upstream.port,
+        }));
+    }
+
+    pub(super) fn link_down(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+        self.link = None;
+        match self.stage {
+            Stage::Connecting { attempts, .. } if attempts < CONNECT_ATTEMPTS => {
+                let pause_ms =
+                    (FIRST_PAUSE_MS << (attempts - 1)).min(shared.options.connect_retry_delay_ms);
+                self.stage = Stage::Connecting { attempts, retry_ms: now_ms + pause_ms };
+                Ok(())
+            }
+            Stage::Connecting { .. } => {
+                self.mark_unreachable(shared);
+                Err("the leader cannot be reached")
+            }
+            Stage::Registering => {
+                let sid = self.upstream.sid;
+                let before = shared.rejected_connections.filter(|(leader, _)| *leader == sid);
+                let links = before.map_or(1, |(_, links)| links.saturating_add(1));
+                shared.rejected_connections = Some((sid, links));
+                if links == REJECTION_THRESHOLD {
+                    shared.report_obstacle(Obstacle::RejectedByLeader(sid));
+                }
+                Err(LINK_BROKEN)
+            }
+            _ => Err(LINK_BROKEN),
+        }
+    }
+
+    /// Sends FOLLOWERINFO or OBSERVERINFO.
+    pub(super) fn send_learner_info(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId) {
+        shared.obstacle.take_if(|obstacle| matches!(obstacle, Obstacle::Unreachable(_)));
+        self.stage = Stage::Registering;
+        self.extend_deadline(now_ms, shared);
+
+        let kind =
+            if self.is_observer { PacketKind::OBSERVERINFO } else { PacketKind::FOLLOWERINFO };
+        let summary = shared.history_summary();
+        self.begin = summary.begin;
+        let info = LearnerInfo {
+            sid: Some(shared.me().0),
+            protocol_version: PROTOCOL_VERSION,
+            config_version: Some(shared.config.version.cast_signed()),
+            is_oxkeeper: true,
+            summary: Some(summary),
+            supports_leases: shared.supports_leases(),
+            supports_probes: true,
+            supports_cumulative_commits: true,
+        };
+        shared.send(link, Packet::with_data(kind, epoch_zxid(shared.accepted), info.encode()));
+    }
+
+    /// Handles LEADERINFO, and promises the epoch unless a later one was promised.
+    pub(super) fn handle_leader_info(
+        &mut self,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) -> Result<(), Reason> {
+        if packet.kind != PacketKind::LEADERINFO {
+            return Err("expected LEADERINFO from the leader");
+        }
+
+        // These obstacles show again at once if they are still there.
+        shared.obstacle.take_if(|obstacle| {
+            matches!(obstacle, Obstacle::RejectedByLeader(_) | Obstacle::AcceptedLaterEpoch { .. })
+        });
+        shared.rejected_connections = None;
+
+        self.epoch = epoch_of(packet.zxid);
+        let info = LeaderInfo::decode(packet.data.as_deref());
+        self.is_upstream_oxkeeper = info.is_some();
+        let upstream_features = info.map(|info| info.keeper_features).unwrap_or_default();
+        shared.keeper_features = upstream_features & shared.options.keeper_features;
+        self.was_upstream_member =
+            info.map_or(shared.voter_summary.leader_epoch > 0, |info| info.was_member);
+        self.is_upstream_established = info.is_some_and(|info| info.is_established);
+        self.check_committed(shared, info.map_or(HistoryMatch::Unknown, |info| info.answer))?;
+
+        // An observer's promise elects nobody. Binding it to a later epoch than that of its history
+        // could lock it out, since no leader raises its epoch for an observer.
+        let is_bound = !self.is_observer || self.epoch < shared.current;
+        if self.epoch < shared.accepted && is_bound {
+            shared.report_obstacle(Obstacle::AcceptedLaterEpoch {
+                leader: self.upstream.sid,
+                offered: self.epoch,
+                promised: shared.accepted,
+            });
+            // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
+            // back.
+            shared.pause_ms = shared.options.tick_ms;
+            return Err("the leader's epoch is lower than the accepted epoch");
+        }
+
+        // `epoch-promised-once`: two candidates can choose the same epoch. If this server has
+        // promised it already, perhaps to the other one and before a crash, it may follow, but its
+        // answer (-1) must not count towards a quorum. A new promise is answered only when it is
+        // durable, since a restart would otherwise forget it.
+        if self.epoch > shared.accepted
+            || (mutant!(PromiseCountedTwice) && self.epoch == shared.accepted)
+        {
+            self.stage = Stage::Accepting { step: shared.accept_epoch(self.epoch) };
+        } else {
+            self.acknowledge_epoch(shared, -1);
+        }
+        Ok(())
+    }
+
+    /// Ends the role if the leader's history lacks what is committed here (`committed-stays`).
+    pub(super) fn check_committed(
+        &self,
+        shared: &mut Shared,
+        answer: HistoryMatch,
+    ) -> Result<(), Reason> {
+        if answer != HistoryMatch::Lacks || mutant!(CommittedGivenUp) {
+            return Ok(());
+        }
+
+        let at = shared
+            .history
+            .last_committed_on_disk()
+            .map_or(shared.history.last_logged(), |committed| committed.zxid);
+        shared.report_obstacle(Obstacle::LeaderLacksCommits {
+            leader: self.leader,
+            last_committed: at,
+            epoch: shared.current,
+        });
+        shared.refuses_leader = true;
+        Err("the leader lacks transactions that this server has committed")
+    }
+
+    /// Answers LEADERINFO, now that the promise is durable.
+    pub(super) fn answer_leader_info(&mut self, now_ms: u64, shared: &mut Shared) {
+        let counts = shared.counts_towards_quorum(self.was_upstream_member);
+
+        // The answer cannot be taken back. After a power failure, a new server and a stale one may
+        // be up a moment before the voter that has the latest writes, and would elect a leader
+        // without them. So a new server waits up to a tick for the voters that it has not heard
+        // (`newcomer-waits`), unless its answer cannot elect anybody.
+        let is_everybody_known = shared.standing != Standing::New
+            || shared.is_allowed_by_operator
+            || shared.voter_summary.are_all_present;
+        let elects_nobody =
+            self.is_observer || self.is_upstream_established || shared.standing == Standing::Gap;
+
+        if elects_nobody || (counts && is_everybody_known) {
+            self.acknowledge_epoch(shared, if counts { shared.current } else { -1 });
+        } else {
+            self.stage = Stage::AwaitingVoters {
+                until_ms: now_ms + shared.options.tick_ms,
+                had_newer_voter: shared.voter_summary.has_newer_voter,
+            };
+        }
+    }
+
+    /// Checks again whether the promise of a new server counts, after a vote has arrived or time
+    /// has passed.
+    ///
+    /// # Errors
+    /// A voter has a later history than this leader, and can lead in its place.
+    pub fn recheck_promise(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+        let Stage::AwaitingVoters { until_ms, had_newer_voter } = self.stage else { return Ok(()) };
+        let counts = shared.counts_towards_quorum(self.was_upstream_member);
+        if shared.voter_summary.has_newer_voter && !had_newer_voter {
+            return Err("a voter has newer data than the leader");
+        }
+
+        if counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
+            self.acknowledge_epoch(shared, shared.current);
+        } else if now_ms >= until_ms {
+            shared.report_obstacle(Obstacle::Newcomer);
+            self.acknowledge_epoch(shared, -1);
+        }
+        Ok(())
+    }
+
+    /// Sends ACKEPOCH with the current epoch, or with -1 for a promise that does not count.
+    fn acknowledge_epoch(&mut self, shared: &mut Shared, current: i64) {
+        debug_assert!(
+            current == -1 || shared.accepted == self.epoch,
+            "epoch-promised-once: the promise of {} is not durable",
+            self.epoch
+        );
+
+        // A promise that counts must name the true end of the log, so that the candidate can check
+        // that it lacks nothing. One that does not count may name less: zxid 0 makes the leader
+        // send a snapshot, and `common` hides a tail from a ZooKeeper leader.
+        self.common = self.common.filter(|_| current == -1 && !self.wants_snapshot);
+        let last = self.common.unwrap_or(shared.history.last_logged());
+        self.reported = if self.wants_snapshot && current == -1 { Zxid::ZERO } else { last };
+
+        let mut data = (current as i32).to_be_bytes().to_vec();
+        data.extend((shared.wants_diff && self.is_upstream_oxkeeper).then_some(WANTS_DIFF));
+        self.send(shared, Packet::with_data(PacketKind::ACKEPOCH, self.reported, data.into()));
+        self.stage = Stage::AwaitingSync;
+    }
+}

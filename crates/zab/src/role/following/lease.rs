@@ -1,0 +1,124 @@
+//! The learner's side of the lease protocol: renews the lease over the quorum connection, relays
+//! heartbeats for observers, and tracks when the leader was last heard from.
+
+use super::Following;
+use crate::role::observer_master::ObserverMaster;
+use crate::role::shared::Shared;
+use crate::wire::heartbeat::LeaseMessage;
+use crate::wire::packet::{LeaderFlags, Packet};
+use oxkeeper_proto::mutant;
+
+impl Following {
+    /// Applies the lease settings that the upstream sent in UPTODATE or a PING.
+    pub(super) fn apply_leader_flags(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        flags: LeaderFlags,
+    ) {
+        let was_leased = std::mem::replace(&mut self.flags, flags).grants_leases;
+        shared.is_stalled = flags.is_stalled;
+
+        let mut leases = shared.leases.lock();
+        leases.set_enabled(now_ms, flags.grants_leases || flags.has_frequent_pings);
+        if flags.grants_leases {
+            let via = if self.uses_observer_master() { self.upstream.sid } else { shared.me() };
+            leases.follow(now_ms, self.leader, self.epoch, via);
+        } else {
+            leases.resign();
+        }
+        drop(leases);
+
+        if !was_leased {
+            self.renew_lease(now_ms, shared);
+        }
+    }
+
+    /// Whether the leader grants leases, which also enables fast failure detection.
+    pub fn is_leased(&self) -> bool {
+        self.flags.grants_leases
+    }
+
+    /// Returns whether an observer behind an observer master has had no grant for `syncLimit`.
+    ///
+    /// `observer-gets-lease`: an observer's election can end with an outdated leader. The master
+    /// synchronises it regardless, never names its own leader, and keeps the connection alive.
+    pub(super) fn is_lease_overdue(&self, now_ms: u64, shared: &Shared) -> bool {
+        let expects_grants = self.uses_observer_master() && self.is_serving() && self.is_leased();
+        if !expects_grants || mutant!(WrongLeaderKept) {
+            return false;
+        }
+
+        let granted_ms = shared.leases.lock().heard_ms(self.leader);
+        now_ms >= granted_ms + shared.ticks_ms(shared.options.sync_limit)
+    }
+
+    /// Whether [`Self::renew_lease`] is needed ten times a second.
+    pub(super) fn needs_ticks(&self) -> bool {
+        self.flags.grants_leases || self.flags.has_frequent_pings
+    }
+
+    /// Updates the lease state and sends a renewal request over the quorum connection.
+    pub(super) fn renew_lease(&self, now_ms: u64, shared: &mut Shared) {
+        let mut leases = shared.leases.lock();
+        if self.flags.has_frequent_pings {
+            // A leader on Oxkeeper 0.1.0 grants no lease, but its followers replace it after 700
+            // ms, which a follower on ZooKeeper would prevent. Its last packet is the best base
+            // there is. Observers get a PING only twice in a tick.
+            let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };
+            leases.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));
+        }
+
+        let has_unleased_learner =
+            self.observer_master.as_ref().is_some_and(ObserverMaster::has_unleased_learner);
+        leases.set_unleased(now_ms, self.is_leased() && has_unleased_learner);
+
+        // Also renew over the quorum connection, although replies may be slow there. ZooKeeper does
+        // not need the election connection between elections, so a firewall that drops it must not
+        // disconnect clients here either.
+        let renewal = leases.renewal(now_ms);
+        drop(leases);
+        if let Some(heartbeat) = renewal {
+            self.send(shared, heartbeat.to_packet());
+        }
+    }
+
+    /// Handles a grant that has come over the link, or passes it on to the observer that it is for.
+    pub(super) fn handle_lease_message(&self, now_ms: u64, shared: &mut Shared, packet: Packet) {
+        match (LeaseMessage::from_packet(&packet), &self.observer_master) {
+            (Some(heartbeat), Some(observer_master)) if heartbeat.to != shared.me() => {
+                observer_master.forward_to_observer(shared, heartbeat.to, packet)
+            }
+            (Some(heartbeat), _) => {
+                shared.leases.lock().handle_heartbeat(now_ms, heartbeat, false);
+            }
+            (None, _) => {}
+        }
+    }
+
+    /// Tells the leader up to which time the session report just sent is complete, for this learner
+    /// and for its observers.
+    pub fn finish_session_report(&mut self, shared: &mut Shared) {
+        let observer_markers = self
+            .observer_master
+            .as_mut()
+            .map(|observer_master| observer_master.take_report_markers())
+            .unwrap_or_default();
+
+        let Some(own) = shared.leases.lock().session_report_marker() else { return };
+        for heartbeat in observer_markers.into_values().chain([own]) {
+            self.send(shared, heartbeat.to_packet());
+        }
+    }
+
+    /// When the leader was heard last, on the link or by a heartbeat. An observer master may be
+    /// partitioned itself, so its packets count only where there are no heartbeats.
+    pub fn last_heard_ms(&self, shared: &Shared) -> u64 {
+        let on_link_ms =
+            if self.uses_observer_master() && self.is_leased() { 0 } else { self.heard_ms };
+        // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the link.
+        let heartbeat_ms =
+            if mutant!(HeartbeatsQueue) { 0 } else { shared.leases.lock().heard_ms(self.leader) };
+        on_link_ms.max(heartbeat_ms)
+    }
+}

@@ -1,0 +1,60 @@
+//! What a learner on a slow link tells the leader without being asked: that data is arriving
+//! although there is nothing to acknowledge (`progress-is-enough`), and which sessions are active.
+//! The connection itself reports the catch-up until NEWLEADER.
+
+use super::{Following, Stage};
+use crate::interface::output::{ClientEvent, Output};
+use crate::role::shared::Shared;
+use crate::wire::packet::{Packet, PacketKind, REPORT_WHILE_SERVING};
+use oxkeeper_proto::Zxid;
+
+/// Paces PROGRESS and SESSIONS packets.
+#[derive(Default)]
+pub(super) struct ProgressReports {
+    /// False under ZooKeeper, and under Oxkeeper before 0.4.0.
+    is_enabled: bool,
+    next_progress_ms: u64,
+    session_report_ms: u64,
+}
+
+impl ProgressReports {
+    pub fn handle_request(&mut self, packet: &Packet) {
+        self.is_enabled = packet.zxid == REPORT_WHILE_SERVING;
+    }
+
+    pub fn record_session_report(&mut self, now_ms: u64) {
+        self.session_report_ms = now_ms;
+    }
+}
+
+impl Following {
+    /// Handles the arrival of a part of a packet.
+    pub(super) fn handle_partial_packet(&mut self, now_ms: u64, shared: &mut Shared) {
+        self.extend_deadline(now_ms, shared);
+        self.report_overdue_sessions(now_ms, shared);
+
+        // A follower with a hung disk receives data too, and must still be dropped.
+        if shared.history.durable() >= shared.history.last_logged() {
+            self.report_progress(now_ms, shared);
+        }
+    }
+
+    /// Reports the sessions if the PING that asks for them is stuck behind other data. The leader
+    /// could otherwise not tell active clients from crashed ones until the transfer ends.
+    pub(super) fn report_overdue_sessions(&mut self, now_ms: u64, shared: &mut Shared) {
+        // PINGs are half a tick apart.
+        let due_ms = self.progress.session_report_ms + shared.options.tick_ms * 3 / 4;
+        if now_ms >= due_ms && self.progress.is_enabled && self.stage == Stage::Serving {
+            self.progress.record_session_report(now_ms);
+            shared.outputs.push_back(Output::Client(ClientEvent::SessionReportDue));
+        }
+    }
+
+    pub(super) fn report_progress(&mut self, now_ms: u64, shared: &mut Shared) {
+        let is_due = self.progress.is_enabled && now_ms >= self.progress.next_progress_ms;
+        if is_due && matches!(self.stage, Stage::AwaitingUpToDate | Stage::Serving) {
+            self.progress.next_progress_ms = now_ms + shared.options.tick_ms / 2;
+            self.send(shared, Packet::new(PacketKind::PROGRESS, Zxid(-1)));
+        }
+    }
+}

@@ -1,0 +1,476 @@
+//! The leader role. It agrees on a new epoch with a quorum and synchronises its learners
+//! (`epoch.rs`), then proposes and commits transactions (`broadcast.rs`), answers `sync`
+//! (`syncs.rs`), and may transfer leadership (`leadership_transfer.rs`).
+//!
+//! The leader counts its own ACK only after [`Input::LogSynced`], so every commit is durable on a
+//! quorum. A standalone server is a leader that starts established and has no learners or timers.
+
+mod broadcast;
+mod epoch;
+mod leadership_transfer;
+mod lease;
+mod progress;
+mod reachability;
+mod syncs;
+
+use crate::config::quorum::{Quorum, Sid};
+use crate::interface::input::{Input, LearnerPort, LinkId};
+use crate::interface::output::{ClientEvent, Output, PeerStep};
+use crate::interface::role_end::{Reason, TOO_FEW_FOLLOWERS};
+use crate::interface::views::{LeaderView, LearnerView};
+use crate::role::learner::{Learner, Learners, Stage};
+use crate::role::shared::Shared;
+use crate::wire::packet::{self, Packet, PacketKind, epoch_of, epoch_zxid};
+use broadcast::Reconfiguration;
+use leadership_transfer::LeadershipTransfer;
+use lease::LeaseTimer;
+use log::warn;
+use oxkeeper_proto::Zxid;
+use progress::Stalls;
+use std::collections::BTreeMap;
+use syncs::PendingSyncs;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// Waiting until a quorum has said which epochs it has promised.
+    Discovery,
+    /// Waiting until a quorum has promised the new epoch, the leader among them.
+    Promises,
+    /// Waiting until a quorum has caught up. `own_step`: the leader's own epoch file is being
+    /// written to disk.
+    CatchingUp { own_step: Option<u64> },
+    /// Proposing and committing transactions.
+    Established,
+}
+
+/// The state of a leader, elected or established.
+pub(crate) struct Leading {
+    phase: Phase,
+    is_standalone: bool,
+    epoch: i64,
+    /// The last transaction of the history with which the epoch begins.
+    initial: Zxid,
+    last_proposed: Zxid,
+    learners: Learners,
+    /// The first link of each learner in this term.
+    first_links: BTreeMap<Sid, LinkId>,
+    /// When the role ends unless the next phase is reached, milliseconds.
+    deadline_ms: u64,
+    /// When the next PINGs are due, milliseconds.
+    ping_ms: u64,
+    ping_rounds: u64,
+    heartbeats: LeaseTimer,
+    transfer: Option<Box<LeadershipTransfer>>,
+    syncs: PendingSyncs,
+    /// The proposed configuration, at most one. Its quorum is needed from the proposal on.
+    reconfiguration: Option<Reconfiguration>,
+    /// The active configuration names another leader, so this one commits nothing more.
+    is_deposed: bool,
+    /// The oracle has let this leader continue without the other of two voters.
+    is_granted: bool,
+    /// When the server was elected, milliseconds.
+    elected_ms: u64,
+    /// When the leader was established, milliseconds.
+    established_ms: u64,
+    /// When the last PING was sent that a quorum has answered, milliseconds.
+    confirmed_ms: u64,
+    /// Bytes of the last, the smallest and the largest proposal.
+    proposal_sizes: Option<[usize; 3]>,
+    stalls: Stalls,
+}
+
+impl Leading {
+    /// Begins the role of a server that was elected. It ends unless a quorum has connected within
+    /// `epoch_timeout_ms`.
+    pub fn begin(now_ms: u64, shared: &mut Shared, epoch_timeout_ms: u64) -> Self {
+        shared.keeper_features = shared.options.keeper_features;
+        shared
+            .outputs
+            .push_back(Output::Peer(PeerStep::Listen { on: true, port: LearnerPort::Quorum }));
+
+        let mut leading = Self {
+            phase: Phase::Discovery,
+            is_standalone: false,
+            epoch: 0,
+            deadline_ms: now_ms + epoch_timeout_ms,
+            ping_ms: now_ms + shared.options.tick_ms / 2,
+            elected_ms: now_ms,
+            ..Self::standalone(shared)
+        };
+
+        // An ensemble of one has its quorum at once. If there is no later epoch, the deadline ends
+        // the role.
+        let _ = leading.choose_epoch(now_ms, shared);
+        leading
+    }
+
+    /// Returns the established leader of an ensemble of one.
+    pub fn standalone(shared: &Shared) -> Self {
+        let last = shared.history.last_logged();
+        Self {
+            phase: Phase::Established,
+            is_standalone: true,
+            epoch: epoch_of(last),
+            initial: last,
+            last_proposed: last,
+            learners: Learners::default(),
+            first_links: BTreeMap::new(),
+            deadline_ms: u64::MAX,
+            ping_ms: u64::MAX,
+            ping_rounds: 0,
+            heartbeats: LeaseTimer::default(),
+            transfer: None,
+            syncs: PendingSyncs::default(),
+            reconfiguration: None,
+            is_deposed: false,
+            is_granted: false,
+            elected_ms: 0,
+            established_ms: 0,
+            confirmed_ms: 0,
+            proposal_sizes: None,
+            stalls: Stalls::default(),
+        }
+    }
+
+    /// Returns whether the leader has waited longer than this for a quorum to connect, and still
+    /// does.
+    pub fn is_quorum_overdue(&self, now_ms: u64, epoch_timeout_ms: u64) -> bool {
+        self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > epoch_timeout_ms
+    }
+
+    /// Returns whether a quorum has connected.
+    pub fn has_quorum(&self) -> bool {
+        self.phase != Phase::Discovery
+    }
+
+    pub fn is_established(&self) -> bool {
+        self.phase == Phase::Established
+    }
+
+    /// Returns whether the server is standalone and not shutting down.
+    #[inline]
+    pub fn is_running_standalone(&self) -> bool {
+        self.is_standalone && self.transfer.is_none()
+    }
+
+    /// Returns whether nothing but commits can follow when the log of this server is durable.
+    #[inline]
+    pub fn can_commit_directly(&self) -> bool {
+        self.is_running_standalone() && self.syncs.len() == 0
+    }
+
+    pub fn confirmed_ms(&self) -> u64 {
+        self.confirmed_ms
+    }
+
+    pub fn epoch(&self) -> i64 {
+        self.epoch
+    }
+
+    pub fn last_proposed(&self) -> Zxid {
+        self.last_proposed
+    }
+
+    /// Returns the zxid of the next proposal. After the last counter of an epoch a standalone
+    /// server continues with counter 1 of the next one, since counter 0 is never a transaction; a
+    /// member asks for a new epoch instead.
+    pub fn next_zxid(&self) -> Zxid {
+        match self.last_proposed.counter() {
+            u32::MAX => Zxid(epoch_zxid(epoch_of(self.last_proposed) + 1).0 + 1),
+            _ => self.last_proposed.next(),
+        }
+    }
+
+    pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
+        if self.is_standalone {
+            return u64::MAX;
+        }
+
+        let silence = self.learners.next_timer_ms(shared);
+        let phase = if self.is_established() { u64::MAX } else { self.deadline_ms };
+        let own = self.next_heartbeat_ms(shared).min(self.transfer_deadline_ms());
+        self.ping_ms.min(phase).min(silence.unwrap_or(u64::MAX)).min(own)
+    }
+
+    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.learners.links()
+    }
+
+    /// Returns the first link in this term of the member at the other end of `link`.
+    #[inline]
+    pub fn first_link(&self, link: LinkId) -> LinkId {
+        self.learners.find(link).map_or(link, |index| self.learners[index].first_link)
+    }
+
+    /// Returns the id of the member at the other end of `link`.
+    pub fn learner(&self, link: LinkId) -> Option<Sid> {
+        self.learners.find(link).map(|index| self.learners[index].sid)
+    }
+
+    pub fn view(&self) -> LeaderView {
+        LeaderView {
+            since_ms: self.established_ms,
+            pending_syncs: self.syncs.len(),
+            proposal_sizes: self.proposal_sizes,
+        }
+    }
+
+    pub fn reset_proposal_sizes(&mut self) {
+        self.proposal_sizes = None;
+    }
+
+    pub fn views(&self) -> impl Iterator<Item = LearnerView> {
+        self.learners.views(Stage::CaughtUp)
+    }
+
+    /// # Errors
+    /// Why the role ends.
+    pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
+        let has_link_ended = matches!(input, Input::LinkDown { .. });
+        self.take(now_ms, shared, input)?;
+        self.continue_transfer(now_ms, shared)?;
+        if has_link_ended { self.check_links(shared) } else { Ok(()) }
+    }
+
+    fn take(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
+        match input {
+            Input::Propose { zxid, payload } => return self.propose(now_ms, shared, zxid, payload),
+            Input::LogSynced { through } => {
+                shared.history.mark_durable(through);
+                self.commit(shared);
+            }
+            Input::LogRefused { from } => {
+                if shared.history.withdraw(from, &mut shared.outputs) {
+                    self.last_proposed = shared.history.last_logged();
+                    if !self.is_standalone {
+                        return Err("no disk space for the transaction log");
+                    }
+                    self.forget_withdrawn(shared);
+                }
+            }
+            Input::Packet { link, packet } => {
+                if let Some(index) = self.learners.find(link) {
+                    return self.packet(now_ms, shared, index, packet);
+                }
+            }
+            _ if self.transfer.as_ref().is_some_and(|it| it.owns(&input)) => {
+                self.handle_own_probe(shared, &input)
+            }
+            // A cancelled probe may have connected just before.
+            Input::LinkUp { link } if self.is_standalone || link.0 & LinkId::OUTGOING_BIT != 0 => {
+                shared.outputs.push_back(Output::Peer(PeerStep::Close { link }))
+            }
+            Input::LinkUp { link } => self.learners.connect(now_ms, link),
+            Input::LinkDown { link } => {
+                let learner = self.learners.find(link).map(|index| &self.learners[index]);
+                if let Some(learner) = learner.filter(|it| it.stage == Stage::CatchingUp) {
+                    learner.record_sync_failure(now_ms, shared);
+                }
+                self.learners.disconnect(link);
+            }
+            Input::Progress { link } => {
+                if let Some(index) = self.learners.find(link) {
+                    self.learners[index].record_activity(now_ms);
+                    // Later this is only a part of a packet from the learner, such as a heartbeat.
+                    if self.learners[index].stage == Stage::CatchingUp {
+                        self.record_transfer_progress(now_ms, shared, index);
+                    }
+                }
+            }
+            Input::Done { step } => {
+                shared.handle_barrier_done(step);
+                self.handle_barrier_done(now_ms, shared, step);
+            }
+            Input::Sync { origin } => self.sync(shared, origin),
+            Input::TransferLeadership { departure, to } => {
+                self.begin_transfer(now_ms, shared, departure, to)
+            }
+            Input::Tick => return self.tick(now_ms, shared),
+            Input::SnapshotReceived { .. }
+            | Input::TruncateRefused
+            | Input::DiskBlocked
+            | Input::Diverged { .. }
+            | Input::Notification { .. }
+            | Input::ElectionLink { .. }
+            | Input::Stopping(_)
+            | Input::Oracle { .. } => {}
+        }
+        Ok(())
+    }
+
+    /// Returns whether the oracle lets this leader continue alone. A grant that was taken back no
+    /// longer counts.
+    fn is_granted(&self, shared: &Shared) -> bool {
+        self.is_granted && shared.oracle == Some(true)
+    }
+
+    /// Returns whether this server and the learners that `is_included` selects are a quorum.
+    fn is_quorum(&self, shared: &Shared, is_included: impl Fn(&Learner) -> bool) -> bool {
+        self.is_granted(shared)
+            || shared.is_quorum(|sid| {
+                sid == shared.me()
+                    || self
+                        .learners
+                        .iter()
+                        .any(|learner| learner.sid == sid && is_included(learner))
+            })
+    }
+
+    /// Returns whether the followers that have caught up are a quorum by this rule. Observers
+    /// acknowledge nothing, so they cannot be part of one.
+    pub fn has_synced_quorum(&self, shared: &Shared, quorum: &Quorum) -> bool {
+        let follows = |learner: &Learner| learner.stage >= Stage::CaughtUp && !learner.is_observer;
+        quorum.is_reached(|sid| {
+            sid == shared.me()
+                || self.learners.iter().any(|learner| learner.sid == sid && follows(learner))
+        })
+    }
+
+    fn packet(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        index: usize,
+        packet: Packet,
+    ) -> Result<(), Reason> {
+        self.learners[index].record_activity(now_ms);
+
+        match (self.learners[index].stage, packet.kind) {
+            (Stage::Connected, PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO) => {
+                return self.register(now_ms, shared, index, &packet);
+            }
+            (Stage::Informed, PacketKind::ACKEPOCH) => {
+                return self.handle_ack_epoch(now_ms, shared, index, &packet);
+            }
+            // A ZooKeeper follower may acknowledge the transactions of its catch-up before it
+            // answers NEWLEADER.
+            (Stage::CatchingUp, PacketKind::ACK)
+                if epoch_of(packet.zxid) <= self.epoch
+                    && epoch::is_transaction(&shared.history, packet.zxid, self.epoch) => {}
+            (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
+                self.handle_new_leader_ack(now_ms, shared, index)
+            }
+            (Stage::CaughtUp | Stage::Serving, PacketKind::ACK) => {
+                self.handle_ack(shared, index, packet.zxid)
+            }
+            (Stage::CaughtUp | Stage::Serving, PacketKind::PING) => {
+                self.handle_ping(now_ms, shared, index, &packet)
+            }
+            (Stage::CatchingUp | Stage::CaughtUp | Stage::Serving, PacketKind::PROGRESS)
+                if self.learners[index].supports_probes =>
+            {
+                self.record_transfer_progress(now_ms, shared, index)
+            }
+            (Stage::Serving, PacketKind::SESSIONS) => {
+                self.learners[index].handle_session_report(now_ms, shared, &packet)
+            }
+            (Stage::Serving, PacketKind::PROBE) => self.handle_probe(shared, index, &packet),
+            (Stage::Serving, PacketKind::BEAT) => {
+                self.handle_lease_message(now_ms, shared, index, &packet)
+            }
+            (Stage::CaughtUp | Stage::Serving, PacketKind::REQUEST) => {
+                self.request(shared, index, packet)
+            }
+            (Stage::CaughtUp | Stage::Serving, PacketKind::REVALIDATE) => {
+                match packet::decode_revalidate(packet.data.as_ref()) {
+                    Some((session, timeout_ms)) => {
+                        let link = self.learners[index].link;
+                        shared.counts.revalidations += 1;
+                        shared.outputs.push_back(Output::Client(ClientEvent::Revalidate {
+                            link,
+                            session,
+                            timeout_ms,
+                        }));
+                    }
+                    None => self.learners.close(shared, index, "malformed REVALIDATE"),
+                }
+            }
+            (Stage::CaughtUp | Stage::Serving, kind) => {
+                warn!(
+                    "Ignoring unexpected packet from learner {}: {kind} {}",
+                    self.learners[index].sid.0, packet.zxid
+                );
+            }
+            (_, kind) => self.learners.close(
+                shared,
+                index,
+                &format!("unexpected packet {kind} {}", packet.zxid),
+            ),
+        }
+        Ok(())
+    }
+
+    fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+        if self.is_standalone {
+            return Ok(());
+        }
+
+        self.ask_oracle(now_ms, shared)?;
+        if !self.is_established() && now_ms >= self.deadline_ms {
+            return Err(match self.phase {
+                Phase::Discovery => "timed out waiting for a quorum to connect",
+                Phase::Promises => "timed out waiting for a quorum to accept the epoch",
+                _ => "timed out waiting for a quorum to synchronise",
+            });
+        }
+
+        self.learners.close_silent(now_ms, shared);
+        self.check_heartbeats(now_ms, shared)?;
+
+        if now_ms < self.ping_ms {
+            return Ok(());
+        }
+        if self.is_deposed {
+            return Err("a reconfiguration changed the leader");
+        }
+
+        self.ping_ms = now_ms + shared.options.tick_ms / 2;
+        self.ping_rounds += 1;
+        self.start_pending_catch_ups(now_ms, shared);
+        self.check_progress(now_ms, shared)?;
+
+        // Like Java, with every second round of PINGs.
+        if self.is_established()
+            && self.ping_rounds.is_multiple_of(2)
+            && !self.is_quorum(shared, Learner::gets_broadcasts)
+        {
+            return Err(TOO_FEW_FOLLOWERS);
+        }
+
+        self.track_unleased_reports(now_ms, shared);
+        self.ping(now_ms, shared, true);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::options::{DurableState, PeerOptions};
+    use crate::config::{Config, Member};
+    use crate::history::History;
+    use bytes::Bytes;
+
+    /// Begins near the last counter, since a test cannot make four thousand million proposals.
+    #[test]
+    fn a_leader_forces_a_new_epoch_when_the_zxid_counter_is_exhausted() {
+        let config =
+            Config::majority([(Sid(1), Member::participant("localhost", 2888, 3888))].into());
+        let last = Zxid::new(3, u32::MAX - 2);
+        let mut shared = Shared::new(
+            PeerOptions::new(Sid(1)),
+            config,
+            History::new(last, 500, 1000),
+            DurableState { accepted: 3, current: 3, ..DurableState::default() },
+        );
+        let mut leading =
+            Leading { is_standalone: false, epoch: 3, ..Leading::standalone(&shared) };
+        let mut propose = |shared: &mut Shared| {
+            let input = Input::Propose { zxid: leading.next_zxid(), payload: Bytes::new() };
+            leading.handle(0, shared, input)
+        };
+        assert_eq!(propose(&mut shared), Ok(()));
+        assert!(propose(&mut shared).is_err(), "the last counter is never proposed, as in Java");
+        assert_eq!(shared.history.last_logged(), Zxid::new(3, u32::MAX - 1));
+    }
+}

@@ -1,0 +1,297 @@
+//! The leader's side of the broadcast phase: proposes transactions, counts ACKs and commits,
+//! including reconfigurations.
+
+use super::Leading;
+use crate::config::Config;
+use crate::config::quorum::{Quorum, Sid};
+use crate::interface::input::LinkId;
+use crate::interface::output::{ClientEvent, Output, PeerStep};
+use crate::interface::role_end::{LEADERSHIP_TRANSFERRED, Reason};
+use crate::role::learner::{Learner, Stage};
+use crate::role::shared::Shared;
+use crate::wire::packet::{MAX_CUMULATIVE_TXNS, Packet, PacketKind, RequestData, epoch_of};
+use bytes::Bytes;
+use oxkeeper_proto::ZooKeeperVersion::V3_4;
+use oxkeeper_proto::{SessionId, Zxid, mutant};
+
+/// A configuration that is proposed and not committed.
+pub(super) struct Reconfiguration {
+    zxid: Zxid,
+    config: Config,
+    quorum: Quorum,
+}
+
+impl Leading {
+    pub(super) fn propose(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        zxid: Zxid,
+        payload: Bytes,
+    ) -> Result<(), Reason> {
+        assert!(self.is_established(), "proposals need an established leader");
+        assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
+
+        // `handed-over-complete`: the successor would lack this proposal, and refuse this server as
+        // a follower. The request goes to the successor instead.
+        if self.has_named_successor() && !mutant!(ProposedDuringTransfer) {
+            return Err(LEADERSHIP_TRANSFERRED);
+        }
+
+        // A counter that overflows would make a zxid of the next epoch, which nobody has promised.
+        let ends_epoch = !self.is_standalone && zxid.counter() >= shared.options.last_counter;
+        if ends_epoch && !mutant!(CounterRunsOver) {
+            return Err("the zxid's lower 32 bits have rolled over: a new epoch is needed");
+        }
+        debug_assert!(
+            self.is_standalone || shared.accepted == self.epoch,
+            "epochs-in-order: proposing {zxid} after accepting epoch {}",
+            shared.accepted
+        );
+
+        if let Some(config) = shared.decode_reconfig(&payload) {
+            shared.record_proposed_config(config.clone());
+            self.reconfiguration = Some(Reconfiguration { zxid, quorum: config.quorum(), config });
+        }
+
+        self.last_proposed = zxid;
+        if !self.is_standalone {
+            let size = payload.len();
+            let [_, min, max] = self.proposal_sizes.unwrap_or([size; 3]);
+            self.proposal_sizes = Some([size, min.min(size), max.max(size)]);
+            shared.counts.proposals += 1;
+        }
+
+        // 3.4 would acknowledge a multi with an unknown part, and apply only some of it.
+        while let Some(index) = self.learners.iter().position(|learner| {
+            learner.is_3_4 && learner.gets_broadcasts() && !V3_4.can_read(&payload)
+        }) {
+            self.learners.close_too_old(now_ms, shared, index, zxid);
+        }
+
+        for learner in self
+            .learners
+            .iter_mut()
+            .filter(|learner| learner.gets_broadcasts() && !learner.is_observer)
+        {
+            learner.unacknowledged.record_sent(now_ms, zxid);
+            shared.outputs.push_back(Output::Peer(PeerStep::Send {
+                link: learner.link,
+                packet: Packet::with_data(PacketKind::PROPOSAL, zxid, payload.clone()),
+            }));
+        }
+        shared.append(zxid, payload);
+        Ok(())
+    }
+
+    /// Does the same as [`Leading::propose`] on a standalone server, but leaves it to the caller to
+    /// give the transaction to the log.
+    #[inline]
+    pub(crate) fn propose_standalone(&mut self, shared: &mut Shared, zxid: Zxid, payload: Bytes) {
+        assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
+        self.last_proposed = zxid;
+        shared.history.add(zxid, payload);
+    }
+
+    /// Handles a learner's ACK.
+    pub(super) fn handle_ack(&mut self, shared: &mut Shared, index: usize, zxid: Zxid) {
+        // Counter 0 is the second acknowledgement of NEWLEADER. A ZooKeeper follower also
+        // acknowledges the transactions of its catch-up, which are committed already.
+        if zxid.counter() == 0 || epoch_of(zxid) < self.epoch {
+            return;
+        }
+
+        if zxid > self.last_proposed {
+            return self.learners.close(
+                shared,
+                index,
+                &format!("it acknowledged {zxid}, and the last proposal is {}", self.last_proposed),
+            );
+        }
+
+        let learner = &mut self.learners[index];
+        learner.durable = learner.durable.max(zxid);
+        learner.unacknowledged.handle_ack(zxid);
+
+        if shared.history.first_outstanding().is_some_and(|first| first <= zxid) {
+            self.commit(shared);
+        }
+    }
+
+    /// Commits the proposals that a quorum has logged.
+    pub(super) fn commit(&mut self, shared: &mut Shared) {
+        if !self.is_established() || self.is_deposed {
+            return;
+        }
+
+        // SYNC and COMMITANDACTIVATE must follow the COMMIT of everything before them.
+        let may_accumulate = self.syncs.len() == 0 && self.reconfiguration.is_none();
+        let mut committable = self.next_committable(shared);
+        while let Some(first) = committable {
+            // The acknowledgements of a later proposal confirm the leader for earlier syncs. Their
+            // answers precede the COMMIT, so that a client does not read later writes than it has
+            // asked for.
+            while let Some(origin) = self.syncs.next_before(first) {
+                self.answer_sync(shared, origin);
+            }
+
+            shared.history.commit_first(&mut shared.outputs);
+            shared.counts.commits += u64::from(!self.is_standalone);
+            if let Some(next) = self.reconfiguration.take_if(|next| next.zxid == first) {
+                return self.reconfigure(shared, next);
+            }
+
+            committable = self.next_committable(shared);
+            let is_covered_by_next = may_accumulate
+                && committable.is_some()
+                && !first.counter().is_multiple_of(MAX_CUMULATIVE_TXNS);
+            self.send_commit(shared, first, is_covered_by_next);
+            self.answer_confirmed_syncs(shared, first);
+        }
+    }
+
+    fn next_committable(&self, shared: &Shared) -> Option<Zxid> {
+        shared.history.first_outstanding().filter(|first| self.is_logged_by_quorum(shared, *first))
+    }
+
+    /// Returns whether enough voters have a proposal in their logs, by the proposed configuration,
+    /// too, if it comes later. The oracle speaks for the active configuration only.
+    fn is_logged_by_quorum(&self, shared: &Shared, zxid: Zxid) -> bool {
+        // `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a
+        // power failure took the proposal from its log, less than a quorum would have it.
+        let history = &shared.history;
+        let own = if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
+        if self.is_standalone {
+            return own >= zxid;
+        }
+
+        let has_logged = |sid| {
+            if sid == shared.options.me {
+                own >= zxid
+            } else {
+                self.learners.iter().any(|learner| learner.sid == sid && learner.durable >= zxid)
+            }
+        };
+
+        let is_enough_later = self
+            .reconfiguration
+            .as_ref()
+            .is_none_or(|next| zxid < next.zxid || next.quorum.is_reached(has_logged));
+        let is_enough_now =
+            shared.quorum.is_reached(has_logged) || (self.is_granted(shared) && own >= zxid);
+        is_enough_now && is_enough_later
+    }
+
+    fn send_commit(&self, shared: &mut Shared, zxid: Zxid, is_covered_by_next: bool) {
+        let needs_packet = |learner: &&Learner| {
+            let can_wait = learner.supports_cumulative_commits && !learner.is_observer;
+            learner.gets_broadcasts() && !(is_covered_by_next && can_wait)
+        };
+
+        let mut payload = None;
+        for learner in self.learners.iter().filter(needs_packet) {
+            let payload = payload.get_or_insert_with(|| last_committed(shared));
+            let packet = if learner.is_observer {
+                Packet::with_data(PacketKind::INFORM, zxid, payload.clone())
+            } else {
+                Packet::new(PacketKind::COMMIT, zxid)
+            };
+            shared.outputs.push_back(Output::Peer(PeerStep::Send { link: learner.link, packet }));
+        }
+    }
+
+    /// Activates the configuration that was committed last, here and on the learners.
+    fn reconfigure(&mut self, shared: &mut Shared, next: Reconfiguration) {
+        let payload = last_committed(shared);
+        let designated = self.designated_leader(shared, &next.config, next.zxid);
+
+        let number = designated.0.to_be_bytes();
+        let committed = Bytes::copy_from_slice(&number);
+        let informed = Bytes::from([&number[..], &payload].concat());
+        for learner in self.learners.iter().filter(|learner| learner.gets_broadcasts()) {
+            let packet = if learner.is_observer {
+                Packet::with_data(PacketKind::INFORMANDACTIVATE, next.zxid, informed.clone())
+            } else {
+                Packet::with_data(PacketKind::COMMITANDACTIVATE, next.zxid, committed.clone())
+            };
+            shared.outputs.push_back(Output::Peer(PeerStep::Send { link: learner.link, packet }));
+        }
+
+        self.is_deposed = !self.activate(shared, next.config, next.zxid);
+        shared.designated = self.is_deposed.then_some(designated);
+        self.answer_confirmed_syncs(shared, next.zxid);
+        self.commit(shared);
+    }
+
+    /// Activates a configuration. Returns whether this server remains the leader.
+    pub(super) fn activate(&self, shared: &mut Shared, config: Config, zxid: Zxid) -> bool {
+        let remains = !shared.options.reconfig_enabled
+            || self.designated_leader(shared, &config, zxid) == shared.me();
+        shared.activate(config);
+        remains
+    }
+
+    /// Returns who is to lead in a configuration: this server if it is a voter at its present
+    /// address, otherwise the voter that has acknowledged most, so that as little as possible is
+    /// proposed again.
+    fn designated_leader(&self, shared: &Shared, config: &Config, zxid: Zxid) -> Sid {
+        let me = shared.me();
+        let address = |config: &Config| {
+            config.members.get(&me).and_then(|member| member.addresses.first()).map(|a| a.quorum())
+        };
+        if config.is_voter(me) && address(config) == address(&shared.config) {
+            return me;
+        }
+
+        let has_logged = |learner: &&Learner| {
+            config.is_voter(learner.sid)
+                && learner.stage >= Stage::CaughtUp
+                && (learner.durable >= zxid || zxid <= self.initial)
+        };
+        self.learners
+            .iter()
+            .filter(has_logged)
+            .max_by_key(|learner| learner.durable)
+            .map_or(me, |learner| learner.sid)
+    }
+
+    /// See [`crate::Peer::announce_session_move`].
+    pub fn announce_session_move(
+        &self,
+        shared: &mut Shared,
+        session: SessionId,
+        owner: Option<LinkId>,
+    ) {
+        let others = self.learners.iter().filter(|learner| Some(learner.first_link) != owner);
+        for learner in
+            others.filter(|learner| learner.supports_probes && learner.stage == Stage::Serving)
+        {
+            let data = Bytes::copy_from_slice(&session.0.to_be_bytes());
+            shared.send(learner.link, Packet::with_data(PacketKind::MOVED, Zxid(-1), data));
+        }
+    }
+
+    /// Passes a request on that a learner forwards for its client.
+    pub(super) fn request(&mut self, shared: &mut Shared, index: usize, packet: Packet) {
+        let Some(request) = RequestData::decode(packet.data.as_ref()) else {
+            return self.learners.close(shared, index, "malformed REQUEST");
+        };
+
+        shared.outputs.push_back(Output::Client(ClientEvent::Request {
+            link: self.learners[index].link,
+            session: request.session,
+            cxid: request.cxid,
+            op: request.op,
+            body: request.body,
+            auth: packet.auth,
+        }));
+    }
+}
+
+/// Returns the transaction whose commit is the last output.
+fn last_committed(shared: &Shared) -> Bytes {
+    match shared.outputs.back() {
+        Some(Output::Commit { payload, .. }) => payload.clone(),
+        other => unreachable!("the last output is the commit, not {other:?}"),
+    }
+}

@@ -1,0 +1,81 @@
+//! The leader's part in the checks before a leadership transfer ([`crate::role::probe`]): whom to ask,
+//! and who has reached which candidate.
+
+use crate::config::quorum::Sid;
+use crate::role::learner::Learner;
+use crate::role::probe::{Probe, Prober};
+use crate::role::shared::Shared;
+use oxkeeper_proto::mutant;
+use std::collections::BTreeSet;
+
+/// Unanswered probes are repeated at this interval, milliseconds. A candidate may need a moment to
+/// bind its port, or come back from a reload.
+const REPEAT_MS: u64 = 50;
+
+#[derive(Default)]
+pub(super) struct ReachabilityCheck {
+    /// Pairs of a voter and a candidate that it has reached. A candidate that has opened its port
+    /// has reached itself.
+    reached: BTreeSet<(Sid, Sid)>,
+    /// When [`Self::send_probes`] is due, milliseconds.
+    next_ms: u64,
+    /// The leader's own probes.
+    pub prober: Prober,
+}
+
+impl ReachabilityCheck {
+    pub fn next_timer_ms(&self) -> u64 {
+        self.next_ms
+    }
+
+    /// Sends the probes that have no answer yet, if that is due.
+    pub fn send_probes(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        voters: &[&Learner],
+        candidates: &[Sid],
+    ) {
+        if now_ms < self.next_ms {
+            return;
+        }
+        self.next_ms = now_ms + REPEAT_MS;
+
+        for &candidate in candidates {
+            let is_open = self.reached.contains(&(candidate, candidate));
+            let is_wanted =
+                |sid| (is_open || sid == candidate) && !self.reached.contains(&(sid, candidate));
+            for voter in voters.iter().filter(|voter| voter.supports_probes && is_wanted(voter.sid))
+            {
+                shared.send(voter.link, Probe::Port(candidate).to_packet());
+            }
+            if is_wanted(shared.me()) {
+                self.prober.dial(shared, candidate);
+            }
+        }
+    }
+
+    /// Handles the answer of a voter.
+    pub fn handle_reply(&mut self, shared: &Shared, from: Sid, answer: Probe) {
+        match answer {
+            Probe::Port(candidate) if shared.quorum.is_voter(candidate) => {
+                if self.reached.insert((from, candidate)) && from == candidate {
+                    self.next_ms = 0;
+                }
+            }
+            Probe::Port(_) => {}
+            Probe::Unchecked => {
+                self.reached.extend(shared.quorum.voters().iter().map(|voter| (*voter, from)))
+            }
+            Probe::Cancel => _ = self.reached.remove(&(from, from)),
+        }
+    }
+
+    /// Returns whether a voter has reached a candidate. One on Oxkeeper 0.2.0 or older cannot be
+    /// checked, and is taken to be reachable.
+    pub fn has_reached(&self, voter: Sid, candidate: &Learner) -> bool {
+        !candidate.supports_probes
+            || self.reached.contains(&(voter, candidate.sid))
+            || (mutant!(SuccessorUnreachable) && voter != candidate.sid)
+    }
+}

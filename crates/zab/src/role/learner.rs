@@ -1,0 +1,562 @@
+//! Per-learner state on a leader or observer master, like ZooKeeper's `LearnerHandler`: handshake,
+//! synchronisation and timeouts.
+//!
+//! Both roles take a learner through the same stages. Only a leader makes it wait for a new epoch
+//! ([`Stage::Registered`]) and tracks its ACKs.
+
+pub(crate) mod catch_up;
+pub(crate) mod stall;
+
+use crate::config::quorum::Sid;
+use crate::interface::input::LinkId;
+use crate::interface::output::{ClientEvent, Output, PeerStep};
+use crate::interface::sync_job::OldReader;
+use crate::interface::views::LearnerView;
+use crate::role::learner::catch_up::Source;
+use crate::role::learner::stall::StallCounter;
+use crate::role::old_learners::SyncFailures;
+use crate::role::shared::Shared;
+use crate::wire::packet::{
+    self, HistoryMatch, HistorySummary, LeaderFlags, LeaderInfo, LearnerInfo, PROTOCOL_VERSION,
+    Packet, PacketKind, epoch_of, epoch_zxid,
+};
+use bytes::Bytes;
+use log::warn;
+use oxkeeper_proto::{ZooKeeperVersion, Zxid, mutant};
+use std::ops::{Deref, DerefMut};
+
+const DUPLICATE_ID: &str = "another live server with the same id is connected. If two servers \
+     share the id, correct the myid file of one of them";
+
+/// How far the handshake with a learner is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// The link is open, and the learner has sent nothing.
+    Connected,
+    /// The learner has sent its number and its promised epoch, and waits for LEADERINFO.
+    Registered,
+    /// LEADERINFO is sent.
+    Informed,
+    /// The learner has promised the epoch, and waits for its catch-up.
+    Promised,
+    /// The history and NEWLEADER are sent, or on their way from the files. Broadcasts follow them.
+    CatchingUp,
+    /// NEWLEADER is acknowledged.
+    CaughtUp,
+    /// UPTODATE is sent.
+    Serving,
+}
+
+/// One learner and its link.
+pub(crate) struct Learner {
+    pub link: LinkId,
+    /// Its first link in this term, by which the leader knows it after it has lost one and come
+    /// back.
+    pub first_link: LinkId,
+    pub stage: Stage,
+    pub sid: Sid,
+    pub is_observer: bool,
+    /// An Oxkeeper server, which understands more than Java's.
+    pub is_oxkeeper: bool,
+    /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
+    pub is_3_4: bool,
+    /// What it has said about its history; ZooKeeper servers say nothing.
+    pub summary: Option<HistorySummary>,
+    /// It holds a lease if the leader grants one.
+    pub supports_leases: bool,
+    /// See [`LearnerInfo::supports_probes`].
+    pub supports_probes: bool,
+    /// See [`LearnerInfo::supports_cumulative_commits`].
+    pub supports_cumulative_commits: bool,
+    /// The last transaction that it had before its catch-up.
+    pub last: Zxid,
+    /// See [`crate::SyncJob::wants_diff`].
+    pub wants_diff: bool,
+    /// Where its catch-up comes from.
+    source: Source,
+    heard_ms: u64,
+    /// The epoch that it had promised when it connected.
+    pub accepted: i64,
+    /// Its promise counts for the leader's election.
+    pub has_promised: bool,
+    /// It has been part of an ensemble.
+    pub was_member: bool,
+    /// The end of the history that it has caught up with.
+    caught_up_to: Zxid,
+    /// The last transaction that it has acknowledged on this link. Earlier links do not count: the
+    /// catch-up may have truncated what was acknowledged there.
+    pub durable: Zxid,
+    pub unacknowledged: AckTimer,
+    /// The last uncommitted proposal that was sent with its catch-up.
+    pub last_resent: Zxid,
+    /// For how long proposals have waited while neither its ACKs nor a transfer advanced.
+    pub log: StallCounter,
+    pub pings: PingTracker,
+}
+
+impl Learner {
+    fn new(link: LinkId, now_ms: u64) -> Self {
+        Self {
+            link,
+            first_link: link,
+            stage: Stage::Connected,
+            sid: Sid(0),
+            is_observer: false,
+            is_oxkeeper: false,
+            is_3_4: false,
+            summary: None,
+            supports_leases: false,
+            supports_probes: false,
+            supports_cumulative_commits: false,
+            last: Zxid::ZERO,
+            wants_diff: false,
+            source: Source::Memory,
+            heard_ms: now_ms,
+            accepted: 0,
+            has_promised: false,
+            was_member: false,
+            caught_up_to: Zxid(-1),
+            durable: Zxid(-1),
+            unacknowledged: AckTimer::default(),
+            last_resent: Zxid(-1),
+            log: StallCounter::default(),
+            pings: PingTracker::default(),
+        }
+    }
+
+    /// Only 3.4 can be recognized on the wire. Later releases are taken for the configured one.
+    fn old_reader(&self, compatible_with: Option<ZooKeeperVersion>) -> Option<OldReader> {
+        let version = if self.is_3_4 { Some(ZooKeeperVersion::V3_4) } else { compatible_with };
+        let version = version.filter(|_| !self.is_oxkeeper)?;
+        Some(OldReader { version, may_snap: compatible_with == Some(version) })
+    }
+
+    /// Counts a failed catch-up, if it runs ZooKeeper.
+    pub fn record_sync_failure(&self, now_ms: u64, shared: &mut Shared) {
+        if !self.is_oxkeeper {
+            shared.failing_learners.record_failure(now_ms, self.sid, self.is_3_4);
+        }
+    }
+
+    /// Returns its failed catch-ups, if it runs ZooKeeper and they are persistent.
+    pub fn persistent_failures<'a>(&self, shared: &'a Shared) -> Option<&'a SyncFailures> {
+        shared.failing_learners.persistent_failures(self.sid).filter(|_| !self.is_oxkeeper)
+    }
+
+    /// Whether it gets what is broadcast.
+    pub fn gets_broadcasts(&self) -> bool {
+        self.stage >= Stage::CatchingUp
+    }
+
+    /// Records that something has arrived on its link.
+    pub fn record_activity(&mut self, now_ms: u64) {
+        self.heard_ms = now_ms;
+    }
+
+    /// When something last arrived.
+    pub fn heard_ms(&self) -> u64 {
+        self.heard_ms
+    }
+
+    /// Whether it has acknowledged the whole history up to this zxid, by its catch-up or since.
+    pub fn has_acked_through(&self, zxid: Zxid) -> bool {
+        self.durable.max(self.caught_up_to) >= zxid
+    }
+
+    /// Passes on the active sessions that a PING reply or a SESSIONS packet lists.
+    pub fn handle_session_report(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) {
+        self.pings.replied_ms = Some(now_ms);
+        let sessions = packet::decode_touched(packet.data.as_ref());
+        if !sessions.is_empty() {
+            shared
+                .outputs
+                .push_back(Output::Client(ClientEvent::Touched { from: self.sid, sessions }));
+        }
+    }
+
+    /// Returns for how many ticks it may make no progress after UPTODATE. A ZooKeeper leader counts
+    /// resent proposals as part of the catch-up, and its followers cannot report their transfer.
+    pub fn progress_limit(&self, shared: &Shared) -> u32 {
+        if !self.supports_probes && self.durable < self.last_resent {
+            shared.options.init_limit.max(shared.options.sync_limit)
+        } else {
+            shared.options.sync_limit
+        }
+    }
+
+    /// Whether a healthy link yields a progress report within a round trip of the first proposal.
+    /// That needs a catch-up that waits for no disk here, and a learner on 0.4.0 or later.
+    pub fn reports_promptly(&self) -> bool {
+        self.source == Source::Memory && self.supports_cumulative_commits
+    }
+
+    /// When its link is closed unless something arrives. A learner that waits for its leader may be
+    /// silent.
+    fn silence_ends_ms(&self, shared: &Shared) -> Option<u64> {
+        let limit = match self.stage {
+            Stage::Registered | Stage::Promised | Stage::CaughtUp => return None,
+            Stage::Serving => self.progress_limit(shared),
+            Stage::Connected | Stage::Informed | Stage::CatchingUp => shared.options.init_limit,
+        };
+        Some(self.heard_ms + shared.ticks_ms(limit))
+    }
+}
+
+/// Times the acknowledgements of a follower: the oldest proposal that it has not acknowledged, and
+/// the newest.
+#[derive(Default)]
+pub(crate) struct AckTimer {
+    /// The zxid and when it was sent, milliseconds.
+    oldest: Option<(Zxid, u64)>,
+    /// Timed once `oldest` is acknowledged.
+    next: Option<(Zxid, u64)>,
+}
+
+impl AckTimer {
+    pub fn record_sent(&mut self, now_ms: u64, zxid: Zxid) {
+        let slot = if self.oldest.is_none() { &mut self.oldest } else { &mut self.next };
+        *slot = Some((zxid, now_ms));
+    }
+
+    /// Begins to count the time again: until now the follower was busy with its catch-up.
+    pub fn restart(&mut self, now_ms: u64) {
+        for (_, sent_ms) in self.oldest.iter_mut().chain(&mut self.next) {
+            *sent_ms = now_ms;
+        }
+    }
+
+    pub fn handle_ack(&mut self, zxid: Zxid) {
+        if self.oldest.is_some_and(|(oldest, _)| oldest <= zxid) {
+            self.oldest = self.next.take().filter(|(next, _)| *next > zxid);
+        }
+    }
+
+    /// When the oldest one was sent, milliseconds.
+    pub fn since_ms(&self) -> Option<u64> {
+        self.oldest.map(|(_, sent_ms)| sent_ms)
+    }
+}
+
+/// Counts the PINGs since UPTODATE, which a learner answers in order.
+#[derive(Default)]
+pub(crate) struct PingTracker {
+    sent: u64,
+    answered: u64,
+    /// The PING whose answer confirms the leader in the current round (`sync-confirmed`).
+    confirming: Option<u64>,
+    /// A PING without an answer, and when it was sent.
+    timed: Option<(u64, u64)>,
+    /// When the last of these that was answered had been sent, milliseconds.
+    pub confirmed_ms: u64,
+    /// When the last reply or SESSIONS packet arrived.
+    pub replied_ms: Option<u64>,
+}
+
+impl PingTracker {
+    pub fn record_sent(&mut self) {
+        self.sent += 1;
+    }
+
+    /// Remembers when the last PING was sent, unless an earlier one is without an answer.
+    pub fn time_last_ping(&mut self, now_ms: u64) {
+        self.timed.get_or_insert((self.sent, now_ms));
+    }
+
+    pub fn record_reply(&mut self) {
+        self.answered += u64::from(self.answered < self.sent);
+        let answered = self.answered;
+        if let Some((_, sent_ms)) = self.timed.take_if(|(number, _)| *number <= answered) {
+            self.confirmed_ms = sent_ms;
+        }
+    }
+
+    /// Lets the last PING confirm the leader, unless an earlier one does already.
+    pub fn confirm_with_last_ping(&mut self) {
+        self.confirming.get_or_insert(self.sent);
+    }
+
+    /// Forgets the last round.
+    pub fn begin_round(&mut self) {
+        self.confirming = None;
+    }
+
+    /// Returns whether the learner has answered the PING of this round, or a later one. An earlier
+    /// answer proves nothing: the learner may have elected another leader since (`sync-confirmed`).
+    pub fn has_confirmed(&self) -> bool {
+        self.confirming.is_some_and(|ping| self.answered >= ping) || mutant!(SyncNotConfirmed)
+    }
+}
+
+/// The state to which a learner is synchronised.
+pub(crate) struct CatchUpTarget {
+    /// The epoch in NEWLEADER.
+    pub epoch: i64,
+    /// The end of the committed history.
+    pub through: Zxid,
+    /// The text of the configuration in NEWLEADER.
+    pub config: String,
+}
+
+/// All learners of a leader or an observer master, in the order of their links.
+#[derive(Default)]
+pub(crate) struct Learners {
+    list: Vec<Learner>,
+    /// The number of learners that had no server id.
+    anonymous_count: i64,
+}
+
+impl Deref for Learners {
+    type Target = [Learner];
+
+    fn deref(&self) -> &[Learner] {
+        &self.list
+    }
+}
+
+impl DerefMut for Learners {
+    fn deref_mut(&mut self) -> &mut [Learner] {
+        &mut self.list
+    }
+}
+
+impl Learners {
+    pub fn connect(&mut self, now_ms: u64, link: LinkId) {
+        let index = self.list.partition_point(|learner| learner.link < link);
+        self.list.insert(index, Learner::new(link, now_ms));
+    }
+
+    /// Forgets a learner whose link is gone.
+    pub fn disconnect(&mut self, link: LinkId) {
+        if let Some(index) = self.find(link) {
+            self.list.remove(index);
+        }
+    }
+
+    pub fn find(&self, link: LinkId) -> Option<usize> {
+        self.list.binary_search_by_key(&link, |learner| learner.link).ok()
+    }
+
+    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+        self.list.iter().map(|learner| learner.link)
+    }
+
+    /// Describes the learners that have identified themselves; from this stage on they count as
+    /// caught up.
+    pub fn views(&self, caught_up: Stage) -> impl Iterator<Item = LearnerView> {
+        self.list.iter().filter(|learner| learner.stage > Stage::Connected).map(move |learner| {
+            LearnerView {
+                link: learner.link,
+                sid: learner.sid,
+                is_observer: learner.is_observer,
+                is_synced: learner.stage >= caught_up,
+                heard_ms: learner.heard_ms,
+                acknowledged: learner.durable,
+                lags_since_ms: learner.unacknowledged.since_ms(),
+            }
+        })
+    }
+
+    /// Closes the link to a learner.
+    pub fn close(&mut self, shared: &mut Shared, index: usize, reason: &str) {
+        let learner = self.list.remove(index);
+        warn!("Closing the connection to learner {}: {reason}", learner.sid.0);
+        shared.outputs.push_back(Output::Peer(PeerStep::Close { link: learner.link }));
+    }
+
+    /// Closes the link to a learner whose version of ZooKeeper cannot read a transaction.
+    #[cold]
+    pub fn close_too_old(&mut self, now_ms: u64, shared: &mut Shared, index: usize, zxid: Zxid) {
+        self.list[index].record_sync_failure(now_ms, shared);
+        let reason = format!(
+            "its ZooKeeper version cannot read transaction {zxid}; see oxkeeper.compatibleWith"
+        );
+        self.close(shared, index, &reason);
+    }
+
+    /// Closes the links on which nothing has arrived for too long.
+    pub fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
+        while let Some(index) = self.list.iter().position(|learner| {
+            learner.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms)
+        }) {
+            self.close(shared, index, "read timed out");
+        }
+    }
+
+    /// When [`Learners::close_silent`] is due.
+    pub fn next_timer_ms(&self, shared: &Shared) -> Option<u64> {
+        self.list.iter().filter_map(|learner| learner.silence_ends_ms(shared)).min()
+    }
+
+    /// Handles FOLLOWERINFO or OBSERVERINFO. Returns false if the learner is refused and its link
+    /// closed.
+    pub fn register(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        index: usize,
+        packet: &Packet,
+    ) -> bool {
+        let info = LearnerInfo::decode(packet.data.as_deref());
+        let sid = match self.identify(now_ms, shared, &info) {
+            Ok(sid) => sid,
+            Err(reason) => {
+                // The warning names the server that is refused.
+                self.list[index].sid = Sid(info.sid.unwrap_or_default());
+                self.close(shared, index, reason);
+                return false;
+            }
+        };
+
+        let learner = &mut self.list[index];
+        learner.sid = sid;
+        learner.stage = Stage::Registered;
+        learner.is_observer = packet.kind == PacketKind::OBSERVERINFO;
+        learner.is_oxkeeper = info.is_oxkeeper;
+        learner.summary = info.summary;
+        learner.supports_leases = info.supports_leases;
+        learner.supports_probes = info.supports_probes;
+        learner.supports_cumulative_commits = info.supports_cumulative_commits;
+        learner.is_3_4 = info.config_version.is_none();
+        learner.was_member = info.summary.is_some_and(|summary| summary.was_member);
+        learner.accepted = epoch_of(packet.zxid);
+        true
+    }
+
+    /// Returns the learner's id, or a new negative one if it has none.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    fn identify(
+        &mut self,
+        now_ms: u64,
+        shared: &Shared,
+        info: &LearnerInfo,
+    ) -> Result<Sid, &'static str> {
+        if info.protocol_version < PROTOCOL_VERSION {
+            return Err("its protocol is older than ZooKeeper 3.4");
+        }
+        if info.config_version.is_some_and(|version| version > shared.config.version.cast_signed())
+        {
+            return Err("its configuration version is newer");
+        }
+
+        let Some(sid) = info.sid.map(Sid) else {
+            self.anonymous_count += 1;
+            return Ok(Sid(-self.anonymous_count));
+        };
+
+        // `one-server-a-number`. PINGs go out twice in a tick, so a learner that has lost its link
+        // gets in again when the old link has been silent for a tick.
+        let answers = |learner: &Learner| {
+            learner.sid == sid
+                && learner.stage == Stage::Serving
+                && now_ms < learner.heard_ms + shared.options.tick_ms
+        };
+        if self.list.iter().any(answers) { Err(DUPLICATE_ID) } else { Ok(sid) }
+    }
+
+    /// Sends LEADERINFO. `is_established`: this server is a leader that no longer needs promises.
+    pub fn send_leader_info(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        index: usize,
+        epoch: i64,
+        is_established: bool,
+    ) {
+        let learner = &mut self.list[index];
+        learner.stage = Stage::Informed;
+        learner.heard_ms = now_ms;
+
+        let info = shared.leader_info(learner.summary.as_ref(), is_established);
+        if LeaderInfo::decode(Some(&info)).is_some_and(|info| info.answer == HistoryMatch::Lacks) {
+            warn!(
+                "Server {} cannot join: its data diverges from this ensemble's or is ahead of it. \
+                 See its log for the remedy",
+                learner.sid.0
+            );
+        }
+        shared
+            .send(learner.link, Packet::with_data(PacketKind::LEADERINFO, epoch_zxid(epoch), info));
+    }
+
+    /// Sends a learner what it lacks and NEWLEADER. Returns `None` if it is refused and its link
+    /// closed.
+    pub fn catch_up(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        index: usize,
+        target: CatchUpTarget,
+    ) -> Option<&mut Learner> {
+        let link = self.list[index].link;
+        let sid = self.list[index].sid;
+
+        // Acknowledgements on an older link would count for transactions that are about to be
+        // truncated.
+        while let Some(older) = self.list.iter().position(|learner| {
+            learner.sid == sid && learner.link < link && learner.stage > Stage::Connected
+        }) {
+            self.close(shared, older, "a newer connection replaces it");
+        }
+        let index = self.find(link).expect("only older links were closed");
+
+        let plan = catch_up::plan(shared, &self.list[index], target.through);
+        let plan = catch_up::adapt_plan_to_version(shared, &self.list[index], plan, target.through);
+        let plan = match plan {
+            Ok(plan) => plan,
+            Err(zxid) => {
+                self.close_too_old(now_ms, shared, index, zxid);
+                return None;
+            }
+        };
+
+        let source = Source::of(plan);
+        if self.list[index].is_observer
+            && self.count_catching_up(source) >= source.limit(&shared.options)
+        {
+            self.close(shared, index, "too many concurrent learner syncs");
+            return None;
+        }
+
+        let learner = &mut self.list[index];
+        if learner.supports_probes {
+            shared.send_without_data(link, PacketKind::PROGRESS, packet::REPORT_WHILE_SERVING);
+        }
+        catch_up::begin(shared, learner, plan, target.through);
+
+        // NEWLEADER precedes the proposals that are not committed: a follower of 3.8 forgets those
+        // that come before it (ZOOKEEPER-4394), and must not acknowledge them first
+        // (ZOOKEEPER-4685).
+        let config = Bytes::from(target.config);
+        shared
+            .send(link, Packet::with_data(PacketKind::NEWLEADER, epoch_zxid(target.epoch), config));
+
+        learner.source = source;
+        learner.stage = Stage::CatchingUp;
+        learner.heard_ms = now_ms;
+        learner.durable = Zxid(-1);
+        learner.caught_up_to = target.through;
+        Some(learner)
+    }
+
+    fn count_catching_up(&self, source: Source) -> usize {
+        self.list
+            .iter()
+            .filter(|learner| learner.stage == Stage::CatchingUp && learner.source == source)
+            .count()
+    }
+
+    /// Sends UPTODATE, with the lease flags for a learner that takes them.
+    pub fn send_up_to_date(&mut self, shared: &mut Shared, index: usize, flags: LeaderFlags) {
+        let learner = &mut self.list[index];
+        learner.stage = Stage::Serving;
+        let data = learner.supports_leases.then(|| flags.encode());
+        shared.send(learner.link, Packet { data, ..Packet::new(PacketKind::UPTODATE, Zxid(-1)) });
+    }
+
+    /// Returns whether a learner serves clients without a lease.
+    pub fn has_unleased_learner(&self) -> bool {
+        self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.supports_leases)
+    }
+}

@@ -1,0 +1,65 @@
+//! Measures in PING rounds for how long a log or a transfer has made no progress.
+
+use oxkeeper_proto::Zxid;
+
+/// The shortest time without progress that counts as a stall, milliseconds. It is the default of
+/// `fsync.warningthresholdms`.
+const MIN_STALL_MS: u64 = 1000;
+
+/// Returns how long work may wait without any progress until it counts as stalled, milliseconds.
+#[must_use]
+pub fn stall_threshold_ms(tick_ms: u64) -> u64 {
+    tick_ms.max(MIN_STALL_MS)
+}
+
+/// Counts the rounds for which work has waited at one position.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StallCounter {
+    position: Option<Zxid>,
+    pub rounds: u64,
+    pub has_transfer_advanced: bool,
+}
+
+impl StallCounter {
+    /// Records how far the work is; `None` if there is none.
+    pub fn observe(&mut self, position: Option<Zxid>) {
+        let is_unchanged = position.is_some() && position == self.position;
+        self.rounds = if is_unchanged { self.rounds + 1 } else { 0 };
+        self.position = position;
+    }
+
+    pub fn reset(&mut self) {
+        self.observe(None);
+    }
+
+    pub fn duration_ms(self, tick_ms: u64) -> u64 {
+        self.rounds * tick_ms / 2
+    }
+
+    pub fn is_stall(self, tick_ms: u64) -> bool {
+        self.duration_ms(tick_ms) >= stall_threshold_ms(tick_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_pending_work_without_progress_counts_as_stalled() {
+        for (positions, tick_ms, is_stall) in [
+            (&[None, None, None, None][..], 2000, false),
+            (&[Some(1), Some(2), Some(3), Some(4)], 2000, false),
+            (&[Some(1), Some(1)], 2000, false),
+            (&[Some(1), Some(1), Some(1)], 2000, true),
+            (&[Some(1), Some(1), Some(1), None], 2000, false),
+            (&[Some(1), Some(1), Some(1), Some(2)], 2000, false),
+            (&[Some(1); 4], 500, false),
+            (&[Some(1); 5], 500, true),
+        ] {
+            let mut counter = StallCounter::default();
+            positions.iter().for_each(|position| counter.observe(position.map(Zxid)));
+            assert_eq!(counter.is_stall(tick_ms), is_stall, "{positions:?} {tick_ms}");
+        }
+    }
+}

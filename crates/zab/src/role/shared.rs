@@ -1,0 +1,568 @@
+//! The state that all roles of a server share: configuration, history, epochs, and outputs.
+
+use crate::config::options::{DurableState, PeerOptions};
+use crate::config::quorum::{Quorum, Sid};
+use crate::config::{Config, MemberRole};
+use crate::election::VoterSummary;
+use crate::failover::pauses::PauseTracker;
+use crate::history::check::{compare_histories, identifying_epoch_start};
+use crate::history::{History, HistoryEnd};
+use crate::interface::input::LinkId;
+use crate::interface::output::{ConfigStep, DiskStep, Output, PeerStep};
+use crate::interface::views::PeerCounts;
+use crate::interface::waiting::{JoiningServer, Obstacle};
+use crate::lease::state::Leases;
+use crate::membership::{Bootstrap, BootstrapRule};
+use crate::role::old_learners::FailingLearners;
+use crate::wire::notification::ANONYMOUS_SID;
+use crate::wire::packet::{
+    HistoryMatch, HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind, epoch_of,
+    epoch_zxid,
+};
+use bytes::Bytes;
+use log::{info, warn};
+use oxkeeper_proto::clickhouse::Features;
+use oxkeeper_proto::txn::{self, LoggedTxn, Txn};
+use oxkeeper_proto::{EpochStarts, Milestone, OpCode, Standing, Zxid, mutant};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// The shared state.
+pub(crate) struct Shared {
+    pub options: PeerOptions,
+    /// The committed configuration and its rule.
+    pub config: Config,
+    pub quorum: Quorum,
+    /// A later configuration that is proposed, and its rule.
+    proposed: Option<(Config, Quorum)>,
+    /// The answer of the oracle; `None` without one.
+    pub oracle: Option<bool>,
+    /// The configuration has changed, and the election does not know it yet.
+    pub config_has_changed: bool,
+    /// The next leader, which the last one has named with the configuration that ended its own
+    /// role.
+    pub designated: Option<Sid>,
+    /// The server that leads next without an election, since the last leader has transferred
+    /// leadership to it.
+    pub successor: Option<Sid>,
+    /// See [`crate::Input::Stopping`].
+    pub is_stopping: bool,
+    pub pause_tracker: PauseTracker,
+    pub leases: Arc<Leases>,
+    pub history: History,
+    /// The promised epoch and that of the history, both durable.
+    pub accepted: i64,
+    pub current: i64,
+    /// Epochs being written to disk, with the number of the barrier after each.
+    accepting: Option<(u64, i64)>,
+    committing: Option<(u64, i64)>,
+    /// The end of the history that a snapshot is about to replace.
+    replaced: Option<HistoryEnd>,
+    /// While a truncation is being written to disk: the last barrier before it, and the history as
+    /// it was.
+    before_truncation: Option<(u64, History)>,
+    /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server,
+    /// which has no epoch files.
+    announced: Option<i64>,
+    /// Whether the history is complete, which decides what this server's vote and promise are
+    /// worth.
+    pub standing: Standing,
+    /// The operator has confirmed that the promise of a new server counts although a voter is
+    /// missing.
+    pub is_allowed_by_operator: bool,
+    pub bootstrap: Option<Bootstrap>,
+    /// What the election has heard of other voters, for a new server.
+    pub voter_summary: VoterSummary,
+    /// The role ends because the leader lacks what is committed here: the election must not choose
+    /// it again.
+    pub refuses_leader: bool,
+    /// The pause before the next election, if the leader cannot be followed now.
+    pub pause_ms: u64,
+    /// The tree differs from the leader's, so the next leader is asked for a snapshot.
+    pub has_diverged: bool,
+    /// See [`crate::Peer::prefer_diff`].
+    pub wants_diff: bool,
+    /// The epoch whose leader was left in order to get a snapshot.
+    pub snapshot_request_epoch: Option<i64>,
+    /// A member has promised this epoch, which the quorum did not know. A new leader takes a later
+    /// one.
+    pub epoch_floor: i64,
+    /// When a leader was last confirmed here, before the last role ended, milliseconds. See
+    /// [`crate::Peer::confirmed_ms`].
+    pub confirmed_ms: u64,
+    /// What has prevented this server from joining since it last served.
+    pub obstacle: Option<Obstacle>,
+    /// The leader that has closed the last links without an answer, and their number.
+    pub rejected_connections: Option<(Sid, u32)>,
+    /// See [`crate::Peer::keeper_features`].
+    pub keeper_features: Features,
+    /// See [`crate::Peer::is_stalled`].
+    pub is_stalled: bool,
+    /// See [`crate::Peer::joining_servers`]. The members of the configuration bound it.
+    pub joining_servers: BTreeMap<Sid, JoiningServer>,
+    /// See [`crate::Peer::sync_failures`].
+    pub failing_learners: FailingLearners,
+    /// See [`crate::Peer::is_upstream_3_4`].
+    pub is_upstream_3_4: bool,
+    /// See [`crate::Peer::first_incompatible_txn`].
+    pub first_incompatible_txn: Option<Zxid>,
+    /// Counters since the start.
+    pub counts: PeerCounts,
+    pub outputs: VecDeque<Output>,
+    last_step: u64,
+    last_link: u64,
+}
+
+impl Shared {
+    pub fn new(
+        options: PeerOptions,
+        config: Config,
+        history: History,
+        durable: DurableState,
+    ) -> Self {
+        Self {
+            quorum: config.quorum(),
+            proposed: None,
+            oracle: None,
+            config_has_changed: false,
+            designated: None,
+            successor: None,
+            is_stopping: false,
+            pause_tracker: PauseTracker::default(),
+            leases: Leases::new(options.me),
+            options,
+            config,
+            history,
+            accepted: durable.accepted,
+            current: durable.current,
+            accepting: None,
+            committing: None,
+            replaced: None,
+            before_truncation: None,
+            announced: Some(0),
+            standing: durable.standing,
+            is_allowed_by_operator: durable.is_allowed_by_operator,
+            bootstrap: None,
+            voter_summary: VoterSummary::default(),
+            refuses_leader: false,
+            pause_ms: 0,
+            has_diverged: durable.has_diverged,
+            wants_diff: false,
+            snapshot_request_epoch: None,
+            epoch_floor: 0,
+            confirmed_ms: 0,
+            obstacle: None,
+            rejected_connections: None,
+            keeper_features: Features::NONE,
+            is_stalled: false,
+            joining_servers: BTreeMap::new(),
+            failing_learners: FailingLearners::default(),
+            is_upstream_3_4: false,
+            first_incompatible_txn: None,
+            counts: PeerCounts::default(),
+            outputs: VecDeque::new(),
+            last_step: 0,
+            last_link: LinkId::OUTGOING_BIT,
+        }
+    }
+
+    pub fn me(&self) -> Sid {
+        self.options.me
+    }
+
+    /// Logs what keeps this server from serving, and remembers it for [`crate::Peer::waiting`].
+    pub fn report_obstacle(&mut self, obstacle: Obstacle) {
+        warn!("{obstacle}");
+        self.obstacle = Some(obstacle);
+    }
+
+    pub fn ticks_ms(&self, ticks: u32) -> u64 {
+        u64::from(ticks) * self.options.tick_ms
+    }
+
+    /// Whether this member takes part in leases. Observers without an id cannot be told apart by
+    /// their heartbeats.
+    pub fn supports_leases(&self) -> bool {
+        self.options.silence_ms > 0 && self.me() != ANONYMOUS_SID
+    }
+
+    /// Returns the silence after which another server is suspected. A round trip is added, since
+    /// TCP needs that much longer to repeat a lost heartbeat.
+    pub fn heartbeat_timeout_ms(&self) -> u64 {
+        let configured_ms = self.options.silence_ms;
+        let round_trip_ms = self.leases.lock().round_trip_ms().min(configured_ms);
+        (configured_ms + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
+    }
+
+    /// Returns how long a quorum connection may make no progress before it counts as stalled.
+    pub fn stalled_link_ms(&self) -> u64 {
+        self.ticks_ms(self.options.sync_limit.div_ceil(2).max(2))
+    }
+
+    /// Returns the network time of a connection to the most distant voter, with TLS and SASL.
+    /// Timeouts that include such a connection add this, which is negligible on a LAN.
+    pub fn handshake_ms(&self, now_ms: u64) -> u64 {
+        const ROUND_TRIPS: u64 = 8;
+        ROUND_TRIPS * self.leases.lock().probes.max_round_trip_ms(now_ms)
+    }
+
+    /// Passes the current quorum rules to the lease state.
+    pub fn update_lease_quorums(&self) {
+        let proposed = self.proposed.iter().map(|(_, quorum)| quorum);
+        self.leases
+            .lock()
+            .set_quorums([&self.quorum].into_iter().chain(proposed).cloned().collect());
+    }
+
+    pub fn send(&mut self, link: LinkId, packet: Packet) {
+        self.outputs.push_back(Output::Peer(PeerStep::Send { link, packet }));
+    }
+
+    pub fn send_without_data(&mut self, link: LinkId, kind: PacketKind, zxid: Zxid) {
+        self.send(link, Packet::new(kind, zxid));
+    }
+
+    /// Removes the epoch files, for a standalone server.
+    #[must_use]
+    pub fn without_epochs(self) -> Self {
+        Self { announced: None, ..self }
+    }
+
+    pub fn append(&mut self, zxid: Zxid, payload: Bytes) {
+        debug_assert!(self.history.is_next(zxid), "successor-is-next: {zxid}");
+        self.announce(epoch_of(zxid));
+        self.history.append(zxid, payload, &mut self.outputs);
+    }
+
+    pub fn truncate(&mut self, to: Milestone) {
+        // The disk refuses the truncation if its log does not reach back so far. The files then
+        // stay as they are, and memory has to return to them (`Shared::handle_truncate_refused`).
+        self.before_truncation.get_or_insert_with(|| (self.last_step, self.history.clone()));
+        self.history.truncate(to, &mut self.outputs);
+    }
+
+    /// Installs a snapshot, which replaces the history with [`Shared::commit_epoch`].
+    pub fn install(&mut self, zxid: Zxid, epoch_starts: EpochStarts) {
+        self.replaced.get_or_insert_with(|| self.history.end());
+        self.history.install(zxid, epoch_starts, &mut self.outputs);
+    }
+
+    /// Whether a snapshot is about to replace the history.
+    pub fn is_replacing(&self) -> bool {
+        self.replaced.is_some()
+    }
+
+    /// Drops an installed snapshot at the end of a role. Without [`Shared::commit_epoch`] the old
+    /// history counts, as after a restart.
+    pub fn abandon_snapshot(&mut self) {
+        if let Some(end) = self.replaced.take() {
+            self.history.reset(&end);
+            self.outputs.push_back(Output::Disk(DiskStep::AbandonSnapshot));
+        }
+    }
+
+    /// Announces the epoch of a transaction in `currentEpoch.tmp` before the log has it
+    /// (`epoch-claimed-as-proven`).
+    fn announce(&mut self, epoch: i64) {
+        // A catch-up logs transactions of later epochs before it raises `currentEpoch`. After a
+        // crash in between, Java refuses to start unless `currentEpoch.tmp` explains them.
+        //
+        // The announced epoch is the transaction's, and not the leader's. With the leader's epoch
+        // and half of its history, this server could win the next election, and would have the
+        // others truncate committed transactions.
+        let current = self.committing.map_or(self.current, |(_, epoch)| epoch);
+        if epoch > current
+            && self.replaced.is_none()
+            && self.announced.is_some_and(|announced| announced != epoch)
+        {
+            self.announced = Some(epoch);
+            self.outputs.push_back(Output::Disk(DiskStep::AnnounceEpoch(epoch)));
+        }
+    }
+
+    pub fn commit_through(&mut self, through: Zxid) {
+        self.history.commit_through(through, &mut self.outputs);
+    }
+
+    /// Emits a disk barrier. Returns its number, which [`crate::Input::Done`] will echo.
+    pub fn barrier(&mut self) -> u64 {
+        self.last_step += 1;
+        self.outputs.push_back(Output::Disk(DiskStep::Barrier(self.last_step)));
+        self.last_step
+    }
+
+    /// Writes `acceptedEpoch`. Returns the barrier after which it is durable.
+    pub fn accept_epoch(&mut self, epoch: i64) -> u64 {
+        debug_assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
+        self.outputs.push_back(Output::Disk(DiskStep::SaveAccepted(epoch)));
+        let step = self.barrier();
+        self.accepting = Some((step, epoch));
+        step
+    }
+
+    /// Writes `currentEpoch`. Returns the barrier after which it is durable.
+    pub fn commit_epoch(&mut self, epoch: i64) -> u64 {
+        debug_assert!(
+            (self.current..=self.accepted).contains(&epoch),
+            "epochs-in-order: {epoch}, with current {} and accepted {}",
+            self.current,
+            self.accepted
+        );
+
+        // The disk carries this out after all earlier appends. In the other order, a crash could
+        // leave the new epoch with an old history, which would win an election against members that
+        // have more (`epoch-claimed-as-proven`).
+        self.replaced = None;
+        self.outputs.push_back(Output::Disk(DiskStep::CommitEpoch(epoch)));
+        let step = self.barrier();
+        self.committing = Some((step, epoch));
+        step
+    }
+
+    /// Whether a write of `acceptedEpoch` or `currentEpoch` is not durable yet.
+    pub fn has_pending_epoch(&self) -> bool {
+        self.accepting.is_some() || self.committing.is_some()
+    }
+
+    /// Records that everything before a barrier is durable.
+    pub fn handle_barrier_done(&mut self, step: u64) {
+        self.before_truncation.take_if(|(before, _)| step > *before);
+        if let Some((_, epoch)) = self.accepting.take_if(|(at, _)| *at <= step) {
+            self.accepted = epoch;
+        }
+        if let Some((_, epoch)) = self.committing.take_if(|(at, _)| *at <= step) {
+            self.current = epoch;
+        }
+
+        // `epochs-in-order`: the promised epoch is never below that of the history.
+        assert!(
+            self.accepted >= self.current,
+            "accepted {} and current {}",
+            self.accepted,
+            self.current
+        );
+    }
+
+    /// The last proposed configuration, or the committed one if none is later.
+    pub fn last_seen(&self) -> &Config {
+        self.proposed.as_ref().map_or(&self.config, |(config, _)| config)
+    }
+
+    /// Returns whether the servers `in_favour` are a quorum, by the committed configuration and by
+    /// a proposed one.
+    pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
+        self.quorum.is_reached(&in_favour)
+            && self.proposed.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
+            && self
+                .bootstrap_rule()
+                .is_none_or(|rule| rule.allows(self.history.last_logged(), &in_favour))
+    }
+
+    /// Returns the additional rule for the quorums of a new server (`founder-takes-part`).
+    pub fn bootstrap_rule(&self) -> Option<BootstrapRule> {
+        // A server counts as a member from its first epoch on, even if that epoch's leader was
+        // never established. The version or a transaction proves that one was.
+        let is_founded = || {
+            self.was_member()
+                && (self.config.version != 0 || self.history.last_logged() != Zxid::ZERO)
+        };
+        let listed = self
+            .options
+            .listed_voters
+            .as_ref()
+            .filter(|_| !self.is_allowed_by_operator && !is_founded())?;
+
+        // An orchestrator that signals the size starts all servers, so waiting for them costs
+        // little. Elsewhere a first start may leave a minority stopped, as ZooKeeper allows.
+        let is_stopped = |sid: &Sid| {
+            !self.options.has_ensemble_size_file && self.leases.lock().has_refused(*sid)
+        };
+        Some(BootstrapRule {
+            listed: listed.clone(),
+            stopped: listed.iter().copied().filter(is_stopped).collect(),
+            is_waiting: self.bootstrap.is_some(),
+        })
+    }
+
+    /// Records a proposed configuration. From now on its quorums are needed, too.
+    pub fn record_proposed_config(&mut self, config: Config) {
+        if !self.options.reconfig_enabled || config.version <= self.last_seen().version {
+            return;
+        }
+
+        self.outputs.push_back(Output::Config(ConfigStep::Propose(Box::new(config.clone()))));
+        let quorum = config.quorum();
+        self.proposed = Some((config, quorum));
+        self.config_has_changed = true;
+    }
+
+    /// Adopts the last proposed configuration of a leader. A later one that only this server has
+    /// seen was never committed, and is no longer in the history.
+    pub fn adopt_proposed_config(&mut self, config: Config) {
+        if !self.options.reconfig_enabled || config.version == self.last_seen().version {
+            return;
+        }
+
+        self.proposed = None;
+        if config.version > self.config.version {
+            self.record_proposed_config(config)
+        } else {
+            self.config_has_changed = true;
+            self.outputs
+                .push_back(Output::Config(ConfigStep::Propose(Box::new(self.config.clone()))));
+        }
+    }
+
+    /// Activates a committed configuration. Returns whether the ensemble has changed.
+    pub fn activate(&mut self, config: Config) -> bool {
+        if !self.options.reconfig_enabled || config.version <= self.config.version {
+            return false;
+        }
+
+        let has_changed = !self.config.is_same(&config);
+        info!(
+            "Activated configuration version {:x}, replacing {:x}",
+            config.version, self.config.version
+        );
+
+        self.quorum = config.quorum();
+        self.config = config;
+        if !self.config.members.contains_key(&self.me()) {
+            // Like Java, a server that the configuration does not name follows as long as the
+            // leader takes it.
+            self.options.is_observer = false;
+        }
+
+        self.proposed.take_if(|(proposed, _)| proposed.version <= self.config.version);
+        self.config_has_changed = true;
+        self.outputs.push_back(Output::Config(ConfigStep::Activate(Box::new(self.config.clone()))));
+        has_changed
+    }
+
+    /// Whether this server is an observer, by the configuration or, if that does not name it, by
+    /// its options.
+    pub fn is_observer(&self) -> bool {
+        let member = self.config.members.get(&self.me());
+        member.map_or(self.options.is_observer, |member| member.role == MemberRole::Observer)
+    }
+
+    /// Returns the configuration that a transaction proposes, if it is a reconfiguration. The type
+    /// in the header tells that without decoding the others.
+    pub fn decode_reconfig(&self, payload: &[u8]) -> Option<Config> {
+        const TYPE: std::ops::Range<usize> = txn::HEADER_LENGTH - 4..txn::HEADER_LENGTH;
+        if !self.options.reconfig_enabled
+            || payload.get(TYPE) != Some(&OpCode::RECONFIG.0.to_be_bytes())
+        {
+            return None;
+        }
+
+        let Ok(LoggedTxn { txn: Txn::Reconfig(change), .. }) = LoggedTxn::read(payload) else {
+            return None;
+        };
+        let text = String::from_utf8(change.data?.to_vec()).ok()?;
+        Config::parse(&text)
+            .inspect_err(|error| {
+                warn!("Cannot parse the configuration in a reconfig transaction: {error}")
+            })
+            .ok()
+    }
+
+    /// Restores the history after a refused truncation. The disk has skipped all steps since. The
+    /// uncommitted tail returns, too: it may still be committed, and the tree does not have it.
+    pub fn handle_truncate_refused(&mut self) {
+        self.replaced = None;
+        if let Some((_, history)) = self.before_truncation.take() {
+            self.history = history;
+            // The log was closed, and so fsynced, before the attempt.
+            self.history.mark_all_durable();
+        }
+        self.committing = None;
+        self.announced = self.announced.map(|_| 0);
+    }
+
+    /// Draws a random number below `bound`, or 0 for 0. Seeded, so that runs can be repeated: a
+    /// linear congruential generator with the constants of Knuth's MMIX.
+    pub fn random_below(&mut self, bound: u64) -> u64 {
+        let seed = &mut self.options.seed;
+        *seed =
+            seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        if bound == 0 { 0 } else { (*seed >> 33) % bound }
+    }
+
+    /// Returns whether the promise of this server counts, or its own vote if it leads.
+    /// `was_other_member`: the leader, or a follower of this leader, has been part of an ensemble.
+    pub fn counts_towards_quorum(&self, was_other_member: bool) -> bool {
+        match self.standing {
+            Standing::Whole => true,
+            Standing::Gap if mutant!(GapVotes) => true,
+            Standing::New if mutant!(NewcomerCounts) => true,
+            // `gap-has-no-vote`: this server is known to have lost what it has acknowledged.
+            Standing::Gap => false,
+            // `newcomer-waits`: an empty directory may be that of a member whose disk was replaced.
+            // Suppose that A and B have committed a write, B is emptied, and A is down. B and C
+            // would be a quorum without that write. So B's promise counts only if no voter has
+            // offered a later history, and no voter can be missing that has one: the ensemble is
+            // new, too, or all voters were heard, or the operator has said so.
+            Standing::New => {
+                let is_nobody_missing = !was_other_member
+                    || self.voter_summary.are_all_present
+                    || self.is_allowed_by_operator;
+                is_nobody_missing && !self.voter_summary.has_newer_voter
+            }
+        }
+    }
+
+    /// Whether this server has been part of an ensemble: it has led, or has caught up with a
+    /// leader.
+    pub fn was_member(&self) -> bool {
+        self.standing == Standing::Whole && self.current > 0
+    }
+
+    /// Whether this server was restored, and has not been part of an ensemble since.
+    pub fn is_restored(&self) -> bool {
+        self.standing == Standing::New && self.history.epoch_starts().is_freshly_restored()
+    }
+
+    /// Returns what this server tells a leader about its history.
+    pub fn history_summary(&self) -> HistorySummary {
+        let last = self.history.end().at;
+        let last_committed = self.history.last_committed_on_disk();
+        let begin = identifying_epoch_start(self.history.epoch_starts(), last.zxid, last_committed);
+        HistorySummary {
+            was_member: self.was_member(),
+            current: self.current,
+            last,
+            last_committed,
+            begin,
+        }
+    }
+
+    /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its
+    /// past.
+    pub fn leader_info(&self, summary: Option<&HistorySummary>, is_established: bool) -> Bytes {
+        const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
+        let Some(summary) = summary else { return Bytes::from_static(&VERSION) };
+
+        // A leader has every transaction of its own epoch, so a later one is of another ensemble.
+        // That protects a learner that crashed before it recorded any commit.
+        let last = summary.last.zxid;
+        let is_of_other_leader = is_established
+            && epoch_of(last) == self.current
+            && last > self.history.last_logged().max(epoch_zxid(self.current));
+        let answer = if is_of_other_leader && summary.last_committed.is_none() {
+            HistoryMatch::Lacks
+        } else {
+            compare_histories(&self.history, summary, is_established)
+        };
+
+        let was_member = self.was_member();
+        let keeper_features = self.keeper_features;
+        LeaderInfo { was_member, is_established, answer, keeper_features }.encode()
+    }
+
+    /// Returns the id of a new outgoing link.
+    pub fn new_link(&mut self) -> LinkId {
+        self.last_link += 1;
+        LinkId(self.last_link)
+    }
+}
