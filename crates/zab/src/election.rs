@@ -19,6 +19,7 @@ use crate::config::quorum::{Quorum, Sid};
 use crate::config::{AddressMatch, Config};
 use crate::interface::waiting::Obstacle;
 use crate::membership::BootstrapRule;
+use crate::timers::URGENT_NOTIFICATION_MS;
 use crate::wire::notification::{
     Notification, Suspicion, UNVERSIONED, WireError, append_elected_epoch, encode_notification,
 };
@@ -31,9 +32,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use unreachable::UnreachableLeaders;
 
 pub(crate) use restored::RestoreGuard;
-
-/// The longest wait for a vote while clients wait, milliseconds.
-const URGENT_WAIT_MS: u64 = 200;
 
 /// The intervals of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,7 +186,7 @@ pub struct Election {
     /// each server.
     waiting: VecDeque<(Sid, Notification)>,
     wait_ms: u64,
-    /// Clients wait for this election, so the wait does not grow beyond [`URGENT_WAIT_MS`].
+    /// Clients wait for this election, so the wait does not grow beyond [`URGENT_NOTIFICATION_MS`].
     is_urgent: bool,
     /// When all voters are notified again.
     resend_at_ms: u64,
@@ -538,7 +536,7 @@ impl Election {
     fn max_wait_ms(&self) -> u64 {
         let ElectionOptions { min_notification_ms, max_notification_ms, .. } = self.options;
         if self.is_urgent {
-            URGENT_WAIT_MS.max(min_notification_ms).min(max_notification_ms)
+            URGENT_NOTIFICATION_MS.max(min_notification_ms).min(max_notification_ms)
         } else {
             max_notification_ms
         }

@@ -21,15 +21,14 @@ mod probes;
 pub(crate) mod state;
 
 use crate::config::quorum::Sid;
-use crate::failover::pauses::HEARTBEAT_MS;
+use crate::timers::{CLIENT_BACKOFF_MS, OUTAGE_SKEW_MS};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
+pub use crate::timers::MIN_RESPONSE_WINDOW_MS;
+
 /// The base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
-/// The minimum time after the base during which clients are answered. It allows for round trips of
-/// 400 ms.
-pub const MIN_RESPONSE_WINDOW_MS: u64 = 1200;
 
 /// Returns for how long from the base a client with this timeout is answered, milliseconds.
 pub fn response_window_ms(timeout_ms: u64) -> u64 {
@@ -47,8 +46,7 @@ pub fn close_after_ms(timeout_ms: u64) -> u64 {
 /// before each attempt, and waits T/5 for one of five servers that does not answer. The reserve
 /// covers one failed attempt, but takes at most half of a short timeout.
 pub fn failover_after_ms(timeout_ms: u64) -> u64 {
-    const TWO_SLEEPS_MS: u64 = 2000;
-    let reserve_ms = (TWO_SLEEPS_MS + timeout_ms / 5).min(timeout_ms / 2);
+    let reserve_ms = (CLIENT_BACKOFF_MS + timeout_ms / 5).min(timeout_ms / 2);
     (expiry_ms(timeout_ms) - reserve_ms).min(close_after_ms(timeout_ms))
 }
 
@@ -130,8 +128,7 @@ impl SessionLocation {
     pub fn timeout_ms_if_interrupted(&self, outage_ms: Range<u64>, report_ms: u64) -> Option<u64> {
         let was_connected = self.silent_ms + report_ms > outage_ms.start;
         let closed_ms = outage_ms.start + failover_after_ms(self.timeout_ms);
-        // For a learner, the outage may begin two heartbeats earlier and end two later.
-        (was_connected && closed_ms <= outage_ms.end + 4 * HEARTBEAT_MS).then_some(self.timeout_ms)
+        (was_connected && closed_ms <= outage_ms.end + OUTAGE_SKEW_MS).then_some(self.timeout_ms)
     }
 
     /// Records activity of the session, seen by the learner `through` or by the leader itself.

@@ -9,7 +9,8 @@
 //!
 //! # Layers
 //!
-//! Each module uses only those before it, which a test enforces:
+//! `timers` declares the durations for all modules. Each of the others uses only those before it,
+//! which a test enforces:
 //!
 //! 1. `config`: servers, quorum rules, options, and the files that store them.
 //! 2. `wire`: the messages between servers.
@@ -45,6 +46,7 @@ pub mod lease;
 pub mod membership;
 pub mod peer;
 mod role;
+mod timers;
 mod wire;
 
 pub use config::files::{ConfigFileStep, DynamicConfigFiles};
@@ -63,8 +65,8 @@ pub use interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};
 pub use lease::state::Leases;
 pub use peer::{Peer, ServingState, Tail};
 pub use role::learner::catch_up::{SyncPlan, committed_packets, plan_from_log};
-pub use role::learner::stall::stall_threshold_ms;
 pub use role::old_learners::SyncFailures;
+pub use timers::stall_threshold_ms;
 pub use wire::blocks::BumpAllocator;
 pub use wire::heartbeat::LeaseMessage;
 pub use wire::notification::{

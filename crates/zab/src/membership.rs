@@ -18,6 +18,7 @@ mod tests;
 mod view;
 mod wait;
 
+pub use crate::timers::STOP_TIMEOUT_MS;
 pub(crate) use bootstrap_rule::{Bootstrap, BootstrapRule};
 pub use status::{Answer, Answers, Status};
 pub use view::View;
@@ -26,16 +27,13 @@ pub use wait::Wait;
 use crate::config::Config;
 use crate::config::quorum::Sid;
 use crate::config::record::MembershipRecord;
+use crate::timers::STOP_SKEW_MS;
 use split_brain::SplitBrainCheck;
 use std::collections::BTreeSet;
 
 /// Without a size signal, so many servers remain voters while they are stopped. With fewer, one
 /// disk could hold the only copy of a write.
 const PERMANENT_VOTERS: usize = 3;
-/// How long a stop may wait for a reconfiguration. Kubernetes kills a pod after 30 s by default.
-pub const STOP_TIMEOUT_MS: u64 = 15_000;
-/// Servers that are stopped together get their signals within this time.
-const STOP_SKEW_MS: u64 = 500;
 /// Consecutive successful checks before a server is ready. Each DNS replica has its own cache, so
 /// one fresh answer does not prove that the next is fresh.
 const REACHABILITY_CHECKS: u32 = 3;

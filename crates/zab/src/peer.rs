@@ -30,6 +30,7 @@ use crate::role::leading::Leading;
 use crate::role::master_selector::ObserverMasterSelector;
 use crate::role::observer_master::ObserverMaster;
 use crate::role::shared::Shared;
+use crate::timers::SUCCESSOR_TIMEOUT_MS;
 use crate::wire::notification::{Notification, Suspicion};
 use crate::wire::packet::{
     self, AuthIds, Packet, PacketKind, RequestData, RequestEncoder, epoch_of,
@@ -43,7 +44,7 @@ use log::{info, warn};
 use oxkeeper_proto::{EpochStarts, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
 use std::collections::VecDeque;
 
-pub use isolation::ISOLATION_GRACE_MS;
+pub use crate::timers::ISOLATION_GRACE_MS;
 pub use reload::{ServingState, Tail};
 
 enum State {
@@ -695,7 +696,7 @@ impl Peer {
 
         self.state = if leader == self.shared.me() {
             let epoch_timeout_ms = if is_successor {
-                leadership_transfer::SUCCESSOR_TIMEOUT_MS + self.shared.handshake_ms(now_ms)
+                SUCCESSOR_TIMEOUT_MS + self.shared.handshake_ms(now_ms)
             } else {
                 self.shared.ticks_ms(self.shared.options.init_limit)
             };

@@ -5,18 +5,9 @@
 //! partition of that server. If there is no quorum without it, it gets another try.
 
 use crate::config::quorum::Sid;
+use crate::timers::{AVOID_EARLIER_MS, AVOID_MS, CONNECT_TIMEOUT_MS, UNREACHABLE_TTL_MS};
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
-
-/// How long a failure is remembered, milliseconds.
-const REMEMBER_MS: u64 = 60_000;
-/// For how long from the start of an election the votes for the last such server are ignored,
-/// milliseconds.
-const AVOID_MS: u64 = 1200;
-/// The same for earlier ones. They may have been repaired, and be needed to replace the last one.
-const AVOID_EARLIER_MS: u64 = 400;
-/// The first timeout for a TCP connection to a leader, milliseconds. It allows for one lost SYN.
-const CONNECT_TIMEOUT_MS: u64 = 2000;
 
 #[derive(Debug, Default)]
 pub(crate) struct UnreachableLeaders {
@@ -50,7 +41,7 @@ impl UnreachableLeaders {
     }
 
     pub(super) fn begin_election(&mut self, now_ms: u64) {
-        self.failed_ms.retain(|_, at_ms| now_ms < *at_ms + REMEMBER_MS);
+        self.failed_ms.retain(|_, at_ms| now_ms < *at_ms + UNREACHABLE_TTL_MS);
         self.began_ms = now_ms;
         self.elapsed_ms = 0;
     }

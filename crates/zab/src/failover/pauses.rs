@@ -4,19 +4,10 @@
 //! rises after a leader has been replaced for a mere pause (`pauses-are-learned`).
 
 use crate::config::quorum::Sid;
+use crate::timers::{
+    HEARTBEAT_MS, LEADER_PAUSE_TTL_MS, MAX_HARMLESS_PAUSE_MS, PAUSE_MARGIN_MS, PAUSE_THRESHOLD_MS,
+};
 use oxkeeper_proto::mutant;
-
-/// The interval of heartbeats, and of the ticks that measure silence, milliseconds.
-pub(crate) const HEARTBEAT_MS: u64 = 100;
-/// A gap of this length between two ticks means that this process was paused.
-const PAUSE_THRESHOLD_MS: u64 = 250;
-/// The heartbeat timeout is reset after this long without a leader pause, milliseconds.
-const RESET_AFTER_MS: u64 = 60_000;
-/// How far the heartbeat timeout exceeds an observed pause, milliseconds.
-const PAUSE_MARGIN_MS: u64 = 3 * HEARTBEAT_MS;
-/// A longer pause is tolerated only once it has recurred, milliseconds. Clients with the usual
-/// minimum timeout of 4 s may give up their sessions while they wait for that long.
-const MAX_HARMLESS_PAUSE_MS: u64 = 3700;
 
 /// Tracks how long this process has run without a pause. Messages that arrived during a pause are
 /// still unread, so it must not count as silence of other servers.
@@ -103,7 +94,7 @@ impl LeaderPauses {
         let is_recurring = self.is_raised(now_ms) || starving_ms.is_some();
         if !self.is_raised(now_ms) {
             *self = Self {
-                reset_after_ms: starving_ms.map_or(RESET_AFTER_MS, |ms| 2 * ms),
+                reset_after_ms: starving_ms.map_or(LEADER_PAUSE_TTL_MS, |ms| 2 * ms),
                 ..Self::default()
             };
         }

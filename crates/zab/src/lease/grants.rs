@@ -17,6 +17,7 @@
 
 use crate::config::quorum::Sid;
 use crate::lease::{self, SessionLocation, member_bit};
+use crate::timers::MIN_RESPONSE_WINDOW_MS;
 use oxkeeper_proto::mutant;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -83,7 +84,7 @@ impl Grants {
     /// would keep the sessions from ever expiring.
     pub fn grant(&mut self, now_ms: u64, to: Sid, via: Sid, since_ms: u64, echo_ms: u64) -> bool {
         let is_carried = self.learners.contains(&via)
-            && (via == to || now_ms < self.granted_ms(via) + lease::MIN_RESPONSE_WINDOW_MS);
+            && (via == to || now_ms < self.granted_ms(via) + MIN_RESPONSE_WINDOW_MS);
         if !is_carried || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to)) {
             return false;
         }

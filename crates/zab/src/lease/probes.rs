@@ -5,14 +5,9 @@
 //! replaced before a failover needs them (`election-links-stay-open`).
 
 use crate::config::quorum::Sid;
+use crate::timers::{IDLE_PROBE_INTERVAL_MS, MAX_ROUND_TRIP_MS, ROUND_TRIP_TTL_MS};
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
-
-const IDLE_INTERVAL_MS: u64 = 2000;
-/// How long a measured round trip counts.
-const SAMPLE_TTL_MS: u64 = 3 * IDLE_INTERVAL_MS;
-/// Caps the round trip that extends timeouts, because a paused voter also answers late.
-const MAX_ROUND_TRIP_MS: u64 = 500;
 
 #[derive(Default)]
 pub(crate) struct VoterProbes {
@@ -29,7 +24,7 @@ struct Sample {
 
 impl VoterProbes {
     pub(super) fn is_idle_probe_due(&self, now_ms: u64) -> bool {
-        now_ms >= self.sent_ms + IDLE_INTERVAL_MS && !mutant!(NoIdleProbes)
+        now_ms >= self.sent_ms + IDLE_PROBE_INTERVAL_MS && !mutant!(NoIdleProbes)
     }
 
     pub(super) fn record_sent(&mut self, now_ms: u64) {
@@ -51,7 +46,7 @@ impl VoterProbes {
     pub fn max_round_trip_ms(&self, now_ms: u64) -> u64 {
         self.samples
             .values()
-            .filter(|sample| now_ms < sample.answered_ms + SAMPLE_TTL_MS)
+            .filter(|sample| now_ms < sample.answered_ms + ROUND_TRIP_TTL_MS)
             .map(|sample| (sample.answered_ms - sample.sent_ms).min(MAX_ROUND_TRIP_MS))
             .max()
             .unwrap_or(0)

@@ -18,21 +18,15 @@
 //! Each timestamp is compared only on the server that took it, so clocks need not be synchronised.
 
 use crate::config::quorum::{Quorum, Sid};
-use crate::failover::pauses::HEARTBEAT_MS;
 use crate::lease::grants::Grants;
 use crate::lease::probes::VoterProbes;
 use crate::lease::{Lease, Outage, SessionLocation, UNLIMITED};
+use crate::timers::{HEARTBEAT_MS, LATE_RENEWAL_MS, REFUSAL_TTL_MS, UNLEASED_TTL_MS};
 use crate::wire::heartbeat::{LeaseMessage, LeaseMessageKind};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-
-/// How long an observer without lease support is assumed to stay connected after it was last
-/// reported.
-const UNLEASED_MS: u64 = 1000;
-/// How long a refused connection is remembered. Probes trigger a new attempt every second.
-const REFUSED_MS: u64 = 2000;
 
 /// The heartbeat and lease state of one server. It has its own lock, so that client requests cannot
 /// delay heartbeats.
@@ -382,7 +376,7 @@ impl State {
                     now_ms.saturating_sub(confirmed_ms)
                 };
                 let has_unleased_learner =
-                    self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_MS);
+                    self.unleased_ms.is_some_and(|at_ms| now_ms < at_ms + UNLEASED_TTL_MS);
                 LeaseMessageKind::Grant {
                     sent_ms: now_ms,
                     echo_ms: sent_ms,
@@ -484,8 +478,7 @@ impl State {
     /// A ZooKeeper voter logs every probe, so there are none without leases.
     fn is_probe_due(&self, now_ms: u64) -> bool {
         let is_leased = !self.has_resigned() && self.base_ms != UNLIMITED;
-        // Probing starts before the heartbeat timeout, so that a failover need not wait for it.
-        let is_renewal_late = now_ms.saturating_sub(self.base_ms) >= 3 * HEARTBEAT_MS;
+        let is_renewal_late = now_ms.saturating_sub(self.base_ms) >= LATE_RENEWAL_MS;
         now_ms < self.probes_until_ms
             || (is_leased && (is_renewal_late || self.probes.is_idle_probe_due(now_ms)))
     }
@@ -513,7 +506,8 @@ impl State {
 
     /// Returns whether every quorum has a voter that refuses connections.
     pub fn is_quorum_refused(&self, now_ms: u64) -> bool {
-        let may_answer = |sid| self.refused_ms.get(&sid).is_none_or(|ms| now_ms >= ms + REFUSED_MS);
+        let may_answer =
+            |sid| self.refused_ms.get(&sid).is_none_or(|ms| now_ms >= ms + REFUSAL_TTL_MS);
         !self.quorums.iter().all(|quorum| quorum.is_reached(may_answer))
     }
 

@@ -4,8 +4,7 @@
 use super::{Action, Answers, View, Wait};
 use crate::config::Config;
 use crate::config::quorum::Sid;
-
-const INTERVAL_MS: u64 = 10_000;
+use crate::timers::SPLIT_BRAIN_INTERVAL_MS;
 
 #[derive(Debug, Default)]
 pub(super) struct SplitBrainCheck {
@@ -33,7 +32,7 @@ impl SplitBrainCheck {
             self.found = None;
         } else if let Some(answers) = answers {
             self.found = answers.other_leader(view);
-            self.next_ms = now_ms + INTERVAL_MS;
+            self.next_ms = now_ms + SPLIT_BRAIN_INTERVAL_MS;
         } else if self.found.is_some() || now_ms >= self.next_ms {
             // A finding is checked again at once, since it may be the tail of an election.
             return Action::Poll { servers, probes: false };

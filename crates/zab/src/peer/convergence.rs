@@ -3,15 +3,11 @@
 
 use super::{Peer, State};
 use crate::config::quorum::Sid;
-use crate::failover::pauses::HEARTBEAT_MS;
 use crate::interface::role_end::{LEADER_TIMED_OUT, Reason};
 use crate::interface::waiting::JoinStep;
+use crate::timers::{MIN_ATTEMPT_MS, REJECTED_PAUSE_MS};
 use crate::wire::notification::Notification;
 use oxkeeper_proto::mutant;
-
-/// A role that ends sooner than this without a connection says nothing about the quorum port: the
-/// votes have changed. Milliseconds.
-const MIN_ATTEMPT_MS: u64 = 5 * HEARTBEAT_MS;
 
 impl Peer {
     /// Returns why the role has to end, now that another server is looking for a leader.
@@ -70,7 +66,7 @@ impl Peer {
             State::Following(following)
                 if !following.is_observer() && following.is_rejected_by_leader(&self.shared) =>
             {
-                self.shared.pause_ms = MIN_ATTEMPT_MS + 2 * HEARTBEAT_MS;
+                self.shared.pause_ms = REJECTED_PAUSE_MS;
                 true
             }
             // A leader announces its epoch once a quorum has connected. So either this server

@@ -11,19 +11,13 @@
 
 use super::{Peer, State};
 use crate::config::quorum::Sid;
-use crate::failover::pauses::{HEARTBEAT_MS, Suspect};
+use crate::failover::pauses::Suspect;
 use crate::interface::role_end::{FOLLOWERS_LEFT, LEADER_SILENT};
+use crate::timers::{HEARTBEAT_MS, MAX_RECONNECT_MS, SUSPICION_TTL_MS};
 use crate::wire::notification::{Notification, Suspicion};
 use log::info;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
-
-/// How long the agreement of a voter counts, milliseconds. It is repeated as long as it holds.
-const SUSPICION_TTL_MS: u64 = 3 * HEARTBEAT_MS;
-
-/// After an outage, the connection to the leader may recover this much later than the others,
-/// milliseconds. Connections are retried every second.
-const MAX_RECONNECT_MS: u64 = 1500;
 
 /// Tracks which voters also suspect the current leader.
 #[derive(Default)]

@@ -12,14 +12,11 @@
 //!   have answered (`joining-keeps-clients`).
 
 use super::{Peer, State};
-use crate::failover::pauses::HEARTBEAT_MS;
 use crate::interface::role_end::ElectionCause;
 use crate::lease::{self, Outage};
+use crate::timers::{HEARTBEAT_MS, ISOLATION_GRACE_MS, SEARCH_TTL_MS, SHARED_OUTAGE_TTL_MS};
 use log::info;
 use oxkeeper_proto::mutant;
-
-/// How long clients wait at a member without a prospect, milliseconds.
-pub const ISOLATION_GRACE_MS: u64 = 1000;
 
 /// Times are milliseconds.
 #[derive(Default)]
@@ -175,7 +172,7 @@ impl Peer {
         let shared_ms = || self.shared.leases.lock().quorum_reached_ms(now_ms, true);
         let outage = match is_silent {
             true if !expects_leader => Outage::Isolated,
-            true if now_ms < shared_ms() + 3 * HEARTBEAT_MS => Outage::Shared,
+            true if now_ms < shared_ms() + SHARED_OUTAGE_TTL_MS => Outage::Shared,
             false if is_awaiting_network => Outage::Isolated,
             _ => Outage::Unknown,
         };
@@ -185,7 +182,7 @@ impl Peer {
         }
         let is_searching =
             !is_joining && (is_silent || is_awaiting_network || (expects_leader && is_recent));
-        let probes_until_ms = if is_searching { now_ms + 3 * HEARTBEAT_MS } else { 0 };
+        let probes_until_ms = if is_searching { now_ms + SEARCH_TTL_MS } else { 0 };
         self.shared.leases.lock().set_leaderless(is_leaderless, probes_until_ms);
         self.election.iter_mut().for_each(|election| election.set_urgent(is_searching));
     }

@@ -5,10 +5,6 @@ use crate::config::quorum::Sid;
 use crate::interface::role_end::ElectionCause;
 use log::info;
 
-/// How long a named successor waits until a quorum has connected, milliseconds. Then there is an
-/// election after all. A follower tries the successor's second address after one second.
-pub(super) const SUCCESSOR_TIMEOUT_MS: u64 = 1500;
-
 impl Peer {
     /// Whether this leader is about to name its successor, or has done so. Requests that need a
     /// transaction should wait for the end of its role.

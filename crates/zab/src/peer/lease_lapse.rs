@@ -2,7 +2,8 @@
 //! does not depend on it.
 
 use super::Peer;
-use crate::lease::{MIN_RESPONSE_WINDOW_MS, response_window_ms};
+use crate::lease::response_window_ms;
+use crate::timers::MIN_RESPONSE_WINDOW_MS;
 
 /// Outlasts the role, so that a server which rejoins again and again without a lease is reported.
 #[derive(Default)]

@@ -5,7 +5,8 @@
 
 use super::{Peer, State};
 use crate::history::Lookup;
-use crate::lease::{MIN_RESPONSE_WINDOW_MS, UNLIMITED};
+use crate::lease::UNLIMITED;
+use crate::timers::MIN_RESPONSE_WINDOW_MS;
 use bytes::Bytes;
 use oxkeeper_proto::{Mark, Milestone, Zxid};
 

@@ -20,6 +20,7 @@ use crate::interface::role_end::{Reason, TOO_FEW_FOLLOWERS};
 use crate::interface::views::{LeaderView, LearnerView};
 use crate::role::learner::{Learner, Learners, Stage};
 use crate::role::shared::Shared;
+use crate::timers::ping_interval_ms;
 use crate::wire::packet::{self, Packet, PacketKind, epoch_of, epoch_zxid};
 use broadcast::Reconfiguration;
 use leadership_transfer::LeadershipTransfer;
@@ -93,7 +94,7 @@ impl Leading {
             is_standalone: false,
             epoch: 0,
             deadline_ms: now_ms + epoch_timeout_ms,
-            ping_ms: now_ms + shared.options.tick_ms / 2,
+            ping_ms: now_ms + ping_interval_ms(shared.options.tick_ms),
             elected_ms: now_ms,
             ..Self::standalone(shared)
         };
@@ -424,7 +425,7 @@ impl Leading {
             return Err("a reconfiguration changed the leader");
         }
 
-        self.ping_ms = now_ms + shared.options.tick_ms / 2;
+        self.ping_ms = now_ms + ping_interval_ms(shared.options.tick_ms);
         self.ping_rounds += 1;
         self.start_pending_catch_ups(now_ms, shared);
         self.check_progress(now_ms, shared)?;

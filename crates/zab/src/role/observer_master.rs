@@ -8,6 +8,7 @@ use crate::interface::output::{ClientEvent, Output};
 use crate::interface::views::LearnerView;
 use crate::role::learner::{CatchUpTarget, Learners, Stage};
 use crate::role::shared::Shared;
+use crate::timers::ping_interval_ms;
 use crate::wire::heartbeat::{LeaseMessage, LeaseMessageKind};
 use crate::wire::packet::{self, LeaderFlags, Packet, PacketKind, RequestData, epoch_zxid};
 use bytes::Bytes;
@@ -61,7 +62,7 @@ pub(crate) struct ObserverMaster {
 impl ObserverMaster {
     /// Begins to feed observers; `leader` is the link to the leader of `epoch`.
     pub fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
-        let ping_ms = now_ms + shared.options.tick_ms / 2;
+        let ping_ms = now_ms + ping_interval_ms(shared.options.tick_ms);
         Self {
             epoch,
             leader,
@@ -115,7 +116,7 @@ impl ObserverMaster {
             return;
         }
 
-        self.ping_ms = now_ms + shared.options.tick_ms / 2;
+        self.ping_ms = now_ms + ping_interval_ms(shared.options.tick_ms);
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
             let data = observer
                 .supports_leases

@@ -4,15 +4,12 @@
 //! the leader counts these failures, delays the next attempt, and reports the learner.
 
 use crate::config::quorum::Sid;
+use crate::timers::{MAX_SYNC_RETRY_MS, MIN_SYNC_RETRY_MS};
 use std::collections::BTreeMap;
 
 /// Failures in a row from which a learner is delayed and reported. Fewer also happen when a
 /// learner is restarted.
 const FAILURE_THRESHOLD: u32 = 3;
-/// The first delay. It doubles with each further failure.
-const MIN_DELAY_MS: u64 = 1_000;
-/// Below the default `initLimit`, after which the learner would give up.
-const MAX_DELAY_MS: u64 = 10_000;
 /// Bounds the table, since a server outside the configuration can claim any server id.
 const MAX_LEARNERS: usize = 1024;
 
@@ -33,7 +30,7 @@ impl SyncFailures {
     /// Returns when the next attempt is allowed, if the failures are persistent.
     pub fn retry_ms(&self) -> Option<u64> {
         let doublings = self.count.checked_sub(FAILURE_THRESHOLD)?;
-        Some(self.last_ms + (MIN_DELAY_MS << doublings.min(16)).min(MAX_DELAY_MS))
+        Some(self.last_ms + (MIN_SYNC_RETRY_MS << doublings.min(16)).min(MAX_SYNC_RETRY_MS))
     }
 
     /// Returns whether the next catch-up has to wait. It waits only briefly if the leader has no
@@ -41,7 +38,7 @@ impl SyncFailures {
     pub(crate) fn should_delay(&self, now_ms: u64, has_quorum: bool) -> bool {
         let is_urgent = !has_quorum || self.has_reconnected;
         self.retry_ms().is_some_and(|retry_ms| {
-            now_ms < if is_urgent { self.last_ms + MIN_DELAY_MS } else { retry_ms }
+            now_ms < if is_urgent { self.last_ms + MIN_SYNC_RETRY_MS } else { retry_ms }
         })
     }
 }

@@ -14,6 +14,7 @@ use crate::interface::waiting::{JoiningServer, Obstacle};
 use crate::lease::state::Leases;
 use crate::membership::{Bootstrap, BootstrapRule};
 use crate::role::old_learners::FailingLearners;
+use crate::timers::{HANDSHAKE_ROUND_TRIPS, stalled_link_ticks};
 use crate::wire::notification::ANONYMOUS_SID;
 use crate::wire::packet::{
     HistoryMatch, HistorySummary, LeaderInfo, PROTOCOL_VERSION, Packet, PacketKind, epoch_of,
@@ -196,14 +197,13 @@ impl Shared {
 
     /// Returns how long a quorum connection may make no progress before it counts as stalled.
     pub fn stalled_link_ms(&self) -> u64 {
-        self.ticks_ms(self.options.sync_limit.div_ceil(2).max(2))
+        self.ticks_ms(stalled_link_ticks(self.options.sync_limit))
     }
 
     /// Returns the network time of a connection to the most distant voter, with TLS and SASL.
     /// Timeouts that include such a connection add this, which is negligible on a LAN.
     pub fn handshake_ms(&self, now_ms: u64) -> u64 {
-        const ROUND_TRIPS: u64 = 8;
-        ROUND_TRIPS * self.leases.lock().probes.max_round_trip_ms(now_ms)
+        HANDSHAKE_ROUND_TRIPS * self.leases.lock().probes.max_round_trip_ms(now_ms)
     }
 
     /// Passes the current quorum rules to the lease state.

@@ -3,5 +3,6 @@
 mod cluster;
 mod elections;
 mod failure_detection;
+mod layers;
 mod protocol;
 mod slow_links;

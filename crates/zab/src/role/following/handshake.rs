@@ -7,6 +7,7 @@ use crate::interface::output::{Output, PeerStep};
 use crate::interface::role_end::{LINK_BROKEN, Reason};
 use crate::interface::waiting::{JoinStep, Obstacle};
 use crate::role::shared::Shared;
+use crate::timers::FIRST_CONNECT_RETRY_MS;
 use crate::wire::packet::{
     HistoryMatch, LeaderInfo, LearnerInfo, PROTOCOL_VERSION, Packet, PacketKind, WANTS_DIFF,
     epoch_of, epoch_zxid,
@@ -15,12 +16,6 @@ use oxkeeper_proto::{Standing, Zxid, mutant};
 
 /// Attempts to connect, which take at least as long as Java's five.
 const CONNECT_ATTEMPTS: u32 = 9;
-/// The pause before the second attempt, milliseconds; it is doubled up to
-/// [`PeerOptions::connect_retry_delay_ms`]. Both sides decide an election at the same moment, so
-/// the leader may begin to listen a moment later.
-///
-/// [`PeerOptions::connect_retry_delay_ms`]: crate::PeerOptions::connect_retry_delay_ms
-const FIRST_PAUSE_MS: u64 = 10;
 /// This many consecutive connections closed before LEADERINFO mean that the leader refuses this
 /// server. One or two also occur when the leader steps down.
 const REJECTION_THRESHOLD: u32 = 3;
@@ -84,8 +79,8 @@ impl Following {
         self.link = None;
         match self.stage {
             Stage::Connecting { attempts, .. } if attempts < CONNECT_ATTEMPTS => {
-                let pause_ms =
-                    (FIRST_PAUSE_MS << (attempts - 1)).min(shared.options.connect_retry_delay_ms);
+                let pause_ms = (FIRST_CONNECT_RETRY_MS << (attempts - 1))
+                    .min(shared.options.connect_retry_delay_ms);
                 self.stage = Stage::Connecting { attempts, retry_ms: now_ms + pause_ms };
                 Ok(())
             }

@@ -4,6 +4,7 @@
 use super::Following;
 use crate::role::observer_master::ObserverMaster;
 use crate::role::shared::Shared;
+use crate::timers::ping_interval_ms;
 use crate::wire::heartbeat::LeaseMessage;
 use crate::wire::packet::{LeaderFlags, Packet};
 use oxkeeper_proto::mutant;
@@ -65,7 +66,8 @@ impl Following {
             // A leader on Oxkeeper 0.1.0 grants no lease, but its followers replace it after 700
             // ms, which a follower on ZooKeeper would prevent. Its last packet is the best base
             // there is. Observers get a PING only twice in a tick.
-            let interval_ms = if self.is_observer { shared.options.tick_ms / 2 } else { 0 };
+            let interval_ms =
+                if self.is_observer { ping_interval_ms(shared.options.tick_ms) } else { 0 };
             leases.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));
         }
 

@@ -5,6 +5,7 @@
 use super::{Following, Stage};
 use crate::interface::output::{ClientEvent, Output};
 use crate::role::shared::Shared;
+use crate::timers::{ping_interval_ms, session_report_timeout_ms};
 use crate::wire::packet::{Packet, PacketKind, REPORT_WHILE_SERVING};
 use oxkeeper_proto::Zxid;
 
@@ -42,8 +43,8 @@ impl Following {
     /// Reports the sessions if the PING that asks for them is stuck behind other data. The leader
     /// could otherwise not tell active clients from crashed ones until the transfer ends.
     pub(super) fn report_overdue_sessions(&mut self, now_ms: u64, shared: &mut Shared) {
-        // PINGs are half a tick apart.
-        let due_ms = self.progress.session_report_ms + shared.options.tick_ms * 3 / 4;
+        let due_ms =
+            self.progress.session_report_ms + session_report_timeout_ms(shared.options.tick_ms);
         if now_ms >= due_ms && self.progress.is_enabled && self.stage == Stage::Serving {
             self.progress.record_session_report(now_ms);
             shared.outputs.push_back(Output::Client(ClientEvent::SessionReportDue));
@@ -53,7 +54,7 @@ impl Following {
     pub(super) fn report_progress(&mut self, now_ms: u64, shared: &mut Shared) {
         let is_due = self.progress.is_enabled && now_ms >= self.progress.next_progress_ms;
         if is_due && matches!(self.stage, Stage::AwaitingUpToDate | Stage::Serving) {
-            self.progress.next_progress_ms = now_ms + shared.options.tick_ms / 2;
+            self.progress.next_progress_ms = now_ms + ping_interval_ms(shared.options.tick_ms);
             self.send(shared, Packet::new(PacketKind::PROGRESS, Zxid(-1)));
         }
     }

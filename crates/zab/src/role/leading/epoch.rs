@@ -10,6 +10,7 @@ use crate::interface::role_end::Reason;
 use crate::interface::waiting::{JoinStep, Obstacle};
 use crate::role::learner::{CatchUpTarget, Learner, Stage};
 use crate::role::shared::Shared;
+use crate::timers::ping_interval_ms;
 use crate::wire::packet::{
     HistoryMatch, HistorySummary, Packet, PacketKind, epoch_zxid, wants_diff,
 };
@@ -338,7 +339,7 @@ impl Leading {
         self.phase = Phase::Established;
         self.established_ms = now_ms;
         self.confirmed_ms = now_ms;
-        self.ping_ms = now_ms + shared.options.tick_ms / 2;
+        self.ping_ms = now_ms + ping_interval_ms(shared.options.tick_ms);
         self.last_proposed = epoch_zxid(self.epoch);
 
         shared.commit_through(self.initial);

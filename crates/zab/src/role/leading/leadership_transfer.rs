@@ -14,20 +14,12 @@ use crate::interface::role_end::{LEADERSHIP_TRANSFERRED, Reason};
 use crate::role::learner::{Learner, Stage};
 use crate::role::probe::Probe;
 use crate::role::shared::Shared;
+use crate::timers::{
+    DISCONNECT_TIMEOUT_MS, DRAIN_TIMEOUT_MS, TRANSFER_PROBE_TIMEOUT_MS, UNPROBED_FALLBACK_MS,
+};
 use crate::wire::packet::{LeaderFlags, Packet, PacketKind};
 use log::{info, warn};
 use oxkeeper_proto::mutant;
-
-/// How long a leader looks for a successor, milliseconds. A server's second address is tried after
-/// one second.
-const PROBE_TIMEOUT_MS: u64 = 1500;
-/// Servers before 0.3.0 cannot be probed. They become eligible when this much of
-/// [`PROBE_TIMEOUT_MS`] remains.
-const UNPROBED_FALLBACK_MS: u64 = 1200;
-/// How long it then waits for its last commits, milliseconds.
-const DRAIN_TIMEOUT_MS: u64 = 1000;
-/// How long the leader waits for the notified followers to disconnect.
-const DISCONNECT_TIMEOUT_MS: u64 = 200;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -108,7 +100,7 @@ impl Leading {
             shared.history.outstanding()
         );
 
-        let deadline_ms = now_ms + PROBE_TIMEOUT_MS + shared.handshake_ms(now_ms);
+        let deadline_ms = now_ms + TRANSFER_PROBE_TIMEOUT_MS + shared.handshake_ms(now_ms);
         let reachability =
             self.transfer.take().map(|earlier| earlier.reachability).unwrap_or_default();
         self.transfer = Some(Box::new(LeadershipTransfer {

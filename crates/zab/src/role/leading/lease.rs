@@ -7,10 +7,10 @@
 //! a quorum without that follower.
 
 use super::Leading;
-use crate::failover::pauses::HEARTBEAT_MS;
 use crate::interface::role_end::{Reason, TOO_FEW_FOLLOWERS};
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
+use crate::timers::{HEARTBEAT_MS, ping_interval_ms, session_report_timeout_ms};
 use crate::wire::heartbeat::LeaseMessage;
 use crate::wire::packet::{LeaderFlags, Packet, PacketKind};
 use oxkeeper_proto::mutant;
@@ -84,9 +84,10 @@ impl Leading {
             let Some(replied_ms) = learner.pings.replied_ms else { continue };
 
             // Replies are half a tick apart. A learner that has fallen silent gets no extension.
-            let due_ms = replied_ms + shared.options.tick_ms * 3 / 4;
-            let active_ms = Some(learner.heard_ms())
-                .filter(|ms| now_ms >= due_ms && *ms > replied_ms + shared.options.tick_ms / 2);
+            let due_ms = replied_ms + session_report_timeout_ms(shared.options.tick_ms);
+            let active_ms = Some(learner.heard_ms()).filter(|ms| {
+                now_ms >= due_ms && *ms > replied_ms + ping_interval_ms(shared.options.tick_ms)
+            });
             shared.leases.lock().record_unleased(learner.sid, replied_ms, active_ms);
         }
     }

@@ -12,6 +12,7 @@ use crate::interface::role_end::Reason;
 use crate::role::learner::stall::StallCounter;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
+use crate::timers::MIN_STALL_MS;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 

@@ -5,12 +5,9 @@ use crate::config::quorum::Sid;
 use crate::role::learner::Learner;
 use crate::role::probe::{Probe, Prober};
 use crate::role::shared::Shared;
+use crate::timers::TRANSFER_PROBE_INTERVAL_MS;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeSet;
-
-/// Unanswered probes are repeated at this interval, milliseconds. A candidate may need a moment to
-/// bind its port, or come back from a reload.
-const REPEAT_MS: u64 = 50;
 
 #[derive(Default)]
 pub(super) struct ReachabilityCheck {
@@ -39,7 +36,7 @@ impl ReachabilityCheck {
         if now_ms < self.next_ms {
             return;
         }
-        self.next_ms = now_ms + REPEAT_MS;
+        self.next_ms = now_ms + TRANSFER_PROBE_INTERVAL_MS;
 
         for &candidate in candidates {
             let is_open = self.reached.contains(&(candidate, candidate));

@@ -1,16 +1,7 @@
 //! Measures in PING rounds for how long a log or a transfer has made no progress.
 
+use crate::timers::stall_threshold_ms;
 use oxkeeper_proto::Zxid;
-
-/// The shortest time without progress that counts as a stall, milliseconds. It is the default of
-/// `fsync.warningthresholdms`.
-const MIN_STALL_MS: u64 = 1000;
-
-/// Returns how long work may wait without any progress until it counts as stalled, milliseconds.
-#[must_use]
-pub fn stall_threshold_ms(tick_ms: u64) -> u64 {
-    tick_ms.max(MIN_STALL_MS)
-}
 
 /// Counts the rounds for which work has waited at one position.
 #[derive(Clone, Copy, Debug, Default)]
