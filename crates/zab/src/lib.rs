@@ -58,7 +58,7 @@ pub use config::{AddressMatch, Config, ConfigError, HostPort, Member, MemberAddr
 pub use election::{Candidate, Election, ElectionOptions, ElectionOutput};
 pub use interface::input::{AfterTransfer, Input, LearnerPort, LinkId, SyncOrigin};
 pub use interface::output::{ClientEvent, ConfigStep, DiskStep, Output, PeerStep, RoleChange};
-pub use interface::role_end::ElectionCause;
+pub use interface::role_end::{ElectionCause, ProtocolError, RoleEnd};
 pub use interface::sync_job::{OldReader, SyncJob};
 pub use interface::views::{LeaderView, LearnerView, PeerCounts, Role};
 pub use interface::waiting::{JoinStep, JoiningServer, Obstacle, Waiting};

@@ -12,6 +12,7 @@ mod leadership_transfer;
 mod lease_lapse;
 mod membership;
 mod reload;
+mod role_end;
 mod status;
 mod waiting;
 
@@ -22,13 +23,12 @@ use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, Rest
 use crate::failover::pauses::LeaderPauses;
 use crate::history::{History, HistoryEnd};
 use crate::interface::input::{AfterTransfer, Input, LearnerPort, LinkId};
-use crate::interface::output::{DiskStep, Output, PeerStep, RoleChange};
-use crate::interface::role_end::{ElectionCause, LEADERSHIP_TRANSFERRED, Reason};
+use crate::interface::output::{DiskStep, Output, PeerStep};
+use crate::interface::role_end::{ElectionCause, NextLeader, RoleEnd};
 use crate::membership::Bootstrap;
 use crate::role::following::{Following, Upstream};
 use crate::role::leading::Leading;
 use crate::role::master_selector::ObserverMasterSelector;
-use crate::role::observer_master::ObserverMaster;
 use crate::role::shared::Shared;
 use crate::timers::SUCCESSOR_TIMEOUT_MS;
 use crate::wire::notification::{Notification, Suspicion};
@@ -53,6 +53,8 @@ enum State {
     /// next (`roles-do-not-overlap`).
     Ending {
         step: u64,
+        /// The pause that follows, if the leader cannot be joined now; otherwise 0.
+        pause_ms: u64,
     },
     /// A pause before the election: an observer lets the voters find each other first.
     Pausing {
@@ -79,6 +81,10 @@ pub struct Peer {
     suspicions: Suspicions,
     /// This server has transferred leadership and is shutting down, so it joins no election.
     is_retired: bool,
+    next_leader: NextLeader,
+    /// A voter has accepted this epoch, which the quorum did not know. If this server leads again,
+    /// it takes a later one.
+    epoch_floor: i64,
     pauses: LeaderPauses,
     isolation: Isolation,
     lease_lapse: LeaseLapse,
@@ -107,22 +113,8 @@ impl Peer {
 
         let shared =
             Shared::new(options, config, history, DurableState::default()).without_epochs();
-        Self {
-            state: State::Leading(Leading::standalone(&shared)),
-            shared,
-            election: None,
-            announced: None,
-            looking_since_ms: None,
-            leaderless: None,
-            suspicions: Suspicions::default(),
-            is_retired: false,
-            pauses: LeaderPauses::default(),
-            isolation: Isolation::default(),
-            lease_lapse: LeaseLapse::default(),
-            served: None,
-            masters: ObserverMasterSelector::default(),
-            requests: RequestEncoder::default(),
-        }
+        let leading = Leading::standalone(&shared);
+        Self::new(shared, None, State::Leading(leading))
     }
 
     /// Returns a member of an ensemble, which begins with an election.
@@ -167,27 +159,34 @@ impl Peer {
             election.restored = Some(RestoreGuard::new(shared.history.last_logged()));
         }
 
-        let mut peer = Self {
+        let mut peer = Self::new(shared, Some(election), State::Looking);
+        peer.leaderless = Some((now_ms, ElectionCause::Start));
+
+        peer.shared.update_lease_quorums();
+        peer.start_election(now_ms);
+        peer.poll_election(now_ms);
+        peer
+    }
+
+    fn new(shared: Shared, election: Option<Election>, state: State) -> Self {
+        Self {
             shared,
-            election: Some(election),
-            state: State::Looking,
+            election,
+            state,
             announced: None,
             looking_since_ms: None,
-            leaderless: Some((now_ms, ElectionCause::Start)),
+            leaderless: None,
             suspicions: Suspicions::default(),
             is_retired: false,
+            next_leader: NextLeader::default(),
+            epoch_floor: 0,
             pauses: LeaderPauses::default(),
             isolation: Isolation::default(),
             lease_lapse: LeaseLapse::default(),
             served: None,
             masters: ObserverMasterSelector::default(),
             requests: RequestEncoder::default(),
-        };
-
-        peer.shared.update_lease_quorums();
-        peer.start_election(now_ms);
-        peer.poll_election(now_ms);
-        peer
+        }
     }
 
     /// Processes one input.
@@ -216,7 +215,7 @@ impl Peer {
 
         let result = match &mut self.state {
             State::Leading(_) | State::Following(_) if matches!(input, Input::DiskBlocked) => {
-                Err("the data directory is not writable")
+                Err(RoleEnd::DiskBlocked)
             }
             State::Leading(leading) => leading.handle(now_ms, &mut self.shared, input),
             State::Following(following) => following.handle(now_ms, &mut self.shared, input),
@@ -226,11 +225,6 @@ impl Peer {
             }
         };
         if let Err(reason) = result {
-            if std::mem::take(&mut self.shared.refuses_leader)
-                && let Some(election) = &mut self.election
-            {
-                election.reject_leader();
-            }
             self.end_role(now_ms, reason);
         }
 
@@ -507,8 +501,11 @@ impl Peer {
         match input {
             Input::Done { step } => {
                 self.shared.handle_barrier_done(step);
-                if matches!(self.state, State::Ending { step: awaited } if awaited <= step) {
-                    match self.draw_pause_ms() {
+                if let State::Ending { step: awaited, pause_ms } = self.state
+                    && awaited <= step
+                {
+                    let pause_ms = if pause_ms > 0 { pause_ms } else { self.draw_pause_ms() };
+                    match pause_ms {
                         0 => self.start_election(now_ms),
                         pause_ms => self.state = State::Pausing { until_ms: now_ms + pause_ms },
                     }
@@ -540,9 +537,6 @@ impl Peer {
     /// Draws the pause before the next election: random for observers, so that they do not all
     /// reconnect together.
     fn draw_pause_ms(&mut self) -> u64 {
-        if self.shared.pause_ms > 0 {
-            return std::mem::take(&mut self.shared.pause_ms);
-        }
         if !self.shared.is_observer() {
             return 0;
         }
@@ -583,8 +577,8 @@ impl Peer {
         };
 
         election.bootstrap_rule = self.shared.bootstrap_rule();
-        let successor = self.shared.successor;
-        election.designate(self.shared.designated.take().or(successor));
+        let successor = self.next_leader.successor;
+        election.designate(self.next_leader.designated.take().or(successor));
         if successor == Some(self.shared.me()) {
             election.lead_as_successor(now_ms, candidate)
         } else {
@@ -606,68 +600,6 @@ impl Peer {
             }
             _ => None,
         }
-    }
-
-    /// Ends the role.
-    fn end_role(&mut self, now_ms: u64, reason: Reason) {
-        info!("Restarting leader election: {reason}");
-        if let Some(obstacle) = self.obstacle_of_role(now_ms) {
-            self.shared.report_obstacle(obstacle);
-        }
-        self.record_unreachable_leader(now_ms, reason);
-        self.shared.is_stalled = false;
-        self.leaderless.get_or_insert((now_ms, ElectionCause::of(reason)));
-        self.suspicions = Suspicions::default();
-        let links: Vec<LinkId> = match &mut self.state {
-            State::Leading(leading) => {
-                leading.cancel_probes(&mut self.shared);
-                leading.links().collect()
-            }
-            State::Following(following) => {
-                following.cancel_probes(&mut self.shared);
-                let observers =
-                    following.observer_master().into_iter().flat_map(ObserverMaster::links);
-                following.link().into_iter().chain(observers).collect()
-            }
-            State::Ending { .. } | State::Pausing { .. } | State::Looking => Vec::new(),
-        };
-        self.shared
-            .outputs
-            .extend(links.into_iter().map(|link| Output::Peer(PeerStep::Close { link })));
-        match &self.state {
-            State::Leading(_) => self
-                .shared
-                .outputs
-                .push_back(Output::Peer(PeerStep::Listen { on: false, port: LearnerPort::Quorum })),
-            State::Following(following) if following.observer_master().is_some() => {
-                self.shared.outputs.push_back(Output::Peer(PeerStep::Listen {
-                    on: false,
-                    port: LearnerPort::Observers,
-                }));
-            }
-            _ => {}
-        }
-        if let Some((confirmed_ms, was_leased)) = self.confirmation(now_ms) {
-            self.shared.confirmed_ms = self.shared.confirmed_ms.max(confirmed_ms);
-            self.served = Some((self.shared.current, was_leased));
-            self.record_role_end(now_ms);
-        } else {
-            self.record_failed_join();
-        }
-        self.shared.leases.lock().resign();
-        if let Some(election) = &mut self.election {
-            election.stop();
-            if let State::Following(following) = &self.state
-                && reason == LEADERSHIP_TRANSFERRED
-            {
-                election.set_former_leader(following.leader(), following.epoch());
-            }
-        }
-        self.shared.history.mark_commits_provisional();
-        self.shared.abandon_snapshot();
-        self.shared.outputs.push_back(Output::Role(RoleChange::Look { reason }));
-        self.state = State::Ending { step: self.shared.barrier() };
-        self.update_isolation(now_ms);
     }
 
     /// Begins the role that an election has given.
@@ -692,7 +624,7 @@ impl Peer {
         let Some(election) = &self.election else { return };
         self.shared.voter_summary = election.voter_summary();
         let connect_timeout_ms = election.unreachable.connect_timeout_ms();
-        let is_successor = self.shared.successor.take() == Some(self.shared.me());
+        let is_successor = self.next_leader.successor.take() == Some(self.shared.me());
 
         self.state = if leader == self.shared.me() {
             let epoch_timeout_ms = if is_successor {
@@ -700,7 +632,12 @@ impl Peer {
             } else {
                 self.shared.ticks_ms(self.shared.options.init_limit)
             };
-            State::Leading(Leading::begin(now_ms, &mut self.shared, epoch_timeout_ms))
+            State::Leading(Leading::begin(
+                now_ms,
+                &mut self.shared,
+                epoch_timeout_ms,
+                self.epoch_floor,
+            ))
         } else {
             let is_observer = self.shared.is_observer();
             let upstream = if is_observer && self.shared.options.observer_masters {
@@ -773,10 +710,7 @@ impl Peer {
                     {
                         info!("Server {from} voted for this server but is LOOKING again");
                         self.shared.counts.disloyal_voters += 1;
-                        self.end_role(
-                            now_ms,
-                            "a server that voted for this leader is LOOKING again",
-                        );
+                        self.end_role(now_ms, RoleEnd::VoterLooking);
                     }
                 }
                 ElectionOutput::NewerConfig { config, .. } => {
@@ -799,6 +733,7 @@ impl Peer {
 mod tests {
     use super::*;
     use crate::interface::input::SyncOrigin;
+    use crate::interface::output::RoleChange;
 
     /// Several sessions expire at one time, and the epoch's counter is at its end with the first of
     /// them.

@@ -614,7 +614,13 @@ impl Core {
                 (true, was_resubmitted)
             }
             Some(ElectionCause::Silence) => (!was_resubmitted, true),
-            _ => (!was_resubmitted && entry.bytes() <= MAX_RESUBMITTED_BYTES, true),
+            Some(
+                ElectionCause::Start
+                | ElectionCause::LinkLost
+                | ElectionCause::LeadershipTransfer
+                | ElectionCause::Other,
+            )
+            | None => (!was_resubmitted && entry.bytes() <= MAX_RESUBMITTED_BYTES, true),
         };
         debug_assert!(
             is_suspect || !was_resubmitted,

@@ -598,7 +598,7 @@ impl Core {
 
     fn change_role(&mut self, now: Now, tree: &Tree, change: RoleChange) {
         match change {
-            RoleChange::Look { reason } => self.end_role(now, tree, reason),
+            RoleChange::Look { reason } => self.end_role(now, tree, &reason.to_string()),
             RoleChange::Lead { .. } => {
                 self.role = Role::Elected(Vec::new());
                 self.outputs.push_back(Output::CatchUp);

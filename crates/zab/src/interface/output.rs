@@ -7,6 +7,7 @@
 use crate::config::Config;
 use crate::config::quorum::Sid;
 use crate::interface::input::{LearnerPort, LinkId};
+use crate::interface::role_end::RoleEnd;
 use crate::interface::sync_job::SyncJob;
 use crate::wire::packet::{AuthIds, Packet};
 use bytes::Bytes;
@@ -143,8 +144,8 @@ pub enum RoleChange {
     /// The role has ended, and an election follows. Requests wait for [`RoleChange::Lead`] or
     /// [`RoleChange::Serve`].
     Look {
-        /// The reason, for the log.
-        reason: &'static str,
+        /// Why it has ended.
+        reason: RoleEnd,
     },
     /// The server is the established leader. [`Output::Commit`] has come for everything that was
     /// committed before.

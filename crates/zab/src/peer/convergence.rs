@@ -3,9 +3,9 @@
 
 use super::{Peer, State};
 use crate::config::quorum::Sid;
-use crate::interface::role_end::{LEADER_TIMED_OUT, Reason};
+use crate::interface::role_end::RoleEnd;
 use crate::interface::waiting::JoinStep;
-use crate::timers::{MIN_ATTEMPT_MS, REJECTED_PAUSE_MS};
+use crate::timers::MIN_ATTEMPT_MS;
 use crate::wire::notification::Notification;
 use oxkeeper_proto::mutant;
 
@@ -17,22 +17,21 @@ impl Peer {
         from: Sid,
         was_supporter: bool,
         vote: &Notification,
-    ) -> Option<Reason> {
+    ) -> Option<RoleEnd> {
         let election = self.election.as_ref().filter(|_| !self.is_serving())?;
         let handshake_ms = self.shared.handshake_ms(now_ms);
 
         match &self.state {
             State::Following(_) if !election.is_withdrawal(vote) => None,
             State::Following(following) if from == following.leader() => {
-                (!mutant!(ResignedLeaderAwaited)).then_some("the elected leader has stepped down")
+                (!mutant!(ResignedLeaderAwaited)).then_some(RoleEnd::LeaderSteppedDown)
             }
             // The voters' connect timeouts differ. Unless they give up together, they avoid the
             // winner at different times, and it wins again.
             State::Following(following) => {
                 let is_stuck = matches!(following.join_step(), Some(JoinStep::Connecting(_)))
                     && now_ms >= following.began_ms() + MIN_ATTEMPT_MS + handshake_ms;
-                (was_supporter && is_stuck)
-                    .then_some("the leader cannot be reached, and another voter has left it")
+                (was_supporter && is_stuck).then_some(RoleEnd::LeaderAbandoned)
             }
             State::Leading(leading) => {
                 let can_vote = self.shared.quorum.is_voter(from) && vote.zxid != -1;
@@ -51,22 +50,20 @@ impl Peer {
                 });
 
                 (can_vote && needs_votes && !can_win && !mutant!(AbandonedLeaderWaits))
-                    .then_some("the remaining followers do not form a quorum")
+                    .then_some(RoleEnd::VotersLeft)
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => None,
         }
     }
 
     /// Tells the election if the role is about to end because of the leader's quorum port.
-    pub(super) fn record_unreachable_leader(&mut self, now_ms: u64, reason: Reason) {
+    pub(super) fn record_unreachable_leader(&mut self, now_ms: u64, reason: RoleEnd) {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.is_quorum_overdue(now_ms, MIN_ATTEMPT_MS),
-            // A proxy without a backend accepts connections and closes them at once. The pause
-            // bounds the rate of elections, and lets the leader see that nobody has connected.
+            // A proxy without a backend accepts connections and closes them at once.
             State::Following(following)
                 if !following.is_observer() && following.is_rejected_by_leader(&self.shared) =>
             {
-                self.shared.pause_ms = REJECTED_PAUSE_MS;
                 true
             }
             // A leader announces its epoch once a quorum has connected. So either this server
@@ -79,7 +76,8 @@ impl Peer {
             }
             // The link has stalled while heartbeats arrived over the election port.
             State::Following(following) => {
-                (reason == LEADER_TIMED_OUT || following.is_link_stalled(now_ms, &self.shared))
+                (reason == RoleEnd::LeaderTimedOut
+                    || following.is_link_stalled(now_ms, &self.shared))
                     && following.is_leased()
                     && !self.has_heartbeat_timed_out(now_ms)
             }

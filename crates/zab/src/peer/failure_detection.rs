@@ -12,7 +12,7 @@
 use super::{Peer, State};
 use crate::config::quorum::Sid;
 use crate::failover::pauses::Suspect;
-use crate::interface::role_end::{FOLLOWERS_LEFT, LEADER_SILENT};
+use crate::interface::role_end::RoleEnd;
 use crate::timers::{HEARTBEAT_MS, MAX_RECONNECT_MS, SUSPICION_TTL_MS};
 use crate::wire::notification::{Notification, Suspicion};
 use log::info;
@@ -112,7 +112,7 @@ impl Peer {
         let agrees = |sid| sid != leader && (sid == me || self.suspicions.has_agreed(now_ms, sid));
         if leader == me {
             if !self.shared.is_quorum(|sid| !agrees(sid)) || mutant!(ResignsOnSilence) {
-                return self.end_role(now_ms, FOLLOWERS_LEFT);
+                return self.end_role(now_ms, RoleEnd::FollowersLeft);
             }
         } else if (self.shared.is_quorum(|sid| agrees(sid) && self.is_responsive(now_ms, sid))
             || mutant!(LeftAlone))
@@ -122,7 +122,7 @@ impl Peer {
             self.send_suspicions(leader, Suspicion { epoch, wants_reply: false });
             let heard_ms = now_ms - self.leader_silence_ms(now_ms).unwrap_or(0);
             self.pauses.suspect(Suspect { leader, heard_ms, is_offline: self.is_leader_offline() });
-            self.end_role(now_ms, LEADER_SILENT);
+            self.end_role(now_ms, RoleEnd::LeaderSilent);
             return self.election.iter_mut().for_each(|election| election.set_silent(leader));
         }
         if self.suspicions.asked_ms.is_none() {

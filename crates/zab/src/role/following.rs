@@ -17,7 +17,7 @@ use crate::config::Config;
 use crate::config::quorum::Sid;
 use crate::interface::input::{Input, LearnerPort, LinkId};
 use crate::interface::output::{Output, PeerStep};
-use crate::interface::role_end::{LEADER_TIMED_OUT, Reason};
+use crate::interface::role_end::{ProtocolError, RoleEnd};
 use crate::role::observer_master::ObserverMaster;
 use crate::role::probe::{Probe, Prober};
 use crate::role::shared::Shared;
@@ -273,7 +273,12 @@ impl Following {
 
     /// # Errors
     /// Why the role ends.
-    pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
+    pub fn handle(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        input: Input,
+    ) -> Result<(), RoleEnd> {
         match input {
             _ if self.prober.owns(&input) => {
                 if let Some(reached) = self.prober.take(shared, &input) {
@@ -353,7 +358,7 @@ impl Following {
         }
     }
 
-    fn packet(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), Reason> {
+    fn packet(&mut self, now_ms: u64, shared: &mut Shared, packet: Packet) -> Result<(), RoleEnd> {
         self.extend_deadline(now_ms, shared);
         match self.stage {
             Stage::Registering => self.handle_leader_info(shared, &packet),
@@ -373,7 +378,7 @@ impl Following {
             Stage::Connecting { .. }
             | Stage::Accepting { .. }
             | Stage::AwaitingVoters { .. }
-            | Stage::Receiving { .. } => Err("unexpected packet from the leader"),
+            | Stage::Receiving { .. } => Err(ProtocolError::UnexpectedPacket.into()),
         }
     }
 
@@ -401,19 +406,19 @@ impl Following {
         }
     }
 
-    fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         if now_ms >= self.deadline_ms {
             return Err(match self.stage {
                 Stage::Connecting { .. } => {
                     self.mark_unreachable(shared);
-                    "timed out connecting to the leader"
+                    RoleEnd::ConnectTimedOut
                 }
-                Stage::Serving => LEADER_TIMED_OUT,
-                _ => "timed out synchronising with the leader",
+                Stage::Serving => RoleEnd::LeaderTimedOut,
+                _ => RoleEnd::SyncTimedOut,
             });
         }
         if self.is_lease_overdue(now_ms, shared) {
-            return Err("no lease within syncLimit; the observer master may follow another leader");
+            return Err(RoleEnd::LeaseOverdue);
         }
 
         if let Stage::Connecting { attempts, retry_ms } = self.stage

@@ -16,7 +16,7 @@ mod syncs;
 use crate::config::quorum::{Quorum, Sid};
 use crate::interface::input::{Input, LearnerPort, LinkId};
 use crate::interface::output::{ClientEvent, Output, PeerStep};
-use crate::interface::role_end::{Reason, TOO_FEW_FOLLOWERS};
+use crate::interface::role_end::{NextLeader, RoleEnd};
 use crate::interface::views::{LeaderView, LearnerView};
 use crate::role::learner::{Learner, Learners, Stage};
 use crate::role::shared::Shared;
@@ -49,6 +49,8 @@ pub(crate) struct Leading {
     phase: Phase,
     is_standalone: bool,
     epoch: i64,
+    /// An epoch that a voter has accepted, and that the new one must exceed.
+    epoch_floor: i64,
     /// The last transaction of the history with which the epoch begins.
     initial: Zxid,
     last_proposed: Zxid,
@@ -67,6 +69,8 @@ pub(crate) struct Leading {
     reconfiguration: Option<Reconfiguration>,
     /// The active configuration names another leader, so this one commits nothing more.
     is_deposed: bool,
+    /// Once named, the next leader stands however this role ends.
+    next_leader: NextLeader,
     /// The oracle has let this leader continue without the other of two voters.
     is_granted: bool,
     /// When the server was elected, milliseconds.
@@ -83,7 +87,12 @@ pub(crate) struct Leading {
 impl Leading {
     /// Begins the role of a server that was elected. It ends unless a quorum has connected within
     /// `epoch_timeout_ms`.
-    pub fn begin(now_ms: u64, shared: &mut Shared, epoch_timeout_ms: u64) -> Self {
+    pub fn begin(
+        now_ms: u64,
+        shared: &mut Shared,
+        epoch_timeout_ms: u64,
+        epoch_floor: i64,
+    ) -> Self {
         shared.keeper_features = shared.options.keeper_features;
         shared
             .outputs
@@ -93,6 +102,7 @@ impl Leading {
             phase: Phase::Discovery,
             is_standalone: false,
             epoch: 0,
+            epoch_floor,
             deadline_ms: now_ms + epoch_timeout_ms,
             ping_ms: now_ms + ping_interval_ms(shared.options.tick_ms),
             elected_ms: now_ms,
@@ -112,6 +122,7 @@ impl Leading {
             phase: Phase::Established,
             is_standalone: true,
             epoch: epoch_of(last),
+            epoch_floor: 0,
             initial: last,
             last_proposed: last,
             learners: Learners::default(),
@@ -124,6 +135,7 @@ impl Leading {
             syncs: PendingSyncs::default(),
             reconfiguration: None,
             is_deposed: false,
+            next_leader: NextLeader::default(),
             is_granted: false,
             elected_ms: 0,
             established_ms: 0,
@@ -158,6 +170,10 @@ impl Leading {
     #[inline]
     pub fn can_commit_directly(&self) -> bool {
         self.is_running_standalone() && self.syncs.len() == 0
+    }
+
+    pub fn next_leader(&self) -> NextLeader {
+        self.next_leader
     }
 
     pub fn confirmed_ms(&self) -> u64 {
@@ -226,14 +242,19 @@ impl Leading {
 
     /// # Errors
     /// Why the role ends.
-    pub fn handle(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
+    pub fn handle(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        input: Input,
+    ) -> Result<(), RoleEnd> {
         let has_link_ended = matches!(input, Input::LinkDown { .. });
         self.take(now_ms, shared, input)?;
         self.continue_transfer(now_ms, shared)?;
         if has_link_ended { self.check_links(shared) } else { Ok(()) }
     }
 
-    fn take(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), Reason> {
+    fn take(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), RoleEnd> {
         match input {
             Input::Propose { zxid, payload } => return self.propose(now_ms, shared, zxid, payload),
             Input::LogSynced { through } => {
@@ -244,7 +265,7 @@ impl Leading {
                 if shared.history.withdraw(from, &mut shared.outputs) {
                     self.last_proposed = shared.history.last_logged();
                     if !self.is_standalone {
-                        return Err("no disk space for the transaction log");
+                        return Err(RoleEnd::LogFull);
                     }
                     self.forget_withdrawn(shared);
                 }
@@ -333,7 +354,7 @@ impl Leading {
         shared: &mut Shared,
         index: usize,
         packet: Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         self.learners[index].record_activity(now_ms);
 
         match (self.learners[index].stage, packet.kind) {
@@ -401,7 +422,7 @@ impl Leading {
         Ok(())
     }
 
-    fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    fn tick(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         if self.is_standalone {
             return Ok(());
         }
@@ -409,9 +430,9 @@ impl Leading {
         self.ask_oracle(now_ms, shared)?;
         if !self.is_established() && now_ms >= self.deadline_ms {
             return Err(match self.phase {
-                Phase::Discovery => "timed out waiting for a quorum to connect",
-                Phase::Promises => "timed out waiting for a quorum to accept the epoch",
-                _ => "timed out waiting for a quorum to synchronise",
+                Phase::Discovery => RoleEnd::QuorumConnectTimedOut,
+                Phase::Promises => RoleEnd::QuorumEpochTimedOut,
+                _ => RoleEnd::QuorumSyncTimedOut,
             });
         }
 
@@ -422,7 +443,7 @@ impl Leading {
             return Ok(());
         }
         if self.is_deposed {
-            return Err("a reconfiguration changed the leader");
+            return Err(RoleEnd::Deposed);
         }
 
         self.ping_ms = now_ms + ping_interval_ms(shared.options.tick_ms);
@@ -435,7 +456,7 @@ impl Leading {
             && self.ping_rounds.is_multiple_of(2)
             && !self.is_quorum(shared, Learner::gets_broadcasts)
         {
-            return Err(TOO_FEW_FOLLOWERS);
+            return Err(RoleEnd::TooFewFollowers);
         }
 
         self.track_unleased_reports(now_ms, shared);

@@ -40,12 +40,6 @@ pub(crate) struct Shared {
     pub oracle: Option<bool>,
     /// The configuration has changed, and the election does not know it yet.
     pub config_has_changed: bool,
-    /// The next leader, which the last one has named with the configuration that ended its own
-    /// role.
-    pub designated: Option<Sid>,
-    /// The server that leads next without an election, since the last leader has transferred
-    /// leadership to it.
-    pub successor: Option<Sid>,
     /// See [`crate::Input::Stopping`].
     pub is_stopping: bool,
     pub pause_tracker: PauseTracker,
@@ -74,20 +68,12 @@ pub(crate) struct Shared {
     pub bootstrap: Option<Bootstrap>,
     /// What the election has heard of other voters, for a new server.
     pub voter_summary: VoterSummary,
-    /// The role ends because the leader lacks what is committed here: the election must not choose
-    /// it again.
-    pub refuses_leader: bool,
-    /// The pause before the next election, if the leader cannot be followed now.
-    pub pause_ms: u64,
     /// The tree differs from the leader's, so the next leader is asked for a snapshot.
     pub has_diverged: bool,
     /// See [`crate::Peer::prefer_diff`].
     pub wants_diff: bool,
     /// The epoch whose leader was left in order to get a snapshot.
     pub snapshot_request_epoch: Option<i64>,
-    /// A member has promised this epoch, which the quorum did not know. A new leader takes a later
-    /// one.
-    pub epoch_floor: i64,
     /// When a leader was last confirmed here, before the last role ended, milliseconds. See
     /// [`crate::Peer::confirmed_ms`].
     pub confirmed_ms: u64,
@@ -126,8 +112,6 @@ impl Shared {
             proposed: None,
             oracle: None,
             config_has_changed: false,
-            designated: None,
-            successor: None,
             is_stopping: false,
             pause_tracker: PauseTracker::default(),
             leases: Leases::new(options.me),
@@ -145,12 +129,9 @@ impl Shared {
             is_allowed_by_operator: durable.is_allowed_by_operator,
             bootstrap: None,
             voter_summary: VoterSummary::default(),
-            refuses_leader: false,
-            pause_ms: 0,
             has_diverged: durable.has_diverged,
             wants_diff: false,
             snapshot_request_epoch: None,
-            epoch_floor: 0,
             confirmed_ms: 0,
             obstacle: None,
             rejected_connections: None,

@@ -5,7 +5,7 @@ use super::{Following, Stage};
 use crate::config::Config;
 use crate::config::quorum::Sid;
 use crate::interface::output::{ClientEvent, Output};
-use crate::interface::role_end::{LEADERSHIP_TRANSFERRED, Reason};
+use crate::interface::role_end::{ProtocolError, RoleEnd};
 use crate::role::shared::Shared;
 use crate::wire::packet::{
     self, LeaderFlags, MAX_CUMULATIVE_TXNS, Packet, PacketKind, epoch_of, epoch_zxid,
@@ -25,7 +25,7 @@ impl Following {
         now_ms: u64,
         shared: &mut Shared,
         packet: Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         match packet.kind {
             PacketKind::PROPOSAL => {
                 shared.counts.proposals_received += 1;
@@ -49,7 +49,7 @@ impl Following {
             PacketKind::MOVED => {
                 let id = packet.data.as_deref().and_then(<[u8]>::first_chunk);
                 let session =
-                    SessionId(i64::from_be_bytes(*id.ok_or("MOVED packet without a session id")?));
+                    SessionId(i64::from_be_bytes(*id.ok_or(ProtocolError::MalformedMoved)?));
                 shared.outputs.push_back(Output::Client(ClientEvent::ResumedElsewhere { session }));
             }
             PacketKind::REVALIDATE => match packet::decode_revalidated(packet.data.as_ref()) {
@@ -61,7 +61,7 @@ impl Following {
                         .outputs
                         .push_back(Output::Client(ClientEvent::Revalidated { session, is_valid })),
                 },
-                None => return Err("malformed REVALIDATE"),
+                None => return Err(ProtocolError::MalformedRevalidate.into()),
             },
             PacketKind::SYNC => match &mut self.observer_master {
                 Some(observer_master) => observer_master.forward_sync_reply(shared),
@@ -79,11 +79,10 @@ impl Following {
         now_ms: u64,
         shared: &mut Shared,
         packet: &Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let leader_flags = LeaderFlags::decode(packet.data.as_deref());
         if let Some(successor) = leader_flags.and_then(|leader_flags| leader_flags.successor) {
-            shared.successor = Some(successor);
-            return Err(LEADERSHIP_TRANSFERRED);
+            return Err(RoleEnd::SuccessorNamed { successor });
         }
 
         if let Some(flags) = leader_flags {
@@ -104,9 +103,9 @@ impl Following {
         &mut self,
         shared: &mut Shared,
         packet: Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let zxid = packet.zxid;
-        let Some(payload) = packet.data else { return Err("a proposal without a transaction") };
+        let Some(payload) = packet.data else { return Err(ProtocolError::EmptyProposal.into()) };
 
         self.compare_tail(shared, zxid, &payload);
         let last = shared.history.last_logged();
@@ -119,7 +118,7 @@ impl Following {
                 "Out-of-order proposal from leader {}: got {zxid} after {last}",
                 self.upstream.sid.0
             );
-            return Err("a gap in the leader's proposals");
+            return Err(ProtocolError::ProposalGap.into());
         }
 
         if let Some(config) = shared.decode_reconfig(&payload) {
@@ -139,9 +138,9 @@ impl Following {
         &mut self,
         shared: &mut Shared,
         packet: Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let Some(mut data) = packet.data.filter(|data| data.len() >= 8) else {
-            return Err("reconfig commit without a leader id");
+            return Err(ProtocolError::ReconfigWithoutLeader.into());
         };
         let designated = Sid(data.get_i64());
 
@@ -172,7 +171,7 @@ impl Following {
         shared: &mut Shared,
         config: Config,
         designated: Option<Sid>,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let address = |config: &Config| {
             let member = config.members.get(&self.leader).filter(|_| config.is_voter(self.leader));
             member.and_then(|member| member.addresses.first()).map(|address| address.quorum())
@@ -185,11 +184,8 @@ impl Following {
             None => before.is_none() || before != address(&shared.config),
         };
 
-        if has_changed && has_other_leader {
-            shared.designated = designated;
-        }
         if has_changed && (has_other_leader || shared.is_observer() != self.is_observer) {
-            Err("a reconfiguration changed the leader or this server's role")
+            Err(RoleEnd::Reconfigured { designated: designated.filter(|_| has_other_leader) })
         } else {
             Ok(())
         }
@@ -197,7 +193,11 @@ impl Following {
 
     /// Handles a COMMIT, and returns for how many transactions it stands. That of an Oxkeeper
     /// leader also commits all earlier proposals.
-    pub(super) fn handle_commit(&mut self, shared: &mut Shared, zxid: Zxid) -> Result<u64, Reason> {
+    pub(super) fn handle_commit(
+        &mut self,
+        shared: &mut Shared,
+        zxid: Zxid,
+    ) -> Result<u64, RoleEnd> {
         let mut count = 1;
         if self.is_upstream_oxkeeper && shared.history.is_outstanding(zxid) {
             while let Some(earlier) = shared.history.next_outstanding(self.committed)
@@ -212,7 +212,7 @@ impl Following {
         Ok(count)
     }
 
-    pub(super) fn commit(&mut self, shared: &mut Shared, zxid: Zxid) -> Result<(), Reason> {
+    pub(super) fn commit(&mut self, shared: &mut Shared, zxid: Zxid) -> Result<(), RoleEnd> {
         self.commit_as(shared, zxid, None)
     }
 
@@ -222,7 +222,7 @@ impl Following {
         shared: &mut Shared,
         zxid: Zxid,
         designated: Option<Sid>,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         if zxid <= self.committed {
             return Ok(());
         }
@@ -234,7 +234,7 @@ impl Following {
                 |next| format!("{next} is the next proposal"),
             );
             warn!("The leader {} committed {zxid}, but {next}", self.upstream.sid.0);
-            return Err("a commit that does not match the proposals");
+            return Err(ProtocolError::UnmatchedCommit.into());
         }
 
         self.committed = zxid;
@@ -285,7 +285,7 @@ impl Following {
         shared: &mut Shared,
         zxid: Zxid,
         by: u64,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let before = self
             .last_mismatch
             .filter(|(last_mismatch, same, _)| last_mismatch.next() == zxid && *same == by);
@@ -300,6 +300,6 @@ impl Following {
         warn!("Digest mismatch with leader {}; requesting a snapshot", self.upstream.sid.0);
         shared.snapshot_request_epoch = Some(self.epoch);
         shared.has_diverged = true;
-        Err("the tree differs from the leader's: a snapshot is needed")
+        Err(RoleEnd::TreeDiverged)
     }
 }

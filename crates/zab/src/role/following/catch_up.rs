@@ -8,7 +8,7 @@ use crate::history::Lookup;
 use crate::history::check::compare_epochs;
 use crate::interface::input::LearnerPort;
 use crate::interface::output::{Output, PeerStep, RoleChange};
-use crate::interface::role_end::Reason;
+use crate::interface::role_end::{ProtocolError, RoleEnd};
 use crate::role::observer_master::ObserverMaster;
 use crate::role::shared::Shared;
 use crate::wire::packet::{self, HistoryMatch, LeaderFlags, Packet, PacketKind, epoch_zxid};
@@ -22,7 +22,7 @@ impl Following {
         now_ms: u64,
         shared: &mut Shared,
         packet: &Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let last = self.common.unwrap_or(shared.history.last_logged());
         self.is_continued = packet.kind != PacketKind::SNAP && self.reported == last;
 
@@ -61,14 +61,14 @@ impl Following {
             PacketKind::TRUNC => self.handle_trunc(now_ms, shared, packet)?,
             PacketKind::SNAP => {
                 if packet.zxid.0 < 0 {
-                    return Err("a snapshot without a zxid");
+                    return Err(ProtocolError::SnapWithoutZxid.into());
                 }
                 self.common = None;
                 let milestones = packet::decode_milestones(packet.data.as_deref());
                 self.epoch_starts = EpochStarts::new(milestones);
                 self.stage = Stage::Receiving { zxid: packet.zxid };
             }
-            _ => return Err("expected DIFF, TRUNC or SNAP from the leader"),
+            _ => return Err(ProtocolError::ExpectedSync.into()),
         }
         Ok(())
     }
@@ -80,9 +80,9 @@ impl Following {
         now_ms: u64,
         shared: &mut Shared,
         packet: &Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         if packet.zxid > self.reported || packet.zxid.0 < 0 {
-            return Err("the leader sent TRUNC with a zxid that this server does not have");
+            return Err(ProtocolError::UnknownTruncZxid.into());
         }
 
         // A snapshot from an idle leader has the zxid of its epoch, with counter 0. A leader on
@@ -197,9 +197,9 @@ impl Following {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let Stage::Receiving { zxid } = self.stage else {
-            return Err("received a snapshot without a SNAP packet");
+            return Err(ProtocolError::UnannouncedSnapshot.into());
         };
 
         shared.install(zxid, std::mem::take(&mut self.epoch_starts));
@@ -221,7 +221,7 @@ impl Following {
         now_ms: u64,
         shared: &mut Shared,
         packet: Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         match packet.kind {
             PacketKind::PROPOSAL => self.handle_proposal(shared, packet),
             PacketKind::COMMIT => self.handle_commit(shared, packet.zxid).map(drop),
@@ -252,18 +252,16 @@ impl Following {
                 self.handle_up_to_date(now_ms, shared, flags);
                 Ok(())
             }
-            PacketKind::UPTODATE | PacketKind::NEWLEADER => {
-                Err("the leader's packets are out of order")
-            }
+            PacketKind::UPTODATE | PacketKind::NEWLEADER => Err(ProtocolError::OutOfOrder.into()),
             // Like Java, a learner answers no PING before UPTODATE.
             _ => Ok(()),
         }
     }
 
     /// Handles NEWLEADER: the history is complete, and becomes that of the epoch.
-    fn handle_new_leader(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), Reason> {
+    fn handle_new_leader(&mut self, shared: &mut Shared, packet: &Packet) -> Result<(), RoleEnd> {
         if packet.zxid != epoch_zxid(self.epoch) {
-            return Err("NEWLEADER has the wrong epoch");
+            return Err(ProtocolError::WrongEpoch.into());
         }
 
         // This is the last moment to refuse. A snapshot is only staged so far, and the old files

@@ -4,7 +4,7 @@
 use super::{Following, Stage};
 use crate::interface::input::LinkId;
 use crate::interface::output::{Output, PeerStep};
-use crate::interface::role_end::{LINK_BROKEN, Reason};
+use crate::interface::role_end::{ProtocolError, RoleEnd};
 use crate::interface::waiting::{JoinStep, Obstacle};
 use crate::role::shared::Shared;
 use crate::timers::FIRST_CONNECT_RETRY_MS;
@@ -75,7 +75,7 @@ impl Following {
         }));
     }
 
-    pub(super) fn link_down(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    pub(super) fn link_down(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         self.link = None;
         match self.stage {
             Stage::Connecting { attempts, .. } if attempts < CONNECT_ATTEMPTS => {
@@ -86,7 +86,7 @@ impl Following {
             }
             Stage::Connecting { .. } => {
                 self.mark_unreachable(shared);
-                Err("the leader cannot be reached")
+                Err(RoleEnd::ConnectFailed)
             }
             Stage::Registering => {
                 let sid = self.upstream.sid;
@@ -96,9 +96,9 @@ impl Following {
                 if links == REJECTION_THRESHOLD {
                     shared.report_obstacle(Obstacle::RejectedByLeader(sid));
                 }
-                Err(LINK_BROKEN)
+                Err(RoleEnd::LinkBroken)
             }
-            _ => Err(LINK_BROKEN),
+            _ => Err(RoleEnd::LinkBroken),
         }
     }
 
@@ -130,9 +130,9 @@ impl Following {
         &mut self,
         shared: &mut Shared,
         packet: &Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         if packet.kind != PacketKind::LEADERINFO {
-            return Err("expected LEADERINFO from the leader");
+            return Err(ProtocolError::ExpectedLeaderInfo.into());
         }
 
         // These obstacles show again at once if they are still there.
@@ -160,10 +160,7 @@ impl Following {
                 offered: self.epoch,
                 promised: shared.accepted,
             });
-            // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
-            // back.
-            shared.pause_ms = shared.options.tick_ms;
-            return Err("the leader's epoch is lower than the accepted epoch");
+            return Err(RoleEnd::LeaderEpochTooLow);
         }
 
         // `epoch-promised-once`: two candidates can choose the same epoch. If this server has
@@ -185,7 +182,7 @@ impl Following {
         &self,
         shared: &mut Shared,
         answer: HistoryMatch,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         if answer != HistoryMatch::Lacks || mutant!(CommittedGivenUp) {
             return Ok(());
         }
@@ -199,8 +196,7 @@ impl Following {
             last_committed: at,
             epoch: shared.current,
         });
-        shared.refuses_leader = true;
-        Err("the leader lacks transactions that this server has committed")
+        Err(RoleEnd::LeaderLacksCommits)
     }
 
     /// Answers LEADERINFO, now that the promise is durable.
@@ -232,11 +228,11 @@ impl Following {
     ///
     /// # Errors
     /// A voter has a later history than this leader, and can lead in its place.
-    pub fn recheck_promise(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    pub fn recheck_promise(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         let Stage::AwaitingVoters { until_ms, had_newer_voter } = self.stage else { return Ok(()) };
         let counts = shared.counts_towards_quorum(self.was_upstream_member);
         if shared.voter_summary.has_newer_voter && !had_newer_voter {
-            return Err("a voter has newer data than the leader");
+            return Err(RoleEnd::LeaderBehindVoter);
         }
 
         if counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {

@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::config::quorum::{Quorum, Sid};
 use crate::interface::input::LinkId;
 use crate::interface::output::{ClientEvent, Output, PeerStep};
-use crate::interface::role_end::{LEADERSHIP_TRANSFERRED, Reason};
+use crate::interface::role_end::RoleEnd;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
 use crate::wire::packet::{MAX_CUMULATIVE_TXNS, Packet, PacketKind, RequestData, epoch_of};
@@ -28,20 +28,20 @@ impl Leading {
         shared: &mut Shared,
         zxid: Zxid,
         payload: Bytes,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         assert!(self.is_established(), "proposals need an established leader");
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
 
         // `handed-over-complete`: the successor would lack this proposal, and refuse this server as
         // a follower. The request goes to the successor instead.
         if self.has_named_successor() && !mutant!(ProposedDuringTransfer) {
-            return Err(LEADERSHIP_TRANSFERRED);
+            return Err(RoleEnd::LeadershipTransferred);
         }
 
         // A counter that overflows would make a zxid of the next epoch, which nobody has promised.
         let ends_epoch = !self.is_standalone && zxid.counter() >= shared.options.last_counter;
         if ends_epoch && !mutant!(CounterRunsOver) {
-            return Err("the zxid's lower 32 bits have rolled over: a new epoch is needed");
+            return Err(RoleEnd::CounterExhausted);
         }
         debug_assert!(
             self.is_standalone || shared.accepted == self.epoch,
@@ -218,7 +218,7 @@ impl Leading {
         }
 
         self.is_deposed = !self.activate(shared, next.config, next.zxid);
-        shared.designated = self.is_deposed.then_some(designated);
+        self.next_leader.designated = self.is_deposed.then_some(designated);
         self.answer_confirmed_syncs(shared, next.zxid);
         self.commit(shared);
     }

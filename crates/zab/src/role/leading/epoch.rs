@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::history::check::compare_histories;
 use crate::history::{History, Lookup};
 use crate::interface::output::{Output, PeerStep, RoleChange};
-use crate::interface::role_end::Reason;
+use crate::interface::role_end::RoleEnd;
 use crate::interface::waiting::{JoinStep, Obstacle};
 use crate::role::learner::{CatchUpTarget, Learner, Stage};
 use crate::role::shared::Shared;
@@ -32,7 +32,7 @@ impl Leading {
         shared: &mut Shared,
         index: usize,
         packet: &Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         if !self.learners.register(now_ms, shared, index, packet) {
             return Ok(());
         }
@@ -55,8 +55,7 @@ impl Leading {
                 // The learner has accepted a higher epoch that was never established, so it cannot
                 // follow this leader. ZooKeeper locks it out until the next leader; an election is
                 // cheaper than losing a voter.
-                shared.epoch_floor = shared.epoch_floor.max(self.learners[index].accepted);
-                Err("a follower has accepted a higher epoch")
+                Err(RoleEnd::FollowerEpochHigher { accepted: self.learners[index].accepted })
             }
             _ => {
                 self.send_leader_info(now_ms, shared, index);
@@ -90,7 +89,7 @@ impl Leading {
     }
 
     /// Chooses the epoch above all that a quorum has promised, once a quorum has connected.
-    pub fn choose_epoch(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    pub fn choose_epoch(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
         }
@@ -103,9 +102,9 @@ impl Leading {
             .max()
             .unwrap_or(0)
             .max(shared.accepted)
-            .max(shared.epoch_floor);
+            .max(self.epoch_floor);
         if promised >= MAX_EPOCH {
-            return Err("the epoch has reached its maximum");
+            return Err(RoleEnd::EpochsExhausted);
         }
         self.epoch = promised + 1;
 
@@ -159,7 +158,7 @@ impl Leading {
         shared: &mut Shared,
         index: usize,
         packet: &Packet,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let Some(current) = packet.data.as_deref().and_then(<[u8]>::first_chunk) else {
             self.learners.close(shared, index, "malformed ACKEPOCH");
             return Ok(());
@@ -186,7 +185,7 @@ impl Leading {
                 if shared.standing == Standing::New
                     && shared.quorum.weight(self.learners[index].sid) != 0
                 {
-                    return Err("a voter has newer data than this new server");
+                    return Err(RoleEnd::NewServerBehindVoter);
                 }
                 self.learners.close(
                     shared,
@@ -364,7 +363,7 @@ impl Leading {
 
     /// Lets one of two voters lead alone if the oracle says so and nobody follows. Asks only when
     /// PINGs are due, so that the other voter has had the time to connect.
-    pub(super) fn ask_oracle(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), Reason> {
+    pub(super) fn ask_oracle(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         let is_followed = self
             .learners
             .iter()

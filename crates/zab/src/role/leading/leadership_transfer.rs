@@ -10,7 +10,7 @@ use super::Leading;
 use super::reachability::ReachabilityCheck;
 use crate::config::quorum::Sid;
 use crate::interface::input::{AfterTransfer, Input};
-use crate::interface::role_end::{LEADERSHIP_TRANSFERRED, Reason};
+use crate::interface::role_end::RoleEnd;
 use crate::role::learner::{Learner, Stage};
 use crate::role::probe::Probe;
 use crate::role::shared::Shared;
@@ -144,7 +144,7 @@ impl Leading {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         let Some(mut transfer) = self.transfer.take() else { return Ok(()) };
         if self.advance(now_ms, shared, &mut transfer) {
             self.transfer = Some(transfer);
@@ -154,7 +154,7 @@ impl Leading {
         transfer.reachability.prober.close(shared);
         if transfer.step == Step::Announced || transfer.departure != AfterTransfer::Follow {
             // Without a successor the others hold an election, as when a ZooKeeper leader stops.
-            return Err(LEADERSHIP_TRANSFERRED);
+            return Err(RoleEnd::LeadershipTransferred);
         }
 
         warn!(
@@ -172,7 +172,12 @@ impl Leading {
     }
 
     /// Returns whether the transfer has to wait for more.
-    fn advance(&self, now_ms: u64, shared: &mut Shared, transfer: &mut LeadershipTransfer) -> bool {
+    fn advance(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        transfer: &mut LeadershipTransfer,
+    ) -> bool {
         if transfer.step == Step::Announced {
             debug_assert!(
                 shared.history.outstanding() == 0
@@ -282,7 +287,7 @@ impl Leading {
         })
     }
 
-    fn announce(&self, shared: &mut Shared, successor: Sid) {
+    fn announce(&mut self, shared: &mut Shared, successor: Sid) {
         let data = LeaderFlags { successor: Some(successor), ..LeaderFlags::default() }.encode();
         for learner in self.learners.iter().filter(|learner| is_notified(learner)) {
             shared.send(
@@ -290,7 +295,7 @@ impl Leading {
                 Packet::with_data(PacketKind::PING, self.last_proposed, data.clone()),
             );
         }
-        shared.successor = Some(successor);
+        self.next_leader.successor = Some(successor);
     }
 }
 

@@ -7,7 +7,7 @@
 //! a quorum without that follower.
 
 use super::Leading;
-use crate::interface::role_end::{Reason, TOO_FEW_FOLLOWERS};
+use crate::interface::role_end::RoleEnd;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
 use crate::timers::{HEARTBEAT_MS, ping_interval_ms, session_report_timeout_ms};
@@ -100,7 +100,7 @@ impl Leading {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         if now_ms < self.next_heartbeat_ms(shared) {
             return Ok(());
         }
@@ -140,10 +140,10 @@ impl Leading {
     /// Ends the role at once if the link that has ended was needed for the quorum. Its followers
     /// have stopped, or have elected another leader while this one was paused. With an oracle the
     /// leader may continue alone, which the next round of PINGs decides.
-    pub(super) fn check_links(&self, shared: &Shared) -> Result<(), Reason> {
+    pub(super) fn check_links(&self, shared: &Shared) -> Result<(), RoleEnd> {
         let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
         let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
-        if is_left && !mutant!(LeadsWithoutLinks) { Err(TOO_FEW_FOLLOWERS) } else { Ok(()) }
+        if is_left && !mutant!(LeadsWithoutLinks) { Err(RoleEnd::TooFewFollowers) } else { Ok(()) }
     }
 
     /// Answers a heartbeat that has come over a link.

@@ -8,7 +8,7 @@
 use super::{Leading, Phase};
 use crate::config::quorum::Sid;
 use crate::interface::input::LinkId;
-use crate::interface::role_end::Reason;
+use crate::interface::role_end::RoleEnd;
 use crate::role::learner::stall::StallCounter;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
@@ -49,7 +49,7 @@ impl Leading {
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
-    ) -> Result<(), Reason> {
+    ) -> Result<(), RoleEnd> {
         if !self.is_established() || self.is_departing() {
             return Ok(());
         }
@@ -79,7 +79,7 @@ impl Leading {
     ///
     /// If only small packets arrive, each follower times out while another one is reconnecting. The
     /// leader would keep a quorum of connections forever.
-    fn check_stuck_followers(&mut self, now_ms: u64, shared: &Shared) -> Result<(), Reason> {
+    fn check_stuck_followers(&mut self, now_ms: u64, shared: &Shared) -> Result<(), RoleEnd> {
         if self.stalls.commit.rounds == 0 {
             self.stalls.first_links.clear();
             return Ok(());
@@ -116,8 +116,7 @@ impl Leading {
         };
         let may_acknowledge = |learner: &Learner| learner.gets_broadcasts() && !is_stuck(learner);
         if self.learners.iter().any(is_stuck) && !self.is_quorum(shared, may_acknowledge) {
-            return Err("the followers reconnect but acknowledge nothing; check the MTU of the \
-                 network path, and their disks");
+            return Err(RoleEnd::FollowersStuck);
         }
         Ok(())
     }
