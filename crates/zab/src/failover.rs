@@ -3,4 +3,5 @@
 //! A wrong decision here costs an election or a disconnect. Committed data is protected by the
 //! epochs, and sessions by the [lease](crate::lease).
 
+pub(crate) mod failure_detection;
 pub(crate) mod pauses;

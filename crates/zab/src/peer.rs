@@ -20,7 +20,7 @@ use crate::config::options::{DurableState, PeerOptions};
 use crate::config::quorum::Sid;
 use crate::config::{Config, Member};
 use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, RestoreGuard};
-use crate::failover::pauses::LeaderPauses;
+use crate::failover::failure_detection::FailureDetector;
 use crate::history::{History, HistoryEnd};
 use crate::interface::input::{AfterTransfer, Input, LearnerPort, LinkId};
 use crate::interface::output::{DiskStep, Output, PeerStep};
@@ -37,7 +37,6 @@ use crate::wire::packet::{
 };
 use crate::wire::vote::PeerState;
 use bytes::Bytes;
-use failure_detection::Suspicions;
 use isolation::Isolation;
 use lease_lapse::LeaseLapse;
 use log::{info, warn};
@@ -77,15 +76,13 @@ pub struct Peer {
     looking_since_ms: Option<u64>,
     /// Since when this server has had no leader, milliseconds, and why.
     leaderless: Option<(u64, ElectionCause)>,
-    /// What other members say about a leader that this server does not hear.
-    suspicions: Suspicions,
     /// This server has transferred leadership and is shutting down, so it joins no election.
     is_retired: bool,
     next_leader: NextLeader,
     /// A voter has accepted this epoch, which the quorum did not know. If this server leads again,
     /// it takes a later one.
     epoch_floor: i64,
-    pauses: LeaderPauses,
+    detector: FailureDetector,
     isolation: Isolation,
     lease_lapse: LeaseLapse,
     /// The epoch of the last role in which clients were served, and whether that role had a lease.
@@ -170,17 +167,16 @@ impl Peer {
 
     fn new(shared: Shared, election: Option<Election>, state: State) -> Self {
         Self {
+            detector: FailureDetector::new(shared.me()),
             shared,
             election,
             state,
             announced: None,
             looking_since_ms: None,
             leaderless: None,
-            suspicions: Suspicions::default(),
             is_retired: false,
             next_leader: NextLeader::default(),
             epoch_floor: 0,
-            pauses: LeaderPauses::default(),
             isolation: Isolation::default(),
             lease_lapse: LeaseLapse::default(),
             served: None,
@@ -205,7 +201,7 @@ impl Peer {
         let is_tick = matches!(input, Input::Tick);
         match input {
             Input::TruncateRefused => self.shared.outputs.push_back(Output::Disk(DiskStep::Resume)),
-            Input::Tick => self.shared.pause_tracker.tick(now_ms),
+            Input::Tick => self.detector.tick(now_ms),
             Input::Stopping(is_stopping) => self.shared.is_stopping = is_stopping,
             Input::TransferLeadership { departure, .. } => {
                 self.is_retired |= departure == AfterTransfer::Stop
@@ -311,7 +307,7 @@ impl Peer {
                 }
             }
             (Input::ElectionLink { peer, is_up }, Some(election)) => {
-                self.pauses.mark_offline(peer);
+                self.detector.record_link_change(peer);
                 election.set_disconnected(peer, !is_up)
             }
             _ => {}
@@ -325,7 +321,7 @@ impl Peer {
         if is_looking {
             self.shared.leases.lock().record_reachable(now_ms, from, true);
             self.record_joining_server(now_ms, from);
-            self.adapt_heartbeat_timeout(now_ms, from, &vote);
+            self.adapt_heartbeat_timeout(now_ms, from, vote.election_epoch);
         }
 
         let was_supporter =
@@ -420,7 +416,10 @@ impl Peer {
             State::Leading(leading) => {
                 Some(leading.next_timer_ms(&self.shared)).filter(|at| *at != u64::MAX)
             }
-            State::Following(following) => Some(following.next_timer_ms(&self.shared)),
+            State::Following(following) => {
+                let next_tick_ms = self.detector.own_pauses().next_tick_ms();
+                Some(following.next_timer_ms(&self.shared, next_tick_ms))
+            }
         }
     }
 

@@ -126,6 +126,10 @@ impl PeerOptions {
             last_seen: None,
         }
     }
+
+    pub(crate) fn sync_limit_ms(&self) -> u64 {
+        u64::from(self.sync_limit) * self.tick_ms
+    }
 }
 
 /// What the disk holds at the start.

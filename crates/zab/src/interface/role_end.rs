@@ -31,7 +31,7 @@ pub enum RoleEnd {
     #[error("lost the connection to the leader")]
     LinkBroken,
     #[error("a quorum gets no heartbeats from the leader")]
-    LeaderSilent,
+    LeaderSilent { leader: Sid },
     #[error("no packet from the leader within syncLimit")]
     LeaderTimedOut,
     #[error("no lease within syncLimit; the observer master may follow another leader")]
@@ -89,7 +89,7 @@ impl RoleEnd {
     pub(crate) fn cause(self) -> ElectionCause {
         match self {
             Self::LinkBroken => ElectionCause::LinkLost,
-            Self::LeaderSilent
+            Self::LeaderSilent { .. }
             | Self::LeaderTimedOut
             | Self::FollowersLeft
             | Self::TooFewFollowers => ElectionCause::Silence,

@@ -263,6 +263,11 @@ impl State {
         self.base_ms
     }
 
+    /// When the last renewal arrived, which is a round trip after its base.
+    pub fn renewed_ms(&self) -> u64 {
+        self.base_ms.saturating_add(self.round_trip_ms)
+    }
+
     /// Continues with the lease of the process before a reload. It has not lapsed in between.
     pub fn restore(&mut self, base_ms: u64) {
         self.base_ms = base_ms;

@@ -51,7 +51,7 @@ impl Peer {
         if is_awaiting_network {
             return 0;
         }
-        self.shared.pause_tracker.silence_ms(leader_expected_ms.max(silent_ms), now_ms)
+        self.detector.own_pauses().silence_ms(leader_expected_ms.max(silent_ms), now_ms)
     }
 
     /// Returns whether this server has lost its role in a silent outage that may still end in time
@@ -94,7 +94,7 @@ impl Peer {
 
     /// When the next tick is due while clients wait for a leader, milliseconds.
     pub fn next_isolation_check_ms(&self) -> u64 {
-        self.shared.pause_tracker.next_tick_ms()
+        self.detector.own_pauses().next_tick_ms()
     }
 
     /// Whether a lease bounds how long the clients of the last role are kept.
@@ -118,8 +118,7 @@ impl Peer {
             .lock()
             .unleased_ms()
             .filter(|_| self.shared.counts.last_cause == ElectionCause::Silence);
-        let noticed_ms = unleased_ms
-            .map_or(0, |at_ms| at_ms + self.shared.ticks_ms(self.shared.options.sync_limit));
+        let noticed_ms = unleased_ms.map_or(0, |at_ms| at_ms + self.shared.options.sync_limit_ms());
         noticed_ms.max(now_ms + lease::expiry_ms(timeout_ms) - timeout_ms)
     }
 
@@ -150,9 +149,10 @@ impl Peer {
         self.isolation.leader_expected_ms =
             self.isolation.leader_expected_ms.max(leader_expected_ms);
         let unanswered_ms =
-            self.shared.pause_tracker.silence_ms(self.isolation.leader_expected_ms, now_ms);
+            self.detector.own_pauses().silence_ms(self.isolation.leader_expected_ms, now_ms);
         if has_heartbeat_timed_out {
-            self.record_quorum_silence(now_ms, unanswered_ms);
+            let round_trip_ms = self.shared.leases.lock().round_trip_ms();
+            self.detector.record_outage(now_ms, unanswered_ms, round_trip_ms);
         }
         let expects_leader = unanswered_ms < ISOLATION_GRACE_MS;
         let is_silent = has_heartbeat_timed_out || self.is_in_silent_outage(now_ms);

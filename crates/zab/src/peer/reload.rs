@@ -81,7 +81,7 @@ impl Peer {
 
     /// `syncLimit` in milliseconds.
     pub fn sync_limit_ms(&self) -> u64 {
-        self.shared.ticks_ms(self.shared.options.sync_limit)
+        self.shared.options.sync_limit_ms()
     }
 
     /// Tells a new peer that the tree ends with `applied`, and the log continues with `tail`. These

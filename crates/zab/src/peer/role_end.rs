@@ -28,7 +28,7 @@ impl Peer {
         }
 
         self.close_connections();
-        self.suspicions = Default::default();
+        self.detector.end_role();
         self.shared.leases.lock().resign();
         if let Some(election) = &mut self.election {
             election.stop();
@@ -56,6 +56,7 @@ impl Peer {
                 }
             }
             RoleEnd::Reconfigured { designated } => self.next_leader.designated = designated,
+            RoleEnd::LeaderSilent { leader } => election.set_silent(leader),
             RoleEnd::LeaderLacksCommits => election.reject_leader(),
             RoleEnd::FollowerEpochHigher { accepted } => {
                 self.epoch_floor = self.epoch_floor.max(accepted)
@@ -78,7 +79,6 @@ impl Peer {
             | RoleEnd::LeaderSteppedDown
             | RoleEnd::LeaderBehindVoter
             | RoleEnd::SyncTimedOut
-            | RoleEnd::LeaderSilent
             | RoleEnd::LeaderTimedOut
             | RoleEnd::LeaseOverdue
             | RoleEnd::TreeDiverged

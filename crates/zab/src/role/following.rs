@@ -238,7 +238,8 @@ impl Following {
         (self.flags.supports_transfer || self.flags.has_frequent_pings) && !self.is_observer
     }
 
-    pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
+    /// `next_tick_ms`: when the silence of the leader is measured next.
+    pub fn next_timer_ms(&self, shared: &Shared, next_tick_ms: u64) -> u64 {
         let observer_master = self
             .observer_master
             .as_ref()
@@ -249,7 +250,7 @@ impl Following {
             }
             Stage::AwaitingVoters { until_ms, .. } => until_ms.min(self.deadline_ms),
             Stage::Serving if self.needs_ticks() => {
-                observer_master.min(self.deadline_ms).min(shared.pause_tracker.next_tick_ms())
+                observer_master.min(self.deadline_ms).min(next_tick_ms)
             }
             _ => observer_master.min(self.deadline_ms),
         }

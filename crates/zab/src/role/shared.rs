@@ -4,7 +4,6 @@ use crate::config::options::{DurableState, PeerOptions};
 use crate::config::quorum::{Quorum, Sid};
 use crate::config::{Config, MemberRole};
 use crate::election::VoterSummary;
-use crate::failover::pauses::PauseTracker;
 use crate::history::check::{compare_histories, identifying_epoch_start};
 use crate::history::{History, HistoryEnd};
 use crate::interface::input::LinkId;
@@ -42,7 +41,6 @@ pub(crate) struct Shared {
     pub config_has_changed: bool,
     /// See [`crate::Input::Stopping`].
     pub is_stopping: bool,
-    pub pause_tracker: PauseTracker,
     pub leases: Arc<Leases>,
     pub history: History,
     /// The promised epoch and that of the history, both durable.
@@ -113,7 +111,6 @@ impl Shared {
             oracle: None,
             config_has_changed: false,
             is_stopping: false,
-            pause_tracker: PauseTracker::default(),
             leases: Leases::new(options.me),
             options,
             config,
@@ -173,7 +170,7 @@ impl Shared {
     pub fn heartbeat_timeout_ms(&self) -> u64 {
         let configured_ms = self.options.silence_ms;
         let round_trip_ms = self.leases.lock().round_trip_ms().min(configured_ms);
-        (configured_ms + round_trip_ms).min(self.ticks_ms(self.options.sync_limit))
+        (configured_ms + round_trip_ms).min(self.options.sync_limit_ms())
     }
 
     /// Returns how long a quorum connection may make no progress before it counts as stalled.

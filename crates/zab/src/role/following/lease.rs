@@ -51,7 +51,7 @@ impl Following {
         }
 
         let granted_ms = shared.leases.lock().heard_ms(self.leader);
-        now_ms >= granted_ms + shared.ticks_ms(shared.options.sync_limit)
+        now_ms >= granted_ms + shared.options.sync_limit_ms()
     }
 
     /// Whether [`Self::renew_lease`] is needed ten times a second.

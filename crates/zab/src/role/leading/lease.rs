@@ -7,6 +7,7 @@
 //! a quorum without that follower.
 
 use super::Leading;
+use crate::failover::pauses::PauseTracker;
 use crate::interface::role_end::RoleEnd;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
@@ -117,7 +118,7 @@ impl Leading {
 
     /// Returns whether no quorum has been heard within the heartbeat timeout. A learner that is
     /// catching up may be silent for longer.
-    pub fn is_quorum_silent(&self, now_ms: u64, shared: &Shared) -> bool {
+    pub fn is_quorum_silent(&self, now_ms: u64, shared: &Shared, own_pauses: PauseTracker) -> bool {
         let since_ms = self.heartbeats.leased_since_ms.filter(|_| !self.is_departing());
         let Some(since_ms) = since_ms else { return false };
 
@@ -133,7 +134,7 @@ impl Leading {
             let heard_ms = learner.heard_ms().max(heartbeat_ms).max(since_ms);
             learner.gets_broadcasts()
                 && (learner.stage < Stage::Serving
-                    || shared.pause_tracker.silence_ms(heard_ms, now_ms) < timeout_ms)
+                    || own_pauses.silence_ms(heard_ms, now_ms) < timeout_ms)
         })
     }
 

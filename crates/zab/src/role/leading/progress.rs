@@ -104,7 +104,7 @@ impl Leading {
         // No lease is renewed while the followers synchronise, so waiting for a second full stall
         // would cost short sessions. The ACK of NEWLEADER is no progress: that packet is small.
         let is_commit_overdue =
-            self.stalls.commit.duration_ms(tick_ms) >= shared.ticks_ms(shared.options.sync_limit);
+            self.stalls.commit.duration_ms(tick_ms) >= shared.options.sync_limit_ms();
         let start_limit_ms = shared.handshake_ms(now_ms).max(MIN_STALL_MS);
         let has_not_begun = |learner: &Learner| {
             let has_advanced = learner.log.has_transfer_advanced || learner.durable > Zxid::ZERO;
