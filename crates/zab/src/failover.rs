@@ -4,4 +4,5 @@
 //! epochs, and sessions by the [lease](crate::lease).
 
 pub(crate) mod failure_detection;
+pub(crate) mod isolation;
 pub(crate) mod pauses;

@@ -21,6 +21,7 @@ use crate::config::quorum::Sid;
 use crate::config::{Config, Member};
 use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, RestoreGuard};
 use crate::failover::failure_detection::FailureDetector;
+use crate::failover::isolation::Isolation;
 use crate::history::{History, HistoryEnd};
 use crate::interface::input::{AfterTransfer, Input, LearnerPort, LinkId};
 use crate::interface::output::{DiskStep, Output, PeerStep};
@@ -37,7 +38,6 @@ use crate::wire::packet::{
 };
 use crate::wire::vote::PeerState;
 use bytes::Bytes;
-use isolation::Isolation;
 use lease_lapse::LeaseLapse;
 use log::{info, warn};
 use oxkeeper_proto::{EpochStarts, Milestone, OpCode, SessionId, Standing, Zxid, mutant};
@@ -85,8 +85,6 @@ pub struct Peer {
     detector: FailureDetector,
     isolation: Isolation,
     lease_lapse: LeaseLapse,
-    /// The epoch of the last role in which clients were served, and whether that role had a lease.
-    served: Option<(i64, bool)>,
     masters: ObserverMasterSelector,
     requests: RequestEncoder,
 }
@@ -168,6 +166,7 @@ impl Peer {
     fn new(shared: Shared, election: Option<Election>, state: State) -> Self {
         Self {
             detector: FailureDetector::new(shared.me()),
+            isolation: Isolation::new(shared.options.sync_limit_ms()),
             shared,
             election,
             state,
@@ -177,9 +176,7 @@ impl Peer {
             is_retired: false,
             next_leader: NextLeader::default(),
             epoch_floor: 0,
-            isolation: Isolation::default(),
             lease_lapse: LeaseLapse::default(),
-            served: None,
             masters: ObserverMasterSelector::default(),
             requests: RequestEncoder::default(),
         }

@@ -10,7 +10,7 @@
 //! succeed, and the lease protects the clients either way (`silence-is-noticed`).
 
 use crate::config::options::PeerOptions;
-use crate::config::quorum::{Quorum, Sid};
+use crate::config::quorum::Sid;
 use crate::failover::pauses::{LeaderPauses, PauseTracker, Suspect};
 use crate::timers::{HEARTBEAT_MS, MAX_RECONNECT_MS, SUSPICION_TTL_MS};
 use log::info;
@@ -264,6 +264,7 @@ impl FailureDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::quorum::Quorum;
     use Verdict::{AbandonLeader, AskVoters, Stay, StepDown};
 
     const NOW_MS: u64 = 20_000;

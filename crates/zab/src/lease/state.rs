@@ -30,9 +30,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The heartbeat and lease state of one server. It has its own lock, so that client requests cannot
 /// delay heartbeats.
-pub struct Leases(Mutex<State>);
+pub struct Leases(Mutex<LeaseState>);
 
-pub(crate) struct State {
+pub(crate) struct LeaseState {
     me: Sid,
     /// The quorum rules of the active configuration and of a pending one.
     quorums: Vec<Quorum>,
@@ -82,7 +82,7 @@ struct HeldLease {
 
 impl Leases {
     pub(crate) fn new(me: Sid) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(State {
+        Arc::new(Self(Mutex::new(LeaseState {
             me,
             quorums: Vec::new(),
             role: LeaseRole::None,
@@ -101,7 +101,7 @@ impl Leases {
         })))
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, LeaseState> {
         unpoisoned(self.0.lock())
     }
 
@@ -180,7 +180,7 @@ impl Leases {
 }
 
 /// Role changes, called by the peer.
-impl State {
+impl LeaseState {
     pub fn set_quorums(&mut self, quorums: Vec<Quorum>) {
         self.quorums = quorums;
     }
@@ -250,7 +250,7 @@ impl State {
 }
 
 /// The lease.
-impl State {
+impl LeaseState {
     /// Enables or disables the lease. A newly enabled lease starts now; until then the server
     /// needed none, like ZooKeeper.
     pub fn set_enabled(&mut self, now_ms: u64, is_limited: bool) {
@@ -336,7 +336,7 @@ impl State {
 }
 
 /// Heartbeats.
-impl State {
+impl LeaseState {
     /// Handles a heartbeat from an election connection (`is_direct`) or from a link. Returns the
     /// answer.
     pub fn handle_heartbeat(
@@ -479,7 +479,7 @@ impl State {
 }
 
 /// Tracks which voters are reachable while there is no leader.
-impl State {
+impl LeaseState {
     /// A ZooKeeper voter logs every probe, so there are none without leases.
     fn is_probe_due(&self, now_ms: u64) -> bool {
         let is_leased = !self.has_resigned() && self.base_ms != UNLIMITED;

@@ -4,6 +4,7 @@
 //! the inherited tree has not applied, and the lease under which the inherited clients were served.
 
 use super::{Peer, State};
+use crate::failover::isolation::ServedRole;
 use crate::history::Lookup;
 use crate::lease::UNLIMITED;
 use crate::timers::MIN_RESPONSE_WINDOW_MS;
@@ -93,11 +94,10 @@ impl Peer {
     /// Tells a new peer that clients of an earlier process are still connected. Their lease
     /// continues from its old base, and the leader is asked to avoid a snapshot.
     pub fn restore_serving_state(&mut self, serving_state: ServingState) {
-        self.shared.confirmed_ms = serving_state.confirmed_ms;
         self.shared.wants_diff = true;
         self.shared.leases.lock().restore(serving_state.base_ms);
-        // Without a lease this stays unset, so that the way back to the same leader counts as a
-        // prospect. The deadline of each connection bounds it.
-        self.served = serving_state.is_leased.then_some((serving_state.epoch, true));
+
+        let role = ServedRole { epoch: serving_state.epoch, was_leased: serving_state.is_leased };
+        self.isolation.restore(role, serving_state.confirmed_ms);
     }
 }

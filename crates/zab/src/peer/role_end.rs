@@ -19,13 +19,7 @@ impl Peer {
         // These steps read the role, its lease and its vote, so they come first.
         self.record_unreachable_leader(now_ms, reason);
         let pause_ms = self.prepare_next_election(reason);
-        if let Some((confirmed_ms, was_leased)) = self.confirmation(now_ms) {
-            self.shared.confirmed_ms = self.shared.confirmed_ms.max(confirmed_ms);
-            self.served = Some((self.shared.current, was_leased));
-            self.record_role_end(now_ms);
-        } else {
-            self.record_failed_join();
-        }
+        self.record_role_end(now_ms);
 
         self.close_connections();
         self.detector.end_role();

@@ -39,7 +39,7 @@ impl Peer {
     /// message to this learner, or for a leader by a quorum's answers to its PINGs. No other leader
     /// had a quorum before.
     pub fn confirmed_ms(&self) -> u64 {
-        self.shared.confirmed_ms
+        self.isolation.confirmed_ms()
     }
 
     /// Whether synchronising with the current leader has determined the outcome of all requests

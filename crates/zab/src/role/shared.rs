@@ -72,9 +72,6 @@ pub(crate) struct Shared {
     pub wants_diff: bool,
     /// The epoch whose leader was left in order to get a snapshot.
     pub snapshot_request_epoch: Option<i64>,
-    /// When a leader was last confirmed here, before the last role ended, milliseconds. See
-    /// [`crate::Peer::confirmed_ms`].
-    pub confirmed_ms: u64,
     /// What has prevented this server from joining since it last served.
     pub obstacle: Option<Obstacle>,
     /// The leader that has closed the last links without an answer, and their number.
@@ -129,7 +126,6 @@ impl Shared {
             has_diverged: durable.has_diverged,
             wants_diff: false,
             snapshot_request_epoch: None,
-            confirmed_ms: 0,
             obstacle: None,
             rejected_connections: None,
             keeper_features: Features::NONE,
