@@ -8,15 +8,15 @@
 //! that. The wait only improves the choice and is not needed for safety.
 
 mod decision;
+pub(crate) mod exclusions;
 mod leader_detector;
 mod original_vote;
-mod restored;
 #[cfg(test)]
 mod tests;
-mod unreachable;
 
 use crate::config::quorum::{Quorum, Sid};
 use crate::config::{AddressMatch, Config};
+use crate::election::exclusions::Exclusions;
 use crate::interface::waiting::Obstacle;
 use crate::membership::BootstrapRule;
 use crate::timers::URGENT_NOTIFICATION_MS;
@@ -29,9 +29,6 @@ use leader_detector::LeaderDetector;
 use log::{info, warn};
 use original_vote::OriginalVote;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use unreachable::UnreachableLeaders;
-
-pub(crate) use restored::RestoreGuard;
 
 /// The intervals of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +153,6 @@ pub struct Election {
     designated: Option<Sid>,
     /// The votes that a new ensemble needs (`founder-takes-part`).
     pub(crate) bootstrap_rule: Option<BootstrapRule>,
-    pub(crate) restored: Option<RestoreGuard>,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub(crate) auto_reconfig: bool,
     /// Whether notifications carry the original vote's epoch, for servers that join later and may
@@ -176,12 +172,7 @@ pub struct Election {
     offers: BTreeMap<Sid, (i64, i64)>,
     /// The voters that were heard in this election, and whether their histories have a gap.
     seen_voters: BTreeMap<Sid, bool>,
-    /// Leaders that lack transactions committed here, with their last zxids.
-    refused: BTreeMap<Sid, i64>,
-    pub(crate) unreachable: UnreachableLeaders,
-    /// The last leader that has transferred leadership, and its epoch. It says that it leads until
-    /// its followers have disconnected.
-    former_leader: Option<(Sid, i64)>,
+    pub(crate) exclusions: Exclusions,
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
     /// each server.
     waiting: VecDeque<(Sid, Notification)>,
@@ -224,7 +215,6 @@ impl Election {
             candidate: Candidate { zxid: -1, epoch: -1, has_gap: true },
             designated: None,
             bootstrap_rule: None,
-            restored: None,
             auto_reconfig: false,
             shares_original_vote: false,
             original_vote: OriginalVote::default(),
@@ -235,9 +225,7 @@ impl Election {
             supporters: BTreeSet::new(),
             offers: BTreeMap::new(),
             seen_voters: BTreeMap::new(),
-            refused: BTreeMap::new(),
-            unreachable: UnreachableLeaders::default(),
-            former_leader: None,
+            exclusions: Exclusions::new(me),
             waiting: VecDeque::new(),
             wait_ms: options.min_notification_ms,
             is_urgent: false,
@@ -303,7 +291,7 @@ impl Election {
     /// Records that the leader of an epoch has transferred leadership, so that it is not joined
     /// again.
     pub fn set_former_leader(&mut self, leader: Sid, epoch: i64) {
-        self.former_leader = Some((leader, epoch));
+        self.exclusions.record_transfer(leader, epoch);
     }
 
     /// Sets whether clients wait for this election. An observer learns the result only by asking
@@ -348,7 +336,7 @@ impl Election {
         self.decided_votes.clear();
         self.seen_voters.clear();
 
-        self.unreachable.begin_election(now_ms);
+        self.exclusions.begin_election(now_ms, candidate);
         self.wait_ms = self.options.min_notification_ms;
         self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
         self.proposal = self.own_vote();
@@ -359,7 +347,7 @@ impl Election {
     /// (`committed-stays`), until its last zxid changes through a sync or a repair.
     pub fn reject_leader(&mut self) {
         if let Phase::Decided { vote, .. } = self.phase {
-            self.refused.insert(vote.leader, vote.zxid);
+            self.exclusions.record_lacking_commits(vote.leader, vote.zxid);
         }
     }
 
@@ -380,7 +368,7 @@ impl Election {
         let by_data = |(epoch, zxid): (i64, i64)| (epoch.max(zxid >> 32), zxid);
         let has_newer_voter = |(sid, offer): (&Sid, &(i64, i64))| {
             let is_later = *offer > leaders || by_data(*offer) > by_data(leaders);
-            is_later && is_candidate(sid) && self.refused.get(sid) != Some(&offer.1)
+            is_later && is_candidate(sid) && !self.exclusions.lacks_commits(*sid, offer.1)
         };
 
         VoterSummary {
@@ -425,7 +413,7 @@ impl Election {
     pub fn set_established_epoch(&mut self, epoch: i64) {
         if let Phase::Decided { vote, .. } = &mut self.phase {
             vote.peer_epoch = epoch;
-            self.unreachable.mark_reachable(vote.leader);
+            self.exclusions.record_established(vote.leader);
         }
     }
 
@@ -442,9 +430,9 @@ impl Election {
     pub fn notification(&mut self, now_ms: u64, from: Sid, mut notification: Notification) {
         self.followed.record_vote(from, &notification);
         self.silent.take_if(|silent| *silent == from);
-        self.former_leader.take_if(|(leader, _)| {
-            *leader == from && notification.state == Some(PeerState::Looking)
-        });
+        if notification.state == Some(PeerState::Looking) {
+            self.exclusions.record_looking(from);
+        }
 
         if let Some(Ok(config)) = notification.config.take()
             && config.version > self.config.version
@@ -498,8 +486,7 @@ impl Election {
             && let Some(vote) = self.followed.leader(self.candidate.epoch, self.config.version)
             && vote.leader != self.me
             && self.voters.contains(&vote.leader)
-            && !self.is_refused(&vote)
-            && !self.is_for_former_leader(&vote)
+            && self.exclusions.may_join(&vote)
         {
             self.round = vote.election_epoch;
             self.decide(Vote { state: PeerState::Looking, version: 0, ..vote });
@@ -512,7 +499,7 @@ impl Election {
             Phase::Finalizing { until_ms } if now_ms >= until_ms => self.decide(self.proposal),
             Phase::Voting if Some(now_ms) >= self.next_timer_ms() => {
                 // The answers repeat the votes that were ignored until now.
-                self.unreachable.advance(now_ms);
+                self.exclusions.advance(now_ms);
 
                 self.wait_ms = self.wait_ms.saturating_mul(2).min(self.max_wait_ms());
                 self.resend_at_ms = now_ms.saturating_add(self.wait_ms);
@@ -546,7 +533,7 @@ impl Election {
     pub fn next_timer_ms(&self) -> Option<u64> {
         match self.phase {
             Phase::Finalizing { until_ms } => Some(until_ms),
-            Phase::Voting => Some(self.resend_at_ms.min(self.unreachable.next_timer_ms())),
+            Phase::Voting => Some(self.resend_at_ms.min(self.exclusions.next_timer_ms())),
             Phase::Idle | Phase::Decided { .. } => None,
         }
     }
@@ -610,9 +597,7 @@ impl Election {
         );
 
         self.original_vote.record_notification(from, &notification);
-        if let Some(restored) = &mut self.restored {
-            restored.record_vote(from, &vote_of(&notification, 0));
-        }
+        self.exclusions.record_vote(from, &vote_of(&notification, 0));
         let is_looking = state == PeerState::Looking;
         if is_looking {
             // The vote of a server that leads or follows carries an outdated zxid.
@@ -672,7 +657,7 @@ impl Election {
             *known = (*known).max(offer);
             // No member of an ensemble votes for a restored server. So the sender has been emptied
             // or restored since its last offer, and its vote for itself was superseded in transit.
-            if notification.peer_epoch == RestoreGuard::EPOCH {
+            if notification.peer_epoch == RESTORED_EPOCH {
                 self.offers.entry(from).and_modify(|own| *own = offer.min(*own));
             }
         }
@@ -747,7 +732,7 @@ impl Election {
         }
 
         // Only a later round makes the others drop a vote.
-        let is_obsolete = self.is_for_lost_data(&vote);
+        let is_obsolete = self.exclusions.is_for_lost_data(&vote);
         if vote.election_epoch > self.round || is_obsolete {
             self.round = vote.election_epoch.saturating_add(i64::from(is_obsolete));
             self.received.clear();
@@ -812,7 +797,7 @@ impl Election {
     /// Handles the vote of a server that follows or leads.
     fn handle_decided_vote(&mut self, from: Sid, notification: &Notification) {
         let vote = vote_of(notification, notification.version);
-        if self.is_refused(&vote) || self.is_for_former_leader(&vote) {
+        if !self.exclusions.may_join(&vote) {
             return;
         }
 
@@ -831,7 +816,7 @@ impl Election {
         self.decided_votes.insert(from, vote);
         // A ZooKeeper leader that this server failed to reach waits for initLimit, and has no
         // quorum to show until this server follows it again.
-        let is_retried = vote.leader != self.me && self.unreachable.is_due_for_retry(vote.leader);
+        let is_retried = vote.leader != self.me && self.exclusions.is_due_for_retry(vote.leader);
         if (self.designated == Some(vote.leader) || is_retried) && self.can_skip_voting(vote.leader)
         {
             return self.decide(final_vote);

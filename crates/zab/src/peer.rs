@@ -19,7 +19,7 @@ mod waiting;
 use crate::config::options::{DurableState, PeerOptions};
 use crate::config::quorum::Sid;
 use crate::config::{Config, Member};
-use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput, RestoreGuard};
+use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput};
 use crate::failover::failure_detection::FailureDetector;
 use crate::failover::isolation::Isolation;
 use crate::history::{History, HistoryEnd};
@@ -151,7 +151,7 @@ impl Peer {
         if shared.is_restored() {
             // A `currentEpoch` that the restore has kept belongs to the replaced history.
             shared.current = epoch_of(shared.history.last_logged());
-            election.restored = Some(RestoreGuard::new(shared.history.last_logged()));
+            election.exclusions.set_restored(Some(shared.history.last_logged()));
         }
 
         let mut peer = Self::new(shared, Some(election), State::Looking);
@@ -561,16 +561,14 @@ impl Peer {
         // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
         // contain. With its vote, a quorum could elect a leader that lacks them.
         let has_gap = self.shared.standing == Standing::Gap && !mutant!(GapVotes);
-        election.restored.take_if(|_| !self.shared.is_restored());
-        let candidate = Candidate {
-            zxid: self.shared.history.last_logged().0,
-            epoch: if election.restored.is_some() {
-                RestoreGuard::EPOCH
-            } else {
-                self.shared.current
-            },
-            has_gap,
-        };
+
+        // `restored-yields`: the epoch of a backup must not outrank the members of the ensemble.
+        if !self.shared.is_restored() {
+            election.exclusions.set_restored(None);
+        }
+        let yields = election.exclusions.is_restored();
+        let epoch = if yields { RESTORED_EPOCH } else { self.shared.current };
+        let candidate = Candidate { zxid: self.shared.history.last_logged().0, epoch, has_gap };
 
         election.bootstrap_rule = self.shared.bootstrap_rule();
         let successor = self.next_leader.successor;
@@ -619,7 +617,7 @@ impl Peer {
         self.count_election(now_ms);
         let Some(election) = &self.election else { return };
         self.shared.voter_summary = election.voter_summary();
-        let connect_timeout_ms = election.unreachable.connect_timeout_ms();
+        let connect_timeout_ms = election.exclusions.connect_timeout_ms();
         let is_successor = self.next_leader.successor.take() == Some(self.shared.me());
 
         self.state = if leader == self.shared.me() {

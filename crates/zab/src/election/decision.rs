@@ -71,7 +71,7 @@ impl Election {
     pub(super) fn has_switched_to_avoided(&self, from: Sid, vote: &Vote) -> bool {
         vote.state == PeerState::Looking
             && vote.election_epoch == self.round
-            && self.unreachable.is_avoided(vote.leader)
+            && self.exclusions.is_avoided(vote.leader)
             && self.rank(vote) > self.rank(&self.proposal)
             && self.received.get(&from).is_some_and(|last| last.agrees_with(&self.proposal))
     }
@@ -79,27 +79,6 @@ impl Election {
     /// Returns whether a voter has elected the leader of the decision, and has not left it since.
     pub(crate) fn is_supporter(&self, sid: Sid) -> bool {
         self.supporters.contains(&sid)
-    }
-
-    /// Returns whether this server sent the vote before it was emptied or restored. Others may
-    /// still pass it on, and it would outrank a voter that has the data.
-    pub(super) fn is_for_lost_data(&self, vote: &Vote) -> bool {
-        vote.leader == self.me
-            && self.candidate.epoch == 0
-            && vote.peer_epoch > 0
-            && vote.zxid > self.candidate.zxid
-    }
-
-    pub(super) fn is_refused(&self, vote: &Vote) -> bool {
-        self.is_for_lost_data(vote)
-            || self.refused.get(&vote.leader) == Some(&vote.zxid)
-            || self.restored.as_ref().is_some_and(|restored| restored.conflicts_with(vote))
-    }
-
-    /// Returns whether the leader of a server that has decided has transferred leadership since.
-    pub(super) fn is_for_former_leader(&self, vote: &Vote) -> bool {
-        self.former_leader
-            .is_some_and(|(leader, epoch)| vote.leader == leader && vote.peer_epoch <= epoch)
     }
 
     /// Returns whether a designated leader needs no votes: it leads already, or is this server and
@@ -132,7 +111,7 @@ impl Election {
         // meanwhile.
         let bootstrap_rule = self.bootstrap_rule.as_ref().filter(|_| self.is_bootstrap_vote(vote));
         self.has_follower_quorum(votes, vote)
-            && self.restored.as_ref().is_none_or(|restored| restored.allows(vote))
+            && self.exclusions.may_win(vote)
             && bootstrap_rule.is_none_or(|rule| rule.allows(Zxid(vote.zxid), agrees))
             && self.next_quorum.as_ref().is_none_or(|quorum| quorum.is_reached(agrees))
     }
@@ -168,19 +147,18 @@ impl Election {
         // round, so that its votes cannot go in circles.
         let own = self.own_vote();
         let gives_way = self.is_first_proposal
-            && self.unreachable.is_avoided(self.me)
+            && self.exclusions.is_avoided(self.me)
             && (vote.peer_epoch, vote.zxid) == (own.peer_epoch, own.zxid);
         let outranks = self.rank(vote) > self.rank(&self.proposal);
-        let is_preferred = if vote.leader == self.me {
-            outranks
-        } else {
-            (outranks || gives_way) && !self.unreachable.is_avoided(vote.leader)
-        };
+        let is_preferred = outranks || (gives_way && vote.leader != self.me);
 
         let is_electable = !self.auto_reconfig
             || self.quorum.is_voter(vote.leader)
             || self.is_needed_joiner(vote.leader);
-        self.may_lead(vote.leader) && is_electable && !self.is_refused(vote) && is_preferred
+        self.may_lead(vote.leader)
+            && is_electable
+            && self.exclusions.may_vote_for(vote)
+            && is_preferred
     }
 
     /// Returns whether a server is in a proposed configuration in which the current voters are no

@@ -14,6 +14,9 @@ pub enum RoleEnd {
     ConnectTimedOut,
     #[error("the leader cannot be reached")]
     ConnectFailed,
+    /// The link was closed before LEADERINFO.
+    #[error("lost the connection to the leader")]
+    LinkRejected,
     #[error("the leader cannot be reached, and another voter has left it")]
     LeaderAbandoned,
     #[error("the elected leader has stepped down")]
@@ -88,7 +91,7 @@ impl RoleEnd {
     /// when a new leader starts the session timers.
     pub(crate) fn cause(self) -> ElectionCause {
         match self {
-            Self::LinkBroken => ElectionCause::LinkLost,
+            Self::LinkBroken | Self::LinkRejected => ElectionCause::LinkLost,
             Self::LeaderSilent { .. }
             | Self::LeaderTimedOut
             | Self::FollowersLeft

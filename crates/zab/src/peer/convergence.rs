@@ -4,7 +4,7 @@
 use super::{Peer, State};
 use crate::config::quorum::Sid;
 use crate::interface::role_end::RoleEnd;
-use crate::interface::waiting::JoinStep;
+use crate::interface::waiting::{JoinStep, Obstacle};
 use crate::timers::MIN_ATTEMPT_MS;
 use crate::wire::notification::Notification;
 use oxkeeper_proto::mutant;
@@ -41,7 +41,7 @@ impl Peer {
                 let needs_votes =
                     (is_elected || leading.has_quorum()) && self.shared.oracle.is_none();
 
-                let timeout_ms = election.unreachable.connect_timeout_ms() + handshake_ms;
+                let timeout_ms = election.exclusions.connect_timeout_ms() + handshake_ms;
                 let is_overdue = leading.is_quorum_overdue(now_ms, timeout_ms);
                 let can_win = self.shared.quorum.is_reached(|sid| {
                     sid == self.me()
@@ -56,13 +56,35 @@ impl Peer {
         }
     }
 
+    /// Counts the consecutive links that the upstream has closed without an answer. Call before a
+    /// role ends.
+    pub(super) fn count_rejections(&mut self, reason: RoleEnd) {
+        let State::Following(following) = &self.state else { return };
+        let Some(election) = &mut self.election else { return };
+
+        if following.has_leader_info() {
+            election.exclusions.clear_rejections();
+        }
+        let upstream = following.upstream();
+        if reason == RoleEnd::LinkRejected && election.exclusions.record_rejection(upstream) {
+            self.shared.report_obstacle(Obstacle::RejectedByLeader(upstream));
+        }
+    }
+
+    /// Returns whether this server is a follower whose leader keeps closing its links.
+    pub(super) fn is_rejected_follower(&self) -> bool {
+        let State::Following(following) = &self.state else { return false };
+        let Some(election) = &self.election else { return false };
+        !following.is_observer() && election.exclusions.is_rejected_by(following.upstream())
+    }
+
     /// Tells the election if the role is about to end because of the leader's quorum port.
     pub(super) fn record_unreachable_leader(&mut self, now_ms: u64, reason: RoleEnd) {
         let is_unreachable = match &self.state {
             State::Leading(leading) => leading.is_quorum_overdue(now_ms, MIN_ATTEMPT_MS),
             // A proxy without a backend accepts connections and closes them at once.
-            State::Following(following)
-                if !following.is_observer() && following.is_rejected_by_leader(&self.shared) =>
+            State::Following(_)
+                if reason == RoleEnd::LinkRejected && self.is_rejected_follower() =>
             {
                 true
             }
@@ -87,7 +109,7 @@ impl Peer {
         if let Some(leader) = self.upstream().filter(|_| is_unreachable)
             && let Some(election) = &mut self.election
         {
-            election.unreachable.add(now_ms, leader);
+            election.exclusions.record_unreachable(now_ms, leader);
         }
     }
 }

@@ -44,7 +44,6 @@ impl Peer {
         let Some((since_ms, cause)) = self.leaderless.take() else { return };
 
         self.shared.obstacle = None;
-        self.shared.rejected_connections = None;
         self.shared.wants_diff = false;
         self.update_isolation(now_ms);
 

@@ -9,6 +9,7 @@ use log::info;
 
 impl Peer {
     pub(super) fn end_role(&mut self, now_ms: u64, reason: RoleEnd) {
+        self.count_rejections(reason);
         info!("Restarting leader election: {reason}");
         if let Some(obstacle) = self.obstacle_of_role(now_ms) {
             self.shared.report_obstacle(obstacle);
@@ -37,6 +38,7 @@ impl Peer {
 
     /// Records whom the next election prefers or excludes. Returns the pause before it, or 0.
     fn prepare_next_election(&mut self, reason: RoleEnd) -> u64 {
+        let is_rejected = self.is_rejected_follower();
         let Some(election) = &mut self.election else { return 0 };
         if let State::Leading(leading) = &self.state {
             self.next_leader = leading.next_leader();
@@ -58,15 +60,10 @@ impl Peer {
             // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
             // back.
             RoleEnd::LeaderEpochTooLow => return self.shared.options.tick_ms,
-            RoleEnd::LinkBroken => {
-                if let State::Following(following) = &self.state
-                    && !following.is_observer()
-                    && following.is_rejected_by_leader(&self.shared)
-                {
-                    return REJECTED_PAUSE_MS;
-                }
-            }
-            RoleEnd::DiskBlocked
+            RoleEnd::LinkRejected if is_rejected => return REJECTED_PAUSE_MS,
+            RoleEnd::LinkRejected
+            | RoleEnd::LinkBroken
+            | RoleEnd::DiskBlocked
             | RoleEnd::ConnectTimedOut
             | RoleEnd::ConnectFailed
             | RoleEnd::LeaderAbandoned

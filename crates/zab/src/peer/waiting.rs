@@ -45,7 +45,7 @@ impl Peer {
     /// Reports the unrestored member for which a restored server waits, when that changes.
     pub(super) fn report_restore(&mut self) {
         let election = self.election.as_ref().filter(|_| matches!(self.state, State::Looking));
-        match election.and_then(|election| election.restored.as_ref()?.obstacle()) {
+        match election.and_then(|election| election.exclusions.restore_obstacle()) {
             Some(obstacle) if self.shared.obstacle == Some(obstacle) => {}
             Some(obstacle) => self.shared.report_obstacle(obstacle),
             None => {

@@ -67,6 +67,7 @@ pub(crate) struct Following {
     stage: Stage,
     /// The link to the upstream, open or being made.
     link: Option<LinkId>,
+    has_leader_info: bool,
     epoch: i64,
     /// When the role began, milliseconds.
     began_ms: u64,
@@ -132,6 +133,7 @@ impl Following {
             is_observer: shared.is_observer(),
             stage: Stage::Connecting { attempts: 0, retry_ms: now_ms },
             link: None,
+            has_leader_info: false,
             epoch: 0,
             began_ms: now_ms,
             deadline_ms: now_ms + connect_timeout_ms.min(shared.ticks_ms(limit)),

@@ -74,8 +74,6 @@ pub(crate) struct Shared {
     pub snapshot_request_epoch: Option<i64>,
     /// What has prevented this server from joining since it last served.
     pub obstacle: Option<Obstacle>,
-    /// The leader that has closed the last links without an answer, and their number.
-    pub rejected_connections: Option<(Sid, u32)>,
     /// See [`crate::Peer::keeper_features`].
     pub keeper_features: Features,
     /// See [`crate::Peer::is_stalled`].
@@ -127,7 +125,6 @@ impl Shared {
             wants_diff: false,
             snapshot_request_epoch: None,
             obstacle: None,
-            rejected_connections: None,
             keeper_features: Features::NONE,
             is_stalled: false,
             joining_servers: BTreeMap::new(),

@@ -3,7 +3,6 @@
 
 use super::{Following, Stage};
 use crate::config::Config;
-use crate::election::RestoreGuard;
 use crate::history::Lookup;
 use crate::history::check::compare_epochs;
 use crate::interface::input::LearnerPort;
@@ -29,7 +28,7 @@ impl Following {
         // A restored tree need not be the one that the ensemble had at that zxid: the restore may
         // have expired sessions, or used the backup of another ensemble.
         let is_unverified =
-            shared.is_restored() && shared.voter_summary.leader_epoch > RestoreGuard::EPOCH;
+            shared.is_restored() && shared.voter_summary.leader_epoch > RESTORED_EPOCH;
         if (shared.has_diverged || is_unverified) && self.is_continued {
             // The tree here is wrong, and a DIFF or TRUNC would preserve it. ACKEPOCH had to name
             // the true end of the log for the promise to count. On a second link it need not, and

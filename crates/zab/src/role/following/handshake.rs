@@ -16,9 +16,6 @@ use oxkeeper_proto::{Standing, Zxid, mutant};
 
 /// Attempts to connect, which take at least as long as Java's five.
 const CONNECT_ATTEMPTS: u32 = 9;
-/// This many consecutive connections closed before LEADERINFO mean that the leader refuses this
-/// server. One or two also occur when the leader steps down.
-const REJECTION_THRESHOLD: u32 = 3;
 
 impl Following {
     /// Returns how far this learner is; `None` once it serves.
@@ -49,12 +46,9 @@ impl Following {
             .then_some(Obstacle::VoteUncounted(self.leader))
     }
 
-    /// Returns whether the leader's port has closed this link, and those before, without an answer.
-    pub fn is_rejected_by_leader(&self, shared: &Shared) -> bool {
-        let is_repeated = |(sid, links)| sid == self.upstream.sid && links >= REJECTION_THRESHOLD;
-        self.stage == Stage::Registering
-            && self.link.is_none()
-            && shared.rejected_connections.is_some_and(is_repeated)
+    /// Whether the upstream has sent LEADERINFO on any link of this role.
+    pub fn has_leader_info(&self) -> bool {
+        self.has_leader_info
     }
 
     /// Records that the leader cannot be reached. An observer just tries the next observer master.
@@ -88,16 +82,7 @@ impl Following {
                 self.mark_unreachable(shared);
                 Err(RoleEnd::ConnectFailed)
             }
-            Stage::Registering => {
-                let sid = self.upstream.sid;
-                let before = shared.rejected_connections.filter(|(leader, _)| *leader == sid);
-                let links = before.map_or(1, |(_, links)| links.saturating_add(1));
-                shared.rejected_connections = Some((sid, links));
-                if links == REJECTION_THRESHOLD {
-                    shared.report_obstacle(Obstacle::RejectedByLeader(sid));
-                }
-                Err(RoleEnd::LinkBroken)
-            }
+            Stage::Registering => Err(RoleEnd::LinkRejected),
             _ => Err(RoleEnd::LinkBroken),
         }
     }
@@ -139,7 +124,7 @@ impl Following {
         shared.obstacle.take_if(|obstacle| {
             matches!(obstacle, Obstacle::RejectedByLeader(_) | Obstacle::AcceptedLaterEpoch { .. })
         });
-        shared.rejected_connections = None;
+        self.has_leader_info = true;
 
         self.epoch = epoch_of(packet.zxid);
         let info = LeaderInfo::decode(packet.data.as_deref());

@@ -10,7 +10,7 @@ use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
-pub(crate) struct UnreachableLeaders {
+pub(super) struct UnreachableLeaders {
     /// The time of each server's last failure. It includes this server if nobody connected to it.
     failed_ms: BTreeMap<Sid, u64>,
     /// The number of failures since this server last served.
@@ -35,28 +35,28 @@ impl UnreachableLeaders {
     }
 
     /// Records that this server serves under a leader.
-    pub(super) fn mark_reachable(&mut self, leader: Sid) {
+    pub fn mark_reachable(&mut self, leader: Sid) {
         self.failed_ms.remove(&leader);
         self.failures = 0;
     }
 
-    pub(super) fn begin_election(&mut self, now_ms: u64) {
+    pub fn begin_election(&mut self, now_ms: u64) {
         self.failed_ms.retain(|_, at_ms| now_ms < *at_ms + UNREACHABLE_TTL_MS);
         self.began_ms = now_ms;
         self.elapsed_ms = 0;
     }
 
     /// When [`Self::advance`] makes more servers eligible.
-    pub(super) fn next_timer_ms(&self) -> u64 {
+    pub fn next_timer_ms(&self) -> u64 {
         let next_ms = [AVOID_EARLIER_MS, AVOID_MS].into_iter().find(|ms| *ms > self.elapsed_ms);
         next_ms.filter(|_| !self.failed_ms.is_empty()).map_or(u64::MAX, |ms| self.began_ms + ms)
     }
 
-    pub(super) fn advance(&mut self, now_ms: u64) {
+    pub fn advance(&mut self, now_ms: u64) {
         self.elapsed_ms = now_ms.saturating_sub(self.began_ms);
     }
 
-    pub(super) fn is_avoided(&self, sid: Sid) -> bool {
+    pub fn is_avoided(&self, sid: Sid) -> bool {
         self.failed_ms.get(&sid).is_some_and(|at_ms| {
             let is_last = self.failed_ms.values().all(|other_ms| other_ms <= at_ms);
             self.elapsed_ms < if is_last { AVOID_MS } else { AVOID_EARLIER_MS }
@@ -64,7 +64,7 @@ impl UnreachableLeaders {
     }
 
     /// Returns whether a server was avoided, and nobody else has been elected in that time.
-    pub(super) fn is_due_for_retry(&self, sid: Sid) -> bool {
+    pub fn is_due_for_retry(&self, sid: Sid) -> bool {
         !self.is_avoided(sid) && self.failed_ms.contains_key(&sid)
     }
 }

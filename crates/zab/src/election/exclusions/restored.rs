@@ -12,8 +12,11 @@ use crate::wire::vote::{PeerState, Vote};
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 
+/// The epoch in the votes for a restored server. Every member of an ensemble has a higher one.
+pub(crate) const RESTORED_EPOCH: i64 = 0;
+
 #[derive(Debug)]
-pub(crate) struct RestoreGuard {
+pub(super) struct RestoreGuard {
     last: Zxid,
     /// The voters whose latest vote conflicts, and their candidates. A voter that stops keeps its
     /// entry, since it keeps its data.
@@ -21,23 +24,20 @@ pub(crate) struct RestoreGuard {
 }
 
 impl RestoreGuard {
-    /// The epoch in the votes for a restored server. Every member of an ensemble has a higher one.
-    pub const EPOCH: i64 = 0;
-
     pub fn new(last: Zxid) -> Self {
         Self { last, conflicts: BTreeMap::new() }
     }
 
     /// Returns whether a vote is for an unrestored server whose history ends before this one's.
-    pub(super) fn conflicts_with(&self, vote: &Vote) -> bool {
+    pub fn conflicts_with(&self, vote: &Vote) -> bool {
         // A server that leads or follows repeats the zxid of its election, which is outdated.
         let zxid = if vote.state == PeerState::Looking { vote.zxid } else { i64::MAX };
-        vote.peer_epoch > Self::EPOCH
+        vote.peer_epoch > RESTORED_EPOCH
             && vote.zxid != -1
             && (vote.peer_epoch, zxid) < (epoch_of(self.last), self.last.0)
     }
 
-    pub(super) fn record_vote(&mut self, from: Sid, vote: &Vote) {
+    pub fn record_vote(&mut self, from: Sid, vote: &Vote) {
         if self.conflicts_with(vote) {
             self.conflicts.insert(from, vote.leader);
         } else {
@@ -47,8 +47,8 @@ impl RestoreGuard {
 
     /// Returns whether a vote may win. Restored servers elect none of themselves beside an
     /// unrestored one.
-    pub(super) fn allows(&self, vote: &Vote) -> bool {
-        vote.peer_epoch > Self::EPOCH || self.conflicts.is_empty()
+    pub fn allows(&self, vote: &Vote) -> bool {
+        vote.peer_epoch > RESTORED_EPOCH || self.conflicts.is_empty()
     }
 
     pub fn obstacle(&self) -> Option<Obstacle> {
