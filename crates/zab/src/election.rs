@@ -16,7 +16,7 @@ mod tests;
 
 use crate::config::quorum::{Quorum, Sid};
 use crate::config::{AddressMatch, Config};
-use crate::election::exclusions::Exclusions;
+use crate::election::exclusions::{Exclusions, RESTORED_EPOCH};
 use crate::interface::waiting::Obstacle;
 use crate::membership::BootstrapRule;
 use crate::timers::URGENT_NOTIFICATION_MS;

@@ -5,6 +5,7 @@
 //! [`Output::Append`] and [`DiskStep::Truncate`].
 
 pub(crate) mod check;
+pub(crate) mod epochs;
 
 use crate::interface::output::{DiskStep, Output};
 use bytes::Bytes;

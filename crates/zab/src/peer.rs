@@ -19,9 +19,11 @@ mod waiting;
 use crate::config::options::{DurableState, PeerOptions};
 use crate::config::quorum::Sid;
 use crate::config::{Config, Member};
+use crate::election::exclusions::RESTORED_EPOCH;
 use crate::election::{Candidate, Election, ElectionOptions, ElectionOutput};
 use crate::failover::failure_detection::FailureDetector;
 use crate::failover::isolation::Isolation;
+use crate::history::epochs::Epochs;
 use crate::history::{History, HistoryEnd};
 use crate::interface::input::{AfterTransfer, Input, LearnerPort, LinkId};
 use crate::interface::output::{DiskStep, Output, PeerStep};
@@ -106,8 +108,8 @@ impl Peer {
         }
         history.mark_commits_final();
 
-        let shared =
-            Shared::new(options, config, history, DurableState::default()).without_epochs();
+        let mut shared = Shared::new(options, config, history, DurableState::default());
+        shared.epochs = Epochs::standalone();
         let leading = Leading::standalone(&shared);
         Self::new(shared, None, State::Leading(leading))
     }
@@ -150,7 +152,8 @@ impl Peer {
         election.set_config(&shared.config, Some(shared.last_seen()));
         if shared.is_restored() {
             // A `currentEpoch` that the restore has kept belongs to the replaced history.
-            shared.current = epoch_of(shared.history.last_logged());
+            let current = epoch_of(shared.history.last_logged());
+            shared.epochs = Epochs::new(shared.epochs.accepted(), current);
             election.exclusions.set_restored(Some(shared.history.last_logged()));
         }
 
@@ -555,7 +558,7 @@ impl Peer {
         self.shared.history.mark_all_durable();
         self.state = State::Looking;
         self.shared.counts.looking_count += 1;
-        self.shared.joining_servers.clear();
+        self.shared.diagnostics.joining_servers.clear();
         self.looking_since_ms.get_or_insert(now_ms);
 
         // `gap-has-no-vote`: this server may have acknowledged writes that its files no longer
@@ -567,7 +570,7 @@ impl Peer {
             election.exclusions.set_restored(None);
         }
         let yields = election.exclusions.is_restored();
-        let epoch = if yields { RESTORED_EPOCH } else { self.shared.current };
+        let epoch = if yields { RESTORED_EPOCH } else { self.shared.epochs.current() };
         let candidate = Candidate { zxid: self.shared.history.last_logged().0, epoch, has_gap };
 
         election.bootstrap_rule = self.shared.bootstrap_rule();
@@ -607,7 +610,7 @@ impl Peer {
             return;
         }
 
-        debug_assert!(!self.shared.has_pending_epoch(), "roles-do-not-overlap: epoch not durable");
+        debug_assert!(!self.shared.epochs.is_pending(), "roles-do-not-overlap: epoch not durable");
         debug_assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
         debug_assert!(
             self.shared.leases.lock().has_resigned(),

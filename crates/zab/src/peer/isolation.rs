@@ -93,7 +93,7 @@ impl Peer {
             return self.isolation.record_failed_join();
         };
 
-        let role = ServedRole { epoch: self.shared.current, was_leased };
+        let role = ServedRole { epoch: self.shared.epochs.current(), was_leased };
         let timeout_ms = self.shared.heartbeat_timeout_ms();
         let leases = self.shared.leases.lock();
         self.isolation.record_role_end(now_ms, role, confirmed_ms, timeout_ms, &leases);

@@ -43,7 +43,7 @@ impl Peer {
         }
         let Some((since_ms, cause)) = self.leaderless.take() else { return };
 
-        self.shared.obstacle = None;
+        self.shared.diagnostics.obstacle = None;
         self.shared.wants_diff = false;
         self.update_isolation(now_ms);
 

@@ -14,7 +14,7 @@ impl Peer {
         if let Some(obstacle) = self.obstacle_of_role(now_ms) {
             self.shared.report_obstacle(obstacle);
         }
-        self.shared.is_stalled = false;
+        self.shared.diagnostics.is_stalled = false;
         self.leaderless.get_or_insert((now_ms, reason.cause()));
 
         // These steps read the role, its lease and its vote, so they come first.

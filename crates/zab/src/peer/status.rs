@@ -67,7 +67,8 @@ impl Peer {
             }
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
-        self.is_standalone() || (is_oxkeeper && i64::from(zxid.epoch()) == self.shared.accepted)
+        self.is_standalone()
+            || (is_oxkeeper && i64::from(zxid.epoch()) == self.shared.epochs.accepted())
     }
 
     /// The writes of the ClickHouse Keeper extensions that this member, its leader and any observer
@@ -90,7 +91,7 @@ impl Peer {
     /// The first transaction since the start that a leader has sent although the version in
     /// [`crate::PeerOptions::compatible_with`] cannot read it.
     pub fn first_incompatible_txn(&self) -> Option<Zxid> {
-        self.shared.first_incompatible_txn
+        self.shared.diagnostics.first_incompatible_txn
     }
 
     /// Returns the first connection in this term of the learner on `link`. The leader uses it as
@@ -142,7 +143,7 @@ impl Peer {
     pub fn epoch(&self) -> i64 {
         match &self.state {
             State::Leading(leading) if self.election.is_none() => leading.last_proposed().0 >> 32,
-            _ => self.shared.current,
+            _ => self.shared.epochs.current(),
         }
     }
 

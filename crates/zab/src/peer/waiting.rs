@@ -25,7 +25,7 @@ impl Peer {
         // A running sync shows that earlier obstacles are gone. The exception is missing committed
         // data, which with a ZooKeeper leader is detected only at the end.
         let is_advancing = matches!(step, JoinStep::Receiving(_) | JoinStep::Synchronising);
-        let earlier = self.shared.obstacle.filter(|obstacle| {
+        let earlier = self.shared.diagnostics.obstacle.filter(|obstacle| {
             !is_advancing || matches!(obstacle, Obstacle::LeaderLacksCommits { .. })
         });
 
@@ -46,10 +46,13 @@ impl Peer {
     pub(super) fn report_restore(&mut self) {
         let election = self.election.as_ref().filter(|_| matches!(self.state, State::Looking));
         match election.and_then(|election| election.exclusions.restore_obstacle()) {
-            Some(obstacle) if self.shared.obstacle == Some(obstacle) => {}
+            Some(obstacle) if self.shared.diagnostics.obstacle == Some(obstacle) => {}
             Some(obstacle) => self.shared.report_obstacle(obstacle),
             None => {
-                self.shared.obstacle.take_if(|it| matches!(it, Obstacle::Restored { .. }));
+                self.shared
+                    .diagnostics
+                    .obstacle
+                    .take_if(|it| matches!(it, Obstacle::Restored { .. }));
             }
         }
     }
@@ -57,20 +60,20 @@ impl Peer {
     /// Whether the leader has found that it cannot commit. Learners know it from its PINGs; a
     /// ZooKeeper leader does not say it, and a standalone server does not look.
     pub fn is_stalled(&self) -> bool {
-        self.shared.is_stalled
+        self.shared.diagnostics.is_stalled
     }
 
     /// Records that a server has asked for a leader.
     pub(super) fn record_joining_server(&mut self, now_ms: u64, sid: Sid) {
         if self.shared.config.members.contains_key(&sid) {
             let first = JoiningServer { first_ms: now_ms, last_ms: now_ms };
-            self.shared.joining_servers.entry(sid).or_insert(first).last_ms = now_ms;
+            self.shared.diagnostics.joining_servers.entry(sid).or_insert(first).last_ms = now_ms;
         }
     }
 
     /// The members that have asked for a leader since this server's last election began, and have
     /// not caught up with it. They tell a leader which of the missing members run.
     pub fn joining_servers(&self) -> &BTreeMap<Sid, JoiningServer> {
-        &self.shared.joining_servers
+        &self.shared.diagnostics.joining_servers
     }
 }

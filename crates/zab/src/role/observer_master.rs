@@ -120,7 +120,7 @@ impl ObserverMaster {
         for observer in self.observers.iter().filter(|observer| observer.gets_broadcasts()) {
             let data = observer
                 .supports_leases
-                .then(|| leader_flags(is_leased, shared.is_stalled).encode());
+                .then(|| leader_flags(is_leased, shared.diagnostics.is_stalled).encode());
             shared.send(
                 observer.link,
                 Packet { data, ..Packet::new(PacketKind::PING, shared.history.last_committed()) },
@@ -154,7 +154,7 @@ impl ObserverMaster {
                 self.catch_up(now_ms, shared, index);
             }
             (Stage::CatchingUp, PacketKind::ACK) if packet.zxid == epoch_zxid(self.epoch) => {
-                let flags = leader_flags(is_leased, shared.is_stalled);
+                let flags = leader_flags(is_leased, shared.diagnostics.is_stalled);
                 self.observers.send_up_to_date(shared, index, flags);
             }
             (Stage::CatchingUp | Stage::Serving, PacketKind::PROGRESS)

@@ -5,6 +5,7 @@ use crate::config::quorum::{Quorum, Sid};
 use crate::config::{Config, MemberRole};
 use crate::election::VoterSummary;
 use crate::history::check::{compare_histories, identifying_epoch_start};
+use crate::history::epochs::Epochs;
 use crate::history::{History, HistoryEnd};
 use crate::interface::input::LinkId;
 use crate::interface::output::{ConfigStep, DiskStep, Output, PeerStep};
@@ -43,20 +44,12 @@ pub(crate) struct Shared {
     pub is_stopping: bool,
     pub leases: Arc<Leases>,
     pub history: History,
-    /// The promised epoch and that of the history, both durable.
-    pub accepted: i64,
-    pub current: i64,
-    /// Epochs being written to disk, with the number of the barrier after each.
-    accepting: Option<(u64, i64)>,
-    committing: Option<(u64, i64)>,
+    pub epochs: Epochs,
     /// The end of the history that a snapshot is about to replace.
     replaced: Option<HistoryEnd>,
     /// While a truncation is being written to disk: the last barrier before it, and the history as
     /// it was.
     before_truncation: Option<(u64, History)>,
-    /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server,
-    /// which has no epoch files.
-    announced: Option<i64>,
     /// Whether the history is complete, which decides what this server's vote and promise are
     /// worth.
     pub standing: Standing,
@@ -72,25 +65,31 @@ pub(crate) struct Shared {
     pub wants_diff: bool,
     /// The epoch whose leader was left in order to get a snapshot.
     pub snapshot_request_epoch: Option<i64>,
-    /// What has prevented this server from joining since it last served.
-    pub obstacle: Option<Obstacle>,
     /// See [`crate::Peer::keeper_features`].
     pub keeper_features: Features,
-    /// See [`crate::Peer::is_stalled`].
-    pub is_stalled: bool,
-    /// See [`crate::Peer::joining_servers`]. The members of the configuration bound it.
-    pub joining_servers: BTreeMap<Sid, JoiningServer>,
     /// See [`crate::Peer::sync_failures`].
     pub failing_learners: FailingLearners,
     /// See [`crate::Peer::is_upstream_3_4`].
     pub is_upstream_3_4: bool,
-    /// See [`crate::Peer::first_incompatible_txn`].
-    pub first_incompatible_txn: Option<Zxid>,
     /// Counters since the start.
     pub counts: PeerCounts,
+    pub diagnostics: Diagnostics,
     pub outputs: VecDeque<Output>,
     last_step: u64,
     last_link: u64,
+}
+
+/// What the roles record for the health checks. No decision depends on it.
+#[derive(Default)]
+pub(crate) struct Diagnostics {
+    /// What has prevented this server from joining since it last served.
+    pub obstacle: Option<Obstacle>,
+    /// See [`crate::Peer::is_stalled`].
+    pub is_stalled: bool,
+    /// See [`crate::Peer::joining_servers`]. The members of the configuration bound it.
+    pub joining_servers: BTreeMap<Sid, JoiningServer>,
+    /// See [`crate::Peer::first_incompatible_txn`].
+    pub first_incompatible_txn: Option<Zxid>,
 }
 
 impl Shared {
@@ -110,13 +109,9 @@ impl Shared {
             options,
             config,
             history,
-            accepted: durable.accepted,
-            current: durable.current,
-            accepting: None,
-            committing: None,
+            epochs: Epochs::new(durable.accepted, durable.current),
             replaced: None,
             before_truncation: None,
-            announced: Some(0),
             standing: durable.standing,
             is_allowed_by_operator: durable.is_allowed_by_operator,
             bootstrap: None,
@@ -124,14 +119,11 @@ impl Shared {
             has_diverged: durable.has_diverged,
             wants_diff: false,
             snapshot_request_epoch: None,
-            obstacle: None,
             keeper_features: Features::NONE,
-            is_stalled: false,
-            joining_servers: BTreeMap::new(),
             failing_learners: FailingLearners::default(),
             is_upstream_3_4: false,
-            first_incompatible_txn: None,
             counts: PeerCounts::default(),
+            diagnostics: Diagnostics::default(),
             outputs: VecDeque::new(),
             last_step: 0,
             last_link: LinkId::OUTGOING_BIT,
@@ -145,7 +137,7 @@ impl Shared {
     /// Logs what keeps this server from serving, and remembers it for [`crate::Peer::waiting`].
     pub fn report_obstacle(&mut self, obstacle: Obstacle) {
         warn!("{obstacle}");
-        self.obstacle = Some(obstacle);
+        self.diagnostics.obstacle = Some(obstacle);
     }
 
     pub fn ticks_ms(&self, ticks: u32) -> u64 {
@@ -193,12 +185,6 @@ impl Shared {
         self.send(link, Packet::new(kind, zxid));
     }
 
-    /// Removes the epoch files, for a standalone server.
-    #[must_use]
-    pub fn without_epochs(self) -> Self {
-        Self { announced: None, ..self }
-    }
-
     pub fn append(&mut self, zxid: Zxid, payload: Bytes) {
         debug_assert!(self.history.is_next(zxid), "successor-is-next: {zxid}");
         self.announce(epoch_of(zxid));
@@ -241,12 +227,7 @@ impl Shared {
         // The announced epoch is the transaction's, and not the leader's. With the leader's epoch
         // and half of its history, this server could win the next election, and would have the
         // others truncate committed transactions.
-        let current = self.committing.map_or(self.current, |(_, epoch)| epoch);
-        if epoch > current
-            && self.replaced.is_none()
-            && self.announced.is_some_and(|announced| announced != epoch)
-        {
-            self.announced = Some(epoch);
+        if self.replaced.is_none() && self.epochs.announce(epoch) {
             self.outputs.push_back(Output::Disk(DiskStep::AnnounceEpoch(epoch)));
         }
     }
@@ -264,54 +245,28 @@ impl Shared {
 
     /// Writes `acceptedEpoch`. Returns the barrier after which it is durable.
     pub fn accept_epoch(&mut self, epoch: i64) -> u64 {
-        debug_assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
         self.outputs.push_back(Output::Disk(DiskStep::SaveAccepted(epoch)));
         let step = self.barrier();
-        self.accepting = Some((step, epoch));
+        self.epochs.begin_accept(step, epoch);
         step
     }
 
     /// Writes `currentEpoch`. Returns the barrier after which it is durable.
     pub fn commit_epoch(&mut self, epoch: i64) -> u64 {
-        debug_assert!(
-            (self.current..=self.accepted).contains(&epoch),
-            "epochs-in-order: {epoch}, with current {} and accepted {}",
-            self.current,
-            self.accepted
-        );
-
         // The disk carries this out after all earlier appends. In the other order, a crash could
         // leave the new epoch with an old history, which would win an election against members that
         // have more (`epoch-claimed-as-proven`).
         self.replaced = None;
         self.outputs.push_back(Output::Disk(DiskStep::CommitEpoch(epoch)));
         let step = self.barrier();
-        self.committing = Some((step, epoch));
+        self.epochs.begin_commit(step, epoch);
         step
-    }
-
-    /// Whether a write of `acceptedEpoch` or `currentEpoch` is not durable yet.
-    pub fn has_pending_epoch(&self) -> bool {
-        self.accepting.is_some() || self.committing.is_some()
     }
 
     /// Records that everything before a barrier is durable.
     pub fn handle_barrier_done(&mut self, step: u64) {
         self.before_truncation.take_if(|(before, _)| step > *before);
-        if let Some((_, epoch)) = self.accepting.take_if(|(at, _)| *at <= step) {
-            self.accepted = epoch;
-        }
-        if let Some((_, epoch)) = self.committing.take_if(|(at, _)| *at <= step) {
-            self.current = epoch;
-        }
-
-        // `epochs-in-order`: the promised epoch is never below that of the history.
-        assert!(
-            self.accepted >= self.current,
-            "accepted {} and current {}",
-            self.accepted,
-            self.current
-        );
+        self.epochs.handle_barrier_done(step);
     }
 
     /// The last proposed configuration, or the committed one if none is later.
@@ -447,8 +402,7 @@ impl Shared {
             // The log was closed, and so fsynced, before the attempt.
             self.history.mark_all_durable();
         }
-        self.committing = None;
-        self.announced = self.announced.map(|_| 0);
+        self.epochs.handle_truncate_refused();
     }
 
     /// Draws a random number below `bound`, or 0 for 0. Seeded, so that runs can be repeated: a
@@ -486,7 +440,7 @@ impl Shared {
     /// Whether this server has been part of an ensemble: it has led, or has caught up with a
     /// leader.
     pub fn was_member(&self) -> bool {
-        self.standing == Standing::Whole && self.current > 0
+        self.standing == Standing::Whole && self.epochs.current() > 0
     }
 
     /// Whether this server was restored, and has not been part of an ensemble since.
@@ -501,7 +455,7 @@ impl Shared {
         let begin = identifying_epoch_start(self.history.epoch_starts(), last.zxid, last_committed);
         HistorySummary {
             was_member: self.was_member(),
-            current: self.current,
+            current: self.epochs.current(),
             last,
             last_committed,
             begin,
@@ -518,8 +472,8 @@ impl Shared {
         // That protects a learner that crashed before it recorded any commit.
         let last = summary.last.zxid;
         let is_of_other_leader = is_established
-            && epoch_of(last) == self.current
-            && last > self.history.last_logged().max(epoch_zxid(self.current));
+            && epoch_of(last) == self.epochs.current()
+            && last > self.history.last_logged().max(epoch_zxid(self.epochs.current()));
         let answer = if is_of_other_leader && summary.last_committed.is_none() {
             HistoryMatch::Lacks
         } else {

@@ -125,7 +125,7 @@ impl Following {
             shared.record_proposed_config(config);
         }
         if shared.options.compatible_with.is_some_and(|version| !version.can_read(&payload)) {
-            shared.first_incompatible_txn.get_or_insert(zxid);
+            shared.diagnostics.first_incompatible_txn.get_or_insert(zxid);
         }
 
         shared.append(zxid, payload);
@@ -264,7 +264,11 @@ impl Following {
             return;
         }
 
-        debug_assert_eq!(shared.current, self.epoch, "newleader-first: ACK before NEWLEADER");
+        debug_assert_eq!(
+            shared.epochs.current(),
+            self.epoch,
+            "newleader-first: ACK before NEWLEADER"
+        );
         let first_of_epoch = Zxid(epoch_zxid(self.epoch).0 + 1);
         let mut zxid = self.acknowledged.next().max(first_of_epoch);
         let step = if self.is_upstream_oxkeeper { MAX_CUMULATIVE_TXNS } else { 1 };

@@ -3,6 +3,7 @@
 
 use super::{Following, Stage};
 use crate::config::Config;
+use crate::election::exclusions::RESTORED_EPOCH;
 use crate::history::Lookup;
 use crate::history::check::compare_epochs;
 use crate::interface::input::LearnerPort;
@@ -301,7 +302,11 @@ impl Following {
     /// Acknowledges NEWLEADER, when first the history and then the epoch are durable
     /// (`durable-before-acknowledged`).
     pub(super) fn acknowledge_new_leader(&mut self, now_ms: u64, shared: &mut Shared) {
-        debug_assert_eq!(shared.current, self.epoch, "durable-before-acknowledged: NEWLEADER");
+        debug_assert_eq!(
+            shared.epochs.current(),
+            self.epoch,
+            "durable-before-acknowledged: NEWLEADER"
+        );
 
         // Whatever this server had forgotten, it now has all that was ever committed.
         shared.standing = Standing::Whole;

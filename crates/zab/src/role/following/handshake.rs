@@ -89,7 +89,10 @@ impl Following {
 
     /// Sends FOLLOWERINFO or OBSERVERINFO.
     pub(super) fn send_learner_info(&mut self, now_ms: u64, shared: &mut Shared, link: LinkId) {
-        shared.obstacle.take_if(|obstacle| matches!(obstacle, Obstacle::Unreachable(_)));
+        shared
+            .diagnostics
+            .obstacle
+            .take_if(|obstacle| matches!(obstacle, Obstacle::Unreachable(_)));
         self.stage = Stage::Registering;
         self.extend_deadline(now_ms, shared);
 
@@ -107,7 +110,10 @@ impl Following {
             supports_probes: true,
             supports_cumulative_commits: true,
         };
-        shared.send(link, Packet::with_data(kind, epoch_zxid(shared.accepted), info.encode()));
+        shared.send(
+            link,
+            Packet::with_data(kind, epoch_zxid(shared.epochs.accepted()), info.encode()),
+        );
     }
 
     /// Handles LEADERINFO, and promises the epoch unless a later one was promised.
@@ -121,7 +127,7 @@ impl Following {
         }
 
         // These obstacles show again at once if they are still there.
-        shared.obstacle.take_if(|obstacle| {
+        shared.diagnostics.obstacle.take_if(|obstacle| {
             matches!(obstacle, Obstacle::RejectedByLeader(_) | Obstacle::AcceptedLaterEpoch { .. })
         });
         self.has_leader_info = true;
@@ -138,12 +144,12 @@ impl Following {
 
         // An observer's promise elects nobody. Binding it to a later epoch than that of its history
         // could lock it out, since no leader raises its epoch for an observer.
-        let is_bound = !self.is_observer || self.epoch < shared.current;
-        if self.epoch < shared.accepted && is_bound {
+        let is_bound = !self.is_observer || self.epoch < shared.epochs.current();
+        if self.epoch < shared.epochs.accepted() && is_bound {
             shared.report_obstacle(Obstacle::AcceptedLaterEpoch {
                 leader: self.upstream.sid,
                 offered: self.epoch,
-                promised: shared.accepted,
+                promised: shared.epochs.accepted(),
             });
             return Err(RoleEnd::LeaderEpochTooLow);
         }
@@ -152,8 +158,8 @@ impl Following {
         // promised it already, perhaps to the other one and before a crash, it may follow, but its
         // answer (-1) must not count towards a quorum. A new promise is answered only when it is
         // durable, since a restart would otherwise forget it.
-        if self.epoch > shared.accepted
-            || (mutant!(PromiseCountedTwice) && self.epoch == shared.accepted)
+        if self.epoch > shared.epochs.accepted()
+            || (mutant!(PromiseCountedTwice) && self.epoch == shared.epochs.accepted())
         {
             self.stage = Stage::Accepting { step: shared.accept_epoch(self.epoch) };
         } else {
@@ -179,7 +185,7 @@ impl Following {
         shared.report_obstacle(Obstacle::LeaderLacksCommits {
             leader: self.leader,
             last_committed: at,
-            epoch: shared.current,
+            epoch: shared.epochs.current(),
         });
         Err(RoleEnd::LeaderLacksCommits)
     }
@@ -199,7 +205,7 @@ impl Following {
             self.is_observer || self.is_upstream_established || shared.standing == Standing::Gap;
 
         if elects_nobody || (counts && is_everybody_known) {
-            self.acknowledge_epoch(shared, if counts { shared.current } else { -1 });
+            self.acknowledge_epoch(shared, if counts { shared.epochs.current() } else { -1 });
         } else {
             self.stage = Stage::AwaitingVoters {
                 until_ms: now_ms + shared.options.tick_ms,
@@ -221,7 +227,7 @@ impl Following {
         }
 
         if counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
-            self.acknowledge_epoch(shared, shared.current);
+            self.acknowledge_epoch(shared, shared.epochs.current());
         } else if now_ms >= until_ms {
             shared.report_obstacle(Obstacle::Newcomer);
             self.acknowledge_epoch(shared, -1);
@@ -232,7 +238,7 @@ impl Following {
     /// Sends ACKEPOCH with the current epoch, or with -1 for a promise that does not count.
     fn acknowledge_epoch(&mut self, shared: &mut Shared, current: i64) {
         debug_assert!(
-            current == -1 || shared.accepted == self.epoch,
+            current == -1 || shared.epochs.accepted() == self.epoch,
             "epoch-promised-once: the promise of {} is not durable",
             self.epoch
         );

@@ -18,7 +18,7 @@ impl Following {
         flags: LeaderFlags,
     ) {
         let was_leased = std::mem::replace(&mut self.flags, flags).grants_leases;
-        shared.is_stalled = flags.is_stalled;
+        shared.diagnostics.is_stalled = flags.is_stalled;
 
         let mut leases = shared.leases.lock();
         leases.set_enabled(now_ms, flags.grants_leases || flags.has_frequent_pings);

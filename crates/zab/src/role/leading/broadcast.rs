@@ -44,9 +44,9 @@ impl Leading {
             return Err(RoleEnd::CounterExhausted);
         }
         debug_assert!(
-            self.is_standalone || shared.accepted == self.epoch,
+            self.is_standalone || shared.epochs.accepted() == self.epoch,
             "epochs-in-order: proposing {zxid} after accepting epoch {}",
-            shared.accepted
+            shared.epochs.accepted()
         );
 
         if let Some(config) = shared.decode_reconfig(&payload) {

@@ -101,7 +101,7 @@ impl Leading {
             .map(|learner| learner.accepted)
             .max()
             .unwrap_or(0)
-            .max(shared.accepted)
+            .max(shared.epochs.accepted())
             .max(self.epoch_floor);
         if promised >= MAX_EPOCH {
             return Err(RoleEnd::EpochsExhausted);
@@ -120,7 +120,7 @@ impl Leading {
         // LEADERINFO goes out while this promise is still being written to disk, so that the fsyncs
         // of all members overlap. That is safe, since `finish_discovery` waits for it: if a crash
         // loses the promise, this server has not led in that epoch.
-        debug_assert!(!shared.has_pending_epoch(), "epoch-promised-once: stale accepted epoch");
+        debug_assert!(!shared.epochs.is_pending(), "epoch-promised-once: stale accepted epoch");
         shared.accept_epoch(self.epoch);
         self.phase = Phase::Promises;
         self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
@@ -180,7 +180,7 @@ impl Leading {
         if current != -1 {
             // The election should have chosen the latest history, but votes can be stale. The
             // promise of a learner that has more must not help to truncate what it has.
-            let leader_position = (shared.current, shared.history.last_logged());
+            let leader_position = (shared.epochs.current(), shared.history.last_logged());
             if (i64::from(current), packet.zxid) > leader_position {
                 if shared.standing == Standing::New
                     && shared.quorum.weight(self.learners[index].sid) != 0
@@ -254,7 +254,7 @@ impl Leading {
     /// Makes the history that of the epoch, once a quorum has promised it. Also to be called when a
     /// new server has heard more of the voters.
     pub fn finish_discovery(&mut self, now_ms: u64, shared: &mut Shared) {
-        let is_own_durable = shared.accepted >= self.epoch;
+        let is_own_durable = shared.epochs.accepted() >= self.epoch;
         if self.phase != Phase::Promises || !is_own_durable || !self.is_promised(shared) {
             return;
         }
@@ -311,7 +311,7 @@ impl Leading {
         learner.log.reset();
         learner.unacknowledged.restart(now_ms);
 
-        shared.joining_servers.remove(&self.learners[index].sid);
+        shared.diagnostics.joining_servers.remove(&self.learners[index].sid);
         shared.failing_learners.record_success(self.learners[index].sid);
 
         if self.is_established() {
@@ -331,7 +331,7 @@ impl Leading {
         }
 
         debug_assert!(
-            shared.current == self.epoch && shared.history.durable() >= self.initial,
+            shared.epochs.current() == self.epoch && shared.history.durable() >= self.initial,
             "durable-before-acknowledged: the leader's own history and epoch"
         );
 

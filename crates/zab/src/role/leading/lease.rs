@@ -184,7 +184,7 @@ impl Leading {
             supports_transfer: shared.oracle.is_none()
                 && self.all_voters(shared, |learner| learner.summary.is_some()),
             asks_for_sessions,
-            is_stalled: shared.is_stalled,
+            is_stalled: shared.diagnostics.is_stalled,
             ..LeaderFlags::default()
         }
     }

@@ -138,6 +138,6 @@ impl Leading {
 
         // With an oracle, the leader needs no follower once it has been granted to continue alone.
         let can_commit = shared.is_quorum(can_log) || (shared.oracle == Some(true) && has_own_log);
-        shared.is_stalled = self.stalls.commit.is_stall(tick_ms) || !can_commit;
+        shared.diagnostics.is_stalled = self.stalls.commit.is_stall(tick_ms) || !can_commit;
     }
 }
