@@ -182,6 +182,14 @@ pub enum Mutant {
     OutageDeposesLeader,
     /// An observer keeps requesting leases from a server that is not its observer master's leader.
     WrongLeaderKept,
+    /// A restored server votes with the epoch of its backup.
+    RestoredOutranksMembers,
+    /// A restored leader overwrites a member that was not restored.
+    RestoreOverwritesMembers,
+    /// Any majority of new servers founds an ensemble.
+    FounderNotAwaited,
+    /// A stopping server leaves the voters while a remaining voter is down.
+    LeavesWhileVoterDown,
 }
 
 impl Mutant {
@@ -280,6 +288,15 @@ impl Mutant {
         (Self::AbandonedLeaderWaits, "nobody-waits-in-vain, the leader"),
         (Self::ResignedLeaderAwaited, "nobody-waits-in-vain, a learner"),
         (Self::OutageDeposesLeader, "outage-elects-nobody"),
+    ];
+
+    /// Those that need an operator who restores servers or resizes the ensemble:
+    /// `tests/zab/operator_mutants.rs` of `zab` finds them.
+    pub const OPERATOR_MUTANTS: &[(Self, &str)] = &[
+        (Self::RestoredOutranksMembers, "restored-yields"),
+        (Self::RestoreOverwritesMembers, "restore-spares-others"),
+        (Self::FounderNotAwaited, "founder-takes-part"),
+        (Self::LeavesWhileVoterDown, "leave-keeps-tolerance"),
     ];
 }
 

@@ -28,6 +28,7 @@ use crate::config::Config;
 use crate::config::quorum::Sid;
 use crate::config::record::MembershipRecord;
 use crate::timers::STOP_SKEW_MS;
+use oxkeeper_proto::mutant;
 use split_brain::SplitBrainCheck;
 use std::collections::BTreeSet;
 
@@ -330,8 +331,9 @@ impl Membership {
         // later, staying would cause a permanent outage.
         let is_last_chance = !config.quorum().is_reached(|sid| !leaves(sid));
         let is_serving = |sid| answers.is_serving(sid);
+        let are_all_serving = next.voters().all(is_serving) || mutant!(LeavesWhileVoterDown);
         let is_safe = next.quorum().is_reached(is_serving)
-            && (self.wanted_size.is_some() || is_last_chance || next.voters().all(is_serving));
+            && (self.wanted_size.is_some() || is_last_chance || are_all_serving);
         if !is_safe {
             // If others stop too, this may be a shrink in which a remaining voter is restarting.
             let others_stop =

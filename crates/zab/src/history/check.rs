@@ -11,7 +11,7 @@
 use crate::history::{History, Lookup};
 use crate::wire::packet::{HistoryMatch, HistorySummary};
 use oxkeeper_proto::lineage::EpochStart;
-use oxkeeper_proto::{EpochStarts, Mark, Milestone, Zxid};
+use oxkeeper_proto::{EpochStarts, Mark, Milestone, Zxid, mutant};
 
 /// Returns the answer of the leader that has this history to a learner that sent this summary.
 pub(crate) fn compare_histories(
@@ -25,7 +25,7 @@ pub(crate) fn compare_histories(
     {
         return HistoryMatch::Lacks;
     }
-    if has_missed_restore(history, summary) {
+    if has_missed_restore(history, summary) && !mutant!(RestoreOverwritesMembers) {
         return HistoryMatch::Lacks;
     }
 

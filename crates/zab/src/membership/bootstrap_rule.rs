@@ -12,7 +12,7 @@
 use crate::config::options::PeerOptions;
 use crate::config::quorum::Sid;
 use crate::membership::Wait;
-use oxkeeper_proto::Zxid;
+use oxkeeper_proto::{Zxid, mutant};
 
 /// The rule for a server that has never been part of an ensemble.
 #[derive(Clone, Debug)]
@@ -33,6 +33,9 @@ impl BootstrapRule {
 
     /// Returns whether these servers may found an ensemble whose history ends with `last`.
     pub fn allows(&self, last: Zxid, is_present: impl Fn(Sid) -> bool) -> bool {
+        if mutant!(FounderNotAwaited) {
+            return true;
+        }
         if self.needs_all(last) {
             return self.listed.iter().all(|sid| is_present(*sid));
         }

@@ -38,7 +38,7 @@ impl Peer {
         if !self.shared.is_restored() {
             election.exclusions.set_restored(None);
         }
-        let yields = election.exclusions.is_restored();
+        let yields = election.exclusions.is_restored() && !mutant!(RestoredOutranksMembers);
         let epoch = if yields { RESTORED_EPOCH } else { self.shared.epochs.current() };
         let candidate = Candidate { zxid: self.shared.history.last_logged().0, epoch, has_gap };
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use oxkeeper_zab::packet::{LeaderFlags, LearnerInfo};
 use oxkeeper_zab::{
     ClientEvent, Config, DiskStep, DurableState, ElectionCause, Input, LeaseMessage, LinkId,
-    Member, Output, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid,
+    Member, Output, Packet, PacketKind, Peer, PeerOptions, PeerState, PeerStep, Role, Sid,
     encode_notification,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,6 +50,8 @@ pub struct Cluster {
     pub hung_disks: BTreeSet<usize>,
     /// Whether members report their sessions only in reply to a PING.
     pub waits_for_pings: bool,
+    /// Whether a learner may need a snapshot.
+    pub sends_snapshots: bool,
     /// Messages with their receivers, by time of arrival.
     in_transit: BTreeMap<u64, Vec<(usize, Message)>>,
 }
@@ -81,8 +83,17 @@ impl Cluster {
             };
             Peer::member(options, config.clone(), DurableState::default(), 0)
         };
-        let mut cluster = Self {
-            peers: (1..=3).map(peer).collect(),
+        let mut cluster = Self::from_peers((1..=3).map(peer).collect());
+        cluster.java = java;
+        cluster.run(3000);
+        assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
+        cluster
+    }
+
+    /// Returns three peers that have not exchanged a message yet.
+    pub fn from_peers(peers: Vec<Peer>) -> Self {
+        Self {
+            peers,
             now_ms: 0,
             listens: [false; 3],
             blocked: BTreeSet::new(),
@@ -93,7 +104,7 @@ impl Cluster {
             muted: BTreeSet::new(),
             paused: BTreeSet::new(),
             inputs: Default::default(),
-            java,
+            java: None,
             dies_when_named: false,
             old: None,
             delay_ms: 0,
@@ -101,12 +112,10 @@ impl Cluster {
             black_holes: BTreeSet::new(),
             stalled: BTreeSet::new(),
             waits_for_pings: false,
+            sends_snapshots: false,
             hung_disks: BTreeSet::new(),
             in_transit: BTreeMap::new(),
-        };
-        cluster.run(3000);
-        assert_eq!(cluster.roles(), [Role::Following, Role::Following, Role::Leading]);
-        cluster
+        }
     }
 
     pub fn roles(&self) -> Vec<Role> {
@@ -263,8 +272,13 @@ impl Cluster {
                     }
                 }
             }
-            Output::Peer(PeerStep::Synchronise { .. }) => {
-                unreachable!("all histories are in memory")
+            Output::Peer(PeerStep::Synchronise { link, job }) => {
+                assert!(self.sends_snapshots, "all histories are in memory");
+                let (to, link) = self.links[&(at, link)];
+                let packet =
+                    Packet { data: job.epoch_starts, ..Packet::new(PacketKind::SNAP, job.through) };
+                self.send(at, to, Input::Packet { link, packet });
+                self.send(at, to, Input::SnapshotReceived { link });
             }
             _ => {}
         }
