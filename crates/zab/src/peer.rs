@@ -353,16 +353,21 @@ impl Peer {
             }
             // An earlier proposal has ended the role, and the proposer has not been told yet.
             Input::Propose { .. } => {}
-            Input::Tick if matches!(self.state, State::Pausing { until_ms } if now_ms >= until_ms) => {
-                self.start_election(now_ms)
-            }
-            Input::Tick => {
-                if let (State::Looking, Some(election)) = (&self.state, &mut self.election) {
-                    election.bootstrap_rule = self.shared.bootstrap_rule();
-                    election.tick(now_ms);
-                }
-            }
+            Input::Tick => self.tick_without_role(now_ms),
             _ => {}
+        }
+    }
+
+    fn tick_without_role(&mut self, now_ms: u64) {
+        if let State::Pausing { until_ms } = self.state
+            && now_ms >= until_ms
+        {
+            self.start_election(now_ms);
+        } else if let State::Looking = self.state
+            && let Some(election) = &mut self.election
+        {
+            election.bootstrap_rule = self.shared.bootstrap_rule();
+            election.tick(now_ms);
         }
     }
 
@@ -483,9 +488,11 @@ mod tests {
                                 .map(|payload| Output::Append { zxid, payload }),
                         );
                     }
-                    None => peers.iter_mut().for_each(|peer| {
-                        peer.handle(0, Input::Sync { origin: SyncOrigin::Local(1) })
-                    }),
+                    None => {
+                        for peer in &mut peers {
+                            peer.handle(0, Input::Sync { origin: SyncOrigin::Local(1) });
+                        }
+                    }
                 }
                 for (peer, outputs) in peers.iter_mut().zip(&mut outputs) {
                     outputs.extend(std::iter::from_fn(|| peer.poll()));

@@ -1,7 +1,7 @@
 //! Validates a `reconfig` request and computes the resulting configuration.
 //!
-//! [`crate::Peer::plan_reconfig`] checks whether it can be proposed now. The ACL of `/zookeeper/config`
-//! controls who may request it.
+//! [`crate::Peer::plan_reconfig`] checks whether it can be proposed now. The ACL of
+//! `/zookeeper/config` controls who may request it.
 
 use crate::config::quorum::Sid;
 use crate::config::{Config, ConfigError, HostPort, Member};

@@ -27,11 +27,11 @@ impl Peer {
             return;
         }
 
-        let (Some(wait), Some(bootstrap)) = (self.bootstrap_wait(), &mut self.shared.bootstrap)
-        else {
+        let Some(wait) = self.bootstrap_wait() else {
             self.shared.bootstrap = None;
             return;
         };
+        let Some(bootstrap) = &mut self.shared.bootstrap else { return };
 
         let is_blocked = matches!(wait, Wait::Bootstrap { .. });
         if now_ms >= bootstrap.until_ms {

@@ -1,6 +1,7 @@
 //! Drives the election: starts it, passes votes to it, and begins the role that it gives.
 
 use super::{Peer, State};
+use crate::config::Config;
 use crate::config::quorum::Sid;
 use crate::election::exclusions::RESTORED_EPOCH;
 use crate::election::{Candidate, Election, ElectionOutput};
@@ -149,31 +150,34 @@ impl Peer {
                     self.shared.outputs.push_back(Output::Peer(PeerStep::Notify { to, message }))
                 }
                 ElectionOutput::Elected { leader, .. } => self.begin_role(now_ms, leader),
-                ElectionOutput::VoterLooking { from } => {
-                    let epoch_timeout_ms = self.shared.options.epoch_timeout_ms;
-                    if let State::Leading(leading) = &self.state
-                        && epoch_timeout_ms.is_some_and(|epoch_timeout_ms| {
-                            leading.is_quorum_overdue(now_ms, epoch_timeout_ms)
-                        })
-                    {
-                        info!("Server {from} voted for this server but is LOOKING again");
-                        self.shared.counts.disloyal_voters += 1;
-                        self.end_role(now_ms, RoleEnd::VoterLooking);
-                    }
-                }
-                ElectionOutput::NewerConfig { config, .. } => {
-                    if matches!(
-                        self.state,
-                        State::Looking | State::Pausing { .. } | State::Ending { .. }
-                    ) {
-                        let has_changed = self.shared.activate(config);
-                        self.update_election_config();
-                        if has_changed && matches!(self.state, State::Looking) {
-                            self.start_election(now_ms);
-                        }
-                    }
-                }
+                ElectionOutput::VoterLooking { from } => self.handle_looking_voter(now_ms, from),
+                ElectionOutput::NewerConfig { config, .. } => self.adopt_config(now_ms, config),
             }
+        }
+    }
+
+    /// Implements `zookeeper.leader.maxTimeToWaitForEpoch`.
+    fn handle_looking_voter(&mut self, now_ms: u64, from: Sid) {
+        if let State::Leading(leading) = &self.state
+            && let Some(timeout_ms) = self.shared.options.epoch_timeout_ms
+            && leading.is_quorum_overdue(now_ms, timeout_ms)
+        {
+            info!("Server {from} voted for this server but is LOOKING again");
+            self.shared.counts.disloyal_voters += 1;
+            self.end_role(now_ms, RoleEnd::VoterLooking);
+        }
+    }
+
+    /// Adopts a later configuration from a vote, unless this server has a role.
+    fn adopt_config(&mut self, now_ms: u64, config: Config) {
+        if matches!(self.state, State::Leading(_) | State::Following(_)) {
+            return;
+        }
+
+        let has_changed = self.shared.activate(config);
+        self.update_election_config();
+        if has_changed && self.is_looking() {
+            self.start_election(now_ms);
         }
     }
 

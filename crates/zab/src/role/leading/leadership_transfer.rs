@@ -115,7 +115,9 @@ impl Leading {
 
     /// Handles the answer of a follower to a probe.
     pub(super) fn handle_probe(&mut self, shared: &Shared, index: usize, packet: &Packet) {
-        if let (Some(transfer), Some(answer)) = (&mut self.transfer, Probe::from_packet(packet)) {
+        if let Some(transfer) = &mut self.transfer
+            && let Some(answer) = Probe::from_packet(packet)
+        {
             transfer.reachability.handle_reply(shared, self.learners[index].sid, answer);
         }
     }

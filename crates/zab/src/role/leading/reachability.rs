@@ -1,5 +1,5 @@
-//! The leader's part in the checks before a leadership transfer ([`crate::role::probe`]): whom to ask,
-//! and who has reached which candidate.
+//! The leader's part in the checks before a leadership transfer ([`crate::role::probe`]): whom to
+//! ask, and who has reached which candidate.
 
 use crate::config::quorum::Sid;
 use crate::role::learner::Learner;

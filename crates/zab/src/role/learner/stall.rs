@@ -49,7 +49,9 @@ mod tests {
             (&[Some(1); 5], 500, true),
         ] {
             let mut counter = StallCounter::default();
-            positions.iter().for_each(|position| counter.observe(position.map(Zxid)));
+            for position in positions {
+                counter.observe(position.map(Zxid));
+            }
             assert_eq!(counter.is_stall(tick_ms), is_stall, "{positions:?} {tick_ms}");
         }
     }
