@@ -2,9 +2,8 @@
 //! threads: [`Client`].
 //!
 //! It handles xids, watches, the chroot, the list of servers, pings, timeouts and reconnecting.
-//! [`Client`] explains what its caller has to do. `driver` does it on a thread, for Rust programs
-//! and for the multi-threaded C library; the single-threaded C library does it in the event loop of
-//! its user.
+//! [`Client`] explains what its caller has to do. `driver` does it on a thread, for Rust programs.
+//! The C library does it on a thread of its own, or in the event loop of its user.
 //!
 //! Paths, schemes and ids are bytes as on the wire, since C programs may use any. [`wire_text`]
 //! converts Rust strings.

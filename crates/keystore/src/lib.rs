@@ -15,6 +15,7 @@ mod host;
 mod jks;
 mod key;
 mod name;
+mod oid;
 mod password_file;
 mod pbe;
 mod pem;

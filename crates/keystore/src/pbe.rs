@@ -1,7 +1,7 @@
 //! Password-based decryption, key derivation and MACs for key stores, including legacy schemes.
 
 use crate::der::{self, Malformed, Reader};
-use crate::{StoreError, StoreType};
+use crate::{StoreError, StoreType, oid};
 use cbc::Decryptor;
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockDecryptMut, KeyIvInit, StreamCipher};
@@ -64,9 +64,9 @@ impl Failure {
 /// Names an algorithm that is not implemented.
 fn unsupported(identifier: String) -> Failure {
     let name = match identifier.as_str() {
-        "1.3.6.1.4.1.11591.4.11" => "scrypt",
-        "2.16.840.1.101.3.4.1.48" => "AES-KWP",
-        "2.16.840.1.101.3.4.2.16" => "HMAC-SHA3-512",
+        oid::SCRYPT => "scrypt",
+        oid::AES256_WRAP_PAD => "AES-KWP",
+        oid::HMAC_SHA3_512 => "HMAC-SHA3-512",
         _ => return StoreError::Algorithm(identifier).into(),
     };
     StoreError::Algorithm(name.to_owned()).into()
@@ -116,21 +116,21 @@ struct Hash {
 }
 
 static HASHES: [Hash; 7] = [
-    Hash::new::<Sha1>(["1.3.14.3.2.26", "1.2.840.113549.2.7"]),
-    Hash::new::<Sha224>(["2.16.840.1.101.3.4.2.4", "1.2.840.113549.2.8"]),
-    Hash::new::<Sha256>(["2.16.840.1.101.3.4.2.1", "1.2.840.113549.2.9"]),
-    Hash::new::<Sha384>(["2.16.840.1.101.3.4.2.2", "1.2.840.113549.2.10"]),
-    Hash::new::<Sha512>(["2.16.840.1.101.3.4.2.3", "1.2.840.113549.2.11"]),
-    Hash::new::<Sha512_224>(["2.16.840.1.101.3.4.2.5", "1.2.840.113549.2.12"]),
-    Hash::new::<Sha512_256>(["2.16.840.1.101.3.4.2.6", "1.2.840.113549.2.13"]),
+    Hash::new::<Sha1>([oid::SHA1, oid::HMAC_SHA1]),
+    Hash::new::<Sha224>([oid::SHA224, oid::HMAC_SHA224]),
+    Hash::new::<Sha256>([oid::SHA256, oid::HMAC_SHA256]),
+    Hash::new::<Sha384>([oid::SHA384, oid::HMAC_SHA384]),
+    Hash::new::<Sha512>([oid::SHA512, oid::HMAC_SHA512]),
+    Hash::new::<Sha512_224>([oid::SHA512_224, oid::HMAC_SHA512_224]),
+    Hash::new::<Sha512_256>([oid::SHA512_256, oid::HMAC_SHA512_256]),
 ];
 
 impl Hash {
-    const fn new<D: Digest + BlockSizeUser + Clone>(names: [&'static str; 2]) -> Self {
+    const fn new<D: Digest + BlockSizeUser + Clone + Sync>(names: [&'static str; 2]) -> Self {
         Self {
             names,
             length: <D as Digest>::output_size,
-            pbkdf2: pbkdf2::<D>,
+            pbkdf2: pbkdf2_key::<D>,
             pkcs12_key: pkcs12_key::<D>,
             is_signed: is_signed::<D>,
         }
@@ -158,7 +158,7 @@ pub(crate) fn decrypt(
     let mut algorithm = Reader::new(algorithm);
     let name = der::oid_text(algorithm.expect(der::OID)?)?;
     let mut parameters = algorithm.enter(der::SEQUENCE)?;
-    if name == "1.2.840.113549.1.5.13" {
+    if name == oid::PBES2 {
         return plausible(pbes2(parameters, data, password)?);
     }
     let salt = parameters.octets()?;
@@ -172,15 +172,15 @@ pub(crate) fn decrypt(
         tries.find(Result::is_ok).unwrap_or(Err(Failure::Password))
     };
     plausible(match name.as_str() {
-        "1.2.840.113549.1.12.1.1" => pkcs12(stream::<Rc4<U16>>, 16),
-        "1.2.840.113549.1.12.1.2" => pkcs12(stream::<Rc4<U5>>, 5),
-        "1.2.840.113549.1.12.1.3" => pkcs12(cbc::<des::TdesEde3>, 24),
-        "1.2.840.113549.1.12.1.4" => pkcs12(cbc::<des::TdesEde2>, 16),
-        "1.2.840.113549.1.12.1.5" => pkcs12(cbc::<rc2::Rc2>, 16),
-        "1.2.840.113549.1.12.1.6" => pkcs12(cbc::<rc2::Rc2>, 5),
-        "1.2.840.113549.1.5.3" => pbes1::<Md5>(&salt, iterations, data, password),
-        "1.2.840.113549.1.5.10" => pbes1::<Sha1>(&salt, iterations, data, password),
-        "1.3.6.1.4.1.42.2.19.1" => of_jceks(&salt, iterations, data, password),
+        oid::PBE_SHA1_RC4_128 => pkcs12(stream::<Rc4<U16>>, 16),
+        oid::PBE_SHA1_RC4_40 => pkcs12(stream::<Rc4<U5>>, 5),
+        oid::PBE_SHA1_DES_EDE3 => pkcs12(cbc::<des::TdesEde3>, 24),
+        oid::PBE_SHA1_DES_EDE2 => pkcs12(cbc::<des::TdesEde2>, 16),
+        oid::PBE_SHA1_RC2_128 => pkcs12(cbc::<rc2::Rc2>, 16),
+        oid::PBE_SHA1_RC2_40 => pkcs12(cbc::<rc2::Rc2>, 5),
+        oid::PBE_MD5_DES => pbes1::<Md5>(&salt, iterations, data, password),
+        oid::PBE_SHA1_DES => pbes1::<Sha1>(&salt, iterations, data, password),
+        oid::JCEKS_PBE_MD5_DES_EDE3 => of_jceks(&salt, iterations, data, password),
         _ => Err(unsupported(name)),
     }?)
 }
@@ -200,11 +200,11 @@ fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result
     let mut encryption = parameters.enter(der::SEQUENCE)?;
     let name = der::oid_text(encryption.expect(der::OID)?)?;
     let (length, cipher): (_, Decrypt) = match name.as_str() {
-        "2.16.840.1.101.3.4.1.2" => (16, cbc::<aes::Aes128>),
-        "2.16.840.1.101.3.4.1.22" => (24, cbc::<aes::Aes192>),
-        "2.16.840.1.101.3.4.1.42" => (32, cbc::<aes::Aes256>),
-        "1.2.840.113549.3.7" => (24, cbc::<des::TdesEde3>),
-        "2.16.840.1.101.3.4.1.47" => {
+        oid::AES128_CBC => (16, cbc::<aes::Aes128>),
+        oid::AES192_CBC => (24, cbc::<aes::Aes192>),
+        oid::AES256_CBC => (32, cbc::<aes::Aes256>),
+        oid::DES_EDE3_CBC => (24, cbc::<des::TdesEde3>),
+        oid::AES256_CCM => {
             // The nonce, and the length of the tag unless it is 12.
             encryption = encryption.enter(der::SEQUENCE)?;
             let mut behind = encryption;
@@ -228,7 +228,7 @@ fn derive(
     length: Option<u32>,
 ) -> Result<Vec<u8>, Failure> {
     let name = der::oid_text(algorithm.expect(der::OID)?)?;
-    if name != "1.2.840.113549.1.5.12" {
+    if name != oid::PBKDF2 {
         return Err(unsupported(name));
     }
     let mut parameters = algorithm.enter(der::SEQUENCE)?;
@@ -312,32 +312,15 @@ fn pbes1<D: Digest>(
     cbc::<des::Des>(&key[..8], &key[8..16], data)
 }
 
-fn pbkdf2<D: Digest + BlockSizeUser + Clone>(
+fn pbkdf2_key<D: Digest + BlockSizeUser + Clone + Sync>(
     password: &[u8],
     salt: &[u8],
     iterations: u32,
     length: usize,
 ) -> Vec<u8> {
-    let keyed = SimpleHmac::<D>::new_from_slice(password).expect("HMAC takes keys of any length");
-    let mut key = Vec::new();
-    for block in 1_u32.. {
-        if key.len() >= length {
-            break;
-        }
-        let mut last = keyed
-            .clone()
-            .chain_update(salt)
-            .chain_update(block.to_be_bytes())
-            .finalize()
-            .into_bytes();
-        let mut sum = last.clone();
-        for _ in 1..iterations {
-            last = keyed.clone().chain_update(&last).finalize().into_bytes();
-            sum.iter_mut().zip(&last).for_each(|(sum, byte)| *sum ^= byte);
-        }
-        key.extend_from_slice(&sum);
-    }
-    key.truncate(length);
+    let mut key = vec![0; length];
+    pbkdf2::pbkdf2::<SimpleHmac<D>>(password, salt, iterations, &mut key)
+        .expect("HMAC takes keys of any length");
     key
 }
 
@@ -387,7 +370,7 @@ pub(crate) fn verify_checksum(
     let expected = value.octets()?;
     let mut named = algorithm;
     // PBMAC1 (RFC 9579) has its own salt and iterations.
-    if der::oid_text(named.expect(der::OID)?)? == "1.2.840.113549.1.5.14" {
+    if der::oid_text(named.expect(der::OID)?)? == oid::PBMAC1 {
         let mut parameters = named.enter(der::SEQUENCE)?;
         let derivation = parameters.enter(der::SEQUENCE)?;
         return verify_mac(derivation, parameters.enter(der::SEQUENCE)?, data, &expected, password);

@@ -7,6 +7,9 @@ use std::borrow::Cow;
 
 const DATA: &str = "1.2.840.113549.1.7.1";
 const ENCRYPTED_DATA: &str = "1.2.840.113549.1.7.6";
+const KEY_BAG: &str = "1.2.840.113549.1.12.10.1.1";
+const SHROUDED_KEY_BAG: &str = "1.2.840.113549.1.12.10.1.2";
+const CERTIFICATE_BAG: &str = "1.2.840.113549.1.12.10.1.3";
 const ALIAS: &str = "1.2.840.113549.1.9.20";
 const KEY_ID: &str = "1.2.840.113549.1.9.21";
 /// Oracle's attribute that makes a certificate a trusted one.
@@ -89,11 +92,11 @@ fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result
     let value = bag.expect(der::CONTEXT_0)?;
     let attributes = attributes(bag)?;
     match kind.as_str() {
-        "1.2.840.113549.1.12.10.1.1" => bags.keys.push((attributes, Ok(value.to_vec()))),
-        "1.2.840.113549.1.12.10.1.2" => {
+        KEY_BAG => bags.keys.push((attributes, Ok(value.to_vec()))),
+        SHROUDED_KEY_BAG => {
             bags.keys.push((attributes, pbe::decrypt_key(value, password)));
         }
-        "1.2.840.113549.1.12.10.1.3" => {
+        CERTIFICATE_BAG => {
             let mut certificate = Reader::new(value).enter(der::SEQUENCE)?;
             certificate.expect(der::OID)?;
             let bytes = Reader::new(certificate.expect(der::CONTEXT_0)?).octets()?;

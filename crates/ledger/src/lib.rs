@@ -3,8 +3,9 @@
 //! [`SnapshotReceiver`] takes a leader's snapshot, and [`restore_proposed_config`] reads the
 //! ensemble's configuration from the history.
 //!
-//! `store` does not know the tree, and `tree` knows no files. Nothing here has threads or sockets,
-//! so that the server and the simulator run the same code.
+//! `store` does not know the tree, and `tree` knows no files. Nothing here uses sockets, so the
+//! server and the simulator run the same code. Helper threads only speed up the loading of large
+//! snapshots and logs.
 
 #![forbid(unsafe_code)]
 

@@ -74,7 +74,7 @@ fn is_allowed(expression: &str, allowed: &[&str]) -> bool {
 }
 
 /// Looks the dependencies up in the RustSec database. This needs the network, and its result
-/// changes while the code does not, so it belongs to a release and not to CI.
+/// changes while the code does not, so it runs nightly and before a release, but not in CI.
 ///
 /// # Errors
 /// If a dependency has a known vulnerability, or cargo-audit cannot be installed.
@@ -154,6 +154,34 @@ pub fn oldest_rust(root: &Path, arguments: &[String]) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
+
+    #[test]
+    fn exactly_the_driver_and_its_dependencies_can_be_published() {
+        let mut command = Command::new("cargo");
+        command.args(["metadata", "--no-deps", "--offline", "--format-version=1"]);
+        let metadata: Value = serde_json::from_slice(&output(&mut command).unwrap()).unwrap();
+        let packages = metadata["packages"].as_array().unwrap();
+        let exact_version = concat!("=", env!("CARGO_PKG_VERSION"));
+
+        let mut publishable = BTreeSet::new();
+        let mut needed = BTreeSet::from(["oxkeeper-driver"]);
+        for package in packages.iter().filter(|package| package["publish"].is_null()) {
+            let name = package["name"].as_str().unwrap();
+            let manifest = Path::new(package["manifest_path"].as_str().unwrap());
+            assert!(manifest.with_file_name("LICENSE").exists(), "{name} has no LICENSE");
+            assert!(package["description"].is_string(), "{name} has no description");
+            publishable.insert(name);
+
+            for dependency in package["dependencies"].as_array().unwrap() {
+                if dependency["path"].is_string() && dependency["kind"] != "dev" {
+                    assert_eq!(dependency["req"], exact_version, "{name}: {dependency}");
+                    needed.insert(dependency["name"].as_str().unwrap());
+                }
+            }
+        }
+        assert_eq!(publishable, needed);
+    }
 
     #[test]
     fn licence_expression_needs_one_fully_allowed_alternative() {
