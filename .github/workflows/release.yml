@@ -60,6 +60,14 @@ jobs:
         with:
           name: dist
           path: dist
+      - name: Copy the manifests, with the name of the pushed image
+        run: |
+          image="$IMAGE_REGISTRY/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+          for manifest in packaging/compose/compose.yaml packaging/kubernetes/oxkeeper.yaml; do
+            copy="dist/${manifest##*/}"
+            sed -E "s|^( *image: \"?)oxkeeper:[0-9.]+|\1$image|" "$manifest" > "$copy"
+            grep -F "$image" "$copy"
+          done
       - name: Package the chart, and write the checksums and notes
         run: |
           sed -i "s|^  repository: oxkeeper$|  repository: $IMAGE_REGISTRY/${GITHUB_REPOSITORY,,}|" packaging/helm/oxkeeper/values.yaml
