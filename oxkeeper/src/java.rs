@@ -33,6 +33,14 @@ const CLASSES: &[(&str, Class)] = &[
 pub fn run(arguments: &[String]) -> Option<ExitCode> {
     let at = jvm::main_class_index(arguments)?;
     let class = arguments[at].strip_prefix(jvm::MAIN_CLASS_PREFIX)?;
+
+    // A safeguard such as `--dry-run` must not be ignored like a JVM flag.
+    let mut flags = arguments[..at].iter().filter(|argument| argument.starts_with('-'));
+    if let Some(flag) = flags.find(|flag| oxkeeper_cli::is_extension_option(flag, None)) {
+        eprintln!("{flag} is not supported before the class name; nothing was run");
+        return Some(ExitCode::from(EXIT_INVALID_INVOCATION));
+    }
+
     if class == "ZooKeeperMain" {
         // The client's properties come before the class.
         let properties = arguments[..at].iter().filter(|flag| flag.starts_with("-D"));

@@ -68,6 +68,11 @@ impl Invocation {
             usage_error: None,
             unknown_options: Vec::new(),
         };
+
+        // With other arguments, `-h` is an unknown option, which zkCli ignores.
+        let tokens = Vec::from_iter(tokens);
+        invocation.wants_help = tokens == ["-h"];
+
         let mut tokens = tokens.into_iter();
         while let Some(token) = tokens.next() {
             let (token, attached) = with_one_hyphen(token);

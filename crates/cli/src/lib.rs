@@ -32,6 +32,7 @@ mod text;
 mod tokens;
 mod top;
 
+pub use commands::is_extension_option;
 pub use files::sync_stdout;
 pub use text::{escape_controls, for_terminal, permissions};
 

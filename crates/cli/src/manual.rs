@@ -85,7 +85,25 @@ pub(crate) fn requested_help(tokens: &[String], wants_help: bool) -> Option<Stri
         _ => return None,
     };
     let command = topic.and_then(|name| commands::find(name));
-    Some(command.map_or_else(commands::overview, |command| Entry::of_command(command).help()))
+    Some(match command {
+        Some(command) => Entry::of_command(command).help(),
+        None if wants_help => overview(),
+        None => commands::full_usage(),
+    })
+}
+
+/// Returns the output of `--help`, which describes each command.
+fn overview() -> String {
+    let commands = commands();
+    let width = commands.iter().map(|command| command.name.len()).max().unwrap_or_default();
+
+    let mut text =
+        "Usage: oxkeeper cli [options] [command [arguments]]\n\nShell commands:\n".to_owned();
+    for command in &commands {
+        text += &format!("\t{:width$}  {}\n", command.name, command.about);
+    }
+    text += "`help` lists the arguments of all commands, and `help COMMAND` explains one.\n\n";
+    text + invocation::OPTIONS
 }
 
 /// Returns the options before the command.

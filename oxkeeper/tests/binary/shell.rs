@@ -68,6 +68,41 @@ fn every_command_prints_its_help_instead_of_running() {
 }
 
 #[test]
+fn overview_describes_every_command() {
+    let fixture = Fixture::new();
+    let overview = fixture.run("cli --help", 0);
+    for command in oxkeeper_cli::manual::commands() {
+        let start = format!("\t{} ", command.name);
+        let line = overview.lines().find(|line| line.starts_with(&start)).expect(&start);
+        assert!(line.ends_with(&command.about), "{line}");
+    }
+
+    assert_eq!(fixture.run("cli -h", 0), overview);
+    fixture.expect(&[("-h ls /", 0, "[zookeeper]"), ("help", 0, "\tstat [-w] path\n")]);
+}
+
+#[test]
+fn whoami_fails_without_a_connection() {
+    let mut fixture = Fixture::new();
+    fixture.expect(&[("whoami", 0, "ip: 127.0.0.1")]);
+
+    fixture.server.kill();
+    fixture.expect(&[("-timeout 1000 whoami", 1, "ConnectionLoss")]);
+}
+
+#[test]
+fn dry_run_before_a_class_name_is_rejected() {
+    let fixture = Fixture::new();
+    let create = format!("ZooKeeperMain -server {} create /a", fixture.server.address);
+    for tool in [create.as_str(), "server.PurgeTxnLog . -n 3"] {
+        let text = fixture.run(&format!("--dry-run org.apache.zookeeper.{tool}"), 2);
+        assert!(text.contains("--dry-run is not supported before the class name"), "{text}");
+    }
+
+    fixture.run(&format!("-server -Xmx1g -cp file org.apache.zookeeper.{create}"), 0);
+}
+
+#[test]
 fn json_flag_may_follow_the_command_and_applies_to_one_line() {
     let fixture = Fixture::new();
     fixture.cli("create /a -- --help", 0);

@@ -67,9 +67,8 @@ pub(super) fn add_auth(context: &Context<'_>, arguments: Arguments) -> Result<()
 }
 
 pub(super) fn who_am_i(context: &Context<'_>, _: Arguments) -> Result<(), Failure> {
-    // zkCli ignores errors of this call.
-    let identities = context.session.call_unchecked("", ZooKeeper::who_am_i).unwrap_or_default();
-    interrupt::check()?;
+    // zkCli ignores errors of this call, and so reports success without a connection.
+    let identities = context.session.call_unchecked("", ZooKeeper::who_am_i)?;
     let text = || {
         let lines: Vec<String> = identities
             .iter()

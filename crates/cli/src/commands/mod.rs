@@ -357,7 +357,7 @@ pub fn java_usage() -> String {
 }
 
 /// Returns the output of `help`, which includes the commands that Java's zkCli does not have.
-pub fn overview() -> String {
+pub fn full_usage() -> String {
     format!(
         "{}\n\nOxkeeper extensions:{}\n\n{}",
         java_usage(),
