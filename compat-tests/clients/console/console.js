@@ -6,12 +6,14 @@ const assert = require('node:assert');
 const path = require('node:path');
 const axe = require('axe-core');
 const puppeteer = require('puppeteer-core');
+const testLiveTree = require('./live.js');
 const testValues = require('./values.js');
 
 const [what, addresses, pictures] = process.argv.slice(2);
 const bases = addresses.split(',');
 const wrong = [];
 const asked = new Set();
+const dialogs = { accepts: true, last: '' };
 let page;
 
 const until = (what, ...given) => page.waitForFunction(what, { timeout: 30000, polling: 20 }, ...given);
@@ -64,7 +66,7 @@ async function alone([base]) {
   await has('#verdict', 'Healthy');
   await has('#summary', 'standalone');
   // The charts change under load.
-  await until(() => /: [1-9][\d.,]* reads, [1-9][\d.,]* writes/.test(document.querySelector('#rates ~ .ends').textContent));
+  await until(() => /: [1-9][\d.,]* reads, [1-9][\d.,]* writes/.test(document.querySelector('#rates ~ .axis').textContent));
   await picture('overview-light');
   const light = await back();
   await page.click('#theme');
@@ -133,21 +135,18 @@ async function alone([base]) {
   await has('#value', 'new of the user');
   await page.type('#child', 'made <here>');
   await page.click('#create');
-  await until(() => node.path === '/users/made <here>');
+  await until(() => document.querySelector('#path').value === '/users/made <here>' && !document.querySelector('#znode').hidden);
   await has('#children-title', '0 children');
   await page.click('#delete');
   await until(() => document.querySelector('#path').value === '/users');
   await has('#children-title', '0 children');
   await has('#note', 'Done.');
-  await testValues(page, base, { has, text, picture, wrong });
-  // The browser reports a 404 response, which is not an error of the page.
-  const earlier = wrong.length;
+  await testValues(page, base, { has, text, picture });
   await page.$eval('#path', found => { found.value = '/nothing'; });
   await page.focus('#path');
   await page.keyboard.press('Enter');
-  await has('#note', 'There is no such znode.');
+  await has('#notice', 'There is no such znode.');
   assert.strictEqual(await page.$eval('#znode', found => found.hidden), true, 'the last znode is shown under another path');
-  assert(wrong.splice(earlier).every(said => said.includes('404')), 'an error beside the 404');
 
   // All of many children can be reached: by page, by a part of the name, and back.
   await open(base, '#/tree/many');
@@ -176,7 +175,7 @@ async function alone([base]) {
   await page.click('#owner a');
   await has('#ephemerals', '/lock/<b>-lock-0000000000');
   await has('#own-watches', '/load');
-  await has('#figures', 'digest:<img src=x>');
+  await has('#session-stats', 'digest:<img src=x>');
   await picture('client');
   const client = new URL(page.url()).hash;
 
@@ -201,6 +200,11 @@ async function alone([base]) {
     await has(selector, wanted);
     await picture('phone-' + name);
   }
+}
+
+async function live([base]) {
+  // The page must talk only to the proxy.
+  bases[0] = await testLiveTree(page, base, { has, text, picture, dialogs });
 }
 
 // The leader of three members, one of which was killed.
@@ -253,13 +257,18 @@ async function full([base]) {
   });
   try {
     page = await browser.newPage();
-    page.on('console', said => ['error', 'warn'].includes(said.type()) && wrong.push(said.text()));
+    // The browser logs a missing znode and a version conflict, which are not errors of the page.
+    const isZnodeStatus = said => said.location().url?.includes('/api/node?') && /status of 40[49]/.test(said.text());
+    page.on('console', said => ['error', 'warn'].includes(said.type()) && !isZnodeStatus(said) && wrong.push(said.text()));
     page.on('pageerror', error => wrong.push(String(error)));
     page.on('request', request => request.url().startsWith('http') && asked.add(new URL(request.url()).origin));
-    page.on('dialog', dialog => dialog.accept());
+    page.on('dialog', dialog => {
+      dialogs.last = dialog.message();
+      return dialogs.accepts ? dialog.accept() : dialog.dismiss();
+    });
     await page.setViewport({ width: 1366, height: 768 });
     await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: 'light' }]);
-    await { alone, missing, without, full }[what](bases);
+    await { alone, live, missing, without, full }[what](bases);
     // A server that serves nobody says so in the status of some answers.
     assert.deepStrictEqual(wrong.filter(said => what === 'alone' || !said.includes('503')), []);
     assert.deepStrictEqual([...asked], bases.map(base => new URL(base).origin));

@@ -19,9 +19,9 @@ const EDITS = [
 
 /**
  * @param {import('puppeteer-core').Page} page @param {string} base
- * @param {{ has: Function, text: Function, picture: Function, wrong: string[] }} helpers
+ * @param {{ has: Function, text: Function, picture: Function }} helpers
  */
-module.exports = async function testValues(page, base, { has, text, picture, wrong }) {
+module.exports = async function testValues(page, base, { has, text, picture }) {
   const read = async name => (await fetch(`${base}/api/node?path=/values/${name}`)).json();
   const write = async (action, name, data) => {
     const options = { method: 'POST', body: Buffer.from(data), headers: { Authorization: 'digest user:password' } };
@@ -29,7 +29,7 @@ module.exports = async function testValues(page, base, { has, text, picture, wro
   };
   const visit = async name => {
     await page.evaluate(name => { location.hash = '#/tree/values/' + name; }, name);
-    await page.waitForFunction(`node?.path === '/values/${name}'`);
+    await page.waitForFunction(`document.querySelector('#path').value === '/values/${name}' && !document.querySelector('#znode').hidden`);
   };
   const show = async (name, data) => {
     await write('create', name, data);
@@ -65,11 +65,10 @@ module.exports = async function testValues(page, base, { has, text, picture, wro
   // A concurrent write is detected, and the draft is kept.
   await page.click('#edit');
   await write('set', 'broker', 'theirs');
-  await save('mine', 'Version conflict');
+  await save('mine', 'changed from version 0 to 1. Nothing was saved.');
   assert.strictEqual(await draft(), 'mine');
   await page.click('#cancel');
   await has('#value', 'theirs');
-  assert.match(wrong.pop(), /409/);
 
   await show('recreated', 'old');
   await page.click('#edit');

@@ -69,18 +69,12 @@ fn create_values(client: &mut ScriptRunner) {
 }
 
 #[test]
-fn console_scripts_pass_lint_and_type_check() {
-    let check = |tool: &str, arguments: &[&str]| {
-        let output = Command::new(target().join("clients/console/node_modules/.bin").join(tool))
-            .current_dir(workspace())
-            .args(arguments)
-            .arg("crates/monitor/src/admin/value_pane.js")
-            .output()
-            .expect("`cargo xtask prerequisites` has installed the tool");
-        assert!(output.status.success(), "{tool}: {output:?}");
-    };
-    check("oxlint", &["--deny-warnings", "compat-tests/clients/console"]);
-    check("tsc", &["--noEmit", "--checkJs", "--strict", "--skipLibCheck", "--target", "es2022"]);
+fn tree_view_follows_changes_behind_a_proxy() {
+    let port = free_port();
+    let options = with_console(port).line("oxkeeper.console.edit", "true");
+    let directory = TemporaryDirectory::new();
+    let _server = Server::start_in(Subject::Oxkeeper, &options, &directory.path);
+    check_in_browser("live", &format!("http://127.0.0.1:{port}"));
 }
 
 #[test]

@@ -84,9 +84,9 @@ queries! {
     /// For a POST to [`Route::LogLevel`].
     LogLevelQuery { level }
     /// For a GET of [`Route::Node`].
-    NodeQuery { path, filter, after, before }
+    NodeQuery { path, filter, after, before, parts }
     /// For a POST to [`Route::Node`].
-    EditQuery { path, #[serde(rename = "do")] action, version }
+    EditQuery { path, #[serde(rename = "do")] action, version, czxid }
     /// For [`Route::Session`].
     SessionQuery { id }
     /// For the command `snapshot`.
@@ -121,6 +121,6 @@ mod tests {
         let pairs = [("do", "set"), ("other", "1"), ("path", ""), ("do", "delete")];
         let query = EditQuery::from_pairs(&pairs.map(|(key, value)| (key.into(), value.into())));
         let (path, action) = (Some(String::new()), Some("set".to_owned()));
-        assert_eq!(query, EditQuery { path, action, version: None });
+        assert_eq!(query, EditQuery { path, action, version: None, czxid: None });
     }
 }

@@ -145,10 +145,15 @@ pub static NODE: Prerequisite = Prerequisite {
     fetch: || clients::fetch_modules("node"),
     ..Prerequisite::packages("node", &["nodejs", "npm"])
 };
-/// For the console's test, with the library that controls it.
-pub static BROWSER: Prerequisite = Prerequisite {
+/// The console's formatter, linter and type checker, and the library that controls the browser.
+pub static CONSOLE_TOOLS: Prerequisite = Prerequisite {
     fetch: || clients::fetch_modules("console"),
-    ..Prerequisite::packages("browser", &["chromium", "nodejs", "npm"])
+    ..Prerequisite::packages("console-tools", &["nodejs", "npm"])
+};
+/// For the console's test.
+pub static BROWSER: Prerequisite = Prerequisite {
+    depends_on: &[&CONSOLE_TOOLS],
+    ..Prerequisite::packages("browser", &["chromium"])
 };
 pub static GO: Prerequisite =
     Prerequisite { fetch: clients::fetch_go, ..Prerequisite::packages("go", &["golang-go"]) };
@@ -282,6 +287,7 @@ pub static FOR_CI: &[&Prerequisite] = &[
     &KAZOO,
     &CHDB,
     &NODE,
+    &CONSOLE_TOOLS,
     &BROWSER,
     &GO,
     &PORCUPINE,

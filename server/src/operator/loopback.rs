@@ -10,7 +10,7 @@ use oxkeeper_net::{ConnectionLimits, mio};
 use oxkeeper_proto::acl::{self, AclList};
 use oxkeeper_proto::records::{
     ConnectRequest, ConnectResponse, CreateRequest, DeleteRequest, ReconfigRequest, ReplyHeader,
-    RequestHeader, SetDataRequest,
+    RequestHeader, SetDataRequest, SyncRequest,
 };
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, SessionId};
 use std::io::{self, Read, Write};
@@ -23,6 +23,10 @@ use std::time::Duration;
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Answers consist of a path and a Stat.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+const SYNC_XID: i32 = 1;
+const CHANGE_XID: i32 = 2;
+const CLOSE_XID: i32 = 3;
 
 /// A change of a znode.
 pub enum Change<'a> {
@@ -60,22 +64,63 @@ pub fn execute_change(
     path: &str,
     change: &Change<'_>,
 ) -> Result<(), ChangeError> {
+    in_session(tasks, peer, identities, |stream| submit(stream, path, change))
+}
+
+/// Like [`execute_change`], but first catches up with the leader and calls `check`. The check and
+/// the change are not atomic, so everything slow happens before the check.
+///
+/// # Errors
+/// As [`execute_change`], or the error of `check`.
+pub fn execute_checked_change(
+    tasks: &TaskQueues,
+    peer: SocketAddr,
+    identities: Vec<Identity>,
+    path: &str,
+    change: &Change<'_>,
+    check: impl FnOnce() -> Result<(), ErrorCode>,
+) -> Result<(), ChangeError> {
+    in_session(tasks, peer, identities, |stream| {
+        let record = SyncRequest { path: Some("/".into()) };
+        request(stream, SYNC_XID, OpCode::SYNC, |out| record.write(out))?;
+        check().map_err(ChangeError::Refused)?;
+        submit(stream, path, change)
+    })
+}
+
+/// Opens a session, sends requests in it, and closes it.
+fn in_session(
+    tasks: &TaskQueues,
+    peer: SocketAddr,
+    identities: Vec<Identity>,
+    requests: impl FnOnce(&mut UnixStream) -> Result<(), ChangeError>,
+) -> Result<(), ChangeError> {
     let mut stream = connect(tasks, peer, identities, SessionId::NONE, &[0; 16])?
         .ok_or_else(|| io::Error::other("the server refused to create a session"))?;
+    let outcome = requests(&mut stream);
+
+    if !matches!(outcome, Err(ChangeError::Unreachable(_))) {
+        // Otherwise the session would expire.
+        let _ = request(&mut stream, CLOSE_XID, OpCode::CLOSE_SESSION, |_| {});
+    }
+    outcome
+}
+
+fn submit(stream: &mut UnixStream, path: &str, change: &Change<'_>) -> Result<(), ChangeError> {
     let path = Some(path.into());
-    let outcome = match change {
+    match change {
         Change::Create { data, acl } => {
             let record =
                 CreateRequest { path, data: Some(data), acl: Some(acl::to_records(acl)), flags: 0 };
-            request(&mut stream, 1, OpCode::CREATE, |out| record.write(out))
+            request(stream, CHANGE_XID, OpCode::CREATE, |out| record.write(out))
         }
         Change::Set { data, version } => {
             let record = SetDataRequest { path, data: Some(data), version: *version };
-            request(&mut stream, 1, OpCode::SET_DATA, |out| record.write(out))
+            request(stream, CHANGE_XID, OpCode::SET_DATA, |out| record.write(out))
         }
         Change::Delete { version } => {
             let record = DeleteRequest { path, version: *version };
-            request(&mut stream, 1, OpCode::DELETE, |out| record.write(out))
+            request(stream, CHANGE_XID, OpCode::DELETE, |out| record.write(out))
         }
         Change::Members { lines, version } => {
             let record = ReconfigRequest {
@@ -84,14 +129,9 @@ pub fn execute_change(
                 new_members: Some((*lines).into()),
                 cur_config_id: *version,
             };
-            request(&mut stream, 1, OpCode::RECONFIG, |out| record.write(out))
+            request(stream, CHANGE_XID, OpCode::RECONFIG, |out| record.write(out))
         }
-    };
-    if !matches!(outcome, Err(ChangeError::Unreachable(_))) {
-        // Otherwise the session would expire.
-        let _ = request(&mut stream, 2, OpCode::CLOSE_SESSION, |_| {});
     }
-    outcome
 }
 
 /// Takes a session over and closes it, unless it has ended already.

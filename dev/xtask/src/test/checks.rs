@@ -12,7 +12,7 @@ use crate::bench;
 use crate::clients::target;
 use crate::dependencies::{UNOPTIMISED, native_triple, without_aws_lc_build};
 use crate::prerequisites::{
-    ACTIONLINT, COMPILERS, GSSAPI, JAVA, KILL, NETWORK, PORCUPINE, VALGRIND,
+    ACTIONLINT, COMPILERS, CONSOLE_TOOLS, GSSAPI, JAVA, KILL, NETWORK, PORCUPINE, VALGRIND,
 };
 
 /// Names of the builds. The black box tests the release build; the tests themselves are debug
@@ -25,6 +25,13 @@ const BUILDS: &[&str] = &[RELEASE_BUILD, DEBUG_BUILD, C_LIBRARY, DEBUG_C_LIBRARY
 
 /// Older versions of gofmt exit with 0 even if they find differences.
 const GO_LINT: &str = r#"cd compat-tests/porcupine; gofmt -d .; test -z "$(gofmt -l .)"; go vet"#;
+
+const CONSOLE_LINT: &str = r#"PATH="$TOOLS:$PATH"
+    oxlint --deny-warnings compat-tests/clients/console
+    cd crates/monitor/console
+    prettier --config .prettierrc.json --check . ../../../compat-tests/clients/console/live.js
+    oxlint --deny-warnings
+    tsc"#;
 
 const WORKFLOW_LINT: &str = r#"shellcheck -x .ci/*; PATH="$PATH:$TOOLS" actionlint"#;
 
@@ -109,6 +116,9 @@ fn table() -> Vec<Step> {
         [
             lint("lint", &["cargo", "clippy", "--all-targets"]).args(&["--", "-D", "warnings"]),
             Step::new("Go lint", &["sh", "-ec", GO_LINT]).needs(&[&PORCUPINE]),
+            Step::new("console lint", &["sh", "-ec", CONSOLE_LINT])
+                .env("TOOLS", crate::clients::directory("console/node_modules/.bin"))
+                .needs(&[&CONSOLE_TOOLS]),
             Step::new("workflow lint", &["sh", "-ec", WORKFLOW_LINT])
                 .env("TOOLS", crate::clients::directory("actionlint/bin"))
                 .skip_without(&ACTIONLINT),

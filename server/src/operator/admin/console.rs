@@ -1,4 +1,4 @@
-//! Serves the web console: its HTML page, and the JSON routes under `/api/` that the page calls.
+//! Serves the web console: its page and modules, and the JSON routes under `/api/` that they call.
 //!
 //! | module | routes |
 //! |---|---|
@@ -44,11 +44,11 @@ pub fn handle(
     body: &mut Body<'_, '_>,
 ) -> Response {
     let route = Route::find(&request.path);
-    if matches!(route, Some(Route::Console | Route::ConsoleIndex)) {
+    if let Some(file) = page.response(&request.path) {
         return if request.method == "POST" {
             Response::empty(405).with_header("Allow", "GET, HEAD")
         } else {
-            page.response()
+            file
         };
     }
     if !request.path.starts_with("/api/") {

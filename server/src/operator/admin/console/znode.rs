@@ -18,6 +18,8 @@ use oxkeeper_tree::OwnerKind;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+/// What the parameter `parts` can select. The Stat is always included.
+const PARTS: [&str; 4] = ["stat", "data", "acl", "children"];
 /// Children on a page.
 const PAGE: usize = 200;
 /// Chunks of a child list to scan per acquisition of the tree lock: some ten thousand names, in
@@ -114,13 +116,20 @@ fn keep_nearest<T: Ord>(nearest: &mut BinaryHeap<T>, name: T) {
     }
 }
 
-/// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children.
+/// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children. If
+/// `parts` is given, what it does not name stays empty, so that polling the Stat is cheap.
 pub fn show(
     attached: &AttachedServer,
     ids: &[Identity],
     query: &NodeQuery,
 ) -> Result<Node, Refusal> {
     let path = query.path.as_deref().unwrap_or("/");
+    let parts: Vec<&str> =
+        query.parts.as_deref().map_or(PARTS.to_vec(), |parts| parts.split(',').collect());
+    if parts.iter().any(|part| !PARTS.contains(part)) {
+        return Err((400, "Invalid `parts` parameter: expected stat, data, acl or children."));
+    }
+
     let schemes = &attached.services.schemes;
     let tree = attached.dispatcher.tree();
     let Some(node) = tree.get(path).filter(|_| path.starts_with('/')) else {
@@ -131,17 +140,18 @@ pub fn show(
     let stat = node.stat();
     let is_ephemeral = may_see_acl && matches!(node.owner_kind(), OwnerKind::Ephemeral(_));
     let child_count = if may_see_acl { node.child_count() } else { 0 };
-    let data: Option<Vec<u8>> = may_read
+    let data: Option<Vec<u8>> = (may_read && parts.contains(&"data"))
         .then(|| node.data().map(|data| data[..data.len().min(MAX_COPIED_BYTES)].to_vec()))
         .flatten();
-    let acl: Option<AclList> = may_see_acl.then(|| schemes.mask_digests(node.acl(), ids));
+    let acl: Option<AclList> =
+        (may_see_acl && parts.contains(&"acl")).then(|| schemes.mask_digests(node.acl(), ids));
     let page_request = PageRequest {
         filter: query.filter.as_deref().unwrap_or_default(),
         after: query.after.as_deref().unwrap_or_default(),
         before: query.before.as_deref().unwrap_or_default(),
     };
     drop(tree);
-    let page = if may_read {
+    let page = if may_read && parts.contains(&"children") {
         page_request.page(&attached.dispatcher, path, stat.czxid)
     } else {
         Page::default()
@@ -228,6 +238,10 @@ pub fn edit(
         Ok(version) => version,
         Err(_) => return refuse(400, "Invalid version: expected an integer."),
     };
+    let czxid = match query.czxid.as_deref().map(parse_zxid) {
+        Some(None) => return refuse(400, "Invalid czxid: expected a number such as 0x2a."),
+        czxid => czxid.flatten(),
+    };
     let Ok(data) = body.read_all(MAX_DATA_BYTES) else {
         return refuse(413, "The request body is unreadable or larger than 64 KB.");
     };
@@ -250,7 +264,16 @@ pub fn edit(
         .map(user_name)
         .collect();
     log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
-    match loopback::execute_change(&attached.tasks, request.peer, ids, path, &change) {
+
+    let tasks = &attached.tasks;
+    let outcome = match czxid {
+        Some(czxid) => {
+            let check = || check_czxid(attached, &ids, path, czxid);
+            loopback::execute_checked_change(tasks, request.peer, ids.clone(), path, &change, check)
+        }
+        None => loopback::execute_change(tasks, request.peer, ids, path, &change),
+    };
+    match outcome {
         Ok(()) => answer(Ok(EditResponse { done: true })),
         Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => refuse(
             409,
@@ -274,6 +297,29 @@ pub fn edit(
             refuse(500, &format!("The request to the server failed: {error}."))
         }
     }
+}
+
+fn parse_zxid(text: &str) -> Option<i64> {
+    u64::from_str_radix(text.strip_prefix("0x")?, 16).ok().map(u64::cast_signed)
+}
+
+/// Detects a znode that was deleted and created again, which can have the same version.
+fn check_czxid(
+    attached: &AttachedServer,
+    ids: &[Identity],
+    path: &str,
+    czxid: i64,
+) -> Result<(), ErrorCode> {
+    let tree = attached.dispatcher.tree();
+    let node = tree.get(path).ok_or(ErrorCode::NO_NODE)?;
+
+    // The result would reveal a part of the Stat.
+    let permits = |permission| attached.services.schemes.permits(node.acl(), permission, ids);
+    if !permits(perms::READ) && !permits(perms::ADMIN) {
+        return Err(ErrorCode::NO_AUTH);
+    }
+
+    if node.stat().czxid == czxid { Ok(()) } else { Err(ErrorCode::BAD_VERSION) }
 }
 
 #[cfg(test)]

@@ -1,0 +1,209 @@
+// Tests that the tree view follows changes, and that Save and Delete never act on an unseen one.
+// The page is loaded through a proxy that adds a path prefix.
+'use strict';
+const assert = require('node:assert/strict');
+const { once } = require('node:events');
+const http = require('node:http');
+
+const PREFIX = '/ensemble/zk1';
+
+/** @typedef {Awaited<ReturnType<typeof createFixture>>} Fixture */
+
+/**
+ * @param {import('puppeteer-core').Page} page
+ * @param {string} base
+ * @param {{ has: Function, text: Function, picture: Function, dialogs: { accepts: boolean, last: string } }} helpers
+ */
+async function createFixture(page, base, helpers) {
+  /** @type {{ intercept: (url: URL) => unknown }} */
+  const hooks = { intercept: () => {} };
+  const proxy = http.createServer(async (request, response) => {
+    assert(request.url.startsWith(PREFIX + '/'), request.url);
+    const url = new URL(base + request.url.slice(PREFIX.length));
+    await hooks.intercept(url);
+    const upstream = http.request(url, { method: request.method, headers: request.headers });
+    upstream.on('response', reply =>
+      reply.pipe(response.writeHead(reply.statusCode, reply.headers)),
+    );
+    request.pipe(upstream);
+  });
+  await once(proxy.listen(0, '127.0.0.1').unref(), 'listening');
+  const origin = `http://127.0.0.1:${proxy.address().port}`;
+
+  /** @type {(query: string, body?: string) => Promise<number>} */
+  const post = async (query, body) => {
+    const headers = { Authorization: 'digest user:password' };
+    return (await fetch(`${base}/api/node?${query}`, { method: 'POST', body, headers })).status;
+  };
+  /** @type {(action: string, path: string, data?: string) => Promise<void>} */
+  const write = async (action, path, data) =>
+    assert.equal(await post(`do=${action}&path=${path}`, data), 200);
+  /** @type {(path: string, data: string) => Promise<void>} */
+  const recreate = async (path, data) => {
+    await write('delete', path);
+    await write('create', path, data);
+  };
+  /** @type {(path: string, query?: string) => Promise<Record<string, unknown>>} */
+  const read = async (path, query = '') =>
+    (await fetch(`${base}/api/node?path=${path}${query}`)).json();
+  /** @type {(path: string, data: string) => Promise<void>} */
+  const show = async (path, data) => {
+    await write('create', path, data);
+    await page.goto(`${origin}${PREFIX}/#/tree${path}`);
+    await helpers.has('#crumbs', path.slice(1));
+    await page.waitForSelector('#edit', { visible: true });
+  };
+  return { ...helpers, page, origin, hooks, post, write, recreate, read, show };
+}
+
+/** @param {Fixture} fixture */
+async function deleteNeedsAcknowledgement({ page, show, recreate, read, has, picture }) {
+  await show('/master', 'old-master');
+  await recreate('/master', 'new-master');
+  await has('#value', 'new-master');
+
+  // Logging in rereads the znode, but acknowledges nothing.
+  await page.click('#account summary');
+  await page.type('#user', 'user');
+  await page.type('#password', 'password\n');
+  await page.click('#delete');
+  await has('#note', 'deleted and created again. Nothing was deleted.');
+  assert.equal((await read('/master')).data, 'new-master');
+  await picture('live-recreated');
+
+  await page.click('#notice-action');
+  await page.click('#delete');
+  await has('#note', 'Done.');
+  assert.equal((await read('/master')).error, 'There is no such znode.');
+}
+
+/** @param {Fixture} fixture */
+async function serverRejectsAChangeAfterTheLastPoll({
+  page,
+  hooks,
+  show,
+  post,
+  recreate,
+  read,
+  has,
+}) {
+  await show('/race', 'old');
+  hooks.intercept = url => url.searchParams.has('do') && recreate('/race', 'new');
+  await page.click('#delete');
+  await has('#note', 'Version conflict');
+
+  assert.equal(await post('do=set&path=/race&czxid=0x1', 'lost'), 409);
+  assert.equal(await post('do=delete&path=/race&czxid='), 400);
+  assert.equal((await read('/race')).data, 'new');
+}
+
+/** @param {Fixture} fixture */
+async function editSurvivesAChange({ page, hooks, show, write, read, has, picture }) {
+  // An open page must keep working after a rollback to 0.4.0, which ignores these parameters.
+  hooks.intercept = url => {
+    for (const name of ['parts', 'czxid']) url.searchParams.delete(name);
+  };
+  await show('/edited', '!');
+  await page.click('#edit');
+  await page.keyboard.type('mi');
+  await write('set', '/edited', 'theirs');
+  await has('#notice', 'from version 0 to 1');
+  await page.keyboard.type('ne');
+  await page.click('#save');
+  await has('#note', 'Nothing was saved.');
+  assert.equal((await read('/edited')).data, 'theirs');
+
+  await page.click('#notice-action');
+  await page.waitForSelector('#value', { visible: true });
+  await picture('live-conflict');
+  await page.click('#notice-action');
+  await page.click('#save');
+  await has('#note', 'Done.');
+  assert.equal((await read('/edited')).data, 'mine!');
+}
+
+/** @param {Fixture} fixture */
+async function refreshKeepsSelectionAndScrollPosition({ page, hooks, show, write, read, has }) {
+  const lines = 'line\n'.repeat(200);
+  const view = () => page.$eval('#value', value => [value.scrollTop, String(getSelection())]);
+  await show('/long', lines);
+  await page.$eval('#value', value => {
+    value.scrollTop = 300;
+    getSelection().setBaseAndExtent(value.firstChild, 0, value.firstChild, 4);
+  });
+
+  const requested = new Set();
+  hooks.intercept = url =>
+    url.pathname === '/api/node' && requested.add(url.searchParams.get('parts'));
+  await write('create', '/long/child');
+  await has('#children', 'child');
+  assert.deepEqual([...requested].sort(), ['children', 'stat']);
+
+  requested.clear();
+  await write('set', '/long', lines + 'end');
+  await has('#notice', 'Show current data');
+  assert.deepEqual([...requested].sort(), ['data,acl', 'stat']);
+  assert.deepEqual(await view(), [300, 'line']);
+
+  await page.$eval('#children a', link => getSelection().selectAllChildren(link));
+  await write('create', '/long/another');
+  await has('#children', 'another');
+  await has('#value', 'end');
+  assert.deepEqual(await view(), [300, 'child']);
+
+  const { stat, data, acl, children } = await read('/long', '&parts=stat');
+  assert.deepEqual([stat.numChildren, data, acl, children], [2, null, [], []]);
+}
+
+/** @param {Fixture} fixture */
+async function breakingJsonAsksFirst({ page, dialogs, show, read, has }) {
+  await show('/json', '{}');
+  await page.click('#edit');
+  await page.keyboard.type(',');
+  dialogs.accepts = false;
+  await page.click('#save');
+  assert.match(dialogs.last, /valid JSON, but your edit is not/);
+  assert.equal((await read('/json')).data, '{}');
+
+  dialogs.accepts = true;
+  await page.click('#save');
+  await has('#note', 'Done.');
+  assert.equal((await read('/json')).data, ',{}');
+}
+
+/** @param {Fixture} fixture */
+async function otherTabsNoticeChanges({ page, show, write, has }) {
+  await show('/tabs', 'first');
+  await page.click('#tab-history');
+  await has('#changes', 'first');
+  await write('set', '/tabs', 'second');
+  await has('#notice', 'Search again');
+  await page.click('#notice-action');
+  await has('#changes', 'second');
+
+  await page.click('#tab-who');
+  await page.waitForSelector('#lock', { visible: true });
+  const reread = page.waitForResponse(response => response.url().includes('/api/who'));
+  await write('create', '/tabs/child');
+  await reread;
+}
+
+/**
+ * @param {Parameters<typeof createFixture>} parameters
+ * @returns {Promise<string>} The proxy's origin.
+ */
+module.exports = async function testLiveTree(...parameters) {
+  const fixture = await createFixture(...parameters);
+  for (const test of [
+    deleteNeedsAcknowledgement,
+    serverRejectsAChangeAfterTheLastPoll,
+    editSurvivesAChange,
+    refreshKeepsSelectionAndScrollPosition,
+    breakingJsonAsksFirst,
+    otherTabsNoticeChanges,
+  ]) {
+    fixture.hooks.intercept = () => {};
+    await test(fixture);
+  }
+  return fixture.origin;
+};

@@ -1,0 +1,124 @@
+// The entry point: shows the view that the URL names, polls the server, and handles shortcuts.
+
+import { initLogin, showLogin } from './account.js';
+import * as api from './api.js';
+import { byId, setAttributes, setText } from './dom.js';
+import { currentRoute, treeUrl } from './routes.js';
+import { initTheme } from './theme.js';
+import * as clients from './views/clients.js';
+import { showHealth, showUnreachable } from './views/health.js';
+import * as overview from './views/overview.js';
+import * as session from './views/session.js';
+import * as topZnodes from './views/top_znodes.js';
+import * as tree from './views/tree.js';
+import * as watches from './views/watches.js';
+
+/** @import { Route, View } from './routes.js' */
+
+const POLL_INTERVAL_MS = 2000;
+/**
+ * Each key is the view's name in URLs, and the id of its section.
+ * @type {Record<string, View>}
+ */
+const VIEWS = { overview, clients, client: session, watches, busy: topZnodes, tree };
+const MENU = ['overview', 'clients', 'watches', 'busy', 'tree'];
+
+/** @type {?Route} */
+let route = null;
+let isPolling = false;
+/** Whether /api/overview has been read since the last navigation or error. */
+let hasSettings = false;
+
+initTheme();
+initLogin(navigate);
+addEventListener('hashchange', navigate);
+document.addEventListener('keydown', handleShortcut);
+document.addEventListener('visibilitychange', poll);
+setInterval(poll, POLL_INTERVAL_MS);
+navigate();
+
+function navigate() {
+  tree.guardUnsavedChanges(currentRoute());
+  const previous = route;
+  route = currentRoute();
+  if (!Object.hasOwn(VIEWS, route.view)) route.view = 'overview';
+
+  const menuItem = route.view === 'client' ? 'clients' : route.view;
+  for (const name of MENU) {
+    setAttributes(byId(`to-${name}`), { 'aria-current': name === menuItem ? 'page' : null });
+  }
+  for (const name of Object.keys(VIEWS)) byId(name).hidden = name !== route.view;
+  document.body.classList.toggle('tree', route.view === 'tree');
+
+  hasSettings = false;
+  VIEWS[route.view].open?.(route, previous);
+  poll();
+}
+
+async function poll() {
+  if (isPolling || document.hidden || !route) return;
+  const polled = route;
+
+  isPolling = true;
+  try {
+    const health = await api.get('health');
+    showHealth(health);
+    VIEWS[route.view].showHealth?.(health);
+    await refreshView(route.view);
+  } catch {
+    hasSettings = false;
+    showUnreachable();
+  }
+  isPolling = false;
+
+  if (route !== polled) poll();
+}
+
+/** @param {string} name */
+async function refreshView(name) {
+  const view = VIEWS[name];
+  const requests = [view.refresh()];
+  // The tree needs only the settings, not the statistics.
+  if (view !== tree || !hasSettings) requests.push(refreshOverview(view));
+
+  const results = await Promise.allSettled(requests);
+  if (name !== route?.view) return;
+
+  // Without a leader some endpoints fail, which the health banner explains.
+  const failures = results.filter(result => result.status === 'rejected');
+  hasSettings = !failures.length;
+
+  const denial = failures.find(failure => api.isDenied(failure.reason));
+  if (denial && byId('refused').hidden) showLogin();
+  byId('refused').hidden = !denial;
+  setText('refused', denial ? api.errorMessage(denial.reason) : '');
+  if (view === clients || view === session) byId(name).hidden = Boolean(denial);
+}
+
+/** @param {View} view */
+async function refreshOverview(view) {
+  const response = await api.get('overview');
+  setText('version', ` · ${response.version}`);
+  byId('commands').setAttribute('href', '.' + response.commands);
+  view.showOverview?.(response);
+}
+
+/** @param {KeyboardEvent} event */
+function handleShortcut(event) {
+  const isTyping = document.activeElement?.matches('input, select, textarea');
+  if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+
+  const menuItem = MENU[Number(event.key) - 1];
+  if (menuItem) {
+    byId(`to-${menuItem}`).click();
+  } else if (event.key === 'u' && route?.view === 'tree') {
+    byId('up').click();
+  } else if (event.key === '/') {
+    event.preventDefault();
+    if (route?.view !== 'tree') {
+      history.pushState(null, '', treeUrl('/'));
+      navigate();
+    }
+    tree.focusPath();
+  }
+}

@@ -1,0 +1,20 @@
+// The paths with the most watchers.
+
+import * as api from '../api.js';
+import { setTable, setText } from '../dom.js';
+import * as format from '../format.js';
+import { patternLink } from '../routes.js';
+
+export async function refresh() {
+  const { paths, watches } = await api.get('watches');
+  const title =
+    watches.length < paths
+      ? `The ${watches.length} paths with the most watchers, of ${format.number(paths)}`
+      : format.count(paths, 'watched path');
+
+  setText('watches-title', title);
+  setTable('watched', watches, [
+    ['Path', patternLink, 'wrap'],
+    ['Watchers', row => row.watchers, 'number'],
+  ]);
+}
