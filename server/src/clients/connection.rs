@@ -54,8 +54,19 @@ impl Phase {
 #[derive(Clone, Copy)]
 pub struct ActivityTimes {
     pub start_ms: u64,
-    /// When bytes were last received or sent.
+    /// When bytes were last received or sent. Watch events count only while it is not read.
     pub last_active_ms: u64,
+}
+
+/// The last kind of deadline that was scheduled for a connection. Each is scheduled once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DeadlineKind {
+    /// For establishing a session. When it is due, the idle timeout takes its place.
+    Initial,
+    /// The idle timeout of a watcher, which may be due before the initial deadline.
+    Idle,
+    /// For the peer to read the remaining output.
+    Final,
 }
 
 pub struct Connection {
@@ -79,8 +90,7 @@ pub struct Connection {
     pub is_in_ready_queue: bool,
     /// It used up its last time slice, so it is read after the other connections.
     pub is_heavy: bool,
-    /// A deadline is set for the peer to read the remaining output.
-    pub has_final_deadline: bool,
+    pub deadline: DeadlineKind,
     /// Boxed, because only four-letter commands use it.
     pub unsent_response: Option<Box<UnsentResponse>>,
     /// Dropped with the connection, which cancels its pending four-letter command.
@@ -108,7 +118,7 @@ impl Connection {
             is_closed_by_peer: false,
             is_in_ready_queue: false,
             is_heavy: false,
-            has_final_deadline: false,
+            deadline: DeadlineKind::Initial,
             unsent_response: None,
             liveness_token: None,
         }

@@ -393,7 +393,7 @@ impl Reactor {
         self.tasks = tasks;
     }
 
-    /// Closes idle connections by ZooKeeper's rule: nothing was read or written for the session
+    /// Closes idle connections: nothing was read, and nothing but events was sent, for the session
     /// timeout. `nio.sessionlessCnxnTimeout` limits the total lifetime of a connection without a
     /// session, and the time that a closing connection may go without sending.
     fn close_idle(&mut self, now: Now, front: &mut Front) {
@@ -410,11 +410,8 @@ impl Reactor {
                 | Phase::Responding
                 | Phase::Closing
                 | Phase::Lingering => last_active_ms + limit_ms,
-                // The extra tick lets a dead client's session expire first.
                 Phase::DetectingProtocol | Phase::Requests if front.has_session(id.slot) => {
-                    last_active_ms
-                        + front.timeout_ms(id.slot)
-                        + u64::from(self.services.config.tick_time_ms)
+                    last_active_ms + idle_timeout_ms(&self.services, front, id.slot)
                 }
                 Phase::DetectingProtocol | Phase::Requests => connection.times.start_ms + limit_ms,
             };
@@ -443,6 +440,12 @@ impl Reactor {
             front.closed(slot);
         }
     }
+}
+
+/// Returns how long a connection with a session may be idle. The extra tick lets a dead client's
+/// session expire first.
+fn idle_timeout_ms(services: &Services, front: &Front, slot: u32) -> u64 {
+    front.timeout_ms(slot) + u64::from(services.config.tick_time_ms)
 }
 
 /// Returns whether the unread bytes of a connection may be pings, and counts it as active if so. A

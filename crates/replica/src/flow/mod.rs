@@ -84,6 +84,8 @@ struct ConnectionFlow {
     is_held: bool,
     /// From the first time that output has to wait, until all is sent.
     stall: Option<Box<Stall>>,
+    /// How much of the pending output is watch events. Replies count as if they were sent first.
+    event_bytes: usize,
     /// Whether the slot is in [`ReviewSchedule`]. That outlives a connection.
     is_reviewed: bool,
 }
@@ -182,6 +184,18 @@ impl FlowControl {
     #[inline]
     pub fn send_wait_reason(&self, slot: u32) -> Option<Wait> {
         self.connections[slot as usize].is_held.then_some(Wait::Lease)
+    }
+
+    /// Counts watch events that were added to the output of a connection.
+    #[inline]
+    pub(crate) fn add_events(&mut self, slot: u32, bytes: usize) {
+        self.connections[slot as usize].event_bytes += bytes;
+    }
+
+    /// Returns whether a connection with this much pending output has only watch events to send.
+    #[inline]
+    pub fn has_only_events(&self, slot: u32, pending_bytes: usize) -> bool {
+        self.connections[slot as usize].event_bytes >= pending_bytes
     }
 
     /// Holds or releases the output of a connection. Returns whether it was held.
@@ -560,6 +574,7 @@ impl FlowControl {
             is_authenticating: _,
             is_held: _,
             stall: _,
+            event_bytes: _,
             is_reviewed: _,
         } = &self.connections[slot as usize];
         let delayed = delayed.iter().flat_map(|queue| queue.frames());

@@ -90,8 +90,10 @@ impl FlowControl {
         slot: u32,
         attempt: SendAttempt,
     ) -> bool {
-        let is_ordinary =
-            self.connections[slot as usize].stall.is_none() && self.has_room(attempt.offered_bytes);
+        let flow = &mut self.connections[slot as usize];
+        flow.event_bytes = flow.event_bytes.min(attempt.offered_bytes - attempt.sent_bytes);
+
+        let is_ordinary = flow.stall.is_none() && self.has_room(attempt.offered_bytes);
         !is_ordinary && self.record_progress(now_ms, slot, attempt)
     }
 

@@ -154,6 +154,7 @@ impl Front {
             }
             connection.stats.sent += count;
             notified += 1;
+            self.flow.add_events(slot, frames.len());
             let out = outputs.out(slot);
             let ends_chunk = has_chunk_boundary && out.len() + frames.len() >= MIN_CHUNK_BYTES;
             let chunk = if is_costly_to_copy || (ends_chunk && out.is_empty()) {

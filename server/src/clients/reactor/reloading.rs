@@ -116,7 +116,7 @@ impl Reactor {
             is_closed_by_peer: _,
             is_in_ready_queue: _,
             is_heavy: _,
-            has_final_deadline: _,
+            deadline: _,
             unsent_response: _,
             liveness_token: _,
         } = self.connections.get(slot as usize)?.as_deref()?;

@@ -4,6 +4,7 @@
 //! from the leader no longer covers.
 
 use super::*;
+use crate::clients::connection::DeadlineKind;
 use oxkeeper_replica::flow::{Action, Pressure, SendAttempt, Sent};
 
 /// Output of at least this size is queued.
@@ -169,7 +170,18 @@ impl Reactor {
         let sent_bytes = pending - output_slot.output.pending_bytes();
         let has_progressed = sent_bytes > 0 || connection.stream.sealed_bytes() < sealed;
         if has_progressed {
-            connection.times.last_active_ms = now.mono_ms;
+            // The kernel of a paused client accepts events, too. They must not keep it connected,
+            // since a lagging learner hears late that its session has expired.
+            let is_silent = front.flow().has_only_events(slot, pending)
+                && !connection.is_readable
+                && connection.phase.reads_requests()
+                && front.may_read(slot, pending)
+                && !self.services.is_reading_paused();
+            if !is_silent {
+                connection.times.last_active_ms = now.mono_ms;
+            } else if connection.deadline == DeadlineKind::Initial {
+                add_idle_deadline(&mut self.deadlines, &self.services, front, connection, slot);
+            }
         }
         if pending > 0 {
             front.add_cpu_time(slot, self.stopwatch.lap());
@@ -236,6 +248,22 @@ impl Reactor {
     }
 }
 
+/// Schedules the idle timeout of a connection, if the initial deadline may come too late for it.
+#[cold]
+fn add_idle_deadline(
+    deadlines: &mut Deadlines,
+    services: &Services,
+    front: &Front,
+    connection: &mut Connection,
+    slot: u32,
+) {
+    connection.deadline = DeadlineKind::Idle;
+    let timeout_ms = idle_timeout_ms(services, front, slot);
+    if timeout_ms < u64::from(services.config.clients.sessionless_cnxn_timeout_ms) {
+        deadlines.add(connection.times.last_active_ms + timeout_ms, connection.id(slot));
+    }
+}
+
 /// Sets the deadline of a closing connection, once. From then on the peer must read some bytes
 /// every `limit_ms`.
 fn add_final_deadline(
@@ -245,7 +273,7 @@ fn add_final_deadline(
     now_ms: u64,
     limit_ms: u64,
 ) {
-    if !std::mem::replace(&mut connection.has_final_deadline, true) {
+    if std::mem::replace(&mut connection.deadline, DeadlineKind::Final) != DeadlineKind::Final {
         connection.times.last_active_ms = now_ms;
         deadlines.add(now_ms + limit_ms, connection.id(slot));
     }

@@ -3,7 +3,7 @@
 
 use super::*;
 use oxkeeper_replica::flow::Wait;
-use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount};
+use oxkeeper_replica::flow::{Action, Eviction, Output, OutputAccount, SendAttempt};
 use oxkeeper_replica::frame::SharedPart;
 use oxkeeper_replica::limits::rates::{Rule, Subject};
 use std::cell::Cell;
@@ -126,6 +126,26 @@ fn a_queued_read_with_a_large_reply_pauses_the_connection() {
         assert_eq!(sent[1].1[..4], (children + 1).to_be_bytes(), "it sees its own write");
         assert!(!world.front.is_paused(slot));
     }
+}
+
+#[test]
+fn a_backlog_of_events_counts_as_a_reply_only_until_that_reply_is_sent() {
+    let (mut world, writer) = World::with_children(0);
+    let (watcher, _) = world.client();
+    world.frame(watcher, &get(100, "/q", true));
+    let reply_bytes = world.sockets.out(watcher).len();
+    world.frame(writer, &set(1, "/q", b"", -1));
+    world.sync();
+
+    let total_bytes = world.sockets.out(watcher).len();
+    assert!(total_bytes > reply_bytes);
+    for sent in 0..total_bytes {
+        let offered_bytes = total_bytes - sent;
+        assert_eq!(world.front.flow().has_only_events(watcher, offered_bytes), sent >= reply_bytes);
+        let attempt = SendAttempt { offered_bytes, sent_bytes: 1, has_progressed: true };
+        world.front.record_send_attempt(world.now, watcher, attempt);
+    }
+    assert!(!world.front.flow().has_only_events(watcher, 1), "the next reply counts");
 }
 
 /// Returns a server whose pending output has this size, and the holder of that output.
