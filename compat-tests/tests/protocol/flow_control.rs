@@ -73,6 +73,21 @@ cases!(
     [with_1_reactor("1"), with_8_reactors("8"), with_64_reactors("64"),]
 );
 
+#[test]
+fn the_reader_ceiling_follows_the_tree_unless_the_budget_is_explicit() {
+    let ceiling = |admin| metric(admin, "oxkeeper_unsent_ceiling_bytes ");
+    let (_explicit, explicit_admin) =
+        start("1", Options::test_defaults().line("oxkeeper.maxUnsentBytes", "2000000"));
+    let (server, admin) = start("1", Options::test_defaults());
+    let budget = metric(admin, "oxkeeper_unsent_limit_bytes ");
+    server.wait_until("a derived ceiling", || ceiling(admin) > 3.0 * budget);
+
+    let before = ceiling(admin);
+    Client::connect(server.address()).call_ok(&request::create("/a", &"x".repeat(1_000_000)));
+    server.wait_until("a lower ceiling", || (490e3..510e3).contains(&(before - ceiling(admin))));
+    assert_eq!(ceiling(explicit_admin), 6e6);
+}
+
 fn stall_one_watcher(_name: &str, reactors: &str) {
     let (server, admin) =
         start(reactors, Options::test_defaults().line("oxkeeper.maxUnsentBytes", "2000000"));

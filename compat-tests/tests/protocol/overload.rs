@@ -19,9 +19,21 @@ const SESSION_TIMEOUT_MS: i32 = 600_000;
 
 /// Returns the server's resident memory in bytes.
 fn resident_bytes(server: &Server) -> u64 {
+    status_bytes(server, "VmRSS:")
+}
+
+/// Returns by how much the server's memory peaks above its present size during `work`.
+fn peak_growth_bytes(server: &Server, work: impl FnOnce()) -> u64 {
+    fs::write(format!("/proc/{}/clear_refs", server.process_id()), "5").expect("a peak reset");
+    let before = resident_bytes(server);
+    work();
+    status_bytes(server, "VmHWM:").saturating_sub(before)
+}
+
+fn status_bytes(server: &Server, key: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.process_id()))
         .expect("a running server");
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a line VmRSS");
+    let line = status.lines().find(|line| line.starts_with(key)).expect(key);
     line.split_whitespace().nth(1).and_then(|number| number.parse::<u64>().ok()).expect("a number")
         * 1024
 }
@@ -251,6 +263,31 @@ fn an_oversized_multi_read_fails_its_last_operations() {
     let end = &frame[frame.len() - 9 - 13..];
     assert_eq!(end[..13], Writer::new().int(-1).byte(0).int(-127).int(-127).bytes[..]);
     assert_served(&mut client);
+}
+
+#[test]
+fn concurrent_large_clickhouse_requests_use_bounded_memory() {
+    let options = Options::test_defaults()
+        .line("oxkeeper.reactors", "2")
+        .line("oxkeeper.clickhouse.enabled", "true")
+        .line("oxkeeper.maxUnsentBytes", "4000000");
+    let (server, mut client) = start(&options);
+    let part = request::read(op::DATA, &format!("/{:016000}", 0), false);
+    let multi = request::multi(op::MULTI_READ, &vec![part; 1000]);
+
+    let grown = peak_growth_bytes(&server, || {
+        std::thread::scope(|scope| {
+            for _ in 0..16 {
+                let mut reader = connect(&server);
+                reader.get_data("/keeper/feature_flags");
+                let multi = &multi;
+                scope.spawn(move || reader.call_ok(multi));
+            }
+            assert_served(&mut client);
+        });
+    });
+    println!("16 requests of 16 MB: {} MB", grown / MEGABYTE);
+    assert!(grown <= 160 * MEGABYTE);
 }
 
 #[test]

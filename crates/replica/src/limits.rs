@@ -4,7 +4,7 @@
 
 pub mod rates;
 
-use crate::flow::Budget;
+use crate::flow::{Budget, LargeRequestPool};
 use oxkeeper_auth::Identity;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::OpCode;
@@ -151,6 +151,7 @@ pub struct Limits {
     large_limit: usize,
     large: AtomicUsize,
     heavy: AtomicUsize,
+    pub(crate) large_requests: LargeRequestPool,
     /// The budget for what waits to be sent.
     pub unsent: Budget,
     /// The rate limits.
@@ -174,6 +175,7 @@ impl Limits {
             large_limit,
             large: AtomicUsize::new(0),
             heavy: AtomicUsize::new(0),
+            large_requests: LargeRequestPool::default(),
             unsent: Budget::default(),
             rates: Rates::default(),
         }

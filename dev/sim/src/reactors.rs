@@ -141,6 +141,8 @@ impl Reactor {
                         Eviction::Stalled => is_over(1) && overload.is_socket_full(slot),
                         Eviction::Lagging => is_over(2) && outputs.pending_bytes(slot) > 0,
                         Eviction::Ceiling => is_over(3) && outputs.pending_bytes(slot) > 0,
+                        // The simulated budget is explicit.
+                        Eviction::ReaderCeiling | Eviction::NoMemory => false,
                         Eviction::Unverifiable => !front.is_idle(slot),
                     };
                     assert!(is_justified, "a healthy connection is closed as {reason:?}");

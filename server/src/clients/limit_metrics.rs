@@ -38,6 +38,12 @@ pub fn families(limits: &Limits) -> Vec<Family> {
             plain(limits.unsent.max_bytes() as f64),
         ),
         family(
+            "oxkeeper_unsent_ceiling_bytes",
+            "gauge",
+            "Value of oxkeeper_unsent_bytes above which steady readers of responses are closed.",
+            plain(limits.unsent.reader_ceiling_bytes() as f64),
+        ),
+        family(
             "oxkeeper_unsent_closed_connections_total",
             "counter",
             "Slow client connections closed because oxkeeper.maxUnsentBytes was exceeded.",

@@ -6,6 +6,7 @@
 use crate::disk::purge::purge;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::log_lag;
+use crate::lifecycle::free_memory::FreeMemory;
 use crate::lifecycle::trimming::MemoryTrimmer;
 use crate::operator::health::HealthReporter;
 use crate::system::pause_detector::PauseDetector;
@@ -33,6 +34,7 @@ pub struct Maintenance {
     /// time.
     purge: Option<JoinHandle<()>>,
     trimmer: MemoryTrimmer,
+    free_memory: FreeMemory,
     health: HealthReporter,
 }
 
@@ -63,6 +65,7 @@ impl Maintenance {
             next_deletion_ms: 0.0,
         };
         Self {
+            free_memory: FreeMemory::new(&dispatcher),
             dispatcher,
             reaper,
             next_purge_ms: start_ms,
@@ -92,6 +95,7 @@ impl Maintenance {
             let sleep_ms = self.tick(now).min(longest_ms);
             let is_reaping = self.reaper.run(&dispatcher, now);
             let is_trimming = self.trimmer.run(&dispatcher, now.mono_ms);
+            self.free_memory.report_if_due(&dispatcher, now.mono_ms);
             self.purge_if_due(now.mono_ms);
             log_lag::resign_if_behind(&dispatcher);
             self.health.poll(&dispatcher, now.mono_ms);

@@ -1,6 +1,7 @@
 //! The life cycle of the server process: startup, periodic maintenance, signal handling, reloads
 //! and graceful shutdown.
 
+mod free_memory;
 mod listeners;
 mod maintenance;
 pub mod reload;

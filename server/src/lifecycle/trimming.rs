@@ -3,14 +3,12 @@
 //! or a sync with the leader.
 
 use crate::dispatch::dispatcher::Dispatcher;
+use crate::lifecycle::free_memory::tree_bytes;
 use crate::system::clock;
-use oxkeeper_tree::{ShrinkCursor, Tree};
+use oxkeeper_tree::ShrinkCursor;
 
 /// Interval between checks of the tree's size.
 const INTERVAL_MS: u64 = 1000;
-/// Estimated overhead of a znode, and of a session with its connection.
-const ZNODE_BYTES: u64 = 64;
-const SESSION_BYTES: u64 = 2048;
 /// Trim when the tree has shrunk by at least this many bytes and this fraction of its peak.
 const MIN_LOSS_BYTES: u64 = 4 << 20;
 const MIN_LOSS_DIVISOR: u64 = 8;
@@ -55,7 +53,7 @@ impl MemoryTrimmer {
         }
         let (bytes, has_view) = {
             let tree = dispatcher.tree();
-            (size_bytes(&tree), tree.has_view())
+            (tree_bytes(&tree), tree.has_view())
         };
         if self.awaits_snapshot && !has_view {
             self.awaits_snapshot = false;
@@ -81,11 +79,4 @@ impl MemoryTrimmer {
         let now_ms = clock::now_ms();
         self.next_check_ms = now_ms + INTERVAL_MS.max((now_ms - start_ms) * PAUSES_PER_TRIM);
     }
-}
-
-/// Estimates the memory of the tree and its sessions.
-fn size_bytes(tree: &Tree) -> u64 {
-    tree.approximate_data_size().max(0).cast_unsigned()
-        + tree.node_count() as u64 * ZNODE_BYTES
-        + tree.session_count() as u64 * SESSION_BYTES
 }

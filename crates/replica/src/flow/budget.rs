@@ -15,7 +15,7 @@ const MIN_DEFAULT_BYTES: usize = 4 << 20;
 /// Usage hovers around the budget under pressure, so a shorter dip does not end an overrun.
 const MAX_DIP_MS: u64 = 2000;
 /// A longer reply exceeds the default `jute.maxbuffer`.
-const ORDINARY_REPLY_BYTES: usize = 1 << 20;
+pub(super) const ORDINARY_REPLY_BYTES: usize = 1 << 20;
 /// The rate at which a front builds long replies far over the budget.
 const PACED_BYTES_PER_MS: usize = 2 << 10;
 
@@ -34,7 +34,7 @@ pub enum Pressure {
     /// More than twice the budget. Long replies are paced, and lagging connections are closed.
     FarOver,
     /// More than three times the budget. The connections that retain most are closed without
-    /// waiting.
+    /// waiting, except for steady readers below [`Budget::reader_ceiling_bytes`].
     Ceiling,
 }
 
@@ -42,6 +42,8 @@ pub enum Pressure {
 #[derive(Debug)]
 pub struct Budget {
     max_bytes: usize,
+    /// The memory that the tree leaves; 0 if the budget is explicit.
+    free_bytes: AtomicUsize,
     /// See [`Self::scaled_down`].
     shift: u32,
     pub(super) account: Arc<MemoryAccount>,
@@ -68,6 +70,7 @@ impl Budget {
     pub fn new(max_bytes: usize) -> Self {
         Self {
             max_bytes,
+            free_bytes: 0.into(),
             shift: 0,
             // Without the cap, a single reply above the ceiling could never be delivered.
             account: Arc::new(MemoryAccount::new(max_bytes / 2)),
@@ -95,6 +98,28 @@ impl Budget {
     /// Returns the size of the budget.
     pub fn max_bytes(&self) -> usize {
         self.max_bytes
+    }
+
+    /// Derives [`Self::reader_ceiling_bytes`] from the memory limit less the tree.
+    pub fn set_free_memory(&self, bytes: usize) {
+        self.free_bytes.store(bytes.max(1), Relaxed);
+    }
+
+    /// Returns the usage up to which no steady reader of replies is closed. The other half of the
+    /// free memory is for requests, watches, snapshots and socket buffers.
+    pub fn reader_ceiling_bytes(&self) -> usize {
+        self.max_bytes.saturating_mul(3).max(self.free_bytes.load(Relaxed) / 2)
+    }
+
+    /// Returns whether the reader ceiling follows the free memory.
+    pub(super) fn is_derived(&self) -> bool {
+        self.free_bytes.load(Relaxed) > 0
+    }
+
+    /// Returns whether another very long reply risks the memory limit. Replies whose waits end
+    /// together are built faster than reviews close their readers.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.is_derived() && self.used_bytes() > self.reader_ceiling_bytes() / 4 * 5
     }
 
     /// Returns the memory that pending output alone keeps alive.

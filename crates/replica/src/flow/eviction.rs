@@ -7,6 +7,9 @@
 //! nothing for a third of its timeout, or its events pile up. At three times the budget (the
 //! *ceiling*) even a steady reader is closed.
 //!
+//! The backlog of a steady reader of *replies* ends by itself. Unless the budget is explicit, such
+//! a client is closed only above a higher ceiling, which follows the free memory.
+//!
 //! The heaviest connections go first, but a front sees only its own. So each front starts with a
 //! high threshold, and lowers it for as long as the pressure stays urgent.
 
@@ -36,18 +39,27 @@ pub enum Eviction {
     Lagging,
     /// The ceiling is exceeded, and the connection is among the heaviest.
     Ceiling,
+    /// The ceiling for steady readers is exceeded, and the connection is among the heaviest.
+    ReaderCeiling,
+    /// That ceiling is far exceeded, and a very long reply cannot wait any longer.
+    NoMemory,
     /// Requests that wait for a rate limit hide whether the client is alive.
     Unverifiable,
 }
 
 impl Eviction {
-    /// Returns the lowest pressure that justifies it.
-    pub(super) fn min_pressure(self) -> Pressure {
+    /// Returns whether enough memory is in use for it.
+    pub(super) fn is_justified(self, budget: &Budget) -> bool {
+        let pressure = budget.pressure();
         match self {
-            Self::Stalled => Pressure::Over,
-            Self::Lagging => Pressure::FarOver,
-            Self::Ceiling => Pressure::Ceiling,
-            Self::Unverifiable => Pressure::Low,
+            Self::Stalled => pressure >= Pressure::Over,
+            Self::Lagging => pressure >= Pressure::FarOver,
+            Self::Ceiling => pressure == Pressure::Ceiling,
+            Self::ReaderCeiling => {
+                pressure == Pressure::Ceiling && budget.used_bytes() > budget.reader_ceiling_bytes()
+            }
+            Self::NoMemory => budget.is_exhausted(),
+            Self::Unverifiable => true,
         }
     }
 }
@@ -115,6 +127,11 @@ impl Stall {
         }
     }
 
+    /// Returns whether the socket still accepted bytes after the kernel's buffers had filled.
+    fn has_read(&self) -> bool {
+        self.accepted_ms >= self.since_ms + READING_MS
+    }
+
     /// A writable event comes only when much of the socket's buffer is free, which can take a slow
     /// client longer than its timeout. An attempt to send shows any progress.
     pub fn needs_retry(&self, before_ms: u64) -> bool {
@@ -123,22 +140,22 @@ impl Stall {
 }
 
 /// The limits of one review over the budget.
-pub(super) struct EvictionPolicy {
+pub(super) struct EvictionPolicy<'a> {
     now_ms: u64,
     exempt_bytes: usize,
     /// Half the mean share. The shares add up to the usage, so some connection always has more.
     min_share_bytes: usize,
     /// The threshold, under urgent pressure.
     min_rank: Option<usize>,
-    pressure: Pressure,
+    budget: &'a Budget,
 }
 
-impl EvictionPolicy {
-    pub fn new(budget: &Budget, now_ms: u64, urgent_since_ms: Option<u64>) -> Self {
+impl<'a> EvictionPolicy<'a> {
+    pub fn new(budget: &'a Budget, now_ms: u64, urgent_since_ms: Option<u64>) -> Self {
         let halvings = |since_ms| 1 + now_ms.saturating_sub(since_ms) / URGENT_INTERVAL_MS;
         Self {
             now_ms,
-            pressure: budget.pressure(),
+            budget,
             exempt_bytes: budget.scaled(EXEMPT_BYTES),
             min_share_bytes: budget.account.capped_bytes()
                 / budget.stalled.load(Relaxed).max(1)
@@ -153,6 +170,7 @@ impl EvictionPolicy {
         &self,
         stall: &Stall,
         timeout_ms: u64,
+        event_bytes: usize,
         retained: impl FnOnce() -> Retained,
     ) -> Option<(usize, Eviction)> {
         // Counted up to the last attempt, since a reactor that was paused has offered nothing.
@@ -160,8 +178,10 @@ impl EvictionPolicy {
         let is_growing = stall.grown_ms.is_some_and(|ms| self.now_ms < ms + READING_MS);
         let keeps_up = idle_ms < READING_MS && !is_growing;
         // A shorter pause may be a garbage collection, which is normal.
-        let lags = is_growing || idle_ms >= (timeout_ms / 3).max(READING_MS);
-        let (min_rank, reason) =
+        let max_pause_ms = (timeout_ms / 3).max(READING_MS);
+        let lags = is_growing || idle_ms >= max_pause_ms;
+
+        let (min_rank, mut reason) =
             if stall.is_blocked && idle_ms >= grace_ms(timeout_ms).max(READING_MS) {
                 (0, Eviction::Stalled)
             } else if stall.is_blocked || self.now_ms >= stall.since_ms + SERVER_BACKLOG_MS {
@@ -169,13 +189,24 @@ impl EvictionPolicy {
             } else {
                 return None;
             };
-        if self.pressure < reason.min_pressure() {
+        if !reason.is_justified(self.budget) {
             return None;
         }
+
+        // A few events behind a long reply do not make its reader a lagging watcher.
         let Retained { total_bytes, share_bytes } = retained();
+        let reads_replies = event_bytes <= BACKLOG_BYTES.min(total_bytes / 2);
+        let is_steady = idle_ms < if stall.has_read() { max_pause_ms } else { READING_MS };
+        if reads_replies && is_steady && self.budget.is_derived() {
+            reason = Eviction::ReaderCeiling;
+        }
+
         let rank = share_bytes / if keeps_up { READING_DISCOUNT } else { 1 };
-        (total_bytes > self.exempt_bytes && share_bytes >= self.min_share_bytes && rank >= min_rank)
-            .then_some((rank, reason))
+        (total_bytes > self.exempt_bytes
+            && share_bytes >= self.min_share_bytes
+            && rank >= min_rank
+            && reason.is_justified(self.budget))
+        .then_some((rank, reason))
     }
 }
 
@@ -195,7 +226,7 @@ mod tests {
             stall.record_attempt(now_ms, is_reading);
             let retained = || Retained { total_bytes: share_bytes, share_bytes };
             let policy = EvictionPolicy::new(&budget, now_ms, urgent_since_ms);
-            Some((now_ms, policy.evaluate(&stall, 30_000, retained)?.1))
+            Some((now_ms, policy.evaluate(&stall, 30_000, 0, retained)?.1))
         })
     }
 
@@ -216,6 +247,42 @@ mod tests {
     #[test]
     fn up_to_triple_budget_a_client_may_pause_for_a_third_of_its_timeout() {
         assert_eq!(closed(192, false, 50 << 20), Some((10_000, Eviction::Lagging)));
+    }
+
+    #[test]
+    fn only_steady_readers_of_replies_may_use_half_of_the_free_memory() {
+        use Eviction::{Ceiling, Lagging, ReaderCeiling};
+        const ALWAYS: u64 = u64::MAX;
+
+        // Events arrive every 10 ms behind a reply of 32 MiB.
+        for (free_mib, used_mib, reads_until_ms, bytes_per_event, expected) in [
+            (1000, 500, ALWAYS, 0, None),
+            (1000, 500, ALWAYS, 100, None),
+            (1000, 501, ALWAYS, 0, Some((40, ReaderCeiling))),
+            (0, 192, ALWAYS, 0, None),
+            (0, 193, ALWAYS, 0, Some((40, ReaderCeiling))),
+            (1000, 500, 0, 0, Some((1500, Ceiling))),
+            (1000, 500, 3000, 0, Some((13_000, Lagging))),
+            (1000, 129, ALWAYS, 100_000, Some((100, Lagging))),
+        ] {
+            let budget = Budget::default();
+            budget.set_free_memory(free_mib << 20);
+            budget.account.replace(0, used_mib << 20);
+            budget.stalled.store(25, Relaxed);
+
+            let mut stall = Stall::new(0);
+            let mut event_bytes = 0;
+            let closed = (0..60_000).step_by(10).find_map(|now_ms| {
+                event_bytes += bytes_per_event;
+                let bytes = (32 << 20) + event_bytes;
+                stall.update(now_ms, bytes, true);
+                stall.record_attempt(now_ms, now_ms <= reads_until_ms);
+                let retained = || Retained { total_bytes: bytes, share_bytes: bytes };
+                let policy = EvictionPolicy::new(&budget, now_ms, Some(0));
+                Some((now_ms, policy.evaluate(&stall, 30_000, event_bytes, retained)?.1))
+            });
+            assert_eq!(closed, expected, "{used_mib} of {free_mib} MiB");
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! | `pipeline` | the unanswered requests of a connection, and their limits |
 //! | `throttle` | requests that a rate limit delays |
 //! | `liveness` | whether a throttled client is still alive |
+//! | `large_requests` | the memory of large ClickHouse requests |
 //! | `output` | the pending output of a connection |
 //! | `budget` | the server's memory budget for that output |
 //! | `review` | the periodic check of waiting connections |
@@ -17,6 +18,7 @@
 mod budget;
 pub(crate) mod cost;
 mod eviction;
+mod large_requests;
 mod liveness;
 mod output;
 mod pipeline;
@@ -26,6 +28,7 @@ pub(crate) mod time_slice;
 
 pub use budget::{Budget, Pressure};
 pub use eviction::Eviction;
+pub(crate) use large_requests::LargeRequestPool;
 pub use output::{Output, OutputAccount, Retained, Sent};
 pub(crate) use pipeline::Pipeline;
 pub use review::{Action, SendAttempt};
@@ -34,8 +37,9 @@ pub use time_slice::SLICE_US;
 
 use crate::limits::{Limits, Load};
 use crate::request::QueuedRead;
-use budget::ReplyPacer;
+use budget::{ORDINARY_REPLY_BYTES, ReplyPacer};
 use eviction::Stall;
+use large_requests::LargeRequest;
 use oxkeeper_proto::{OpCode, ReadKind, SessionId};
 use oxkeeper_tree::Tree;
 use review::ReviewSchedule;
@@ -82,6 +86,9 @@ struct ConnectionFlow {
     is_paused: bool,
     is_authenticating: bool,
     is_held: bool,
+    /// Whether its next reply can neither wait nor be built. The next review closes it.
+    is_out_of_memory: bool,
+    large_request: Option<Box<LargeRequest>>,
     /// From the first time that output has to wait, until all is sent.
     stall: Option<Box<Stall>>,
     /// How much of the pending output is watch events. Replies count as if they were sent first.
@@ -175,6 +182,8 @@ impl FlowControl {
             Some(Wait::Output)
         } else if flow.is_authenticating {
             Some(Wait::Authentication)
+        } else if flow.large_request.as_ref().is_some_and(|request| request.is_waiting()) {
+            Some(Wait::Memory)
         } else {
             self.throttle.is_full(flow.delayed.as_ref()?).then_some(Wait::RateLimit)
         }
@@ -245,6 +254,9 @@ impl FlowControl {
             if flow.generation == generation {
                 flow.pipeline.wake();
                 flow.delayed.iter_mut().for_each(|queue| queue.wake());
+                if let Some(at_ms) = flow.large_request.as_mut().and_then(|it| it.retry(now_ms)) {
+                    self.set_timer(slot, at_ms);
+                }
                 return Some(slot);
             }
         }
@@ -406,6 +418,30 @@ impl FlowControl {
         }
     }
 
+    /// Counts what a connection has received of an incomplete ClickHouse multi-read; 0 if there is
+    /// none. The connection may have to wait before it is read again.
+    pub(crate) fn record_partial_request(&mut self, now_ms: u64, slot: u32, bytes: usize) {
+        let flow = &mut self.connections[slot as usize];
+        if bytes <= large_requests::EXEMPT_BYTES {
+            // A queued read holds a copy of the request.
+            if flow.pipeline.queued_reads().is_empty() {
+                flow.large_request = None;
+            } else if let Some(request) = &mut flow.large_request {
+                request.complete();
+            }
+            return;
+        }
+
+        let request = flow.large_request.get_or_insert_with(|| {
+            let pool = self.limits.large_requests.clone();
+            Box::new(LargeRequest::new(pool, self.limits.unsent.max_bytes(), now_ms))
+        });
+        if let Some(at_ms) = request.resize(now_ms, bytes) {
+            self.reviews.add(slot, flow);
+            self.set_timer(slot, at_ms);
+        }
+    }
+
     /// Counts further memory that the queued reads keep alive.
     pub(crate) fn charge_queued_reads(&mut self, slot: u32, bytes: usize) {
         self.connections[slot as usize].pipeline.charge(bytes);
@@ -435,12 +471,24 @@ impl FlowControl {
         tree: &Tree,
         client: Client<'_>,
     ) -> Option<(QueuedRead, Wait)> {
-        let read = self.pipeline(client.slot).queued_reads().front()?;
+        let flow = &self.connections[client.slot as usize];
+        let read = flow.pipeline.queued_reads().front()?;
+        let budget = &self.limits.unsent;
+
         // The wait is bounded at any pressure: the client's pings lie unread behind the request.
-        let waits = now_ms < read.received_ms + client.max_wait_ms()
-            && (self.long_reply_bytes(tree, client.session, read.op, &read.body))
-                .is_some_and(|bytes| !self.pacer.admit(&self.limits.unsent, now_ms, bytes));
-        let pipeline = &mut self.connections[client.slot as usize].pipeline;
+        let started_ms = flow.large_request.as_ref().map_or(u64::MAX, |it| it.started_ms());
+        let may_wait = now_ms < read.received_ms.min(started_ms) + client.max_wait_ms();
+        let reply_bytes = || self.long_reply_bytes(tree, client.session, read.op, &read.body);
+        let is_out_of_memory = !may_wait
+            && budget.is_exhausted()
+            && reply_bytes().is_some_and(|bytes| bytes > ORDINARY_REPLY_BYTES);
+        let waits = is_out_of_memory
+            || (may_wait
+                && reply_bytes().is_some_and(|bytes| !self.pacer.admit(budget, now_ms, bytes)));
+
+        let flow = &mut self.connections[client.slot as usize];
+        flow.is_out_of_memory = is_out_of_memory;
+        let pipeline = &mut flow.pipeline;
         if !waits {
             return pipeline.pop_queued_read();
         }
@@ -457,7 +505,9 @@ impl FlowControl {
 
     /// Ends a series of [`Self::next_queued_read`]. Returns whether no read is left.
     pub(crate) fn finish_queued_reads(&mut self, slot: u32) -> bool {
-        let released = self.connections[slot as usize].pipeline.finish_queued_reads();
+        let flow = &mut self.connections[slot as usize];
+        let released = flow.pipeline.finish_queued_reads();
+        flow.large_request.take_if(|request| released.is_some() && request.is_complete());
         self.reserved_bytes -= released.unwrap_or(0);
         released.is_some()
     }
@@ -573,6 +623,8 @@ impl FlowControl {
             is_paused: _,
             is_authenticating: _,
             is_held: _,
+            is_out_of_memory: _,
+            large_request: _,
             stall: _,
             event_bytes: _,
             is_reviewed: _,

@@ -8,7 +8,7 @@
 use super::eviction::{Eviction, EvictionPolicy, Stall, URGENT_INTERVAL_MS};
 use super::liveness::Liveness;
 use super::output::Retained;
-use super::{ConnectionFlow, FlowControl, Pressure};
+use super::{Budget, ConnectionFlow, FlowControl, Pressure};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The interval is this fraction of the minimum session timeout, up to this maximum.
@@ -35,7 +35,7 @@ pub(super) struct ReviewSchedule {
     interval_ms: u64,
     last_ms: u64,
     urgent_since_ms: Option<u64>,
-    /// This front's part of [`super::Budget::stalled`].
+    /// This front's part of [`Budget::stalled`].
     stalled: usize,
     /// The result of the last review, with the next action at the end.
     actions: Vec<(u32, Action)>,
@@ -146,7 +146,8 @@ impl FlowControl {
         timeout_ms: impl Fn(u32) -> u64,
         mut retained: impl FnMut(u32) -> Retained,
     ) {
-        let policy = self.begin_review(now_ms);
+        let limits = self.limits.clone();
+        let policy = self.begin_review(&limits.unsent, now_ms);
         // Under urgent pressure each socket gets one more chance at once.
         let retry_before_ms = now_ms
             .saturating_sub(self.reviews.interval_ms)
@@ -171,13 +172,19 @@ impl FlowControl {
                 Some(stall) if flow.is_held => stall.restart(now_ms),
                 Some(stall) => {
                     eviction = eviction.or_else(|| {
-                        policy.as_ref()?.evaluate(stall, timeout_ms, || retained(slot))
+                        policy
+                            .as_ref()?
+                            .evaluate(stall, timeout_ms, flow.event_bytes, || retained(slot))
                     });
                     if stall.needs_retry(retry_before_ms) {
                         self.reviews.actions.push((slot, Action::Retry));
                     }
                 }
                 None => {}
+            }
+            if flow.is_out_of_memory {
+                // The lowest rank, since closing others may make room.
+                eviction.get_or_insert((0, Eviction::NoMemory));
             }
             if is_unread && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
                 self.reviews.actions.push((slot, Action::KeepAlive));
@@ -195,8 +202,8 @@ impl FlowControl {
     }
 
     /// Reports to the budget, and returns the policy if that is exceeded.
-    fn begin_review(&mut self, now_ms: u64) -> Option<EvictionPolicy> {
-        let (budget, reviews) = (&self.limits.unsent, &mut self.reviews);
+    fn begin_review<'a>(&mut self, budget: &'a Budget, now_ms: u64) -> Option<EvictionPolicy<'a>> {
+        let reviews = &mut self.reviews;
         reviews.last_ms = now_ms;
         let stalled = reviews
             .slots
@@ -221,7 +228,7 @@ impl FlowControl {
         loop {
             let (slot, action) = self.reviews.actions.pop()?;
             if let Action::Close(reason) = action {
-                if self.limits.unsent.pressure() < reason.min_pressure() {
+                if !reason.is_justified(&self.limits.unsent) {
                     continue;
                 }
                 self.limits

@@ -5,10 +5,10 @@
 //! ClickHouse reads the flags once per connection, so the connection is closed if one of them
 //! becomes unavailable.
 
-use super::{ConnectionOutputs, Context, Front, Stage};
+use super::{ConnectionOutputs, Context, Front, LENGTH_BYTES, Stage};
 use crate::clickhouse::{KeeperExtensions, MAX_MULTI_READ_BYTES, has_flags_znode};
 use crate::java_address::JavaAddress;
-use crate::request::KeeperWrite;
+use crate::request::{KeeperWrite, Now};
 use log::{info, warn};
 use oxkeeper_base::log_limiter::LogLimiter;
 use oxkeeper_proto::clickhouse::Features;
@@ -60,6 +60,15 @@ impl Front {
         let header = RequestHeader::read(&mut Reader::new(frame));
         self.keeper_features(slot).contains(Features::MULTI_READ)
             && header.is_ok_and(|header| header.kind == OpCode::MULTI_READ.0)
+    }
+
+    /// Counts the bytes that a ClickHouse connection has left after its complete frames. A large
+    /// multi-read may have to wait, see [`Front::may_read`].
+    #[inline(never)]
+    pub fn record_buffered_input(&mut self, now: Now, slot: u32, input: &[u8]) {
+        let started = input.get(LENGTH_BYTES..).unwrap_or_default();
+        let bytes = if self.is_keeper_multi_read(slot, started) { started.len() } else { 0 };
+        self.flow.record_partial_request(now.mono_ms, slot, bytes);
     }
 
     /// Restores the feature flags of a connection after a reload. Returns false if this server

@@ -67,6 +67,16 @@ impl Front {
             Eviction::Ceiling => {
                 ("pending output exceeds three times", "Make the clients read faster")
             }
+            Eviction::ReaderCeiling | Eviction::NoMemory => {
+                return warn!(
+                    "Closing the connection of session {session} from {peer} with {} unsent bytes: \
+                     pending output exceeds the ceiling of {} bytes, which follows the memory \
+                     limit. The session stays valid. Make the clients read less at a time, or give \
+                     the server more memory{suppressed}",
+                    self.flow.unsent_bytes(slot),
+                    self.options.limits.unsent.reader_ceiling_bytes()
+                );
+            }
             Eviction::Unverifiable => {
                 return warn!(
                     "Closing the connection of session {session} from {peer}: {} rate-limited \

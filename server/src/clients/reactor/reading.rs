@@ -210,6 +210,9 @@ impl Reactor {
         {
             oversize = Some(i32::from_be_bytes(*length));
         }
+        if !front.keeper_features(slot).is_empty() {
+            front.record_buffered_input(now, slot, input.prefix());
+        }
         if let Some(length) = oversize {
             outcome = Ok(ReadOutcome::BadLength(length));
         }

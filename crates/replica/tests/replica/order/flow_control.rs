@@ -180,6 +180,23 @@ fn only_huge_child_lists_wait_for_memory_and_at_most_a_quarter_of_the_timeout() 
 }
 
 #[test]
+fn a_huge_reply_is_not_built_far_above_the_reader_ceiling() {
+    for (used_mib, is_served) in [(625, true), (626, false)] {
+        let (mut world, slot, _ballast) = under_pressure(1100, used_mib);
+        world.limits.unsent.set_free_memory(1000 << 20);
+        world.frame(slot, &list(100, "/q"));
+
+        for (ms, is_closed) in [(900, false), (100, !is_served)] {
+            world.work(ms, slot);
+            world.front.review(world.now, &mut world.sockets);
+            let last = std::iter::from_fn(|| world.front.poll_action(world.now)).last();
+            assert_eq!(last == Some((slot, Action::Close(Eviction::NoMemory))), is_closed);
+        }
+        assert_eq!(world.xids(slot) == [100], is_served);
+    }
+}
+
+#[test]
 fn large_child_lists_are_paced_above_twice_the_output_budget() {
     let (mut world, slot, _ballast) = under_pressure(500, 129);
     world.frame(slot, &list(100, "/q"));

@@ -1,0 +1,52 @@
+//! Tells flow control how much memory the tree leaves, from which it derives the ceiling for steady
+//! readers of large responses.
+
+use crate::dispatch::dispatcher::Dispatcher;
+use oxkeeper_kernel::resources;
+use oxkeeper_tree::Tree;
+use rustix::process::{Resource, getrlimit};
+
+const INTERVAL_MS: u64 = 1000;
+/// Estimated overhead of a znode, and of a session with its connection.
+const ZNODE_BYTES: u64 = 64;
+const SESSION_BYTES: u64 = 2048;
+
+pub struct FreeMemory {
+    /// `None` if it is unknown, or if an explicit `oxkeeper.maxUnsentBytes` sets the ceiling.
+    limit_bytes: Option<u64>,
+    next_ms: u64,
+}
+
+impl FreeMemory {
+    pub fn new(dispatcher: &Dispatcher) -> Self {
+        let is_explicit = dispatcher.services.config.clients.max_unsent_bytes.is_some();
+        Self { limit_bytes: if is_explicit { None } else { limit_bytes() }, next_ms: 0 }
+    }
+
+    pub fn report_if_due(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
+        let Some(limit_bytes) = self.limit_bytes.filter(|_| now_ms >= self.next_ms) else { return };
+        self.next_ms = now_ms + INTERVAL_MS;
+
+        let free_bytes = limit_bytes.saturating_sub(tree_bytes(&dispatcher.tree()));
+        let budget = &dispatcher.reactors[0].limits.unsent;
+        budget.set_free_memory(usize::try_from(free_bytes).unwrap_or(usize::MAX));
+    }
+}
+
+/// Estimates the memory of the tree and its sessions.
+pub fn tree_bytes(tree: &Tree) -> u64 {
+    tree.approximate_data_size().max(0).cast_unsigned()
+        + tree.node_count() as u64 * ZNODE_BYTES
+        + tree.session_count() as u64 * SESSION_BYTES
+}
+
+/// Returns the lowest memory limit of the machine, the control group and the process.
+fn limit_bytes() -> Option<u64> {
+    let limits = [
+        resources::allowed_memory_bytes(),
+        resources::memory().map(|memory| memory.max),
+        getrlimit(Resource::Data).current,
+        getrlimit(Resource::As).current,
+    ];
+    limits.into_iter().flatten().min()
+}
