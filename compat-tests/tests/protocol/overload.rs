@@ -320,6 +320,26 @@ fn concurrent_large_writes_use_bounded_memory() {
     );
 }
 
+/// The values are loaded by one thread and replaced by another, which has its own malloc arena.
+#[test]
+fn memory_follows_the_data_after_large_values_are_rewritten() {
+    let (mut server, mut client) = start(&Options::test_defaults().line("forceSync", "no"));
+    let value = "x".repeat(50_000);
+    for number in 0..2000 {
+        client.call_ok(&request::create(&format!("/{number}"), &value[100..]));
+    }
+    server.terminate();
+    server.restart();
+    let mut client = connect(&server);
+    let before = resident_bytes(&server);
+
+    // The remaining values keep the heap from shrinking at its end.
+    for number in (0..2000).filter(|number| number % 20 != 19) {
+        client.call_ok(&request::set_data(&format!("/{number}"), Some(value.as_bytes()), -1));
+    }
+    server.wait_until("the release of old values", || resident_bytes(&server) <= before / 5 * 6);
+}
+
 /// Many clients request long replies to four-letter commands and do not read them.
 #[test]
 fn unread_four_letter_responses_use_bounded_memory() {
