@@ -140,6 +140,33 @@ fn a_flood_of_watches_uses_bounded_memory() {
     wait_until("the end of a closed connection's watches", || mntr(&server, "zk_watch_count") == 0);
 }
 
+#[test]
+fn watch_listings_need_little_more_memory_than_their_text() {
+    let (server, _client) = start(&Options::test_defaults().line("oxkeeper.reactors", "2"));
+    let paths: Vec<String> = (0..300_000).map(|number| format!("/{number:06}")).collect();
+    let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+    let mut watchers = [connect(&server), connect(&server)];
+    for watcher in &mut watchers {
+        for chunk in paths.chunks(1000) {
+            watcher.call_ok(&request::set_watches(i64::MAX, &[&[], chunk, &[]]));
+        }
+    }
+
+    for (command, copies, sessions) in [(b"wchc", 2, 2), (b"wchp", 1, 2 * paths.len())] {
+        let mut text = String::new();
+        let grown = peak_growth_bytes(&server, || {
+            text = four_letter(server.address(), command).expect("an answer");
+        });
+        println!("{} bytes of text: {grown} bytes", text.len());
+        assert!(grown <= 2 * text.len() as u64 + 12 * MEGABYTE);
+
+        let mut listed: Vec<_> = text.split_whitespace().filter(|it| it.starts_with('/')).collect();
+        listed.sort_unstable();
+        assert!(listed.iter().eq(paths.iter().flat_map(|path| std::iter::repeat_n(path, copies))));
+        assert_eq!(text.matches("0x").count(), sessions);
+    }
+}
+
 /// Nearly the largest data of a request with default limits.
 const LARGE: usize = 1_000_000;
 

@@ -5,6 +5,7 @@
 //! appears exactly once; one that is added or removed meanwhile may be missing.
 
 mod connections;
+mod listings;
 mod sessions;
 mod watches;
 
@@ -131,15 +132,15 @@ impl Views {
                 observer_master_id: self.observer_master_id(mode),
             });
         }
-        let by_path =
-            if needs.watches_by_path { self.watches_by_path() } else { Default::default() };
-        let by_session =
-            if needs.watches_by_session { self.watches_by_session() } else { Vec::new() };
-        let ephemerals = if needs.sessions { self.ephemerals() } else { Vec::new() };
+        let by_path = listings::WatchesByPath(&self.dispatcher.reactors);
+        let by_session = listings::WatchesBySession(&self.dispatcher.reactors);
+        let ephemerals = needs.sessions.then(|| listings::Ephemerals::new(&self.dispatcher));
         view.watches_by_path = Some(&by_path);
         view.watches_by_session = Some(&by_session);
-        view.ephemeral_sessions = ephemerals.len();
-        view.ephemerals = Some(&ephemerals);
+        if let Some(ephemerals) = &ephemerals {
+            view.ephemeral_sessions = ephemerals.owner_count();
+            view.ephemerals = Some(ephemerals);
+        }
         with(&view)
     }
 

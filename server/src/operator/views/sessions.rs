@@ -1,5 +1,5 @@
-//! Collects the data for the `dump` command: sessions by expiry time, ephemeral znodes and
-//! connections. It reads in bounded slices, so that clients are not stalled.
+//! Collects the data for the `dump` command: sessions by expiry time and connections. It reads in
+//! bounded slices, so that clients are not stalled.
 
 use super::Views;
 use crate::operator::slices;
@@ -7,7 +7,6 @@ use oxkeeper_monitor::four_letter::{ConnectionBucket, SessionBucket, SessionsVie
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::sessions::{SessionTracker, deadline};
-use oxkeeper_tree::EphemeralCursor;
 use oxkeeper_zab::Role;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -62,19 +61,6 @@ impl Views {
             sessions,
         };
         Some(buckets.into_iter().map(bucket).collect())
-    }
-
-    pub(super) fn ephemerals(&self) -> Vec<(SessionId, Vec<String>)> {
-        let mut by_owner: Vec<(SessionId, Vec<String>)> = Vec::new();
-        slices::walk(EphemeralCursor::FIRST, |from, budget| {
-            self.dispatcher.tree().visit_all_ephemerals(from, budget, |owner, path| match by_owner
-                .last_mut()
-            {
-                Some((last, paths)) if *last == owner => paths.push(path),
-                _ => by_owner.push((owner, vec![path])),
-            })
-        });
-        by_owner
     }
 
     /// Groups the connections by their idle deadline.

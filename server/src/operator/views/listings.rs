@@ -1,0 +1,256 @@
+//! The lists of `wchc`, `wchp` and `dump`, which may have millions of paths. They are read while
+//! the response is rendered, one batch at a time. No lock is held during rendering.
+
+use super::connections_of;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::operator::slices::{self, ITEMS_PER_SLICE};
+use oxkeeper_monitor::four_letter::{Entry, Listing};
+use oxkeeper_proto::SessionId;
+use oxkeeper_proto::collections::SeededState;
+use oxkeeper_replica::front::ConnectionInfo;
+use oxkeeper_tree::EphemeralCursor;
+use oxkeeper_tree::watches::{Watches, path_visit_cost};
+use std::fmt;
+use std::hash::BuildHasher as _;
+use std::ops::Range;
+
+/// The approximate number of watches in a batch. Paths are sorted within each batch.
+const BATCH_WATCHES: usize = 50_000;
+
+/// The list of `wchc`.
+pub(super) struct WatchesBySession<'a>(pub &'a [ReactorHandle]);
+
+impl Listing for WatchesBySession<'_> {
+    fn walk(&self, each: &mut dyn FnMut(Entry<'_>) -> fmt::Result) -> fmt::Result {
+        let mut budget = ITEMS_PER_SLICE;
+        for reactor in self.0 {
+            for info in connections_of(reactor) {
+                pause_if_spent(&mut budget);
+                budget -= 1;
+
+                let watches = reactor.shared.watches();
+                let is_listed = is_current(&watches, &info) && watches.is_listed(info.slot);
+                drop(watches);
+                if is_listed {
+                    each(Entry::Session(info.session))?;
+                    list_paths_of(reactor, &info, &mut budget, each)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn list_paths_of(
+    reactor: &ReactorHandle,
+    info: &ConnectionInfo,
+    budget: &mut usize,
+    each: &mut dyn FnMut(Entry<'_>) -> fmt::Result,
+) -> fmt::Result {
+    let mut batch = Batch::default();
+    let mut cursor = Some(0);
+    while let Some(from) = cursor.take() {
+        pause_if_spent(budget);
+        let watches = reactor.shared.watches();
+        if is_current(&watches, info) {
+            let add = |path: &str| batch.add(path, [info.session]);
+            cursor = watches.visit_paths_of(info.slot, from, budget, add);
+        }
+        drop(watches);
+
+        if cursor.is_none() || batch.pairs.len() >= BATCH_WATCHES {
+            for (path, _) in std::mem::take(&mut batch).sorted() {
+                each(Entry::Path(path))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The list of `wchp`. A path must appear once although several reactors watch it, so its hash
+/// selects its batch. That takes four bytes per path and reactor.
+pub(super) struct WatchesByPath<'a>(pub &'a [ReactorHandle]);
+
+impl Listing for WatchesByPath<'_> {
+    fn walk(&self, each: &mut dyn FnMut(Entry<'_>) -> fmt::Result) -> fmt::Result {
+        let total: usize = self.0.iter().map(|it| it.shared.watches().summary().watches).sum();
+        let batch_count = total.div_ceil(BATCH_WATCHES).max(1);
+        let hasher = SeededState::default();
+        let tables: Vec<_> =
+            self.0.iter().map(|it| PartitionedTable::new(it, &hasher, batch_count)).collect();
+
+        for number in 0..batch_count {
+            let mut batch = Batch::default();
+            for table in &tables {
+                table.fill(number, &mut batch);
+            }
+
+            let mut last_path = None;
+            for (path, session) in batch.sorted() {
+                if last_path.replace(path) != Some(path) {
+                    each(Entry::Path(path))?;
+                }
+                each(Entry::Session(session))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The watch table of one reactor, divided into batches.
+struct PartitionedTable<'a> {
+    reactor: &'a ReactorHandle,
+    hasher: &'a SeededState,
+    by_slot: Vec<Option<ConnectionInfo>>,
+    /// For each batch, the cursors of [`Watches::visit_paths`] at which its paths are.
+    cursors: Vec<Vec<u32>>,
+}
+
+impl<'a> PartitionedTable<'a> {
+    fn new(reactor: &'a ReactorHandle, hasher: &'a SeededState, batch_count: usize) -> Self {
+        let mut by_slot = Vec::new();
+        for info in connections_of(reactor) {
+            by_slot.resize(info.slot as usize, None);
+            by_slot.push(Some(info));
+        }
+
+        let mut table = Self { reactor, hasher, by_slot, cursors: vec![Vec::new(); batch_count] };
+        slices::walk(0, |mut cursor, budget| {
+            let watches = reactor.shared.watches();
+            while *budget > 0 {
+                cursor = visit_one(&watches, cursor, budget, |path, _| {
+                    let number = table.batch_of(path);
+                    table.cursors[number].push(cursor);
+                })?;
+            }
+            Some(cursor)
+        });
+        table
+    }
+
+    fn batch_of(&self, path: &str) -> usize {
+        self.hasher.hash_one(path) as usize % self.cursors.len()
+    }
+
+    fn fill(&self, number: usize, batch: &mut Batch) {
+        slices::walk(self.cursors[number].iter(), |mut cursors, budget| {
+            let watches = self.reactor.shared.watches();
+            while *budget > 0 {
+                visit_one(&watches, *cursors.next()?, budget, |path, slots| {
+                    // Another path may have taken the place meanwhile.
+                    if self.batch_of(path) != number {
+                        return;
+                    }
+                    let known = slots.iter().filter_map(|it| self.by_slot.get(*it as usize));
+                    let current = known.flatten().filter(|info| is_current(&watches, info));
+                    batch.add(path, current.map(|info| info.session));
+                });
+            }
+            Some(cursors)
+        });
+    }
+}
+
+/// Visits the path at a cursor if it is watched, and returns the next cursor.
+fn visit_one(
+    watches: &Watches,
+    cursor: u32,
+    budget: &mut usize,
+    mut visit: impl FnMut(&str, &[u32]),
+) -> Option<u32> {
+    let mut cost = 1;
+    let next = watches.visit_paths(cursor, &mut 1, |path, slots| {
+        cost = path_visit_cost(path) + slots.len() / 4;
+        visit(path, slots);
+    });
+    *budget = budget.saturating_sub(cost);
+    next
+}
+
+/// The ephemeral znodes of `dump`. The owners are fixed first, since their number is printed first.
+pub(super) struct Ephemerals<'a> {
+    dispatcher: &'a Dispatcher,
+    /// In ascending order, like the walk over the tree.
+    owners: Vec<SessionId>,
+}
+
+impl<'a> Ephemerals<'a> {
+    pub fn new(dispatcher: &'a Dispatcher) -> Self {
+        let mut owners = Vec::new();
+        slices::walk(EphemeralCursor::FIRST, |from, budget| {
+            dispatcher.tree().visit_all_ephemerals(from, budget, |owner, _| {
+                if owners.last() != Some(&owner) {
+                    owners.push(owner);
+                }
+            })
+        });
+        Self { dispatcher, owners }
+    }
+
+    pub fn owner_count(&self) -> usize {
+        self.owners.len()
+    }
+}
+
+impl Listing for Ephemerals<'_> {
+    fn walk(&self, each: &mut dyn FnMut(Entry<'_>) -> fmt::Result) -> fmt::Result {
+        let mut cursor = Some(EphemeralCursor::FIRST);
+        let mut budget = ITEMS_PER_SLICE;
+        let batches = std::iter::from_fn(|| {
+            pause_if_spent(&mut budget);
+            let mut batch = Vec::new();
+            let add = |owner, path| batch.push((owner, path));
+            cursor = self.dispatcher.tree().visit_all_ephemerals(cursor?, &mut budget, add);
+            Some(batch)
+        });
+
+        let mut znodes = batches.flatten().peekable();
+        for &session in &self.owners {
+            each(Entry::Session(session))?;
+            while let Some((owner, path)) = znodes.next_if(|(owner, _)| *owner <= session) {
+                if owner == session {
+                    each(Entry::Path(&path))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Pairs of a path and a session. The paths are parts of one text.
+#[derive(Default)]
+struct Batch {
+    text: String,
+    pairs: Vec<(Range<usize>, SessionId)>,
+}
+
+impl Batch {
+    fn add(&mut self, path: &str, sessions: impl IntoIterator<Item = SessionId>) {
+        let range = self.text.len()..self.text.len() + path.len();
+        self.text.push_str(path);
+        self.pairs.extend(sessions.into_iter().map(|session| (range.clone(), session)));
+    }
+
+    fn sorted(&mut self) -> impl Iterator<Item = (&str, SessionId)> {
+        let text = self.text.as_str();
+        let key = move |pair: &(Range<usize>, SessionId)| (&text[pair.0.clone()], pair.1);
+        self.pairs.sort_unstable_by_key(key);
+        self.pairs.dedup_by_key(|pair| key(pair));
+        self.pairs.iter().map(key)
+    }
+}
+
+/// Returns whether a connection that was read earlier still has its slot. The watches of a later
+/// one must not be listed under its session.
+fn is_current(watches: &Watches, info: &ConnectionInfo) -> bool {
+    info.session != SessionId::NONE && !watches.is_closed(info.slot, info.id.generation)
+}
+
+/// Begins the next slice once a budget is used up. The caller holds no lock.
+fn pause_if_spent(budget: &mut usize) {
+    if *budget == 0 {
+        slices::pause();
+        *budget = ITEMS_PER_SLICE;
+    }
+}
