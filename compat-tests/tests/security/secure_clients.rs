@@ -3,7 +3,9 @@
 mod client_libraries;
 
 use std::fs;
+use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
+use std::process::Stdio;
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
@@ -20,7 +22,7 @@ use oxkeeper_compat_tests::subject::{
 };
 use oxkeeper_compat_tests::tools::short_lived_java;
 use oxkeeper_compat_tests::wire::{Reader, Request, Truncated, acl, op, request};
-use oxkeeper_testkit::{TIMEOUT, wait_for_ok};
+use oxkeeper_testkit::{ChildGuard, TIMEOUT, wait_for_ok};
 
 const BOTH: [Subject; 2] = [Subject::Java39, Subject::Oxkeeper];
 
@@ -472,6 +474,45 @@ fn stalled_tls_handshakes_do_not_block_other_clients() {
             && text.contains("zk_outstanding_tls_handshake\t0\n");
         if is_counted { Ok(()) } else { Err(text) }
     });
+}
+
+#[test]
+fn requests_are_served_across_key_updates_of_openssl() {
+    let tls_port = free_port();
+    let options = with_tls(Options::test_defaults(), tls_port).line("ssl.clientAuth", "none");
+    let server = Server::start(Subject::Oxkeeper, &options);
+    let files = TemporaryDirectory::new();
+
+    for suite in ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384", "CHACHA20_POLY1305_SHA256"] {
+        let path = files.path.join(suite);
+        let transcript = fs::File::create(&path).expect("a file");
+        let count = |text: &str| {
+            String::from_utf8_lossy(&fs::read(&path).expect("a file")).matches(text).count()
+        };
+        let mut openssl = ChildGuard::spawn(
+            std::process::Command::new("openssl")
+                .args(["s_client", "-msg", "-tls1_3", "-ciphersuites", &format!("TLS_{suite}")])
+                .args(["-connect", &format!("127.0.0.1:{tls_port}")])
+                .stdin(Stdio::piped())
+                .stderr(transcript.try_clone().expect("a second handle"))
+                .stdout(transcript),
+        );
+        let mut input = openssl.stdin.take().expect("a pipe");
+        input.write_all(&ConnectRequest::default().frame()).expect("a pipe");
+
+        // `k` updates the client's key, and `K` also asks the server to update its own.
+        for (round, command) in ["", "K\n", "k\n", "K\n", "K\n", "k\n"].iter().enumerate() {
+            input.write_all(command.as_bytes()).expect("a pipe");
+            server.wait_until("the key update", || count("KEYUPDATE") == round);
+
+            let znode = format!("/{suite}-{round}");
+            input.write_all(&request::create(&znode, "").frame(round as i32 + 1)).expect("a pipe");
+            server.wait_until("the response", || count(&znode) == 1);
+        }
+        let updates =
+            |arrow| count(&format!("{arrow} TLS 1.3, Handshake [length 0005], KeyUpdate"));
+        assert_eq!([">>>", "<<<"].map(updates), [5, 3], "{suite}");
+    }
 }
 
 #[test]

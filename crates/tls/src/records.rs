@@ -159,6 +159,13 @@ impl Records {
             ContentType::from(record[0]),
             ProtocolVersion::from(u16::from_be_bytes([record[1], record[2]])),
         );
+        // The TLS 1.3 ciphers authenticate this constant header instead of the received one.
+        if (kind != ContentType::ApplicationData || version != ProtocolVersion::TLSv1_2)
+            && self.is_newest()
+        {
+            return Err(Error::DecryptError);
+        }
+
         let body = &mut record[HEADER_BYTES..];
         let start = body.as_ptr().addr();
         let message = self
@@ -181,7 +188,7 @@ impl Records {
             (ContentType::Alert, &[_, description]) => {
                 Err(Error::AlertReceived(AlertDescription::from(description)))
             }
-            (ContentType::Handshake, payload) if self.is_newest() => {
+            (ContentType::Handshake, payload) if self.is_newest() && !payload.is_empty() => {
                 let payload = payload.to_vec();
                 self.take_handshake(&payload).map(|()| Content::Nothing)
             }

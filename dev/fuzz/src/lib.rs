@@ -8,11 +8,14 @@ mod reload_state;
 mod replies;
 mod security;
 mod session_log;
+#[path = "../../../crates/tls/tests/tls/records/script/mod.rs"]
+mod tls_script;
 mod value;
 
 pub use reload_state::reload_state;
 pub use security::{
-    certificate, digest_login, jaas, kerberos_token, key_store, krb5_conf, quorum_login, rules, tls,
+    certificate, digest_login, jaas, kerberos_token, key_store, krb5_conf, quorum_login, rules,
+    tls, tls_records,
 };
 pub use session_log::session_log;
 pub use value::value;

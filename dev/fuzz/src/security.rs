@@ -2,6 +2,7 @@
 //! `krb5.conf`.
 
 use crate::assert_bounded_memory;
+use crate::tls_script::Fixture;
 use hmac::{Hmac, Mac};
 use oxkeeper_java_text::pattern::Pattern;
 use oxkeeper_kerberos::{Kerberos, Profile};
@@ -54,6 +55,12 @@ pub fn tls(bytes: &[u8]) {
         unsent.len(),
         session.waiting_bytes()
     );
+}
+
+/// The record layer after a completed handshake, against a model of TLS 1.2 and 1.3.
+pub fn tls_records(bytes: &[u8]) {
+    static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| Fixture::new(STORES));
+    FIXTURE.run(bytes);
 }
 
 /// A JAAS file. What was read is written in a plain form, and must mean the same.

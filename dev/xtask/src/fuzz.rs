@@ -34,6 +34,7 @@ const TARGETS: &[(&str, u32, &[&str])] = &[
     ("java_string", 64, &[]),
     ("election", 4096, &["crates/zab/tests/vectors"]),
     ("tls", 2048, &[]),
+    ("tls_records", 512, &[]),
     ("jaas", 2048, &[]),
     ("rules", 128, &[]),
     ("krb5_conf", 1024, &[]),

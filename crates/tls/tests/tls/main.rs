@@ -4,6 +4,7 @@ mod chains;
 mod common;
 mod options;
 mod quorum;
+mod records;
 mod renewal;
 mod revocation;
 mod sessions;
