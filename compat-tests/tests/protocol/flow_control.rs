@@ -3,12 +3,15 @@
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::connection::ReceiveError;
+use oxkeeper_compat_tests::ensemble::{Ensemble, MemberHosts, Plan};
 use oxkeeper_compat_tests::http;
 use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirectory, free_port};
 use oxkeeper_compat_tests::wire::{Request, op, request};
 use oxkeeper_testkit::TIMEOUT;
 use std::fs;
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -161,6 +164,58 @@ cases!(
     queue_events_for_slow_watchers,
     [with_1_reactor("1"), with_8_reactors("8"), with_64_reactors("64"),]
 );
+
+/// Forwards port 2889 of a leader to its quorum port. The learner receives at most 50 kB/s.
+fn start_slow_link(host: Ipv4Addr) {
+    let listener = TcpListener::bind((host, 2889)).expect("a free port");
+    let forward = |from: &TcpStream, to: &TcpStream, pause_ms| {
+        let [from, mut to] = [from, to].map(|it| it.try_clone().expect("a second handle"));
+        std::thread::spawn(move || {
+            let mut bytes = [0; 1000];
+            while let Ok(count @ 1..) = (&from).read(&mut bytes)
+                && to.write_all(&bytes[..count]).is_ok()
+            {
+                std::thread::sleep(Duration::from_millis(pause_ms));
+            }
+            let _ = to.shutdown(Shutdown::Both);
+        });
+    };
+
+    std::thread::spawn(move || {
+        for learner in listener.incoming().flatten() {
+            if let Ok(leader) = TcpStream::connect((host, 2888)) {
+                forward(&learner, &leader, 0);
+                forward(&leader, &learner, 20);
+            }
+        }
+    });
+}
+
+#[test]
+fn events_do_not_keep_a_silent_client_connected_to_a_lagging_learner() {
+    const WRITES: usize = 300;
+    let site = MemberHosts::loopback(3);
+    let host = site.hosts[1];
+    start_slow_link(host);
+    let plan = Plan::new(&[Subject::Oxkeeper; 2], &[Subject::Oxkeeper])
+        .line("syncLimit", "200")
+        .member_line(2, "server.2", &format!("{host}:2889:3888:participant;{host}:2181"));
+    let mut ensemble = Ensemble::at("silent watcher", &plan, site);
+    ensemble.start_with_leader(1);
+
+    let mut writer = Client::with_session_timeout(ensemble.address(1), 60_000);
+    writer.call_ok(&request::create("/bulk", ""));
+    let mut witness = Client::with_session_timeout(ensemble.address(2), 60_000);
+    let mut holder = Client::with_session_timeout(ensemble.address(2), 4000);
+    holder.call_ok(&request::create_flags("/lock", 1));
+    holder.call_ok(&request::add_watch("/bulk", 0));
+    writer.call_all_ok(&vec![request::set_data("/bulk", Some(&[0; 5000]), -1); WRITES]);
+
+    let events = std::iter::from_fn(|| holder.connection.receive(TIMEOUT).ok()).count();
+    assert!(matches!(holder.connection.receive(TIMEOUT), Err(ReceiveError::Closed)));
+    assert!((1..WRITES).contains(&events), "{events} events");
+    assert!(witness.exists("/lock"), "the learner has not heard of the expiry yet");
+}
 
 /// The client pings behind 20 MB of delayed requests. Two silent sessions in a row expire
 /// meanwhile, which shows that its own timeout has passed twice.

@@ -455,8 +455,7 @@ fn stalled_tls_handshakes_do_not_block_other_clients() {
     let slow: Vec<TcpStream> = (0..300)
         .map(|_| {
             let mut stream = connect();
-            std::io::Write::write_all(&mut stream, &[0x16, 3, 1, 0x40, 0, 1, 0, 0x3f])
-                .expect("the server reads");
+            stream.write_all(&[0x16, 3, 1, 0x40, 0, 1, 0, 0x3f]).expect("the server reads");
             stream
         })
         .collect();
