@@ -41,8 +41,9 @@ options! {
 
     /// The memory budget for unsent replies and watch events across all connections. Above it,
     /// large replies are delayed and stalled connections are closed; the hard limit is three times
-    /// the budget. Defaults to the smaller of 64 MiB and an eighth of the container's memory; steady
-    /// readers of replies may then use half of the memory that the tree leaves. (Oxkeeper only.)
+    /// the budget. Defaults to the smaller of 64 MiB and an eighth of the container's memory;
+    /// steady readers of replies may then use half of the memory that the tree leaves.
+    /// (Oxkeeper only.)
     "oxkeeper.maxUnsentBytes" => {
         scope: FileOrProperty, kind: int(1 << 20, 1 << 40), unit: "bytes",
         status: Supported(Set(|c, v| {

@@ -86,7 +86,9 @@ struct ConnectionFlow {
     is_paused: bool,
     is_authenticating: bool,
     is_held: bool,
-    /// Whether its next reply can neither wait nor be built. The next review closes it.
+    /// The length of a very long reply that waits. Estimating it again takes milliseconds.
+    huge_reply_bytes: Option<usize>,
+    /// Whether that reply can neither wait nor be built. The next review closes it.
     is_out_of_memory: bool,
     large_request: Option<Box<LargeRequest>>,
     /// From the first time that output has to wait, until all is sent.
@@ -478,16 +480,17 @@ impl FlowControl {
         // The wait is bounded at any pressure: the client's pings lie unread behind the request.
         let started_ms = flow.large_request.as_ref().map_or(u64::MAX, |it| it.started_ms());
         let may_wait = now_ms < read.received_ms.min(started_ms) + client.max_wait_ms();
-        let reply_bytes = || self.long_reply_bytes(tree, client.session, read.op, &read.body);
-        let is_out_of_memory = !may_wait
-            && budget.is_exhausted()
-            && reply_bytes().is_some_and(|bytes| bytes > ORDINARY_REPLY_BYTES);
-        let waits = is_out_of_memory
-            || (may_wait
-                && reply_bytes().is_some_and(|bytes| !self.pacer.admit(budget, now_ms, bytes)));
+        let is_limited = self.pressure >= Pressure::Over && (may_wait || budget.is_exhausted());
+
+        let estimate = || self.long_reply_bytes(tree, client.session, read.op, &read.body);
+        let reply_bytes = if is_limited { flow.huge_reply_bytes.or_else(estimate) } else { None };
+        let huge_reply_bytes = reply_bytes.filter(|bytes| *bytes > ORDINARY_REPLY_BYTES);
+        let waits = huge_reply_bytes.is_some()
+            || reply_bytes.is_some_and(|it| may_wait && !self.pacer.admit(budget, now_ms, it));
 
         let flow = &mut self.connections[client.slot as usize];
-        flow.is_out_of_memory = is_out_of_memory;
+        flow.huge_reply_bytes = huge_reply_bytes;
+        flow.is_out_of_memory = waits && !may_wait;
         let pipeline = &mut flow.pipeline;
         if !waits {
             return pipeline.pop_queued_read();
@@ -623,6 +626,7 @@ impl FlowControl {
             is_paused: _,
             is_authenticating: _,
             is_held: _,
+            huge_reply_bytes: _,
             is_out_of_memory: _,
             large_request: _,
             stall: _,
