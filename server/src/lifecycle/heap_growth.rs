@@ -4,11 +4,13 @@
 //! another rewrites therefore leaves a hole. A trim locks the arena for a time that grows with the
 //! memory that it returns, so trims come early and return little each.
 
-/// Growth that causes no trim.
-const MIN_TOLERANCE_BYTES: i64 = 4 << 20;
+/// Growth that causes no trim. Each trim visits all holes, so a fraction of the tree bounds the
+/// number of trims while a large one is rewritten.
+const MIN_TOLERANCE_BYTES: u64 = 4 << 20;
+const TOLERANCE_DIVISOR: u64 = 32;
 /// Buffers that a steady load allocates again would be trimmed forever. So each trim raises the
 /// tolerance by a step, which wears off in this time.
-const STEP_BYTES: i64 = 1 << 20;
+const STEP_BYTES: u64 = 1 << 20;
 const STEP_MS: u64 = 10_000;
 /// Memory that is in use during a trim may be freed later, which the process's size does not show.
 /// One more trim therefore follows after this time.
@@ -19,7 +21,7 @@ const FOLLOW_UP_MS: u64 = 3000;
 pub struct HeapGrowth {
     /// The lowest overhead since the last trim.
     base_bytes: Option<i64>,
-    grown_bytes: i64,
+    grown_bytes: u64,
     /// When all steps have worn off.
     raised_until_ms: u64,
     follow_up_ms: Option<u64>,
@@ -29,13 +31,14 @@ impl HeapGrowth {
     pub fn record(&mut self, overhead_bytes: i64) {
         let base_bytes = self.base_bytes.map_or(overhead_bytes, |base| base.min(overhead_bytes));
         self.base_bytes = Some(base_bytes);
-        self.grown_bytes = overhead_bytes - base_bytes;
+        self.grown_bytes = overhead_bytes.abs_diff(base_bytes);
     }
 
     /// Returns whether to trim now. The caller then records the new overhead.
-    pub fn poll(&mut self, now_ms: u64, is_snapshotting: bool) -> bool {
-        let steps = self.raised_until_ms.saturating_sub(now_ms).div_ceil(STEP_MS).cast_signed();
-        if self.grown_bytes > MIN_TOLERANCE_BYTES + steps * STEP_BYTES {
+    pub fn poll(&mut self, now_ms: u64, tree_bytes: u64, is_snapshotting: bool) -> bool {
+        let steps = self.raised_until_ms.saturating_sub(now_ms).div_ceil(STEP_MS);
+        let tolerance_bytes = MIN_TOLERANCE_BYTES + steps * STEP_BYTES;
+        if self.grown_bytes > tolerance_bytes.max(tree_bytes / TOLERANCE_DIVISOR) {
             self.raised_until_ms = self.raised_until_ms.max(now_ms) + STEP_MS;
             self.follow_up_ms = Some(now_ms + FOLLOW_UP_MS);
         } else if is_snapshotting || self.follow_up_ms.take_if(|at_ms| *at_ms <= now_ms).is_none() {
@@ -64,7 +67,7 @@ mod tests {
         for now_ms in (0..600_000).step_by(100) {
             free_mib = load(now_ms, free_mib);
             growth.record(free_mib << 20);
-            if growth.poll(now_ms, now_ms < snapshot_until_ms) {
+            if growth.poll(now_ms, 200 << 20, now_ms < snapshot_until_ms) {
                 trims.push((now_ms, std::mem::take(&mut free_mib)));
                 growth.record(0);
             }

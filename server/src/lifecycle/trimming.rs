@@ -104,7 +104,7 @@ impl MemoryTrimmer {
             self.sample(tree_bytes);
         }
 
-        if self.growth.poll(now_ms, has_view) {
+        if self.growth.poll(now_ms, tree_bytes, has_view) {
             self.next_sample_ms = trim_heap(SAMPLE_INTERVAL_MS, PAUSES_PER_GROWTH_TRIM);
             self.sample(tree_bytes);
         }
