@@ -142,7 +142,10 @@ fn a_flood_of_watches_uses_bounded_memory() {
 
 #[test]
 fn watch_listings_need_little_more_memory_than_their_text() {
-    let (server, _client) = start(&Options::test_defaults().line("oxkeeper.reactors", "2"));
+    let options = Options::test_defaults()
+        .line("oxkeeper.reactors", "2")
+        .property("zookeeper.nio.sessionlessCnxnTimeout", "600000");
+    let (server, _client) = start(&options);
     let paths: Vec<String> = (0..300_000).map(|number| format!("/{number:06}")).collect();
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
     let mut watchers = [connect(&server), connect(&server)];
@@ -155,7 +158,10 @@ fn watch_listings_need_little_more_memory_than_their_text() {
     for (command, copies, sessions) in [(b"wchc", 2, 2), (b"wchp", 1, 2 * paths.len())] {
         let mut text = String::new();
         let grown = peak_growth_bytes(&server, || {
-            text = four_letter(server.address(), command).expect("an answer");
+            let mut stream = TcpStream::connect(server.address()).expect("a socket");
+            stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+            stream.write_all(command).expect("sent");
+            stream.read_to_string(&mut text).expect("an answer");
         });
         println!("{} bytes of text: {grown} bytes", text.len());
         assert!(grown <= 2 * text.len() as u64 + 12 * MEGABYTE);
