@@ -320,7 +320,7 @@ fn concurrent_large_clickhouse_requests_use_bounded_memory() {
         });
     });
     println!("16 requests of 16 MB: {} MB", grown / MEGABYTE);
-    assert!(grown <= 160 * MEGABYTE);
+    assert!(grown <= 128 * MEGABYTE);
 }
 
 #[test]
@@ -363,6 +363,8 @@ fn memory_follows_the_data_after_large_values_are_rewritten() {
     }
     server.terminate();
     server.restart();
+    // The trim after startup, which shows no event, must not return the old values by chance.
+    std::thread::sleep(Duration::from_secs(3));
     let mut client = connect(&server);
     let before = resident_bytes(&server);
 
