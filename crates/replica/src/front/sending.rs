@@ -19,14 +19,21 @@ impl Front {
     #[inline]
     pub fn record_send_attempt(&mut self, now: Now, slot: u32, attempt: SendAttempt) {
         self.connections[slot as usize].stats.sent_bytes += attempt.sent_bytes as u64;
-        if self.flow.record_send_attempt(now.mono_ms, slot, attempt) {
+        if self.flow.record_send_attempt(self.sending_ms(now), slot, attempt) {
             self.presume_alive(now, slot);
         }
     }
 
     /// Records output that could not be sent yet, and whether the socket refuses it.
     pub fn record_unsent_output(&mut self, now: Now, slot: u32, bytes: usize, is_blocked: bool) {
-        self.flow.record_unsent_output(now.mono_ms, slot, bytes, is_blocked);
+        self.flow.record_unsent_output(self.sending_ms(now), slot, bytes, is_blocked);
+    }
+
+    /// `now` is the start of the turn. The time for building long replies since then is no pause of
+    /// the client.
+    #[inline]
+    fn sending_ms(&self, now: Now) -> u64 {
+        now.mono_ms.max(self.time_slice.now_ms())
     }
 
     /// Reviews the waiting connections, when
