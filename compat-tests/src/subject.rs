@@ -481,6 +481,15 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
+
+        // A test that kills and restarts servers would otherwise miss a failed assertion.
+        if !std::thread::panicking() && self.log_path().is_file() {
+            let log = self.log();
+            let from_panic = log.lines().skip_while(|line| !line.contains(" panicked at "));
+            let message: Vec<&str> = from_panic.take(4).collect();
+            assert!(message.is_empty(), "the server panicked:\n{}", message.join("\n"));
+        }
+
         self.owned.take();
     }
 }
@@ -499,4 +508,18 @@ pub fn retry_java_startup_race<T>(is_java: bool, scenario: impl Fn() -> T) -> T 
             outcome.inspect_err(|_| println!("Java's reference is tried again")).ok()
         })
         .unwrap_or_else(&scenario)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "epoch-promised-once")]
+    fn a_panic_in_the_log_fails_the_test_even_after_a_restart() {
+        let directory = TemporaryDirectory::new();
+        let server = Server::prepare(Subject::Oxkeeper, &Options::test_defaults(), &directory.path);
+        let log = "thread 'QuorumPeer' panicked at peer.rs:1:1:\nepoch-promised-once\nStarted\n";
+        fs::write(server.log_path(), log).unwrap();
+    }
 }

@@ -112,7 +112,7 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ),
     (
         "faults",
-        "[NAME...] [--list] [--jobs N] [--runs N] [--part I/N] [--only SUBJECT]: compares what \
+        "[NAME...] [--list] [--jobs N] [--part I/N] [--only SUBJECT]: compares what \
          clients notice of faults on ZooKeeper and on Oxkeeper",
         faults::run,
     ),

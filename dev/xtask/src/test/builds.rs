@@ -8,6 +8,7 @@ use super::step::Step;
 use crate::clients::target;
 use crate::prerequisites::{ARM64, COMPILERS, MICROMAMBA, MUSL, PACKAGING};
 
+pub const ASSERTIONS_BUILD: &str = "assertions build";
 pub const PREVIOUS_BUILD: &str = "previous release build";
 pub const GLIBC_BUILD: &str = "glibc 2.17 build";
 pub const STATIC_BUILD: &str = "static build";
@@ -25,6 +26,8 @@ pub fn all() -> Vec<Step> {
         checks::debug_build(),
         checks::c_library(),
         checks::debug_c_library(),
+        Step::new(ASSERTIONS_BUILD, &["cargo", "build", "--profile=assertions", "-p", "oxkeeper"])
+            .build(),
         Step::xtask(PREVIOUS_BUILD, &["build-previous"]).needs(&[&COMPILERS]).build(),
         dist(GLIBC_BUILD, "deb").skip_without(&MICROMAMBA),
         dist(STATIC_BUILD, "static").needs(&[&MUSL]),

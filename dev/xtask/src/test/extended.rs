@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use super::black_box;
-use super::builds::{ARM64_BUILD, ARM64_STATIC_BUILD, GLIBC_BUILD, PREVIOUS_BUILD, STATIC_BUILD};
+use super::builds::{
+    ARM64_BUILD, ARM64_STATIC_BUILD, ASSERTIONS_BUILD, GLIBC_BUILD, PREVIOUS_BUILD, STATIC_BUILD,
+};
 use super::checks::{DEBUG_BUILD, RELEASE_BUILD};
 use super::step::Step;
 use crate::arch::Arch;
@@ -105,6 +107,19 @@ const SEPARATE_STEPS: &[(&str, &str, &str, u8, u64)] = &[
     ("cargo install", PACKAGES, "source::cargo_install", SOAK_ONLY, 0),
 ];
 
+/// Modules that also run on the server with debug assertions: the estimated minutes, and how many
+/// cases run at once.
+const WITH_ASSERTIONS: &[(&str, u64, usize)] = &[
+    ("availability::chaos", 6, 3),
+    ("deployment::reload", 10, 1),
+    ("ensemble::mixed", 14, 2),
+    ("security::drills", 11, 2),
+    ("storage::drills", 8, 2),
+];
+
+/// The scenarios of the fault matrix are divided among this many steps for each subject.
+const MATRIX_STEPS: usize = 3;
+
 /// Returns the steps of a suite by part, without their builds.
 pub fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
     // The tests of Kubernetes run only inside the cluster's sandbox.
@@ -114,7 +129,8 @@ pub fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
         let step = with_needs(black_box::ignored(name, module, filter), module);
         steps.push(PlannedStep { part, minutes, step });
     }
-    steps.extend(fault_matrix());
+    steps.extend(fault_matrix(suite));
+    steps.extend(with_assertions());
     steps.extend(under_qemu(root));
     let slow_links = Step::tests("slow links", "binary")
         .args(&["--ignored"])
@@ -202,15 +218,42 @@ fn with_needs(step: Step, module: &str) -> Step {
     }
 }
 
-/// The second step reuses the runs that the first has stored.
-fn fault_matrix() -> [PlannedStep; 2] {
-    let reference = Step::xtask("faults on ZooKeeper", &["faults", "--only", "zookeeper"]);
-    let mut comparison = Step::xtask("faults", &["faults"]).after(&[RELEASE_BUILD]);
-    // With this variable, the matrix would run on a third subject and exceed the time limit.
-    comparison.command.splice(0..0, ["env", "-u", "OXKEEPER_PREVIOUS_BIN"].map(Into::into));
-    [(reference, 16), (comparison, 11)].map(|(step, minutes)| {
-        let step = step.env("OXKEEPER_BIN", target().join("release/oxkeeper"));
-        PlannedStep { part: 1, minutes, step: step.after(&[DEBUG_BUILD]) }
+/// A step reuses stored runs, so an interrupted one continues where it stopped.
+fn fault_matrix(suite: Suite) -> Vec<PlannedStep> {
+    let mut steps = Vec::new();
+    for number in 1..=MATRIX_STEPS {
+        let step = |name| {
+            Step::xtask(&format!("{name}::{number}"), &["faults", "--part"])
+                .args(&[format!("{number}/{MATRIX_STEPS}")])
+                .env("OXKEEPER_BIN", target().join("release/oxkeeper"))
+                .after(&[DEBUG_BUILD])
+        };
+
+        // The jobs of a soak share no files, so there the comparison makes the reference runs.
+        if suite == Suite::ReleaseCheck {
+            let reference = step("faults on ZooKeeper").args(&["--only", "zookeeper"]);
+            steps.push(PlannedStep { part: 4, minutes: 17, step: reference });
+        }
+
+        let mut comparison = step("faults").after(&[RELEASE_BUILD]);
+        // With this variable, the matrix would run on a third subject and exceed the time limit.
+        comparison.command.splice(0..0, ["env", "-u", "OXKEEPER_PREVIOUS_BIN"].map(Into::into));
+        steps.push(PlannedStep { part: 4, minutes: 12, step: comparison });
+    }
+    steps
+}
+
+/// Returns the steps that check the invariants in real processes. They include the tests of CI.
+fn with_assertions() -> impl Iterator<Item = PlannedStep> {
+    WITH_ASSERTIONS.iter().map(|&(module, minutes, threads)| {
+        let mut step = with_needs(black_box::step(module), module)
+            .named(&format!("assertions::{}", module.replace("::", "-")))
+            .without_thread_count()
+            .args(&["--include-ignored", &format!("--test-threads={threads}")])
+            .env("OXKEEPER_BIN", target().join("assertions/oxkeeper"))
+            .after(&[ASSERTIONS_BUILD]);
+        step.after.retain(|build| *build != RELEASE_BUILD);
+        PlannedStep { part: 5, minutes, step }
     })
 }
 

@@ -28,7 +28,7 @@ use crate::stage::path_error;
 mod tests;
 
 const USAGE: &str =
-    "usage: cargo xtask release-check [--list | --status] [--part 1|2|3 | --only STEP...]";
+    "usage: cargo xtask release-check [--list | --status] [--part N | --only STEP...]";
 
 const MAX_STEP_MINUTES: u64 = 30;
 const MAX_PART_MINUTES: u64 = 90;
