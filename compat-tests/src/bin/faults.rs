@@ -3,21 +3,19 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use oxkeeper_compat_tests::faults::comparison::{Comparison, Verdict};
-use oxkeeper_compat_tests::faults::measures::Measures;
-use oxkeeper_compat_tests::faults::report;
+use oxkeeper_compat_tests::faults::comparison::Comparison;
 use oxkeeper_compat_tests::faults::results::Results;
+use oxkeeper_compat_tests::faults::sample::RUNS;
 use oxkeeper_compat_tests::faults::scenarios::{self, Scenario};
+use oxkeeper_compat_tests::faults::{known_worse, report};
 use oxkeeper_compat_tests::subject::oxkeeper_binary;
 
 struct Options {
     scenarios: Vec<Scenario>,
     jobs: usize,
-    runs: usize,
     only: Option<String>,
     is_list: bool,
 }
@@ -34,22 +32,23 @@ fn main() -> ExitCode {
 
 fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String> {
     let all = scenarios::all();
-    let mut options =
-        Options { scenarios: Vec::new(), jobs: 5, runs: 1, only: None, is_list: false };
-    let (mut names, mut part, mut parts) = (Vec::new(), 1, 1);
+    let mut options = Options { scenarios: Vec::new(), jobs: 5, only: None, is_list: false };
+    let mut names = Vec::new();
+    let mut part = 1;
+    let mut parts = 1;
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
         let number =
             |text: &str| text.parse().map_err(|_| format!("{argument}: {text:?} is not a number"));
         match argument.as_str() {
             "--jobs" => options.jobs = number(&value()?)?,
-            "--runs" => options.runs = number(&value()?)?,
             "--only" => options.only = Some(value()?),
             "--list" => options.is_list = true,
             "--part" => {
                 let value = value()?;
                 let (one, of) = value.split_once('/').ok_or("--part needs a value such as 1/3")?;
-                (part, parts) = (number(one)?, number(of)?);
+                part = number(one)?;
+                parts = number(of)?;
             }
             name if all.iter().any(|it| it.name.contains(name)) => names.push(argument),
             _ => return Err(format!("unknown option or scenario {argument:?}; see --list")),
@@ -61,6 +60,9 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
     let is_named =
         |it: &Scenario| names.is_empty() || names.iter().any(|name| it.name.contains(name));
     options.scenarios = all.into_iter().filter(is_named).skip(part - 1).step_by(parts).collect();
+    if options.scenarios.is_empty() {
+        return Err(format!("part {part} of {parts} has no scenario"));
+    }
     Ok(options)
 }
 
@@ -75,44 +77,47 @@ fn execute(options: &Options) -> Result<(), String> {
     let previous = std::env::var_os("OXKEEPER_PREVIOUS_BIN");
     let previous = previous.map(|binary| Results::oxkeeper(binary.as_ref())).transpose()?;
     let ours = || Results::oxkeeper(&oxkeeper_binary());
-    match options.only.as_deref() {
-        Some("zookeeper") => record(&zookeeper, options),
-        Some("previous") => record(&previous.ok_or("OXKEEPER_PREVIOUS_BIN is not set")?, options),
-        Some("oxkeeper") => record(&ours()?, options),
-        Some(other) => Err(format!("--only {other}: choose zookeeper, previous or oxkeeper")),
+
+    let only = match options.only.as_deref() {
+        Some("zookeeper") => zookeeper,
+        Some("previous") => previous.ok_or("OXKEEPER_PREVIOUS_BIN is not set")?,
+        Some("oxkeeper") => ours()?,
+        Some(other) => {
+            return Err(format!("--only {other}: choose zookeeper, previous or oxkeeper"));
+        }
         None => {
             let ours = ours()?;
-            let subjects = [Some(&zookeeper), previous.as_ref(), Some(&ours)];
-            subjects.into_iter().flatten().try_for_each(|results| record(results, options))?;
-            compare(&options.scenarios, &zookeeper, previous.as_ref(), &ours)
+            for results in [Some(&zookeeper), previous.as_ref(), Some(&ours)].into_iter().flatten()
+            {
+                record(results, options);
+            }
+            return compare(&options.scenarios, &zookeeper, previous.as_ref(), &ours);
         }
-    }
+    };
+
+    record(&only, options);
+    let failures = options.scenarios.iter().filter_map(|scenario| only.sample(scenario).err());
+    outcome(&failures.collect::<Vec<_>>())
 }
 
-fn record(results: &Results, options: &Options) -> Result<(), String> {
-    let missing = || {
-        (1..=options.runs)
-            .flat_map(|number| options.scenarios.iter().map(move |scenario| (scenario, number)))
-            .filter(|(scenario, number)| results.load(scenario, *number).is_none())
-    };
-    let queue = missing().collect::<Vec<_>>();
+/// Makes the runs that are missing.
+fn record(results: &Results, options: &Options) {
+    let queue: Vec<_> = (1..=RUNS)
+        .flat_map(|number| options.scenarios.iter().map(move |scenario| (scenario, number)))
+        .collect();
     let next = AtomicUsize::new(0);
+
     std::thread::scope(|scope| {
         for _ in 0..options.jobs {
             scope.spawn(|| {
                 while let Some((scenario, number)) = queue.get(next.fetch_add(1, Ordering::Relaxed))
                 {
-                    // A run that panics stays missing, and the others continue.
+                    // A run whose set-up panics stays missing, and the others continue.
                     let _ = std::panic::catch_unwind(|| results.record(scenario, *number));
                 }
             });
         }
     });
-    let failed: Vec<&str> = missing().map(|(scenario, _)| scenario.name.as_str()).collect();
-    if failed.is_empty() {
-        return Ok(());
-    }
-    Err(format!("{}: runs failed: {}", results.directory.display(), failed.join(" ")))
 }
 
 fn compare(
@@ -121,27 +126,42 @@ fn compare(
     previous: Option<&Results>,
     ours: &Results,
 ) -> Result<(), String> {
-    let (mut comparisons, mut counts, mut failed) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let known_worse = known_worse::all();
+    let load = |scenario| -> Result<Comparison<'_>, String> {
+        Ok(Comparison {
+            scenario,
+            ours: ours.sample(scenario)?,
+            zookeeper: zookeeper.sample(scenario)?,
+            previous: previous.map(|results| results.sample(scenario)).transpose()?,
+            known_worse: &known_worse,
+        })
+    };
+
+    let mut comparisons = Vec::new();
+    let mut failures = Vec::new();
     for scenario in scenarios {
-        let (runs, zookeeper) = (ours.runs(scenario), zookeeper.runs(scenario));
-        if runs.is_empty() || zookeeper.is_empty() {
-            failed.push(scenario.name.as_str());
-            continue;
+        match load(scenario) {
+            Ok(comparison) => comparisons.push(comparison),
+            Err(reason) => failures.push(reason),
         }
-        let previous = previous.map(|results| results.runs(scenario)).unwrap_or_default();
-        let comparison =
-            Comparison { scenario, ours: Measures::median(&runs), zookeeper, previous };
-        *counts.entry(comparison.verdict()).or_insert(0) += 1;
-        if comparison.verdict() >= Verdict::BrokenPromise {
-            failed.push(&scenario.name);
-        }
-        comparisons.push(comparison);
     }
-    let summary = report::summary(&comparisons);
+    for comparison in comparisons.iter().filter(|it| it.verdict().is_failure()) {
+        failures.push(format!("{}: {:?}", comparison.scenario.name, comparison.verdict()));
+    }
+
+    let overview = [report::summary, report::changes, report::counts].map(|it| it(&comparisons));
+    let overview = overview.join("\n");
+    let all = report::details(&comparisons, |_, _| true);
+    let spreads = report::spreads(&comparisons);
     let file = ours.directory.join("report.md");
-    std::fs::write(&file, format!("{summary}\n{}", report::details(&comparisons, Verdict::Equal)))
+    std::fs::write(&file, format!("{overview}\n{spreads}\n{all}"))
         .map_err(|error| format!("{}: {error}", file.display()))?;
-    println!("{}\n{summary}", report::details(&comparisons, Verdict::BrokenPromise));
-    println!("{counts:?}; all values are in {}", file.display());
-    if failed.is_empty() { Ok(()) } else { Err(format!("failed or not run: {}", failed.join(" "))) }
+
+    let failed = report::details(&comparisons, |it, key| it.verdict_of(key).is_failure());
+    println!("{overview}\nFailed measures:\n\n{failed}\nAll values are in {}", file.display());
+    outcome(&failures)
+}
+
+fn outcome(failures: &[String]) -> Result<(), String> {
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }

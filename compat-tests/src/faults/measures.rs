@@ -1,12 +1,11 @@
 //! Reduces the events that `Faults.java` prints to the measures of one run.
 
 use std::collections::BTreeMap;
-use std::fmt;
-
-use super::scenarios::ROLES;
 
 /// Clients write every 500 ms, so no timely write fits between outages that are this close.
 const MAX_GAP_MS: u64 = 100;
+/// A shorter time without an acknowledged write may be the interval between two writes.
+const MIN_STALL_MS: u64 = 650;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Measure {
@@ -18,10 +17,18 @@ pub enum Measure {
     Overlaps,
     /// The longest time between two acknowledged writes.
     OutageMs,
+    /// The sum of all outages. It replaces `OutageMs` where stalls recur.
+    StalledMs,
     /// The time from a holder's death until a contender had its lock, or until the run ended.
     ReleaseMs,
     /// New epochs in which a write was acknowledged.
     Elections,
+}
+
+impl Measure {
+    pub fn is_time(self) -> bool {
+        matches!(self, Measure::OutageMs | Measure::StalledMs | Measure::ReleaseMs)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,6 +96,24 @@ impl Measures {
         measures
     }
 
+    /// As [`Measures::parse`], but adds up the outages. Nine stalls of 10 s are no better than one
+    /// of 90 s.
+    pub fn parse_stalls(events: &str) -> Measures {
+        let mut measures = Measures::parse(events);
+        measures.0.retain(|(measure, _), _| *measure != Measure::OutageMs);
+
+        for line in events.lines() {
+            let fields: Vec<&str> = line.split(' ').collect();
+            let [_, "outage", name, length] = fields[..] else { continue };
+            let length: u64 = length.parse().expect("milliseconds");
+            if length > MIN_STALL_MS {
+                *measures.0.entry((Measure::StalledMs, ClientId::parse(name))).or_default() +=
+                    length;
+            }
+        }
+        measures
+    }
+
     pub fn get(&self, cell: Cell) -> u64 {
         self.0.get(&cell).copied().unwrap_or(0)
     }
@@ -98,37 +123,19 @@ impl Measures {
         let cells = self.0.iter().filter(move |((measure, _), _)| *measure == wanted);
         cells.filter_map(|((_, client), value)| Some(((*client)?, *value)))
     }
-
-    /// The median of each cell; of two middle values, the worse one. One overlap is enough to
-    /// break the lock guarantee, so overlaps are those of the worst run.
-    pub fn median(runs: &[Measures]) -> Measures {
-        let median = |&cell: &Cell| {
-            let mut values: Vec<u64> = runs.iter().map(|run| run.get(cell)).collect();
-            values.sort_unstable();
-            let rank = if cell.0 == Measure::Overlaps { runs.len() - 1 } else { runs.len() / 2 };
-            (values[rank] > 0).then_some((cell, values[rank]))
-        };
-        Measures(runs.iter().flat_map(|run| run.0.keys()).filter_map(median).collect())
-    }
 }
 
 impl ClientId {
+    pub fn timeout_s(self) -> u64 {
+        self.timeout_ms / 1000
+    }
+
     fn parse(name: &str) -> Option<ClientId> {
         let (number, timeout_s) = name.split_once('/')?;
         Some(ClientId {
             server: number.parse::<usize>().ok()? - 1,
             timeout_ms: timeout_s.parse::<u64>().ok()? * 1000,
         })
-    }
-}
-
-impl fmt::Display for ClientId {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let timeout_s = self.timeout_ms / 1000;
-        match ROLES.get(self.server) {
-            Some(role) => write!(formatter, "{role} T={timeout_s}"),
-            None => write!(formatter, "server {} T={timeout_s}", self.server + 1),
-        }
     }
 }
 
@@ -142,5 +149,11 @@ mod tests {
         let cell = (Measure::OutageMs, ClientId::parse("1/120"));
         assert_eq!(Measures::parse(events).get(cell), 4999);
         assert_eq!(Measures::parse_burst(events).get(cell), 7000);
+    }
+
+    #[test]
+    fn recurring_stalls_are_added_up() {
+        let events = "10000 outage all 10000\n10400 outage all 400\n22000 outage all 11000";
+        assert_eq!(Measures::parse_stalls(events).0, [((Measure::StalledMs, None), 21_000)].into());
     }
 }

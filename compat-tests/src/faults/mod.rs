@@ -2,11 +2,14 @@
 //! `docs/internals/fault-matrix.md` explains the method, and `bin/faults.rs` is the command.
 
 pub mod comparison;
+pub mod known_worse;
 pub mod measures;
 pub mod report;
 pub mod results;
 pub mod run;
+pub mod sample;
 pub mod scenarios;
 mod testbed;
+pub mod tolerance;
 pub mod topology;
 mod wan;

@@ -2,15 +2,21 @@
 //! events are stored instead of the measures: a changed rule needs no new runs.
 
 use std::fs;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::measures::Measures;
-use super::run::run;
+use super::run::Run;
+use super::sample::{RUNS, Sample};
 use super::scenarios::Scenario;
 use crate::subject::{Subject, target_directory};
 
 const EVENTS: &str = "events.log";
+/// The last line of a complete run.
+const DONE: &str = "done";
+/// The only event of a run that failed after its set-up.
+const FAILED: &str = "failed";
 
 /// The runs of ZooKeeper, or of one Oxkeeper binary.
 pub struct Results {
@@ -39,32 +45,57 @@ impl Results {
         Ok(Results { directory, binary: Some(binary) })
     }
 
-    /// Returns the complete runs of the scenario as it is defined now.
-    pub fn runs(&self, scenario: &Scenario) -> Vec<Measures> {
-        (1..).map_while(|number| self.load(scenario, number)).collect()
-    }
-
-    /// Returns a run if it is complete and the scenario has not changed since.
-    pub fn load(&self, scenario: &Scenario, number: usize) -> Option<Measures> {
-        let text = fs::read_to_string(self.run_directory(scenario, number).join(EVENTS)).ok()?;
-        let events = text.strip_prefix(&format!("{scenario:?}\n"))?;
-        Some(if scenario.has_burst() {
-            Measures::parse_burst(events)
+    /// Returns all runs of the scenario as it is defined now.
+    ///
+    /// # Errors
+    /// If a run is missing or has failed.
+    pub fn sample(&self, scenario: &Scenario) -> Result<Sample, String> {
+        let parse = if scenario.has_recurring_bursts() {
+            Measures::parse_stalls
+        } else if scenario.has_burst() {
+            Measures::parse_burst
         } else {
-            Measures::parse(events)
-        })
+            Measures::parse
+        };
+
+        let mut runs = Vec::new();
+        for number in 1..=RUNS {
+            let directory = self.run_directory(scenario, number);
+            match self.events(scenario, number).as_deref() {
+                None => return Err(format!("{}: not run", directory.display())),
+                Some(FAILED) => return Err(format!("{}: the run failed", directory.display())),
+                Some(events) => runs.push(parse(events)),
+            }
+        }
+        Ok(Sample { runs, clients_per_timeout: scenario.clients_per_timeout() })
     }
 
-    /// Runs the scenario and stores the run.
+    /// Runs the scenario and stores the result, unless this run already has one. A failure after
+    /// the set-up is a result too, because repeating the run would hide it.
     ///
     /// # Panics
-    /// As [`run`].
+    /// If the set-up fails.
     pub fn record(&self, scenario: &Scenario, number: usize) {
+        if self.events(scenario, number).is_some() {
+            return;
+        }
+
         let directory = self.run_directory(scenario, number);
         fs::create_dir_all(&directory).expect("the run's directory");
-        let events = run(scenario, self.binary.as_deref(), &directory);
+        let run = Run::set_up(scenario, self.binary.as_deref(), &directory);
+        let events = catch_unwind(AssertUnwindSafe(|| run.execute()));
+        let events = events.as_deref().unwrap_or(FAILED);
+
         fs::write(directory.join(EVENTS), format!("{scenario:?}\n{events}\n")).expect(EVENTS);
         eprintln!("recorded {}", directory.display());
+    }
+
+    /// Returns a stored run, if its file is complete and the scenario has not changed since.
+    fn events(&self, scenario: &Scenario, number: usize) -> Option<String> {
+        let text = fs::read_to_string(self.run_directory(scenario, number).join(EVENTS)).ok()?;
+        let events = text.strip_prefix(&format!("{scenario:?}\n"))?.trim_end();
+        let is_complete = events == FAILED || events.lines().any(|line| line == DONE);
+        is_complete.then(|| events.to_owned())
     }
 
     fn run_directory(&self, scenario: &Scenario, number: usize) -> PathBuf {
@@ -75,4 +106,36 @@ impl Results {
 fn directory_of(subject: &str) -> PathBuf {
     let directory = target_directory().join("faults").join(subject);
     fs::create_dir_all(&directory).and_then(|()| directory.canonicalize()).expect("target/faults")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::faults::scenarios;
+    use crate::subject::TemporaryDirectory;
+
+    #[test]
+    fn a_sample_needs_three_complete_runs_and_a_failed_run_is_not_repeated() {
+        let temporary = TemporaryDirectory::new();
+        let binary = Some(temporary.path.join("missing"));
+        let results = Results { directory: temporary.path.clone(), binary };
+        let scenario = scenarios::all().pop().unwrap();
+        let store = |number, events: &str| {
+            let directory = results.run_directory(&scenario, number);
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join(EVENTS), format!("{scenario:?}\n{events}\n")).unwrap();
+        };
+
+        for number in 1..=RUNS + 1 {
+            store(number, DONE);
+        }
+        assert_eq!(results.sample(&scenario).unwrap().runs.len(), RUNS);
+
+        store(2, "1 LOST 1/4");
+        assert!(results.sample(&scenario).is_err_and(|it| it.ends_with("2: not run")));
+
+        store(2, FAILED);
+        results.record(&scenario, 2);
+        assert!(results.sample(&scenario).is_err_and(|it| it.ends_with("2: the run failed")));
+    }
 }

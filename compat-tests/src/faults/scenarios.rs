@@ -4,8 +4,8 @@
 use std::fmt;
 
 use Fault::{
-    Bandwidth, Burst, Delay, DiskStall, ElectionPort, ForgottenElectionLink, IdleFirewall, Inbound,
-    Kill, Loss, MtuBlackHole, Offline, Outbound, Pause, QuorumPort, Reset, Silence, Stop, Transfer,
+    Burst, DiskStall, ElectionPort, ForgottenElectionLink, Inbound, Kill, Offline, Outbound, Pause,
+    QuorumPort, Reset, Silence, Stop, Transfer,
 };
 use Target::{All, CurrentLeader, Follower, Leader, LeaderSite};
 
@@ -13,8 +13,6 @@ use super::topology::Topology;
 use super::wan;
 use crate::network::Bottleneck;
 
-/// The roles of the first three servers when a scenario starts, by index.
-pub const ROLES: [&str; 3] = ["bystander", "follower", "leader"];
 /// The follower that no fault singles out, and that is down in some scenarios.
 pub const BYSTANDER: usize = 0;
 pub const FOLLOWER: usize = 1;
@@ -80,6 +78,8 @@ pub enum Target {
     LeaderSite,
     CurrentLeader,
     Follower,
+    /// The follower and the bystander.
+    Followers,
     All,
 }
 
@@ -100,9 +100,6 @@ pub struct Promise {
     pub keeps_clients: bool,
     /// The longest write outage of the ensemble.
     pub max_outage_ms: Option<u64>,
-    /// No lease can cover a shorter session timeout on these links. Such clients are judged only
-    /// for lock safety.
-    pub min_timeout_ms: u64,
 }
 
 #[derive(Clone)]
@@ -135,27 +132,36 @@ impl Scenario {
         self.name.starts_with("idle") || self.has_burst()
     }
 
+    /// Whether further lock holders die long before the first fault.
+    pub fn has_early_death(&self) -> bool {
+        self.name.starts_with("early-death")
+    }
+
     pub fn has_burst(&self) -> bool {
         self.steps.iter().any(|step| matches!(step.fault, Burst { .. }))
     }
 
-    /// The length of the longest fault that can separate this server from a quorum.
-    pub fn unreachable_ms(&self, server: usize) -> u64 {
-        let separates = |step: &&Step| match (step.fault, step.target) {
-            (ElectionPort | ForgottenElectionLink | DiskStall, _) => false,
-            (Loss { .. } | Bandwidth(_) | IdleFirewall { .. } | Burst { .. }, _) => false,
-            (MtuBlackHole, _) => server == LEADER,
-            (_, LeaderSite) => self.topology.is_on_leader_site(server),
-            (_, Leader) => server == LEADER || self.is_one_down,
-            (_, Follower) => server == FOLLOWER || self.is_one_down,
-            (_, CurrentLeader | All) => true,
-        };
-        let length_ms = |step: &Step| match step.fault {
-            // However long it lasts, responses are only missing until the first late one arrives.
-            Delay { round_trip_ms } => round_trip_ms,
-            _ => step.length_ms,
-        };
-        self.steps.iter().filter(separates).map(length_ms).max().unwrap_or(0)
+    pub fn has_recurring_bursts(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.fault, Burst { .. }) && step.count > 1)
+    }
+
+    /// Whether a fault targets whichever server leads at the time.
+    pub fn follows_leader(&self) -> bool {
+        self.steps.iter().any(|step| step.target == CurrentLeader)
+    }
+
+    /// Whether this server goes down with the initial leader, so that its clients must fail over.
+    pub fn takes_down(&self, server: usize) -> bool {
+        self.steps.iter().any(|step| match (step.fault, step.target) {
+            (Kill | Stop | Offline, Leader) => server == LEADER,
+            (Kill | Stop | Offline, LeaderSite) => self.topology.is_on_leader_site(server),
+            _ => false,
+        })
+    }
+
+    /// Each server that runs at the start has one client with each session timeout.
+    pub fn clients_per_timeout(&self) -> u64 {
+        self.topology.servers() as u64 - u64::from(self.is_one_down)
     }
 }
 
@@ -201,6 +207,8 @@ const SINGLE: &[(&str, Fault, Target, &[u64])] = &[
 const THREE_PAUSES: Step = recurring(Pause, CurrentLeader, 2000, 9000, 3);
 
 const SEQUENCES: &[(&str, &[Step])] = &[
+    ("early-death-pause-leader", &[once(Pause, Leader, 1500)]),
+    ("early-death-kill-leader", &[once(Kill, Leader, PERMANENT)]),
     ("recurring-pause-leader-2s", &[recurring(Pause, CurrentLeader, 2000, 9000, 5)]),
     ("recurring-pause-leader-5s", &[recurring(Pause, CurrentLeader, 5000, 12_000, 4)]),
     ("recurring-silence-all-1s", &[recurring(Silence, All, 1000, 5000, 6)]),

@@ -89,6 +89,7 @@ impl Testbed {
                 .collect(),
             Target::CurrentLeader => vec![self.ensemble.wait_for_leader()],
             Target::Follower => vec![FOLLOWER],
+            Target::Followers => vec![BYSTANDER, FOLLOWER],
             Target::All => self.running(),
         }
     }

@@ -3,7 +3,7 @@
 use super::scenarios::Fault::{
     self, Bandwidth, Burst, Delay, IdleFirewall, Kill, Loss, MtuBlackHole, Offline, Stop, Transfer,
 };
-use super::scenarios::Target::{self, All, Follower, Leader, LeaderSite};
+use super::scenarios::Target::{self, All, Follower, Followers, Leader, LeaderSite};
 use super::scenarios::{PERMANENT, Promise, Scenario, Step, once};
 use super::topology::Topology;
 use crate::network::Bottleneck;
@@ -30,8 +30,7 @@ const FIREWALL: Step = permanent(IdleFirewall { timeout_ms: 20_000 }, All, 22_00
 /// On a slow link, this takes three times `syncLimit`.
 const BURST: Step = burst(400, 20_000);
 
-const KEEPS_CLIENTS: Promise =
-    Promise { keeps_clients: true, max_outage_ms: None, min_timeout_ms: 0 };
+const KEEPS_CLIENTS: Promise = Promise { keeps_clients: true, max_outage_ms: None };
 
 pub(super) fn all() -> Vec<Scenario> {
     let stop = permanent(Stop, Leader, 10_000);
@@ -44,13 +43,16 @@ pub(super) fn all() -> Vec<Scenario> {
         permanent(MtuBlackHole, All, 0),
         burst(1, 30_000),
     ];
+    // A large write every 2 s, so that each rejoin is followed by another stall.
+    let large_writes = Step { target: Followers, count: 45, ..burst(1, 2000) };
+    let through_followers = [permanent(MtuBlackHole, All, 0), large_writes];
     vec![
         Scenario {
-            promise: Promise {
-                keeps_clients: false,
-                max_outage_ms: Some(60_000),
-                min_timeout_ms: 0,
-            },
+            promise: Promise::default(),
+            ..scenario("mtu-black-hole-through-followers", ZONES, &through_followers)
+        },
+        Scenario {
+            promise: Promise { keeps_clients: false, max_outage_ms: Some(60_000) },
             ..scenario("mtu-black-hole-leader", ZONES, &black_hole)
         },
         scenario("firewall-stop-leader", ZONES, &[FIREWALL, stop]),
@@ -66,11 +68,7 @@ pub(super) fn all() -> Vec<Scenario> {
         ),
         scenario("burst-lossy-links", REGIONS, &[permanent(Loss { percent: 1 }, All, 0), BURST]),
         scenario("burst-deep-queue", CITIES, &[permanent(DEEP_QUEUE, All, 0), burst(500, 15_000)]),
-        // A lease is at least one round trip old, and covers a third of the session timeout.
-        Scenario {
-            promise: Promise { min_timeout_ms: 6000, ..KEEPS_CLIENTS },
-            ..delay_spike("delay-all-20s", 20_000)
-        },
+        delay_spike("delay-all-20s", 20_000),
         delay_spike("delay-all-2s", 2000),
         scenario("sites-loss", THREE_SITES, &[permanent(Loss { percent: 1 }, All, 20_000)]),
         scenario("sites-stop-leader", THREE_SITES, &[stop]),

@@ -3,7 +3,7 @@
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::faults::measures::{Measure, Measures};
-use oxkeeper_compat_tests::faults::run::run;
+use oxkeeper_compat_tests::faults::run::Run;
 use oxkeeper_compat_tests::faults::scenarios::{self, BYSTANDER, FOLLOWER, LEADER};
 use oxkeeper_compat_tests::subject::{TemporaryDirectory, oxkeeper_binary};
 
@@ -23,7 +23,8 @@ cases!(
 /// `connected` lists the servers whose clients must stay connected.
 fn run_scenario(_case: &str, name: &str, connected: &[usize]) {
     let scenario = scenarios::all().into_iter().find(|it| it.name == name).expect(name);
-    let events = run(&scenario, Some(&oxkeeper_binary()), &TemporaryDirectory::new().path);
+    let directory = TemporaryDirectory::new();
+    let events = Run::set_up(&scenario, Some(&oxkeeper_binary()), &directory.path).execute();
     let measures = Measures::parse(&events);
     let clients = |measure| measures.of_clients(measure).map(|(client, _)| client);
     let long_sessions =

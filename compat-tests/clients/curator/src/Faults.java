@@ -4,7 +4,8 @@
 // where a client is named by its first server and its session timeout in seconds. Input: "start" kills the dead holders and
 // starts the clock, "idle" stops the writes of clients with timeouts below 120 s, "finish" waits for the recovery and prints
 // "done", "burst server count bytes" creates znodes through that server's contender, "distance host:port host:port ms"
-// sets the round trip from the clients of one server to another server, and any other line is copied to the output.
+// sets the round trip from the clients of one server to another server, "holders timeout" adds a holder on each server that
+// "start" kills, and any other line is copied to the output.
 
 import java.io.IOException;
 import java.net.InetSocketAddress;
@@ -265,6 +266,13 @@ public class Faults {
                 startMs = System.nanoTime() / 1_000_000;
                 isStarted = true;
                 say("started " + Instant.now());
+            } else if (line.startsWith("holders ")) {
+                int timeoutS = Integer.parseInt(line.split(" ")[1]);
+                for (int server : contenders.keySet()) {
+                    DeadHolder holder = new DeadHolder(hosts.get(server - 1), timeoutS);
+                    startDead(server + "/" + timeoutS, holder, contenders);
+                    holders.add(holder);
+                }
             } else if (line.equals("idle")) {
                 lastWrites.keySet().removeIf(name -> !name.equals("all") && !name.endsWith("/120"));
             } else if (line.startsWith("burst ")) {
