@@ -5,6 +5,7 @@
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::subject::Subject;
+use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use std::fs;
@@ -232,24 +233,31 @@ fn with_wrong_digests(name: &str, prefix: &'static str) -> (Ensemble, Vec<String
     writer.write(10);
     stop(&mut ensemble, &[0, 1]);
 
-    for member in &ensemble.members[..2] {
-        let directory = member.server.data_directory().join("version-2");
-        let mut files = fs::read_dir(directory).expect("a directory").flatten();
-        let log = files.find(|it| it.file_name().to_string_lossy().starts_with("log."));
-        let log = log.expect("a log").path();
-        let bytes = fs::read(&log).expect("readable");
-
-        let mut changed = FILE_HEADER.to_vec();
+    for index in [0, 1] {
         let mut is_wrong = false;
-        for record in decode_log(&bytes).0 {
-            let mut payload = record.payload.to_vec();
-            is_wrong |= String::from_utf8_lossy(&payload).contains(prefix);
+        rewrite_log(&ensemble, index, |payload| {
+            is_wrong |= String::from_utf8_lossy(payload).contains(prefix);
             *payload.last_mut().expect("a digest") ^= u8::from(is_wrong);
-            write_record(&mut changed, &payload);
-        }
-        fs::write(log, changed).expect("writable");
+        });
     }
     (ensemble, writer.acknowledged)
+}
+
+/// Changes each transaction in a member's only log, and corrects the checksums.
+fn rewrite_log(ensemble: &Ensemble, index: usize, mut change: impl FnMut(&mut [u8])) {
+    let directory = ensemble.members[index].server.data_directory().join("version-2");
+    let mut files = fs::read_dir(directory).expect("a directory").flatten();
+    let log = files.find(|it| it.file_name().to_string_lossy().starts_with("log."));
+    let log = log.expect("a log").path();
+    let bytes = fs::read(&log).expect("readable");
+
+    let mut changed = FILE_HEADER.to_vec();
+    for record in decode_log(&bytes).0 {
+        let mut payload = record.payload.to_vec();
+        change(&mut payload);
+        write_record(&mut changed, &payload);
+    }
+    fs::write(log, changed).expect("writable");
 }
 
 #[test]
@@ -273,6 +281,31 @@ fn initialize_overrides_a_digest_mismatch() {
 
     ensemble.start_all();
     assert_present(&ensemble, &paths);
+}
+
+/// Startup deletes such ephemerals, and normally writes a snapshot afterwards.
+#[test]
+fn orphaned_ephemerals_do_not_hide_a_digest_mismatch() {
+    let mut ensemble = three_members("orphans", Subject::Oxkeeper);
+    start(&mut ensemble, &[0, 1]);
+    let mut writer = SequentialWriter::open(&ensemble, 0, "node");
+    writer.client.call_ok(&request::create_flags("/orphan", 1));
+    stop(&mut ensemble, &[0, 1]);
+
+    // Another session id in the header changes both the owner and the digest.
+    rewrite_log(&ensemble, 0, |payload| {
+        let is_create = String::from_utf8_lossy(payload).contains("/orphan");
+        payload[7] ^= u8::from(is_create);
+    });
+
+    for _ in 0..2 {
+        let server = &ensemble.members[0].server;
+        fs::write(server.log_path(), "").expect("ours");
+        ensemble.spawn(0);
+        wait_for_log(&ensemble, 0, &["Deleting orphaned ephemeral znodes"]);
+        wait_for_log(&ensemble, 0, &["Digest mismatch after recovery: this server will not"]);
+        ensemble.kill(0);
+    }
 }
 
 /// Follows "Gap in the log" in the runbook. The member without a gap lacks acknowledged writes.

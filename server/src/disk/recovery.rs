@@ -51,6 +51,8 @@ pub fn recover_after_restore(
 ) -> Result<Recovered, Failure> {
     let started = Instant::now();
     loop {
+        // The new tree cannot reuse the arenas of the old one.
+        oxkeeper_kernel::return_freed_memory();
         match recover(config, metrics, now) {
             Err(failure)
                 if failure.exit_code == EXIT_UNABLE_TO_ACCESS_DATADIR
@@ -124,8 +126,12 @@ pub fn recover_after_reload(
     recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
     // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so write one first
     // (`snapshot-before-log`). Deleting orphans logs no transaction, so that needs a snapshot too
-    // (`removed-without-a-record`), unless the leader is going to replace the tree.
-    let awaits_snap = recovered.store.startup_findings().corrupt_snapshot.is_some();
+    // (`removed-without-a-record`), unless the leader is going to replace the tree. A snapshot of a
+    // diverged tree would hide the mismatch from the next start.
+    let found = recovered.store.startup_findings();
+    let has_lost_vote =
+        config.ensemble.is_some() && recovered.replayed.has_diverged && !found.is_initialized;
+    let awaits_snap = found.corrupt_snapshot.is_some() || has_lost_vote;
     if needs_snapshot || (!orphaned.is_empty() && !awaits_snap) {
         write_first_snapshot(config, &mut recovered, &recorder)
             .map_err(Failure::with_context("cannot write the initial snapshot"))?;
@@ -190,6 +196,7 @@ fn write_first_snapshot(
     store.mark_verified(&file);
     recorder.observe(Summary::SnapshotTime, started.elapsed().as_millis() as i64);
     recovered.snapshot_zxid = Some(zxid);
-    recovered.replayed = ReplayStats::default();
+    recovered.replayed =
+        ReplayStats { has_diverged: recovered.replayed.has_diverged, ..ReplayStats::default() };
     Ok(())
 }
