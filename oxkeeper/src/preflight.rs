@@ -22,7 +22,7 @@ use oxkeeper_monitor::health::{FORMER_MEMBER_REMEDY, former_member_message};
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::preflight::{self as start, Finding};
 use oxkeeper_store::disk::Lock;
-use oxkeeper_store::store::INITIALIZE;
+use oxkeeper_store::store::{INITIALIZE, check_no_log_writer};
 use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
 use oxkeeper_store::{Directories, Disk as _, RealDisk, names};
 use running::RunningServer;
@@ -198,7 +198,7 @@ pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result
     if let Some(data_dirs) = usable {
         let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
         check_first_snapshot(&mut report, data_dirs, trusts_logs);
-        check_files(&mut report, data_dirs)?;
+        check_files(&mut report, data_dirs, running.is_some() || is_in_use(data_dirs))?;
         if let Some(warning) = clickhouse::warning(data_dirs) {
             report.warn(&warning);
         }
@@ -351,8 +351,19 @@ fn check_first_snapshot(report: &mut Report, data_dirs: &Directories, trusts_log
     }
 }
 
-fn check_files(report: &mut Report, data_dirs: &Directories) -> Result<(), Failure> {
-    let base = check_snapshots(report, data_dirs)?;
+/// Returns whether a server has the files open. Its process may be invisible to this one.
+fn is_in_use(data_dirs: &Directories) -> bool {
+    let lock = data_dirs.snapshots().join(names::LOCK);
+    let is_locked = lock.exists() && matches!(RealDisk.lock(&lock), Ok(None));
+    is_locked || check_no_log_writer(data_dirs).is_err()
+}
+
+fn check_files(
+    report: &mut Report,
+    data_dirs: &Directories,
+    is_running: bool,
+) -> Result<(), Failure> {
+    let base = check_snapshots(report, data_dirs, is_running)?;
     let logs = data_dirs.logs();
     let entries = RealDisk.list(&logs).unwrap_or_default();
     let firsts = entries.iter().filter_map(|entry| names::log_zxid(&entry.name));
@@ -378,7 +389,14 @@ fn check_files(report: &mut Report, data_dirs: &Directories) -> Result<(), Failu
 }
 
 /// Checks the newest complete snapshot, which a start would load, and returns its zxid.
-fn check_snapshots(report: &mut Report, data_dirs: &Directories) -> Result<Option<Zxid>, Failure> {
+fn check_snapshots(
+    report: &mut Report,
+    data_dirs: &Directories,
+    is_running: bool,
+) -> Result<Option<Zxid>, Failure> {
+    // A second tree could exceed the memory limit that this process shares with the server.
+    let verify = if is_running { snapshot::verify_streaming } else { snapshot::verify };
+
     let directory = data_dirs.snapshots();
     let mut found: Vec<_> = RealDisk
         .list(&directory)
@@ -390,7 +408,7 @@ fn check_snapshots(report: &mut Report, data_dirs: &Directories) -> Result<Optio
     found.sort();
     let count = found.len();
     for (zxid, name) in found.into_iter().rev() {
-        let verdict = snapshot::verify(&directory.join(&name))?;
+        let verdict = verify(&directory.join(&name))?;
         match verdict.problem {
             Some(problem) => report.warn(&format!("{name} cannot be used: {problem}")),
             None => {

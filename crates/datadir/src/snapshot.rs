@@ -1,5 +1,8 @@
 //! Loads a snapshot for the tools that print or compare it, and verifies it.
 
+mod totals;
+
+use self::totals::Totals;
 use crate::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::records::StatPersisted;
@@ -55,9 +58,13 @@ pub(crate) fn load_from_disk(
     let mut tree = oxkeeper_tree::snapshot::load(&mut reader, options)
         .map_err(|error| corrupt(path, &error.to_string()))?;
     let end = reader.finish().map_err(|error| os_error_text(&error));
-    let name_zxid = path.file_name().and_then(|name| names::snapshot_zxid(&name.to_string_lossy()));
+    let name_zxid = zxid_in_name(path);
     tree.set_last_zxid(name_zxid.unwrap_or(Zxid::ZERO));
     Ok(Snapshot { tree, sessions, name_zxid, end })
+}
+
+fn zxid_in_name(path: &Path) -> Option<Zxid> {
+    path.file_name().and_then(|name| names::snapshot_zxid(&name.to_string_lossy()))
 }
 
 fn corrupt(path: &Path, reason: &str) -> Failure {
@@ -241,6 +248,24 @@ pub struct Verdict {
 /// # Errors
 /// The file cannot be read. A file that is not a snapshot has a verdict.
 pub fn verify(path: &Path) -> Result<Verdict, Failure> {
+    verify_with(path, Totals::load)
+}
+
+/// Works like [`verify`], but holds one znode at a time. It cannot notice a duplicate path or a
+/// missing parent in a file whose checksums and digest are right.
+///
+/// # Errors
+/// As [`verify`].
+pub fn verify_streaming(path: &Path) -> Result<Verdict, Failure> {
+    verify_with(path, |disk, path| {
+        Totals::scan(disk, path).map_err(|error| corrupt(path, &os_error_text(&error)))
+    })
+}
+
+fn verify_with(
+    path: &Path,
+    read: fn(&DiskRef, &Path) -> Result<Totals, Failure>,
+) -> Result<Verdict, Failure> {
     let disk = RealDisk::shared();
     if let Err(error) = std::fs::File::open(path) {
         return Err(Failure::of_file(path, &error));
@@ -254,17 +279,18 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         note: None,
         problem: None,
     };
-    let snapshot = match load_from_disk(&disk, path, TreeOptions::default()) {
+    let snapshot = match read(&disk, path) {
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Verdict { problem: Some(failure.message), ..none }),
     };
     let end = snapshot.end.clone().unwrap_or_default();
+    let name_zxid = zxid_in_name(path);
     let mut verdict = Verdict {
-        nodes: snapshot.tree.node_count() - 1,
-        sessions: snapshot.sessions.len(),
-        zxid: snapshot.name_zxid,
+        nodes: snapshot.nodes,
+        sessions: snapshot.sessions,
+        zxid: name_zxid,
         digest: end.digest,
-        exact_from: exact_from(&disk, path, &snapshot)?,
+        exact_from: latest_zxid(&disk, path, name_zxid, end)?,
         note: None,
         problem: snapshot.end.as_ref().err().cloned(),
     };
@@ -281,7 +307,7 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         digest.version == oxkeeper_proto::txn::DIGEST_VERSION && digest.zxid > Zxid::ZERO
     };
     if let Some(digest) = end.digest.filter(is_known) {
-        let actual = snapshot.tree.digest();
+        let actual = snapshot.digest;
         if digest.digest == actual {
         } else if digest.zxid < zxid {
             // Java updates the last zxid before the digest, and has no digest after loading a fuzzy
@@ -296,7 +322,7 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
                  the log is replayed",
                 verdict.exact_from.max(digest.zxid)
             ));
-        } else if snapshot.tree.has_non_ascii_path() {
+        } else if snapshot.has_non_ascii_path {
             verdict.note = Some(format!("digest not verified: {CHARSET_EXPLANATION}"));
         } else {
             verdict.problem = verdict.problem.or(Some(format!(
@@ -316,8 +342,16 @@ pub(crate) fn exact_from(
     snapshot: &Snapshot,
 ) -> Result<Zxid, Failure> {
     let end = snapshot.end.clone().unwrap_or_default();
-    let name_zxid =
-        snapshot.name_zxid.unwrap_or(Zxid::ZERO).max(end.last_zxid.unwrap_or(Zxid::ZERO));
+    latest_zxid(disk, path, snapshot.name_zxid, end)
+}
+
+fn latest_zxid(
+    disk: &DiskRef,
+    path: &Path,
+    name_zxid: Option<Zxid>,
+    end: SnapshotEnd,
+) -> Result<Zxid, Failure> {
+    let name_zxid = name_zxid.unwrap_or(Zxid::ZERO).max(end.last_zxid.unwrap_or(Zxid::ZERO));
     Ok(latest_change(disk, path)?
         .0
         .max(name_zxid)
@@ -399,7 +433,10 @@ mod tests {
         while !view.next_chunk(&tree, &mut chunk, 1 << 20) {}
         writer.write_all(&chunk).unwrap();
         let end = SnapshotEnd { digest: Some(digest), last_zxid: None };
-        verify(&directory.path().join(writer.finish(end).unwrap().name)).unwrap()
+        let path = directory.path().join(writer.finish(end).unwrap().name);
+        let verdict = verify(&path).unwrap();
+        assert_eq!(verify_streaming(&path).unwrap(), verdict);
+        verdict
     }
 
     /// Java updates the last zxid before the digest, so a healthy snapshot may have the digest from

@@ -1,0 +1,50 @@
+//! Sums up a snapshot for verification, with or without building its tree.
+
+use super::{int, load_from_disk, visit_nodes};
+use crate::Failure;
+use oxkeeper_java_text::os_error_text;
+use oxkeeper_store::DiskRef;
+use oxkeeper_store::snapshot::{SnapshotEnd, SnapshotReader};
+use oxkeeper_tree::TreeOptions;
+use oxkeeper_tree::digest::node_digest;
+use std::io;
+use std::path::Path;
+
+pub(super) struct Totals {
+    pub nodes: usize,
+    pub sessions: usize,
+    pub digest: u64,
+    /// Among the paths that the digest covers.
+    pub has_non_ascii_path: bool,
+    /// The sections after the nodes, or why they are invalid.
+    pub end: Result<SnapshotEnd, String>,
+}
+
+impl Totals {
+    pub fn load(disk: &DiskRef, file: &Path) -> Result<Self, Failure> {
+        let snapshot = load_from_disk(disk, file, TreeOptions::default())?;
+        Ok(Self {
+            nodes: snapshot.tree.node_count() - 1,
+            sessions: snapshot.sessions.len(),
+            digest: snapshot.tree.digest(),
+            has_non_ascii_path: snapshot.tree.has_non_ascii_path(),
+            end: snapshot.end,
+        })
+    }
+
+    pub fn scan(disk: &DiskRef, file: &Path) -> io::Result<Self> {
+        let sessions = int(&mut SnapshotReader::open(disk, file)?)?.max(0) as usize;
+
+        let mut nodes = 0;
+        let mut digest = 0u64;
+        let mut has_non_ascii_path = false;
+        let reader = visit_nodes(disk, file, |path, data, stat| {
+            nodes += 1;
+            digest = digest.wrapping_add(node_digest(path, Some(data), &stat).0.into());
+            has_non_ascii_path |= !path.is_ascii() && !path.starts_with("/zookeeper/");
+        })?;
+
+        let end = reader.finish().map_err(|error| os_error_text(&error));
+        Ok(Self { nodes, sessions, digest, has_non_ascii_path, end })
+    }
+}
