@@ -197,6 +197,10 @@ impl Core {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
             // deadlines that they have.
             Role::Looking | Role::Elected(_) | Role::Rejoining if self.failover.keeps_clients() => {
+                // The peer forgets them at UPTODATE, which comes before `Role::Rejoining`.
+                if self.clients.len() > 0 || !self.local.is_empty() {
+                    self.zab.prefer_diff(true);
+                }
                 return;
             }
             Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),

@@ -2,10 +2,11 @@
 //! (`handshake.rs`), synchronises (`catch_up.rs`), and then logs, acknowledges and commits
 //! proposals (`broadcast.rs`).
 //!
-//! Nothing is applied to the tree before UPTODATE, or acknowledged before it is durable. At worst,
-//! an interrupted sync leaves a log that the next leader truncates or replaces
-//! (`staged-until-complete`).
+//! Nothing is acknowledged before it is durable. Before UPTODATE, only the commits of an
+//! established leader are applied (`batches.rs`). At worst, an interrupted sync leaves a log that
+//! the next leader truncates or replaces (`staged-until-complete`).
 
+mod batches;
 mod broadcast;
 mod catch_up;
 mod handshake;
@@ -22,6 +23,7 @@ use crate::role::observer_master::ObserverMaster;
 use crate::role::probe::{Probe, Prober};
 use crate::role::shared::Shared;
 use crate::wire::packet::{LeaderFlags, Packet, PacketKind, WANTS_TO_LEAD};
+use batches::Batches;
 use bytes::Bytes;
 use log::warn;
 use oxkeeper_proto::{EpochStarts, Milestone, SessionId, Zxid};
@@ -109,6 +111,7 @@ pub(crate) struct Following {
     acknowledged: Zxid,
     /// The observers that an observer master feeds once it is up to date.
     observer_master: Option<ObserverMaster>,
+    batches: Batches,
     prober: Prober,
     progress: ProgressReports,
 }
@@ -153,6 +156,7 @@ impl Following {
             committed: shared.history.last_committed(),
             acknowledged: Zxid::ZERO,
             observer_master: None,
+            batches: Batches::default(),
             prober: Prober::default(),
             progress: ProgressReports::default(),
         };
@@ -328,6 +332,7 @@ impl Following {
             }
             Input::Done { step } => {
                 shared.handle_barrier_done(step);
+                self.apply_batches(shared, step);
                 self.handle_barrier_done(now_ms, shared, step);
             }
             Input::TruncateRefused => {
@@ -371,7 +376,9 @@ impl Following {
             }
             Stage::AwaitingSync => self.handle_sync_start(now_ms, shared, &packet),
             Stage::CatchingUp | Stage::Persisting { .. } | Stage::AwaitingUpToDate => {
-                self.handle_sync_packet(now_ms, shared, packet)
+                self.handle_sync_packet(now_ms, shared, packet)?;
+                self.extend_batch(shared);
+                Ok(())
             }
             Stage::Serving => {
                 self.handle_broadcast(now_ms, shared, packet)?;

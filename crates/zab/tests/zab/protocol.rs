@@ -3,6 +3,7 @@
 //!
 //! Each output of the server is written as a line, with zxids as `epoch:counter`.
 
+mod batches;
 mod cumulative;
 mod observer_lease;
 

@@ -1,7 +1,7 @@
 //! The learner's side of synchronisation: DIFF, TRUNC or SNAP, the transactions that follow,
 //! NEWLEADER and UPTODATE.
 
-use super::{Following, Stage};
+use super::{Batches, Following, Stage};
 use crate::config::Config;
 use crate::election::exclusions::RESTORED_EPOCH;
 use crate::history::Lookup;
@@ -186,6 +186,8 @@ impl Following {
     }
 
     fn connect_again(&mut self, now_ms: u64, shared: &mut Shared) {
+        // After a refused truncation, the disk has skipped their transactions.
+        self.batches = Batches::default();
         if let Some(link) = self.link.take() {
             shared.outputs.push_back(Output::Peer(PeerStep::Close { link }));
         }
@@ -256,6 +258,34 @@ impl Following {
             // Like Java, a learner answers no PING before UPTODATE.
             _ => Ok(()),
         }
+    }
+
+    /// Adds new commits to the current batch, if they may be applied before UPTODATE.
+    pub(super) fn extend_batch(&mut self, shared: &mut Shared) {
+        // The next leader may truncate the history of one that is not established. ZooKeeper does
+        // not say which it is, but only an established leader commits in its own epoch.
+        let is_established = self.is_upstream_established
+            || self.uses_observer_master()
+            || self.committed > epoch_zxid(self.epoch);
+        let keeps_clients = shared.wants_diff;
+        if is_established && !keeps_clients && !self.is_serving() {
+            self.batches.extend(shared, self.committed);
+        }
+    }
+
+    /// Applies the batches that a barrier has made durable.
+    pub(super) fn apply_batches(&mut self, shared: &mut Shared, step: u64) {
+        let Some(through) = self.batches.take_durable(step) else { return };
+
+        // `committed-stays`: applied transactions leave memory. Those that prove another history
+        // must stay until NEWLEADER, which refuses it.
+        let committed = shared.history.last_committed_on_disk();
+        let is_comparable = committed.is_some_and(|committed| committed.zxid <= through);
+        if is_comparable && self.compare_committed(shared) == HistoryMatch::Lacks {
+            return;
+        }
+
+        shared.commit_through(through);
     }
 
     /// Handles NEWLEADER: the history is complete, and becomes that of the epoch.
