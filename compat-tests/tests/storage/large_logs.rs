@@ -2,6 +2,8 @@
 //! returning learner must each read it in parts. The limit is a control group where possible, else
 //! RLIMIT_DATA of each process.
 
+mod rejoin;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -38,8 +40,8 @@ enum MemoryLimit {
 }
 
 impl MemoryLimit {
-    /// `idle_data_bytes` is the data size of an idle server.
-    fn new(idle_data_bytes: u64) -> MemoryLimit {
+    /// `idle_data_bytes` is the data size of an idle server. `probe` is unique to the test.
+    fn new(probe: &str, idle_data_bytes: u64) -> MemoryLimit {
         let mounts = fs::read_to_string("/proc/mounts").expect("readable");
         let own = fs::read_to_string("/proc/self/cgroup").expect("readable");
         let of = |is_mine: &dyn Fn(&str) -> bool| {
@@ -66,10 +68,10 @@ impl MemoryLimit {
                 own_group.parent().expect("below the mount").to_owned()
             };
             let limit = MemoryLimit::Groups { parent, limit };
-            let is_usable = limit.prepare("probe").is_ok_and(|command| {
+            let is_usable = limit.prepare(probe, GROUP_BYTES).is_ok_and(|command| {
                 Command::new("sh").args(["-c", &command]).status().expect("sh runs").success()
             });
-            limit.remove("probe");
+            limit.remove(probe);
             if is_usable {
                 return limit;
             }
@@ -83,14 +85,14 @@ impl MemoryLimit {
 
     /// Returns a command with which a shell limits itself. This process must stay unlimited, since
     /// the servers of other tests would inherit its limit.
-    fn prepare(&self, name: &str) -> std::io::Result<String> {
+    fn prepare(&self, name: &str, group_bytes: u64) -> std::io::Result<String> {
         match self {
             MemoryLimit::Groups { parent, limit, .. } => {
                 let group = Self::group(parent, name);
                 if !group.exists() {
                     fs::create_dir(&group)?;
                 }
-                fs::write(group.join(limit), GROUP_BYTES.to_string())?;
+                fs::write(group.join(limit), group_bytes.to_string())?;
                 Ok(format!("echo $$ > {:?}", group.join("cgroup.procs")))
             }
             MemoryLimit::Data { bytes } => Ok(format!("ulimit -S -d {}", bytes / 1024)),
@@ -146,7 +148,7 @@ fn startup_and_learner_sync_read_a_large_log_in_bounded_memory() {
         .all_members()
         .into_iter()
         .map(|index| memory(ensemble.members[index].server.process_id(), "VmData:"));
-    let limit = MemoryLimit::new(idle.max().expect("there are three"));
+    let limit = MemoryLimit::new("probe", idle.max().expect("there are three"));
     println!(
         "limited by {}",
         if matches!(limit, MemoryLimit::Data { .. }) { "RLIMIT_DATA" } else { "control groups" }
@@ -158,7 +160,7 @@ fn startup_and_learner_sync_read_a_large_log_in_bounded_memory() {
     // One member is no quorum; it serves with the second one.
     let LimitedEnsemble { ensemble, limit } = &mut members;
     for index in 0..3 {
-        let command = limit.prepare(&index.to_string()).expect("a memory limit");
+        let command = limit.prepare(&index.to_string(), GROUP_BYTES).expect("a memory limit");
         let wrapper = format!("#!/bin/sh -e\n{command}\nexec {:?} \"$@\"\n", oxkeeper_binary());
         Installation::of(&mut ensemble.members[index].server).write(wrapper.as_bytes(), 0o755);
         ensemble.spawn(index);

@@ -22,8 +22,8 @@ use std::sync::{Mutex, MutexGuard};
 
 /// The bytes of packets that are sent at once.
 const PIECE_BYTES: usize = 64 << 10;
-/// The longest part of the log that is sent, unless the newest snapshot is longer. A learner
-/// buffers everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
+/// The longest part of the log that is sent, unless the newest snapshot is longer. A learner may
+/// buffer everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
 /// snapshot is better beyond that.
 pub const MAX_LOG_BYTES: u64 = 16 << 20;
 /// The same for a learner whose clients a snapshot would disconnect ([`SyncJob::wants_diff`]). It

@@ -5,6 +5,7 @@
 use crate::mismatch_log::MismatchLog;
 use crate::receive::Received;
 use crate::replay::{replay, set_snapshot_zxid, write_tree_snapshot};
+use crate::running_tree::RunningTree;
 use log::{info, warn};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Milestone, Zxid, mutant};
@@ -53,9 +54,14 @@ pub enum StepOutcome {
     /// The truncation was refused, and nothing has changed. Give the core `TruncateRefused`. Until
     /// it answers with [`DiskStep::Resume`] only barriers are executed.
     TruncateRefused,
-    /// The leader's snapshot cannot be used, for this reason, and its link must be closed. The old
-    /// history counts, and nothing is executed before [`DiskStep::AbandonSnapshot`].
-    SnapshotRefused(String),
+    /// The leader's snapshot cannot be used, and its link must be closed. The old history counts,
+    /// and nothing is executed before [`DiskStep::AbandonSnapshot`].
+    SnapshotRefused {
+        /// For the log.
+        reason: String,
+        /// The tree of the old history, if the running one was released.
+        reloaded: Option<Box<Tree>>,
+    },
     /// An epoch file cannot be written until an operator frees space or corrects permissions.
     /// Repeat this step before any later one.
     Blocked(io::Error),
@@ -134,12 +140,37 @@ impl Ledger {
         received: Option<Received>,
         applied: Zxid,
     ) -> Result<StepOutcome, LedgerError> {
+        self.step_releasing(step, received, applied, &mut || {})
+    }
+
+    /// Works like [`Ledger::step`], but calls `release` when the running tree can be freed to make
+    /// room for the next one. After that call, the outcome has a tree or is an error.
+    ///
+    /// # Errors
+    /// As [`Ledger::step`].
+    pub fn step_releasing(
+        &mut self,
+        step: DiskStep,
+        received: Option<Received>,
+        applied: Zxid,
+        release: &mut dyn FnMut(),
+    ) -> Result<StepOutcome, LedgerError> {
         if let Some(awaited) = self.ignores_until {
+            // NEWLEADER has arrived before the refusal. The core has given up the old history, and
+            // would vote and serve as if it had the leader's. Only a start corrects that.
+            if awaited == DiskStep::AbandonSnapshot && matches!(step, DiskStep::CommitEpoch(_)) {
+                return Err(LedgerError::new(
+                    "cannot complete the sync without the leader's snapshot. The local data is \
+                     unchanged; restart the server",
+                ));
+            }
             if step != awaited {
                 return Ok(StepOutcome::Unchanged);
             }
             self.ignores_until = None;
         }
+
+        let running = RunningTree::new(applied, release);
         match step {
             DiskStep::SaveAccepted(epoch) => {
                 epoch_outcome("acceptedEpoch", self.store().epochs().set_accepted(epoch))
@@ -152,9 +183,9 @@ impl Ledger {
                 epoch_outcome("currentEpoch.tmp", self.store().epochs().announce_current(epoch))
             }
             DiskStep::CommitEpoch(epoch) => self.commit_epoch(epoch),
-            DiskStep::Truncate(to) => self.truncate(to, applied),
-            DiskStep::InstallSnapshot(zxid) => self.install(zxid, received),
-            DiskStep::AbandonSnapshot => self.abandon(),
+            DiskStep::Truncate(to) => self.truncate(to, running),
+            DiskStep::InstallSnapshot(zxid) => self.install(zxid, received, running),
+            DiskStep::AbandonSnapshot => self.abandon(running),
             DiskStep::Barrier(_) | DiskStep::Resume => Ok(StepOutcome::Unchanged),
         }
     }
@@ -206,6 +237,10 @@ impl Ledger {
         Ok(snapshot == 0 && self.log().total_bytes() == 0)
     }
 
+    fn last_logged(&self) -> Zxid {
+        self.store().last_logged().unwrap_or(Zxid::ZERO)
+    }
+
     fn store(&self) -> MutexGuard<'_, Store> {
         lock(&self.store)
     }
@@ -222,8 +257,13 @@ impl Ledger {
     }
 
     /// Removes the transactions after `to` from the files and from the tree.
-    fn truncate(&mut self, to: Milestone, applied: Zxid) -> Result<StepOutcome, LedgerError> {
+    fn truncate(
+        &mut self,
+        to: Milestone,
+        mut running: RunningTree<'_>,
+    ) -> Result<StepOutcome, LedgerError> {
         let zxid = to.zxid;
+        let applied = running.last_zxid;
         warn!("Truncating log to get in sync with the leader {zxid}");
         // An open log would continue writing at its old offset, or into a file that is removed.
         self.close_log()?;
@@ -249,6 +289,7 @@ impl Ledger {
         if applied <= zxid || mutant!(TreeNotCut) {
             return Ok(StepOutcome::Unchanged);
         }
+        running.release_if_recoverable(&self.store, zxid, &|| {});
         let tree = load_tree(&self.store(), self.options.tree)?;
         if tree.last_zxid() != zxid && !mutant!(SnapshotNotCut) {
             return Err(LedgerError::new(format!(
@@ -270,13 +311,14 @@ impl Ledger {
         &mut self,
         zxid: Zxid,
         received: Option<Received>,
+        mut running: RunningTree<'_>,
     ) -> Result<StepOutcome, LedgerError> {
         self.close_log()?;
         let failed = |e: io::Error| {
             LedgerError::new(format!("cannot install snapshot {zxid} from the leader: {e}"))
         };
         let tree = match received.filter(|received| received.zxid == zxid) {
-            Some(received) => match self.load_received(received) {
+            Some(received) => match self.load_received(received, &mut running) {
                 Ok(tree) => tree,
                 // The disk is full, or the body is not a snapshot. The old history is intact.
                 Err(e)
@@ -290,7 +332,11 @@ impl Ledger {
                     self.reopen_log()?;
                     (self.staged, self.ignores_until) =
                         (Some(zxid), Some(DiskStep::AbandonSnapshot));
-                    return Ok(StepOutcome::SnapshotRefused(failed(e).reason));
+
+                    // A reload, a repair or a shutdown may come before the next step.
+                    let reload = || load_tree(&self.store(), self.options.tree).map(Box::new);
+                    let reloaded = running.is_released().then(reload).transpose()?;
+                    return Ok(StepOutcome::SnapshotRefused { reason: failed(e).reason, reloaded });
                 }
                 Err(e) => return Err(failed(e)),
             },
@@ -314,9 +360,13 @@ impl Ledger {
     }
 
     /// Makes a leader's snapshot durable and loads its tree.
-    fn load_received(&self, received: Received) -> io::Result<Tree> {
+    fn load_received(&self, received: Received, running: &mut RunningTree<'_>) -> io::Result<Tree> {
         let zxid = received.zxid;
         received.writer.finish_unverified()?;
+
+        let required = self.last_logged().max(running.last_zxid);
+        running.release_if_recoverable(&self.store, required, &received.on_progress);
+
         let mut reader = self.store().staged_snapshot(zxid)?;
         let tree =
             crate::load::load_with_progress(&mut reader, self.options.tree, &received.on_progress);
@@ -361,7 +411,7 @@ impl Ledger {
 
     /// Drops the staged history after a catch-up that did not finish. The running tree came from
     /// the staged snapshot, so the old one is loaded again (`staged-until-complete`).
-    fn abandon(&mut self) -> Result<StepOutcome, LedgerError> {
+    fn abandon(&mut self, mut running: RunningTree<'_>) -> Result<StepOutcome, LedgerError> {
         if self.staged.take().is_none() {
             return Ok(StepOutcome::Unchanged);
         }
@@ -376,6 +426,7 @@ impl Ledger {
             tree.set_last_zxid(LOST);
             tree
         } else {
+            running.release_if_recoverable(&self.store, self.last_logged(), &|| {});
             load_tree(&self.store(), self.options.tree)?
         };
         info!(
@@ -472,6 +523,66 @@ mod tests {
             &[0, 0, 16, 0],
         ]
         .concat()
+    }
+
+    /// Receives the snapshot of an empty tree, or one that cannot be loaded.
+    fn receive(ledger: &Ledger, zxid: Zxid, is_valid: bool) -> Received {
+        let mut stream = crate::SnapshotStream::buffered(&mut Tree::new(TreeOptions::default()));
+        let without_root = [&[0; 8][..], b"\0\0\0\x01/"].concat();
+        let body = if is_valid { stream.chunks.next().unwrap().unwrap() } else { without_root };
+
+        let mut receiver = crate::SnapshotReceiver::new(&ledger.store(), zxid).unwrap();
+        receiver.feed(&[&body[..], crate::receive::SIGNATURE].concat()).unwrap();
+        receiver.finish()
+    }
+
+    #[test]
+    fn the_old_tree_is_released_only_if_its_files_verify() {
+        let zxid = Zxid::new(2, 5);
+        for corrupt in [None, Some(("snapshot.0", 100)), Some(("log.100000001", 50))] {
+            let sim = SimDisk::new();
+            let disk: DiskRef = Arc::new(sim.clone());
+            let mut ledger = with_one_transaction(&disk);
+            if let Some((name, offset)) = corrupt {
+                sim.corrupt_byte(format!("/data/version-2/{name}").as_ref(), offset, |it| it ^ 4);
+            }
+
+            let mut releases = 0;
+            let mut release = || releases += 1;
+            let received = Some(receive(&ledger, zxid, true));
+            let install = DiskStep::InstallSnapshot(zxid);
+            let installed = ledger.step_releasing(install, received, Zxid::new(1, 1), &mut release);
+            assert!(matches!(installed, Ok(StepOutcome::Replaced(_))), "{installed:?}");
+            let _ = ledger.step_releasing(DiskStep::AbandonSnapshot, None, zxid, &mut release);
+            assert_eq!(releases, if corrupt.is_none() { 2 } else { 0 }, "{corrupt:?}");
+        }
+    }
+
+    #[test]
+    fn a_refused_snapshot_leaves_the_old_tree_and_cannot_be_adopted() {
+        let old = Zxid::new(1, 1);
+        let zxid = Zxid::new(2, 5);
+        for is_disk_full in [false, true] {
+            let sim = SimDisk::new();
+            let disk: DiskRef = Arc::new(sim.clone());
+            let mut ledger = with_one_transaction(&disk);
+            let received = Some(receive(&ledger, zxid, is_disk_full));
+            sim.set_capacity(is_disk_full.then_some(0));
+
+            let mut is_released = false;
+            let install = DiskStep::InstallSnapshot(zxid);
+            let outcome = ledger.step_releasing(install, received, old, &mut || is_released = true);
+            let Ok(StepOutcome::SnapshotRefused { reloaded, .. }) = outcome else {
+                panic!("{outcome:?}")
+            };
+            assert_eq!(is_released, !is_disk_full);
+            assert_eq!(reloaded.map(|tree| tree.last_zxid()), is_released.then_some(old));
+
+            assert!(ledger.step(DiskStep::CommitEpoch(2), None, old).is_err());
+            drop(ledger);
+            sim.set_capacity(None);
+            assert_eq!(open(&disk).last_zxid, old);
+        }
     }
 
     #[test]

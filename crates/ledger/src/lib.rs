@@ -19,6 +19,7 @@ mod read_ahead;
 mod reader;
 mod receive;
 mod replay;
+mod running_tree;
 mod standing;
 mod stream;
 
@@ -35,5 +36,6 @@ pub use receive::{Received, SnapshotReceiver};
 pub use replay::{
     ReplayOutcome, ReplayTarget, replay, replay_to, set_snapshot_zxid, write_tree_snapshot,
 };
+pub use running_tree::trim_interval_bytes;
 pub use standing::load_durable_state;
 pub use stream::{SharedTree, SnapshotStream, WaitForCapacity};

@@ -2,6 +2,7 @@
 
 use crate::ledger::LedgerError;
 use crate::read_ahead::for_each_record;
+use crate::running_tree::trim_interval_bytes;
 use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
 use oxkeeper_proto::{Mark, Milestone, Zxid};
@@ -94,6 +95,8 @@ fn replay_until(
     mut mismatch: impl FnMut(DigestMismatch),
 ) -> Result<ReplayOutcome, LedgerError> {
     let (mut digests_match, mut tail) = (true, is_at_stop.then(Tail::new));
+    let trim_interval = trim_interval_bytes(tree);
+    let mut untrimmed_bytes = 0;
     for_each_record(log, |zxid, payload| {
         let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
             reason: format!("cannot decode transaction {zxid} in the log: {e}"),
@@ -103,6 +106,13 @@ fn replay_until(
             tail.push((zxid, Bytes::copy_from_slice(payload)));
             return Ok(());
         }
+
+        untrimmed_bytes += payload.len() as u64;
+        if untrimmed_bytes >= trim_interval {
+            untrimmed_bytes = 0;
+            oxkeeper_kernel::return_freed_memory();
+        }
+
         let digest_mismatch = tree.apply(&txn, &mut NoopSink).digest_mismatch;
         if txn.digest.is_some() && !digest_mismatch.is_some_and(|it| it.is_excusable) {
             digests_match = digest_mismatch.is_none();

@@ -350,11 +350,11 @@ fn an_invalid_received_snapshot_is_refused_without_stopping_the_server() {
     let refused = ledger
         .step(DiskStep::InstallSnapshot(at(99)), Some(receiver.finish()), leader.last)
         .expect("nothing is in doubt");
-    assert!(matches!(refused, StepOutcome::SnapshotRefused(_)));
+    assert!(matches!(refused, StepOutcome::SnapshotRefused { .. }));
     // What was to follow is passed over, until the core has given it up.
     assert!(ledger.is_ignoring_appends());
     assert!(matches!(
-        ledger.step(DiskStep::CommitEpoch(7), None, leader.last),
+        ledger.step(DiskStep::AnnounceEpoch(7), None, leader.last),
         Ok(StepOutcome::Unchanged)
     ));
     let given_up =

@@ -29,6 +29,7 @@ pub mod standing;
 pub use crate::format::Corrupt;
 pub use crate::format::log::follows;
 pub use handoff::LogHandoff;
+pub(crate) use history::validate_logs_with_progress;
 pub use history::{History, LogSegment, Tail, validate_logs};
 pub use log_summary::LogSummary;
 pub use replay::{Records, Replay};

@@ -397,6 +397,13 @@ impl Store {
     /// Returns the transactions behind a zxid, those that are not fsynced included. They are
     /// checked here and read again later, also if a purge removes the files meanwhile.
     pub fn read_log(&self, after: Zxid) -> Result<Replay, OpenError> {
+        let files = self.open_logs(after)?;
+        let history = recovery::validate_logs(after, &files)?;
+        Ok(Replay::new(after, files, &history))
+    }
+
+    /// Opens the logs with the transactions behind a zxid.
+    fn open_logs(&self, after: Zxid) -> Result<Vec<LogFile>, OpenError> {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);
         let (logs, lost) = self.logs_and_lost(after).map_err(io_error)?;
@@ -410,10 +417,7 @@ impl Store {
             Ok(LogFile::open(&self.disk, &directory, name)?
                 .from(self.inventory.logs.offset(*first, after)))
         };
-        let files =
-            needed.iter().map(open).collect::<io::Result<Vec<LogFile>>>().map_err(io_error)?;
-        let history = recovery::validate_logs(after, &files)?;
-        Ok(Replay::new(after, files, &history))
+        needed.iter().map(open).collect::<io::Result<_>>().map_err(io_error)
     }
 
     /// Finds the last logged zxid that is not above `peer`, and returns it with the transactions

@@ -73,7 +73,26 @@ impl From<io::Error> for LoadError {
 /// # Errors
 /// The source fails, or the body is corrupt.
 pub fn load(reader: &mut impl io::BufRead, options: TreeOptions) -> Result<Tree, LoadError> {
-    let (mut decoder, mut builder) = (Decoder::new(options, |_| {}), Builder::new(options));
+    build(reader, Decoder::new(options, |_| {}))
+}
+
+/// Works like [`load`], but keeps no znode data outside `/zookeeper`. The result has the digest and
+/// the counts of the whole tree, and is only good for checking a snapshot.
+///
+/// # Errors
+/// As [`load`].
+pub fn load_without_data(
+    reader: &mut impl io::BufRead,
+    options: TreeOptions,
+) -> Result<Tree, LoadError> {
+    build(reader, Decoder { keeps_data: false, ..Decoder::new(options, |_| {}) })
+}
+
+fn build(
+    reader: &mut impl io::BufRead,
+    mut decoder: Decoder<impl FnMut(PrefaultRange)>,
+) -> Result<Tree, LoadError> {
+    let mut builder = Builder::new(decoder.options);
     let mut piece = Piece::default();
     while decoder.next_piece(reader, &mut piece)? {
         builder.add(&mut piece)?;
@@ -178,6 +197,7 @@ enum Parent {
 /// Decodes a body, piece by piece.
 pub struct Decoder<A> {
     options: TreeOptions,
+    keeps_data: bool,
     has_begun: bool,
     has_ended: bool,
     /// An error after the nodes of the last piece. The next call returns it, so that the builder
@@ -200,6 +220,7 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         let contents = Contents::default();
         Self {
             options,
+            keeps_data: true,
             has_begun: false,
             has_ended: false,
             failure: None,
@@ -316,9 +337,10 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         let StatPersisted {
             czxid, ctime, pzxid, cversion, aversion, ephemeral_owner: owner, ..
         } = stat;
+        let data = node.data.filter(|_| self.keeps_data || path.starts_with("/zookeeper"));
         let content = self.contents.put(
             NO_ADDRESS,
-            &NewContent::of(node.data, &stat, if owner == 0 { NO_OWNER } else { UNNUMBERED }),
+            &NewContent::of(data, &stat, if owner == 0 { NO_OWNER } else { UNNUMBERED }),
         );
         if data_length as usize >= self.options.large_data_bytes {
             piece.outliers.push((OutlierKind::Data, self.nodes));

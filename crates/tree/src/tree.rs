@@ -8,6 +8,7 @@
 pub(crate) mod outliers;
 pub(crate) mod owned;
 pub(crate) mod parent_cache;
+mod placeholder;
 pub mod quota;
 pub(crate) mod reports;
 pub(crate) mod shrinking;

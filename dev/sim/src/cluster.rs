@@ -696,6 +696,8 @@ impl Cluster {
             (std::mem::take(&mut member.events), std::mem::take(&mut member.peer_steps));
         let serves = member.is_serving;
         self.report.snapshots += std::mem::take(&mut member.snapshots);
+        self.report.released_trees += std::mem::take(&mut member.released_trees);
+        self.report.diff_batches += std::mem::take(&mut member.diff_batches);
         self.note_disconnect_reasons(host, &events);
         let has_installed = events.iter().any(|event| matches!(event, Event::Installed(..)));
         for event in events {

@@ -87,6 +87,12 @@ impl MemberOptions {
                 Features::NONE
             },
             cache_entries: self.cache_entries,
+            // A small cache also makes learners apply a DIFF in batches of a few transactions.
+            cache_bytes: if self.cache_entries <= 3 {
+                1024
+            } else {
+                PeerOptions::new(sid).cache_bytes
+            },
             last_counter: self.last_counter,
             force_snapshot_sync: self.force_snapshot_sync,
             reconfig_enabled: self.reconfig_enabled,
@@ -168,6 +174,8 @@ pub struct Member {
     due: Vec<String>,
     shrinking: ShrinkCursor,
     received: Option<Received>,
+    /// The tree that the log thread is loading. The other threads see a placeholder meanwhile.
+    loading: Option<(DiskStep, Box<Tree>)>,
     /// The epoch in LEADERINFO.
     proposed_epoch: i64,
     /// Whether the log was truncated since the process started.
@@ -189,6 +197,9 @@ pub struct Member {
     pub keeps_clients: bool,
     /// The number of snapshots finished since the process started.
     pub snapshots: usize,
+    /// Trees that were freed before a load, and batches that were applied before UPTODATE.
+    pub released_trees: usize,
+    pub diff_batches: usize,
     pub repairs: repair::Repairs,
     /// When it records the last committed transaction again.
     next_record_ms: u64,
@@ -300,6 +311,7 @@ impl Member {
             due: Vec::new(),
             shrinking: ShrinkCursor::FIRST,
             received: None,
+            loading: None,
             proposed_epoch: 0,
             was_truncated: false,
             files,
@@ -313,6 +325,8 @@ impl Member {
             ticked_base_ms: 0,
             keeps_clients: false,
             snapshots: 0,
+            released_trees: 0,
+            diff_batches: 0,
             repairs: repair::Repairs::default(),
             next_record_ms: now.mono_ms + RECORD_INTERVAL_MS,
         };
@@ -389,7 +403,7 @@ impl Member {
 
     /// Returns whether the log thread has work.
     pub fn has_work(&self) -> bool {
-        !self.work.is_empty()
+        !self.work.is_empty() || self.loading.is_some()
     }
 
     /// The reactors.
@@ -404,6 +418,10 @@ impl Member {
 
     /// Returns its state for a reload, unless it is busy.
     pub fn export(&self, now: Now) -> Option<State> {
+        // A reload pauses the log thread between two steps.
+        if self.loading.is_some() {
+            return None;
+        }
         self.reactors.export(now, &self.tree, &self.core)
     }
 
@@ -524,6 +542,7 @@ impl Member {
             }
             self.execute_outputs();
             self.apply_commits();
+            self.assert_placeholder_is_unused();
             if !std::mem::take(&mut self.catches_up) {
                 return;
             }
@@ -587,6 +606,10 @@ impl Member {
     /// # Errors
     /// The reason why the process exits.
     pub fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
+        if let Some((step, tree)) = self.loading.take() {
+            self.replace_tree(now, step, *tree);
+            return Ok(());
+        }
         if mutants::is_log_idle(&self.work, self.is_serving) {
             return Ok(());
         }
@@ -655,7 +678,10 @@ impl Member {
 
     fn step(&mut self, now: Now, step: DiskStep) -> Result<(), ExitReason> {
         if let DiskStep::Barrier(step) = step {
+            let before = self.tree.last_zxid();
             self.handle(now, vec![Input::Done { step }]);
+            self.diff_batches +=
+                usize::from(self.tree.last_zxid() > before && self.peer().role() != Role::Leading);
             return Ok(());
         }
         self.repair_files();
@@ -670,25 +696,18 @@ impl Member {
             if matches!(step, DiskStep::InstallSnapshot(_)) { self.received.take() } else { None };
         // Behind a refused truncation nothing is executed until the core resumes.
         let is_skipped = self.ledger.is_ignoring_appends();
-        match self.ledger.step(step, received, self.tree.last_zxid()) {
+        let mut is_released = false;
+        let mut release = || is_released = true;
+        match self.ledger.step_releasing(step, received, self.tree.last_zxid(), &mut release) {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Replaced(_)) if mutants::keeps_tree(step) => {}
-            Ok(StepOutcome::Replaced(tree)) => {
-                self.tree = *tree;
-                if self.reconfig_enabled {
-                    write_config_znode(
-                        self.core.peer().me(),
-                        &self.members,
-                        &mut self.tree,
-                        now.wall_ms,
-                    );
-                }
-                let (zxid, digest) = (self.tree.last_zxid(), self.tree.digest());
-                self.events.push(match step {
-                    DiskStep::InstallSnapshot(zxid) => Event::Installed(zxid, digest),
-                    _ => Event::Rebuilt(zxid, digest),
-                });
+            Ok(StepOutcome::Replaced(tree)) if is_released => {
+                self.tree = self.tree.placeholder();
+                self.loading = Some((step, tree));
+                self.released_trees += 1;
+                self.assert_placeholder_is_unused();
             }
+            Ok(StepOutcome::Replaced(tree)) => self.replace_tree(now, step, *tree),
             Ok(StepOutcome::Adopted(through)) => self.tree.expect_digest_at(through, None),
             Ok(StepOutcome::TruncateRefused) => {
                 self.events.push(Event::TruncateRefused);
@@ -699,13 +718,38 @@ impl Member {
                 self.handle(now, vec![Input::DiskBlocked]);
                 return Ok(());
             }
-            Ok(StepOutcome::SnapshotRefused(reason)) => return Err(ExitReason::Log(reason)),
+            Ok(StepOutcome::SnapshotRefused { reason, .. }) => return Err(ExitReason::Log(reason)),
             Err(error) => return Err(ExitReason::Log(error.reason)),
         }
         if matches!(step, DiskStep::CommitEpoch(_)) && !is_skipped {
             self.events.push(Event::EpochDurable);
         }
         Ok(())
+    }
+
+    fn replace_tree(&mut self, now: Now, step: DiskStep, tree: Tree) {
+        self.tree = tree;
+        if self.reconfig_enabled {
+            write_config_znode(self.core.peer().me(), &self.members, &mut self.tree, now.wall_ms);
+        }
+        let (zxid, digest) = (self.tree.last_zxid(), self.tree.digest());
+        self.events.push(match step {
+            DiskStep::InstallSnapshot(zxid) => Event::Installed(zxid, digest),
+            _ => Event::Rebuilt(zxid, digest),
+        });
+    }
+
+    fn assert_placeholder_is_unused(&self) {
+        if self.loading.is_none() {
+            return;
+        }
+        assert!(self.tree.is_placeholder(), "a transaction is applied to the placeholder");
+        assert!(!self.keeps_clients && !self.is_read_only(), "the placeholder is served");
+        assert!(self.snapshot.is_none(), "the placeholder is in a snapshot");
+        assert!(
+            !self.peer().is_looking() && self.peer().role() != Role::Leading,
+            "a member votes with the placeholder"
+        );
     }
 
     /// Does one step of a snapshot: begins it, writes a piece, or finishes it.

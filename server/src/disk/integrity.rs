@@ -148,6 +148,10 @@ pub fn write_rescue_snapshot(dispatcher: &Dispatcher) -> String {
     let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
     let mut store = unpoisoned(store.lock());
     let mut tree = dispatcher.tree_for_writing();
+    if tree.is_placeholder() {
+        return "There is no in-memory data to save: the data tree was being replaced".to_owned();
+    }
+
     let zxid = tree.last_zxid();
     let end = config.snapshot_end(zxid, tree.digest());
     match store.rescue(zxid, |writer| write_tree_snapshot(&mut tree, writer, end)) {

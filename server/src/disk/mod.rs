@@ -9,6 +9,7 @@ pub mod milestones;
 mod pacing;
 pub mod purge;
 pub mod recovery;
+mod rejoin;
 mod repair;
 pub mod restore;
 pub mod session_notes;

@@ -110,7 +110,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
     let compression = compression_of(&RealDisk::shared(), &path)?;
     let mut reader = SnapshotReader::open(&RealDisk::shared(), &path)?;
-    let tree = oxkeeper_tree::snapshot::load(&mut reader, config.tree_options())
+    let tree = oxkeeper_tree::snapshot::load_without_data(&mut reader, config.tree_options())
         .map_err(|error| invalid(error.to_string()))?;
     let end = reader.finish()?;
     let zxid = end

@@ -71,7 +71,10 @@ pub fn run(dispatcher: &Dispatcher) {
     // Beside the logs, so that the same permissions guard both.
     let directory = services.config.log_dir();
     let mut writer = Writer::new(&(services.data.clone() as DiskRef), &directory, FILE_BYTES);
-    let is_open = |session| dispatcher.tree().session_timeout_ms(session).is_some();
+    let is_open = |session| {
+        let tree = dispatcher.tree();
+        tree.is_placeholder() || tree.session_timeout_ms(session).is_some()
+    };
     let mut has_warned = false;
     let mut ends =
         services.earlier_connections_end_ms.map(|end_ms| writer.missing_disconnects(end_ms));

@@ -13,7 +13,7 @@ pub use pausing::PausedWriter;
 use self::rollback::RollbackSnapshot;
 use self::waiting::{AppendOutcome, Stopped};
 use crate::disk::snapshots::{SnapshotRequests, StartOutcome};
-use crate::disk::{integrity, repair};
+use crate::disk::{integrity, rejoin, repair};
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::ensemble_metrics;
 use crate::dispatch::log_work::{LogEntry, LogWork};
@@ -330,7 +330,7 @@ impl TransactionWriter {
         let dispatcher = self.dispatcher.clone();
         let now = dispatcher.services.now();
         if let DiskStep::Barrier(step) = step {
-            dispatcher.handle(now, [Input::Done { step }]);
+            rejoin::complete_barrier(&dispatcher, now, step);
             return Ok(());
         }
         let replaces_tree = matches!(
@@ -351,7 +351,8 @@ impl TransactionWriter {
             self.snapshots.cancel();
         }
         let applied = dispatcher.tree().last_zxid();
-        match self.ledger.step(step, received, applied) {
+        let mut release = || rejoin::release_tree(&dispatcher);
+        match self.ledger.step_releasing(step, received, applied, &mut release) {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Blocked(error)) => return Err(error),
             Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
@@ -361,7 +362,10 @@ impl TransactionWriter {
             Ok(StepOutcome::TruncateRefused) => {
                 dispatcher.handle(dispatcher.services.now(), [Input::TruncateRefused])
             }
-            Ok(StepOutcome::SnapshotRefused(reason)) => {
+            Ok(StepOutcome::SnapshotRefused { reason, reloaded }) => {
+                if let Some(tree) = reloaded {
+                    self.replace_tree(*tree);
+                }
                 error!("Sync with the leader aborted, local data unchanged: {reason}");
                 let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
                 dispatcher

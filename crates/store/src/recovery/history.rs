@@ -105,6 +105,15 @@ const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2
 /// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or
 /// equal name, and all later ones. Reads each log once, through a window.
 pub fn validate_logs(base: Zxid, logs: &[LogFile]) -> Result<History, OpenError> {
+    validate_logs_with_progress(base, logs, &|| {})
+}
+
+/// Works like [`validate_logs`], and calls `on_progress` about once per MiB.
+pub(crate) fn validate_logs_with_progress(
+    base: Zxid,
+    logs: &[LogFile],
+    on_progress: &dyn Fn(),
+) -> Result<History, OpenError> {
     let mut history = History::default();
     let epoch_starts =
         if base == Zxid::ZERO { EpochStarts::for_empty_history() } else { EpochStarts::default() };
@@ -122,7 +131,7 @@ pub fn validate_logs(base: Zxid, logs: &[LogFile]) -> Result<History, OpenError>
     let mut headless: Option<&str> = None;
     for (index, file) in logs.iter().enumerate() {
         let ValidRange { scan, from, end, is_end_marker_missing, content } =
-            validate_log(&mut chain, logs, index, &mut history.notes)?;
+            validate_log(&mut chain, logs, index, &mut history.notes, on_progress)?;
         let last = chain.last;
         if scan.first.is_none() && !is_end_marker_missing {
             history.empty.push(index);
@@ -209,6 +218,7 @@ fn validate_log(
     logs: &[LogFile],
     index: usize,
     notes: &mut Vec<String>,
+    on_progress: &dyn Fn(),
 ) -> Result<ValidRange, OpenError> {
     let file = &logs[index];
     let next_name = logs.get(index + 1).map(|next| next.zxid);
@@ -220,6 +230,9 @@ fn validate_log(
     let visit = |record: &Record<'_>| {
         content.add(file, record);
         records.accept(record);
+        if record.offset >> 20 != record.end() >> 20 {
+            on_progress();
+        }
     };
     let scan = scan_bytes(&mut bytes, visit).map_err(io_error)?;
     let last = records.chain.last;

@@ -108,6 +108,14 @@ impl SnapshotReader {
         Self::open_ahead(disk, path, true)
     }
 
+    /// Verifies the checksums without decoding the body, and calls `on_progress` for each piece.
+    pub(crate) fn verify(self, on_progress: &dyn Fn()) -> io::Result<SnapshotEnd> {
+        verify_all(self, &mut || {
+            on_progress();
+            Ok(())
+        })
+    }
+
     fn open_ahead(disk: &DiskRef, path: &Path, ahead: bool) -> io::Result<Self> {
         let file = disk.open(path, OpenMode::Read)?;
         let size = file.size()?;

@@ -17,7 +17,7 @@ mod verify;
 pub use gap::Gap;
 pub(crate) use inventory::Inventory;
 pub use repair::{RepairHooks, TreeState, repair};
-pub use verify::{verify, verify_unopened};
+pub use verify::{verify, verify_closed, verify_unopened};
 
 use crate::disk::state_files::StateFile;
 use crate::disk::{DirectoryWarning, is_missing, is_out_of_resources, is_permission_denied};

@@ -38,6 +38,9 @@ pub struct ClusterReport {
     pub diffs: usize,
     pub truncs: usize,
     pub snaps: usize,
+    /// Trees that were freed before a load, and batches that were applied before UPTODATE.
+    pub released_trees: usize,
+    pub diff_batches: usize,
     /// Events of watches.
     pub watch_events: usize,
     /// Reads and watches that were compared with the history.
@@ -140,6 +143,8 @@ impl std::ops::AddAssign for ClusterReport {
         self.diffs += other.diffs;
         self.truncs += other.truncs;
         self.snaps += other.snaps;
+        self.released_trees += other.released_trees;
+        self.diff_batches += other.diff_batches;
         self.watch_events += other.watch_events;
         self.reads += other.reads;
         self.checked_watches += other.checked_watches;
@@ -182,6 +187,8 @@ impl ClusterReport {
             ("reads compared", self.reads as u64),
             ("watches compared", self.checked_watches as u64),
             ("events", self.watch_events as u64),
+            ("trees released", self.released_trees as u64),
+            ("DIFF batches", self.diff_batches as u64),
             ("syncs", self.syncs as u64),
             ("clients turned away", self.rejected_connections as u64),
             ("reads behind own writes", self.reads_after_writes as u64),

@@ -19,7 +19,7 @@ impl Member {
     pub fn repair_files(&mut self) {
         let store = self.store.clone();
         let is_intact = || store.lock().expect("one thread").check().is_ok_and(|it| it.is_empty());
-        if self.ledger.is_staging() {
+        if self.ledger.is_staging() || self.loading.is_some() {
             return;
         }
         if is_intact() {

@@ -150,6 +150,8 @@ fn long_run_keeps_invariants_and_covers_rare_cases() {
         ("servers made new", sum.recreated_servers, 100),
         ("reads", sum.reads, 2_000),
         ("watches", sum.checked_watches, 500),
+        ("trees released", sum.released_trees, 50),
+        ("DIFF batches", sum.diff_batches, 50),
         ("syncs", sum.syncs, 3_000),
         ("answers without a leader", sum.read_only_replies, 300),
         ("expiries of sessions that had a connection", sum.expiries, 1_000),

@@ -74,6 +74,11 @@ pub fn handle(
             "Editing is disabled. Set oxkeeper.console.edit=true in zoo.cfg to enable it.",
         ),
         ("POST", _) => Response::empty(405).with_header("Allow", "GET, HEAD"),
+        (_, Some(Route::Session | Route::Who | Route::Largest))
+            if attached.dispatcher.tree().is_placeholder() =>
+        {
+            refuse(503, znode::LOADING)
+        }
         (_, Some(Route::Overview)) => {
             let _response_guard = unpoisoned(response_lock.lock());
             answer(Ok(overview::overview(attached, config, &ids, request.peer.ip())))

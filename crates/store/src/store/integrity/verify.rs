@@ -4,7 +4,7 @@
 use super::{Corruption, Defect, Part};
 use crate::disk::DiskRef;
 use crate::recovery::epochs::EpochFiles;
-use crate::recovery::{History, OpenError, validate_logs};
+use crate::recovery::{History, OpenError, validate_logs, validate_logs_with_progress};
 use crate::store::{Directories, Store};
 use crate::txn_log::directory::LogDirectory;
 use crate::txn_log::reader::LogFile;
@@ -73,6 +73,25 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Corruption>> {
     }
 }
 
+/// Verifies [`Store::newest_snapshot`] and the logs behind it, which must be closed. Returns the
+/// last zxid that they contain. Unlike [`verify`], it marks nothing for repair.
+///
+/// # Errors
+/// A file is missing, corrupt or unreadable.
+pub fn verify_closed(store: &Mutex<Store>, on_progress: &dyn Fn()) -> io::Result<Zxid> {
+    let locked = unpoisoned(store.lock());
+    if let Some(corruption) = locked.check()?.into_iter().find(Corruption::affects_history) {
+        return Err(io::Error::other(corruption.to_string()));
+    }
+    let (base, snapshot) =
+        locked.newest_snapshot()?.ok_or_else(|| io::Error::other("there is no snapshot"))?;
+    let logs = locked.open_logs(base).map_err(io::Error::other)?;
+    drop(locked);
+
+    snapshot.verify(on_progress)?;
+    Ok(validate_logs_with_progress(base, &logs, on_progress).map_err(without_remedy)?.last)
+}
+
 /// Verifies the files of a server that runs in another process. This misses a loss that only that
 /// server could know of, and its appends can cause a false error.
 ///
@@ -119,8 +138,13 @@ fn read_logs(
         Ok(file.until(end.filter(|(of, _)| of == log).map(|(_, end)| end)))
     };
     let files = logs.iter().map(open).collect::<io::Result<Vec<_>>>()?;
-    validate_logs(base, &files).map_err(|error| match error {
+    validate_logs(base, &files).map_err(without_remedy)
+}
+
+/// The remedies are for a server that cannot start.
+fn without_remedy(error: OpenError) -> io::Error {
+    match error {
         OpenError::Corrupt(corrupt) => io::Error::other(corrupt.reason),
         error => io::Error::other(error),
-    })
+    }
 }

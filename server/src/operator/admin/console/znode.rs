@@ -116,6 +116,8 @@ fn keep_nearest<T: Ord>(nearest: &mut BinaryHeap<T>, name: T) {
     }
 }
 
+pub const LOADING: &str = "The server is loading its data. Try again later.";
+
 /// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children. If
 /// `parts` is given, what it does not name stays empty, so that polling the Stat is cheap.
 pub fn show(
@@ -132,6 +134,9 @@ pub fn show(
 
     let schemes = &attached.services.schemes;
     let tree = attached.dispatcher.tree();
+    if tree.is_placeholder() {
+        return Err((503, LOADING));
+    }
     let Some(node) = tree.get(path).filter(|_| path.starts_with('/')) else {
         return Err((404, "There is no such znode."));
     };

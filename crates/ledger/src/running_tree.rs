@@ -1,0 +1,57 @@
+//! Keeps a member that loads or replays data within the memory of one tree.
+
+use log::warn;
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::Store;
+use oxkeeper_store::store::integrity::verify_closed;
+use oxkeeper_tree::Tree;
+use std::sync::Mutex;
+
+/// Returns after how many bytes of transactions a replay or a DIFF returns freed memory. glibc
+/// keeps a replaced value in the arena of the thread that loaded it, where the applying thread
+/// cannot reuse it. The interval grows with the tree, as the cost of a trim does.
+pub fn trim_interval_bytes(tree: &Tree) -> u64 {
+    (tree.approximate_data_size() / 32).max(16 << 20).cast_unsigned()
+}
+
+/// The tree that a step may replace.
+pub(crate) struct RunningTree<'a> {
+    pub last_zxid: Zxid,
+    release: &'a mut dyn FnMut(),
+    is_released: bool,
+}
+
+impl<'a> RunningTree<'a> {
+    pub fn new(last_zxid: Zxid, release: &'a mut dyn FnMut()) -> Self {
+        Self { last_zxid, release, is_released: false }
+    }
+
+    pub fn is_released(&self) -> bool {
+        self.is_released
+    }
+
+    /// Frees the tree if the files can rebuild the state at `required`. Otherwise the tree may be
+    /// the last copy of the data, which the server saves before it exits.
+    pub fn release_if_recoverable(
+        &mut self,
+        store: &Mutex<Store>,
+        required: Zxid,
+        on_progress: &dyn Fn(),
+    ) {
+        // An empty tree takes no memory, and may have no files.
+        if self.last_zxid <= Zxid::ZERO {
+            return;
+        }
+
+        let reason = match verify_closed(store, on_progress) {
+            Ok(last) if last >= required => {
+                (self.release)();
+                self.is_released = true;
+                return;
+            }
+            Ok(last) => format!("the files end at zxid {last}, expected {required}"),
+            Err(error) => error.to_string(),
+        };
+        warn!("Keeping the old data tree in memory while loading the new one: {reason}");
+    }
+}
