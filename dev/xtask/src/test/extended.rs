@@ -117,6 +117,23 @@ const WITH_ASSERTIONS: &[(&str, u64, usize)] = &[
     ("storage::drills", 8, 2),
 ];
 
+/// The driver and the crates that it needs. Cargo finds an unpublished one only in the same command.
+const DRIVER_CRATES: [&str; 13] = [
+    "auth",
+    "base",
+    "client",
+    "driver",
+    "java-text",
+    "kerberos",
+    "kernel",
+    "keystore",
+    "net",
+    "proto",
+    "sasl",
+    "tls",
+    "x509",
+];
+
 /// The scenarios of the fault matrix are divided among this many steps for each subject.
 const MATRIX_STEPS: usize = 3;
 
@@ -141,6 +158,9 @@ pub fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
         .expecting_tests()
         .skip_without(&HUGE_PAGES);
     steps.push(PlannedStep { part: 2, minutes: 1, step: huge_pages });
+    let packages = DRIVER_CRATES.map(|name| format!("--package=oxkeeper-{name}"));
+    let crates = Step::new("cargo package", &["cargo", "package"]).args(&packages);
+    steps.push(PlannedStep { part: 1, minutes: 8, step: crates });
     let kubernetes = Step::xtask("kubernetes", &["real", "kubernetes"])
         .expecting_tests()
         .after(&[GLIBC_BUILD, STATIC_BUILD, PREVIOUS_BUILD])
