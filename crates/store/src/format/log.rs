@@ -139,14 +139,21 @@ pub fn write_record(out: &mut Vec<u8>, payload: &[u8]) {
 
 /// As [`write_record`], and returns the record's checksum.
 pub(crate) fn encode_record(out: &mut Vec<u8>, payload: &[u8]) -> u32 {
-    let checksum = simd_adler32::adler32(&payload);
     out.reserve(payload.len() + RECORD_OVERHEAD_BYTES);
+    let checksum = encode_record_head(out, payload);
+    out.extend_from_slice(payload);
+    out.push(END_OF_RECORD);
+    checksum
+}
+
+/// Appends the checksum and the length that precede a payload. Returns the checksum.
+#[inline(always)]
+pub(crate) fn encode_record_head(out: &mut Vec<u8>, payload: &[u8]) -> u32 {
+    let checksum = simd_adler32::adler32(&payload);
     let mut head = [0; PAYLOAD_OFFSET];
     head[..8].copy_from_slice(&u64::from(checksum).to_be_bytes());
     head[8..].copy_from_slice(&(payload.len() as u32).to_be_bytes());
     out.extend_from_slice(&head);
-    out.extend_from_slice(payload);
-    out.push(END_OF_RECORD);
     checksum
 }
 

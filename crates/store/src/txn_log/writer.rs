@@ -8,6 +8,7 @@
 
 mod batch;
 mod closing;
+mod load;
 mod zero_ahead;
 
 pub use closing::LogFlush;
@@ -27,6 +28,7 @@ use crate::names;
 use crate::txn_log::directory::{LogDirectory, LogState};
 use crate::txn_log::index::{IndexEntry, LogIndex};
 use batch::BatchWriter;
+use load::WriteLoad;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
@@ -37,8 +39,6 @@ use zero_ahead::{FillState, NextFile};
 
 /// Zeros written into a new file together with its first records.
 const FIRST_CHUNK_BYTES: u64 = 64 << 10;
-/// The number of batches in the moving average of the backlog.
-const AVERAGED_BATCHES: u64 = 16;
 
 /// The options of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,9 +157,7 @@ pub struct TxnLog {
     /// The prefix of its file names, which only a staged history has.
     prefix: &'static str,
     next: Arc<Mutex<NextFile>>,
-    /// Moving average of the bytes of a batch behind its first record. They have queued up during
-    /// the fsync before.
-    backlog_bytes: u64,
+    load: WriteLoad,
     /// The record in the data directory, if that is another one.
     log_directory: Option<LogDirectory>,
     /// The first zxid of the file that this log has put into that record.
@@ -270,7 +268,7 @@ impl TxnLog {
             index: LogIndex::default(),
             prefix: "",
             next: Arc::default(),
-            backlog_bytes: 0,
+            load: WriteLoad::default(),
             log_directory: None,
             recorded: None,
             durable_end: DurableEnd::new(disk, directory),
@@ -321,9 +319,7 @@ impl TxnLog {
             self.append_to_current(first, payloads, bytes as u64)?;
         }
         self.last = last;
-        let backlog_bytes = (bytes - payloads[0].as_ref().len() - RECORD_OVERHEAD_BYTES) as u64;
-        self.backlog_bytes =
-            (self.backlog_bytes * (AVERAGED_BATCHES - 1) + backlog_bytes) / AVERAGED_BATCHES;
+        self.load.record_batch(payloads[0].as_ref().len() + RECORD_OVERHEAD_BYTES, bytes);
         // The buffer of an unusually long record is given back.
         self.buffer.clear();
         self.buffer.shrink_to(PIECE_BYTES);

@@ -105,7 +105,7 @@ fn preallocation_stays_ahead_of_the_records_and_stops_near_a_planned_roll() {
 
 #[test]
 fn a_saturated_log_is_not_zero_filled_and_is_evicted_from_the_page_cache() {
-    const RECORD_BYTES: usize = 100_000;
+    const RECORD_BYTES: usize = 10_000;
     let disk = SimDisk::new();
     let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 20, ..options() });
     let mut expected = Vec::new();
@@ -128,16 +128,67 @@ fn a_saturated_log_is_not_zero_filled_and_is_evicted_from_the_page_cache() {
         }
         writes
     };
-    write(20, 1);
-    assert!(write(50, 1) > 0, "one client with large values does not saturate the log");
-    assert_eq!(disk.counts().evicted_before, 0);
-    write(2, 8);
-    assert_eq!(write(12, 8), 0);
-    // 18.2 MB are written.
+    write(2, 80);
+    assert_eq!(write(20, 80), 0);
+    // 17.7 MB are written.
     assert_eq!(disk.counts().evicted_before, 8 << 20);
     assert!(write(50, 1) > 0, "zeros are back when the load has fallen");
     disk.crash();
     assert!(history(&open(&disk).unwrap()) == expected);
+}
+
+#[test]
+fn zero_filling_stops_only_while_most_records_are_large() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, LogOptions { pre_alloc_bytes: 64 << 20, ..options() });
+    let mut expected = Vec::new();
+    let mut is_zero_filled = |lengths: &[usize], repetitions: usize| {
+        let mut has_written = false;
+        for length in lengths.repeat(repetitions) {
+            let zxid = expected.len() as i64 + 1;
+            let transaction = payload(zxid, &vec![7; length]);
+            log.append(&[&transaction]).unwrap();
+            log.sync().unwrap();
+            expected.push((Zxid(zxid), transaction));
+
+            let writes = disk.counts().writes;
+            while let Some(helper) = log.preallocate_for(1) {
+                helper.run().unwrap();
+            }
+            has_written |= disk.counts().writes > writes;
+        }
+        has_written
+    };
+
+    assert!(is_zero_filled(&[50_000], 20), "a few large records change nothing");
+    assert!(!is_zero_filled(&[50_000], 30));
+    assert!(!is_zero_filled(&[500_000, 50_000, 50_000, 50_000, 50_000, 100], 2));
+    assert!(is_zero_filled(&[100], 8), "small writes get their zeros back");
+    for _ in 0..5 {
+        assert!(is_zero_filled(&[500_000, 100, 100], 1), "most fsyncs are for small writes");
+    }
+
+    disk.crash();
+    assert!(history(&open(&disk).unwrap()) == expected);
+}
+
+#[test]
+fn large_records_of_any_alignment_are_intact_and_fsynced_within_the_window() {
+    let disk = SimDisk::new();
+    let mut log = started(&disk, options());
+    let data: Vec<u8> = (0..1 << 20).map(|at| (at % 251) as u8).collect();
+    let lengths = [131_072, 5, 135_123, 999_999, 1 << 20, 500_000, 1_000_001].repeat(3);
+    let batch: Vec<_> = (1..).zip(lengths).map(|(zxid, n)| payload(zxid, &data[..n])).collect();
+    log.append(&batch[..1]).unwrap();
+    log.sync().unwrap();
+
+    let syncs = disk.counts().syncs;
+    log.append(&batch[1..]).unwrap();
+    assert_eq!(disk.counts().syncs, syncs + 1, "11 MB exceed the window once");
+    log.sync().unwrap();
+
+    disk.crash();
+    assert!(history(&open(&disk).unwrap()).into_iter().map(|(_, payload)| payload).eq(batch));
 }
 
 #[test]

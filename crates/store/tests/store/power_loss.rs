@@ -128,6 +128,29 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
 }
 
 #[test]
+fn a_large_record_that_is_interrupted_between_its_writes_is_dropped() {
+    for seed in 0..24 {
+        let disk = SimDisk::new();
+        let mut opened = open(&disk).unwrap();
+        common::write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).unwrap();
+        // The record goes into a hole, or extends the file.
+        let pre_alloc_bytes = if seed < 12 { 1 << 20 } else { 0 };
+        let mut log = opened.store.txn_log(LogOptions { pre_alloc_bytes, ..options() }).unwrap();
+        let acknowledged = payload(1, &vec![1; 140_000 + 333 * seed as usize]);
+        log.append(&[&acknowledged]).unwrap();
+        log.sync().unwrap();
+
+        disk.fail_write(seed % 3);
+        assert!(log.append(&[payload(2, &vec![2; 200_000])]).is_err(), "seed {seed}");
+        drop((log, opened));
+        if seed % 2 == 0 { disk.crash() } else { disk.power_cut(seed) }
+
+        let opened = open(&disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        assert!(common::history(&opened) == [(Zxid(1), acknowledged)], "seed {seed}");
+    }
+}
+
+#[test]
 fn startup_makes_the_recovered_data_durable() {
     // Bytes written but never synced, a process that dies, a server that starts and acknowledges,
     // then a power cut.

@@ -3,9 +3,16 @@
 use crate::disk::DiskFile;
 use crate::format::clean_marker::ContentHash;
 use crate::format::log::{
-    FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, encode_record,
+    END_OF_RECORD, FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, encode_record,
+    encode_record_head,
 };
 use std::io;
+
+/// From this length, copying a payload costs more than two further writes.
+const MIN_UNBUFFERED_BYTES: usize = 128 << 10;
+/// A record is split at multiples of this file offset, so that a crash between its writes leaves
+/// whole sectors, like any interrupted write.
+const BLOCK_BYTES: usize = 4096;
 
 /// Writes a batch in pieces of whole records. It fsyncs only to keep the unsynced records within
 /// [`MAX_BATCH_BYTES`].
@@ -32,7 +39,30 @@ impl BatchWriter<'_> {
                 self.window_start = self.at;
             }
         }
+
+        if (MIN_UNBUFFERED_BYTES..=PIECE_BYTES).contains(&payload.len()) {
+            return self.large_record(payload);
+        }
         self.hash.add(encode_record(self.buffer, payload));
+        Ok(())
+    }
+
+    /// Writes a record that fits into the window, and copies only the ends of its payload.
+    #[inline(never)]
+    fn large_record(&mut self, payload: &[u8]) -> io::Result<()> {
+        self.hash.add(encode_record_head(self.buffer, payload));
+        let offset = self.at + self.buffer.len() as u64;
+        let (start, rest) = payload.split_at(BLOCK_BYTES - (offset % BLOCK_BYTES as u64) as usize);
+        self.buffer.extend_from_slice(start);
+        self.write()?;
+
+        // A block stays in the buffer, because `record` checks the window only if that has data.
+        let (middle, end) = rest.split_at((rest.len() / BLOCK_BYTES - 1) * BLOCK_BYTES);
+        self.file.write_all_at(middle, self.at)?;
+        self.at += middle.len() as u64;
+
+        self.buffer.extend_from_slice(end);
+        self.buffer.push(END_OF_RECORD);
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 //! quick; [`ZeroAhead::run`] fills the others on another thread. The file has the length that Java
 //! would give it, and its rest is a hole. The next file is prepared in the same way while a long
 //! one is written, under a temporary name. Otherwise the batches that come when it begins would
-//! wait for space one after the other. A saturated log, whose batches are large, gets no zeros.
+//! wait for space one after the other. Large batches and large records get no zeros (`load`).
 
 use super::{TxnLog, lock, padded_size, sync_failure};
 use crate::disk::write_back::{Pace, WriteBack};
@@ -26,9 +26,6 @@ const ZERO_AHEAD_BYTES: u64 = 8 << 20;
 /// The space that is filled beyond the expected end of a file. Half of it must be used up before
 /// more is filled.
 const ZERO_SPARE_BYTES: u64 = 512 << 10;
-/// With such a backlog no space is filled: writing each byte twice then costs more than the
-/// metadata that it saves an fsync.
-const SATURATED_BYTES: u64 = 48 << 10;
 /// The end of a saturated log that stays in the page cache, and the steps in which the rest leaves
 /// it.
 const CACHED_BYTES: u64 = 8 << 20;
@@ -201,9 +198,13 @@ impl TxnLog {
         {
             return Some(task);
         }
-        if self.backlog_bytes >= SATURATED_BYTES {
+        if self.load.is_saturated() {
             return self.prepare_cache();
         }
+        if self.load.has_mostly_large_records() {
+            return None;
+        }
+
         let current = self.current.as_mut()?;
         if current.position < current.prepared_until || current.is_due_to_roll {
             return None;

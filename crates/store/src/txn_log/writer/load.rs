@@ -1,0 +1,39 @@
+//! Decides from the recent batches whether zero-filling the log is worth writing each byte twice.
+
+/// The number of batches in the moving averages.
+const AVERAGED_BATCHES: usize = 16;
+/// The backlog from which the log is saturated.
+const SATURATED_BYTES: usize = 48 << 10;
+/// The record length from which zeros cost more than the metadata that they save an fsync.
+const LARGE_RECORD_BYTES: usize = 32 << 10;
+/// Longer records count as this long, so that a few of them do not slow down many small writes.
+const MAX_COUNTED_BYTES: usize = 48 << 10;
+
+/// Moving averages of the appended batches.
+#[derive(Default)]
+pub(super) struct WriteLoad {
+    first_record_bytes: usize,
+    /// The other records of a batch, which queued up during the previous fsync.
+    backlog_bytes: usize,
+}
+
+impl WriteLoad {
+    #[inline]
+    pub fn record_batch(&mut self, first_record_bytes: usize, batch_bytes: usize) {
+        update_average(&mut self.first_record_bytes, first_record_bytes.min(MAX_COUNTED_BYTES));
+        update_average(&mut self.backlog_bytes, batch_bytes - first_record_bytes);
+    }
+
+    pub fn is_saturated(&self) -> bool {
+        self.backlog_bytes >= SATURATED_BYTES
+    }
+
+    pub fn has_mostly_large_records(&self) -> bool {
+        self.first_record_bytes >= LARGE_RECORD_BYTES
+    }
+}
+
+#[inline]
+fn update_average(average: &mut usize, value: usize) {
+    *average = (*average * (AVERAGED_BATCHES - 1) + value) / AVERAGED_BATCHES;
+}
