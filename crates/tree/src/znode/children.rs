@@ -36,6 +36,9 @@ const SINGLES_IN_PART: usize = 256;
 
 /// Number of names up to which a list is sorted.
 const MAX_SORTED: usize = 1024;
+/// A list with more names keeps its order even if it has one chunk, because each watcher of a
+/// directory lists it after each change.
+const MAX_UNCACHED: u32 = 64;
 /// Number of names up to which a small array for the keys is enough.
 const MAX_INLINE_KEYS: usize = 32;
 /// Size of Java's table at the beginning, as a power of two.
@@ -233,7 +236,9 @@ impl ChildNames {
         let doubles = u64::from(self.count) * 4 > 3 << self.bits;
         self.bits += u8::from(doubles);
         match &mut self.names {
-            Names::One(chunk) if chunk.has_room(name) => chunk.append(name),
+            Names::One(chunk) if self.count <= MAX_UNCACHED && chunk.has_room(name) => {
+                chunk.append(name)
+            }
             Names::One(chunk) => {
                 let bytes = chunk.bytes.len() - chunk.removed as usize;
                 let chunks = vec![std::mem::take(chunk)];
