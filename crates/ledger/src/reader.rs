@@ -2,12 +2,23 @@
 //! packet is streamed to a file.
 
 use crate::receive::{Received, SnapshotReceiver};
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_store::Store;
 use oxkeeper_zab::{Packet, PacketKind};
 use std::io;
 use std::sync::Mutex;
+
+/// Input up to this length is buffered at once. Longer input probably contains large packets.
+const MAX_UNSPLIT_BYTES: usize = 60 << 10;
+/// How much of longer input is buffered in order to find the length of the next packet.
+const LOOKAHEAD_BYTES: usize = 8 << 10;
+/// The kind, the zxid and the data length of a packet.
+const HEAD_BYTES: usize = 16;
+/// Room for the identities that follow the data.
+const TRAILER_BYTES: usize = 256;
+/// Limit for the memory that is reserved for data that has only been announced.
+const MAX_RESERVED_BYTES: usize = 2 << 20;
 
 /// Something that has come in.
 #[derive(Debug)]
@@ -37,6 +48,39 @@ impl LinkReader {
     /// # Errors
     /// When the bytes are no packets, or the snapshot cannot be written. The link must be closed.
     pub fn feed(
+        &mut self,
+        mut bytes: &[u8],
+        max_length: usize,
+        store: Option<&Mutex<Store>>,
+        mut arrived: impl FnMut(Incoming),
+    ) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let (piece, rest) = bytes.split_at(self.reserve_piece(bytes.len()));
+            self.feed_piece(piece, max_length, store, &mut arrived)?;
+            bytes = rest;
+        }
+        Ok(())
+    }
+
+    /// Returns how many of the available bytes to buffer next. A large packet gets its memory in
+    /// one step, because each growth of the buffer would copy it again.
+    fn reserve_piece(&mut self, available_bytes: usize) -> usize {
+        // `Packet::decode` has already checked this length.
+        let length = self.input.get(HEAD_BYTES - 4..HEAD_BYTES).map_or(0, |mut it| it.get_i32());
+        let packet_bytes = HEAD_BYTES + usize::try_from(length).unwrap_or(0) + TRAILER_BYTES;
+        let missing_bytes = packet_bytes.saturating_sub(self.input.len()).min(MAX_RESERVED_BYTES);
+
+        if packet_bytes > LOOKAHEAD_BYTES && missing_bytes > 0 {
+            self.input.reserve(missing_bytes);
+            missing_bytes.min(available_bytes)
+        } else if available_bytes > MAX_UNSPLIT_BYTES && !self.is_receiving() {
+            LOOKAHEAD_BYTES
+        } else {
+            available_bytes
+        }
+    }
+
+    fn feed_piece(
         &mut self,
         bytes: &[u8],
         max_length: usize,
@@ -92,6 +136,35 @@ impl LinkReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_proto::Zxid;
+    use oxkeeper_zab::packet::AuthIds;
+
+    #[test]
+    fn packets_of_any_size_survive_reads_of_any_size() {
+        let data: bytes::Bytes = (0..2_200_000).map(|at| (at % 251) as u8).collect();
+        let identity = "x".repeat(2 * TRAILER_BYTES);
+        let packets = [0, 500_000, 3, 7_920, 7_921, 50_001, 2_200_000, 100].map(|length| Packet {
+            auth: (length % 2 == 1).then(|| AuthIds::new(&[("x509", identity.as_str())])),
+            ..Packet::with_data(PacketKind::REQUEST, Zxid(1), data.slice(..length))
+        });
+        let mut wire = Vec::new();
+        for packet in &packets {
+            packet.encode(&mut wire);
+        }
+
+        for read_bytes in [13, 1448, 65_483, 256 << 10, wire.len()] {
+            let mut reader = LinkReader::default();
+            let mut received = Vec::new();
+            for read in wire.chunks(read_bytes) {
+                let collect = |incoming| match incoming {
+                    Incoming::Packet(packet) => received.push(packet),
+                    Incoming::Snapshot(_) => panic!("no snapshot was sent"),
+                };
+                reader.feed(read, data.len(), None, collect).unwrap();
+            }
+            assert!(received == packets, "reads of {read_bytes} bytes");
+        }
+    }
 
     /// How much is buffered of a packet that is announced and never ends.
     #[test]

@@ -192,7 +192,9 @@ impl ReadBuffer {
         let (used, parsed) = split(bytes, max_frame, each);
         let rest = &bytes[used..];
         if !rest.is_empty() && !matches!(parsed, Parsed::BadLength(_)) {
-            self.kept.reserve_exact(rest.len());
+            // Room for the next read of a long frame saves copying its beginning again.
+            let frame_length = length_at(rest, max_frame).and_then(Result::ok).unwrap_or(0);
+            self.kept.reserve_exact((PREFIX + frame_length).clamp(rest.len(), 2 * rest.len()));
             self.kept.extend_from_slice(rest);
         }
         parsed

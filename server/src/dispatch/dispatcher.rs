@@ -592,6 +592,10 @@ impl Host for Dispatcher {
         self.services.is_stopping()
     }
 
+    fn is_serving(&self) -> bool {
+        self.services.status.get().is_serving()
+    }
+
     fn next_timer_ms(&self) -> Option<u64> {
         // The `QuorumPeer` thread calls this once per iteration, before it polls.
         self.watermarks.begin_peer_iteration(clock::now_ms());

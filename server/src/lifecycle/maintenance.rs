@@ -89,6 +89,9 @@ impl Maintenance {
         while !services.is_stopping() {
             let now = services.now();
             services.health.pause_tracker.record_wakeup(now.mono_ms);
+            if let Some(links) = &dispatcher.links {
+                links.pause_ticks.tick(now.mono_ms);
+            }
             if let Some(pause) = pause_detector.tick(now.mono_ms) {
                 dispatcher.handle(now, [pause]);
             }

@@ -37,7 +37,7 @@ use std::io::{ErrorKind, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tcp_timers::TcpTimers;
+use tcp_timers::{TcpTimers, UserTimeout};
 
 /// Accepted connections without an initial message. A new one replaces the oldest.
 const MAX_UNIDENTIFIED: usize = 64;
@@ -167,6 +167,14 @@ struct Link {
     output: WriteBuffer,
     /// The peer would misread heartbeats and RPC frames; see [`old_peers`].
     accepts_only_votes: bool,
+    user_timeout: UserTimeout,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadUntil {
+    WouldBlock,
+    /// Saves a system call per heartbeat, but would miss an end of stream that has had its event.
+    ShortRead,
 }
 
 /// The stages of a connection after it has been made.
@@ -330,7 +338,7 @@ impl ElectionLinks {
             self.links.get_mut(&token).filter(|link| link.output.pending_bytes() == 0)
             && !link.accepts_only_votes
         {
-            self.tcp_timers.update(link.connection.stream.socket());
+            self.tcp_timers.update(link.connection.stream.socket(), &mut link.user_timeout);
             link.output.frame(|out| out.extend_from_slice(&heartbeat.encode()));
             self.flush(registry, token, now_ms);
         }
@@ -429,8 +437,10 @@ impl ElectionLinks {
             if event.is_writable() {
                 self.flush(registry, token, now_ms);
             }
-            if event.is_readable() || event.is_read_closed() || event.is_error() {
+            if event.is_read_closed() || event.is_error() {
                 self.read(registry, token, now_ms);
+            } else if event.is_readable() {
+                self.read_until(registry, token, ReadUntil::ShortRead, now_ms);
             }
         } else if self.dialer.on_event(registry, token, now_ms) {
             self.handle_dial_events(registry, now_ms);
@@ -760,6 +770,10 @@ impl ElectionLinks {
     }
 
     fn read(&mut self, registry: &Registry, token: Token, now_ms: u64) {
+        self.read_until(registry, token, ReadUntil::WouldBlock, now_ms);
+    }
+
+    fn read_until(&mut self, registry: &Registry, token: Token, until: ReadUntil, now_ms: u64) {
         for _ in 0..READS_PER_TURN {
             let Some(link) = self.links.get_mut(&token) else { return };
             match link.connection.stream.read(&mut self.scratch) {
@@ -767,9 +781,14 @@ impl ElectionLinks {
                     return self.close(registry, token, "connection closed by peer", now_ms);
                 }
                 Ok(count) => {
+                    let is_emptied = count < self.scratch.len()
+                        && link.connection.stream.is_emptied_by_short_read();
                     link.input.extend_from_slice(&self.scratch[..count]);
                     if let Err(reason) = self.parse(registry, token, now_ms) {
                         return self.close(registry, token, &reason, now_ms);
+                    }
+                    if is_emptied && until == ReadUntil::ShortRead {
+                        return;
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
@@ -961,6 +980,7 @@ impl Link {
             input: Vec::new(),
             output: WriteBuffer::default(),
             accepts_only_votes: false,
+            user_timeout: UserTimeout::default(),
         }
     }
 }

@@ -5,13 +5,14 @@
 
 pub use super::packet_queue::MembersChanged;
 
+use super::packet_buffer::PacketBuffer;
 use super::packet_queue::PacketQueue;
 use super::traffic::{LearnerTraffic, PacketCounts, PacketHistory, QueueMeter};
 use super::transport::Transport;
 use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_monitor::metrics::Metrics;
-use oxkeeper_net::{FlushOutcome, WriteBuffer};
+use oxkeeper_net::FlushOutcome;
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::packet::LearnerInfo;
 use oxkeeper_zab::{LinkId, Packet, PacketKind, Sid};
@@ -27,8 +28,6 @@ const MAX_QUEUE_BYTES: usize = 512 << 20;
 /// Bytes that are encoded before the socket has taken the earlier ones. What follows is queued as
 /// packets. PINGs and ACKs cannot overtake these bytes.
 const ENCODED_AHEAD_BYTES: usize = 128 << 10;
-/// Buffers up to this size are reused, so that a batch of small writes does not grow a new one.
-const KEPT_BUFFER_BYTES: usize = 64 << 10;
 /// Unsent bytes beyond which a synchronisation waits.
 const SYNC_WINDOW_BYTES: usize = 4 << 20;
 /// Interval at which a waiting synchronisation checks whether the link has failed.
@@ -53,14 +52,14 @@ pub struct Link {
 
 struct Socket {
     stream: Transport,
-    sending: WriteBuffer,
+    sending: PacketBuffer,
 }
 
 struct State {
     /// The bytes in [`Socket::sending`].
     sending_bytes: usize,
     /// Encoded packets after those.
-    out: WriteBuffer,
+    out: PacketBuffer,
     /// Packets after the encoded ones.
     queue: PacketQueue,
     /// The queue is held back until the synchronisation has been sent.
@@ -87,13 +86,11 @@ impl Link {
         message_tracker_size: Option<u32>,
     ) -> Arc<Self> {
         let is_emptied_by_short_read = stream.is_emptied_by_short_read();
-        let socket = Mutex::new(Socket {
-            stream,
-            sending: WriteBuffer::with_kept_capacity(KEPT_BUFFER_BYTES),
-        });
+        let out = PacketBuffer::new(&stream);
+        let socket = Mutex::new(Socket { sending: PacketBuffer::new(&stream), stream });
         let state = State {
             sending_bytes: 0,
-            out: WriteBuffer::with_kept_capacity(KEPT_BUFFER_BYTES),
+            out,
             queue: PacketQueue::default(),
             is_synchronising: false,
             contained: None,
@@ -210,7 +207,7 @@ impl Link {
             && state.queue.is_empty()
             && state.unsent_bytes() < ENCODED_AHEAD_BYTES
         {
-            return packet.encode(state.out.tail());
+            return state.out.push(packet);
         }
         state.queue.push(packet);
         if state.queue.bytes() > MAX_QUEUE_BYTES {
@@ -246,7 +243,7 @@ impl Link {
                 state.refill(sending);
             }
             drop(state);
-            let sent = stream.send(sending);
+            let sent = sending.send(stream);
             state = self.lock();
             state.sending_bytes = sending.pending_bytes();
             match sent {
@@ -312,7 +309,7 @@ impl Link {
             if state.has_failed {
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
-            state.out.tail().extend_from_slice(bytes);
+            state.out.push_bytes(bytes);
         }
         if self.flush() { Ok(()) } else { Err(io::ErrorKind::ConnectionAborted.into()) }
     }
@@ -350,12 +347,12 @@ impl State {
     }
 
     /// Moves the next bytes into a buffer that has been sent.
-    fn refill(&mut self, sending: &mut WriteBuffer) {
+    fn refill(&mut self, sending: &mut PacketBuffer) {
         while !self.is_synchronising
             && self.out.pending_bytes() < ENCODED_AHEAD_BYTES
             && let Some(packet) = self.queue.pop()
         {
-            packet.encode(self.out.tail());
+            self.out.push(&packet);
         }
         std::mem::swap(&mut self.out, sending);
         self.sending_bytes = sending.pending_bytes();
@@ -366,6 +363,7 @@ impl State {
 mod tests {
     use super::*;
     use bytes::Bytes;
+    use oxkeeper_zab::packet::AuthIds;
 
     /// A link, and the socket of its learner.
     fn link() -> (Arc<Link>, std::net::TcpStream) {
@@ -406,10 +404,10 @@ mod tests {
         let mut expected = Vec::new();
         packets.iter().for_each(|packet| packet.encode(&mut expected));
         for (link, learner) in links {
-            let sending = link.socket().sending.held_bytes();
+            let sending = link.socket().sending.bytes_outside(&payload);
             let state = link.lock();
-            let own = sending + state.out.held_bytes();
-            assert!(own <= 2 * (ENCODED_AHEAD_BYTES + (2 << 20)), "{own} bytes were encoded ahead");
+            let own = sending + state.out.bytes_outside(&payload);
+            assert!(own <= 1024, "{own} bytes were copied");
             assert!(
                 state.queue.bytes() > 20 << 20
                     && state
@@ -421,6 +419,26 @@ mod tests {
             drop(state);
             assert!(deliver(&link, learner) == expected, "in order, each once");
         }
+    }
+
+    #[test]
+    fn shared_and_copied_packets_arrive_intact_through_a_full_socket() {
+        let (link, learner) = link();
+        let data: Bytes = (0..700_001).map(|at| (at % 251) as u8).collect();
+        let lengths = [0, 16_383, 16_384, 50_000, 9, 700_001, 20_000];
+        let mut expected = Vec::new();
+        for (number, length) in (0..140).zip(lengths.into_iter().cycle()) {
+            let packet = Packet {
+                auth: (number % 2 == 0).then(|| AuthIds::new(&[("ip", "::1")])),
+                ..Packet::with_data(PacketKind::REQUEST, Zxid(number), data.slice(..length))
+            };
+            packet.encode(&mut expected);
+            link.push(&packet);
+            if number % 3 == 0 {
+                assert!(link.flush());
+            }
+        }
+        assert!(deliver(&link, learner) == expected);
     }
 
     /// As under the core's lock, one thread at a time queues, and each sends afterwards.

@@ -7,6 +7,7 @@
 use super::link::Link;
 use super::progress::Progress;
 use crate::system::locks::unpoisoned;
+use crate::system::pause_detector::DelegatedTicks;
 use log::{info, warn};
 use oxkeeper_ledger::{
     Received, SnapshotStream, SyncError, SyncOutcome, SyncResources, WaitForCapacity, sync_learner,
@@ -51,6 +52,8 @@ pub struct Links {
     pub tasks: Arc<Queue<Task>>,
     /// Wakes the peer thread.
     pub wakeup: Arc<Wakeup>,
+    /// Made by the maintenance thread while the peer thread sleeps.
+    pub pause_ticks: DelegatedTicks,
     /// A snapshot from the leader that has not been installed yet.
     pub received_snapshot: Mutex<Option<Received>>,
     /// For learners that cannot be synchronised from the log. Absent before the server runs.
@@ -68,6 +71,7 @@ impl Links {
             links: Mutex::default(),
             tasks,
             wakeup,
+            pause_ticks: DelegatedTicks::default(),
             received_snapshot: Mutex::default(),
             snapshotter: OnceLock::default(),
             container_search: OnceLock::default(),

@@ -18,6 +18,7 @@ pub mod links;
 pub(crate) mod listen;
 pub mod loopback;
 mod names;
+mod packet_buffer;
 mod packet_queue;
 pub mod probe;
 mod progress;
@@ -60,8 +61,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const WAKE: Token = Token(usize::MAX);
-/// The longest sleep. It bounds the delay of a stop.
+/// The longest sleep, which is the resolution of pause detection and of the oracle.
 const MAX_SLEEP_MS: u64 = 50;
+/// A serving member sleeps from one heartbeat to the next. The maintenance thread ticks its pause
+/// detector in between.
+const SERVING_SLEEP_MS: u64 = 100;
+/// With a shorter tickTime, that sleep could look like a pause if the maintenance thread is busy.
+const MIN_TICK_FOR_SERVING_SLEEP_MS: u32 = 1000;
 /// Sleep while the leader is not read because our disk is behind.
 const PAUSED_SLEEP_MS: u64 = 2;
 /// Bound on connected learners, and on other programs that have connected to the quorum port.
@@ -78,6 +84,7 @@ const MAX_UNIDENTIFIED: usize = 256;
 pub trait Host: Send + Sync {
     fn now(&self) -> Now;
     fn is_stopping(&self) -> bool;
+    fn is_serving(&self) -> bool;
     /// When the core needs an [`Input::Tick`].
     fn next_timer_ms(&self) -> Option<u64>;
     /// Passes these inputs to the core and executes what follows.
@@ -229,8 +236,9 @@ impl Peers {
         host.handle_inputs(host.now(), &mut self.inputs);
         while !host.is_stopping() {
             let core_timer_ms = host.next_timer_ms();
-            self.sleep(core_timer_ms, &mut events);
+            self.sleep(core_timer_ms, self.max_sleep_ms(tick_ms), &mut events);
             let now = host.now();
+            pause_detector.include(&self.links.pause_ticks);
             self.inputs.extend(pause_detector.tick(now.mono_ms));
             for event in events.iter().filter(|event| event.token() != WAKE) {
                 self.on_event(event, now.mono_ms);
@@ -250,8 +258,21 @@ impl Peers {
         self.readers.close_all();
     }
 
+    fn max_sleep_ms(&self, tick_ms: u32) -> u64 {
+        if self.readers.is_leader_paused() {
+            PAUSED_SLEEP_MS
+        } else if self.host.is_serving()
+            && tick_ms >= MIN_TICK_FOR_SERVING_SLEEP_MS
+            && self.ensemble.options.oracle_path.is_none()
+        {
+            SERVING_SLEEP_MS
+        } else {
+            MAX_SLEEP_MS
+        }
+    }
+
     /// Waits for an event, a task or the next timer.
-    fn sleep(&mut self, core_timer_ms: Option<u64>, events: &mut Events) {
+    fn sleep(&mut self, core_timer_ms: Option<u64>, longest_ms: u64, events: &mut Events) {
         let handshakes = self.handshakes.as_ref();
         let timers = [
             core_timer_ms,
@@ -259,14 +280,14 @@ impl Peers {
             self.listeners.next_timer_ms(),
             handshakes.and_then(Handshakes::next_timer_ms),
         ];
-        let longest_ms =
-            if self.readers.is_leader_paused() { PAUSED_SLEEP_MS } else { MAX_SLEEP_MS };
         let now_ms = self.host.now().mono_ms;
         let wait_ms = timers
             .into_iter()
             .flatten()
             .min()
             .map_or(longest_ms, |at_ms| at_ms.saturating_sub(now_ms).min(longest_ms));
+        self.links.pause_ticks.accept_until(now_ms + wait_ms);
+
         let has_finished = || {
             handshakes.is_some_and(Handshakes::has_finished) || self.election.lock().has_events()
         };
@@ -277,6 +298,7 @@ impl Peers {
             .poll
             .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
         self.links.wakeup.awake();
+        self.links.pause_ticks.accept_until(0);
         match polled {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => panic!("epoll: {error}"),
             _ => {}

@@ -40,6 +40,15 @@ impl Transport {
         &self.socket
     }
 
+    pub fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Returns the socket for direct writes, unless the connection uses TLS.
+    pub fn plaintext_socket(&mut self) -> Option<&mut Stream> {
+        self.tls.is_none().then_some(&mut self.socket)
+    }
+
     /// Sends all bytes of the buffer. Unlike the buffer alone, it knows of encrypted bytes that the
     /// socket has not taken.
     ///

@@ -3,6 +3,7 @@
 //! timeouts.
 
 use oxkeeper_replica::core::Input;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A pause detector for a thread that enforces timeouts.
 pub struct PauseDetector {
@@ -23,11 +24,51 @@ impl PauseDetector {
         let since_ms = std::mem::replace(&mut self.last_ms, now_ms);
         (now_ms.saturating_sub(since_ms) > self.max_gap_ms).then_some(Input::Stalled { since_ms })
     }
+
+    /// Counts a tick that another thread has made while this one slept. Call before [`Self::tick`].
+    pub fn include(&mut self, ticks: &DelegatedTicks) {
+        self.last_ms = self.last_ms.max(ticks.last_ms.load(Ordering::Relaxed));
+    }
+}
+
+/// Lets one thread tick for another, which then need not wake up only to detect pauses.
+#[derive(Default)]
+pub struct DelegatedTicks {
+    until_ms: AtomicU64,
+    last_ms: AtomicU64,
+}
+
+impl DelegatedTicks {
+    /// Accepts ticks until the planned end of a sleep. A later one would hide a pause, or that the
+    /// sleeping thread is starved.
+    pub fn accept_until(&self, until_ms: u64) {
+        self.until_ms.store(until_ms, Ordering::Relaxed);
+    }
+
+    pub fn tick(&self, now_ms: u64) {
+        if now_ms <= self.until_ms.load(Ordering::Relaxed) {
+            self.last_ms.store(now_ms, Ordering::Relaxed);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn delegated_ticks_count_only_during_the_planned_sleep() {
+        let mut pause_detector = PauseDetector::new(1_000, 50, 2_000);
+        let ticks = DelegatedTicks::default();
+        ticks.accept_until(1_100);
+        ticks.tick(1_070);
+        ticks.tick(5_000);
+
+        pause_detector.include(&ticks);
+        assert!(matches!(pause_detector.tick(5_001), Some(Input::Stalled { since_ms: 1_070 })));
+        pause_detector.include(&ticks);
+        assert!(pause_detector.tick(5_101).is_none());
+    }
 
     #[test]
     fn only_a_late_tick_is_reported_as_a_process_pause() {

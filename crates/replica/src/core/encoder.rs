@@ -8,6 +8,10 @@ use oxkeeper_zab::BumpAllocator;
 
 /// Memory that is reused for the next transaction.
 const SCRATCH_BYTES: usize = 64 << 10;
+/// A transaction of this length takes the buffer with it, instead of being copied.
+const LARGE_BYTES: usize = 16 << 10;
+/// Room for what a transaction adds to its request, such as the header and the digest.
+const SPARE_BYTES: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Encoder {
@@ -17,6 +21,14 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
+    /// Makes room for the transaction of a large request, so that the buffer need not grow.
+    #[inline]
+    pub fn reserve_for(&mut self, request: &[u8]) {
+        if request.len() >= LARGE_BYTES {
+            self.scratch = Vec::with_capacity(request.len() + SPARE_BYTES);
+        }
+    }
+
     /// Begins a transaction with its header.
     #[inline]
     pub fn begin(&mut self, header: &TxnHeader) {
@@ -35,7 +47,15 @@ impl Encoder {
     #[inline(always)]
     pub fn finish(&mut self, digest: Option<u64>, max_length: usize) -> Option<Bytes> {
         txn::write_digest(&mut self.scratch, digest);
-        let payload = (self.scratch.len() <= max_length).then(|| self.blocks.copy(&self.scratch));
+        let length = self.scratch.len();
+        // The limits of queues and caches count lengths, so a payload must not hide much capacity.
+        if (LARGE_BYTES..=max_length).contains(&length)
+            && self.scratch.capacity() <= length + SPARE_BYTES
+        {
+            return Some(std::mem::take(&mut self.scratch).into());
+        }
+
+        let payload = (length <= max_length).then(|| self.blocks.copy(&self.scratch));
         if self.scratch.capacity() > SCRATCH_BYTES {
             self.scratch = Vec::new();
         }

@@ -157,6 +157,7 @@ impl Preparer {
         write: &ClientWrite<'_>,
         ephemeral_create_error: Option<ErrorCode>,
     ) -> Option<(Bytes, Option<Plan>)> {
+        self.encoder.reserve_for(write.body);
         let request =
             read_write(write.op, write.body, next.options.max_length, &mut self.multi_buffer);
         let payload = match &request {

@@ -19,10 +19,14 @@ pub(super) struct TcpTimers {
     pub heartbeat_timeout: Duration,
 }
 
+/// The `TCP_USER_TIMEOUT` that was last set on a socket, in milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct UserTimeout(u128);
+
 impl TcpTimers {
     pub fn start(self, socket: &Stream) {
         let _ = socket.set_keep_alive(KEEP_ALIVE_INTERVAL);
-        self.update(socket);
+        self.update(socket, &mut UserTimeout::default());
     }
 
     /// Limits retransmissions according to the current round trip.
@@ -30,11 +34,15 @@ impl TcpTimers {
     /// TCP doubles its retransmission interval, so a connection recovers only after up to twice the
     /// length of an outage, and never if a firewall has dropped its state. A new connection is
     /// faster. A fixed limit would break every connection on a path that is slower than the limit.
-    pub fn update(self, socket: &Stream) {
-        if !self.heartbeat_timeout.is_zero() {
-            let network_time = RETRANSMIT_ROUND_TRIPS * round_trip_time(socket).unwrap_or_default();
-            let _ =
-                socket.set_user_timeout(self.heartbeat_timeout + RETRANSMIT_MARGIN + network_time);
+    pub fn update(self, socket: &Stream, current: &mut UserTimeout) {
+        if self.heartbeat_timeout.is_zero() {
+            return;
+        }
+
+        let network_time = RETRANSMIT_ROUND_TRIPS * round_trip_time(socket).unwrap_or_default();
+        let timeout = self.heartbeat_timeout + RETRANSMIT_MARGIN + network_time;
+        if current.0 != timeout.as_millis() && socket.set_user_timeout(timeout).is_ok() {
+            current.0 = timeout.as_millis();
         }
     }
 }
