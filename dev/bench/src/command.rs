@@ -1,5 +1,5 @@
 //! The command line: `oxkeeper-bench compare | ensemble | elections | tls | shapes | document |
-//! counts | growth | slow-disk | page | release | load | storm | echo`.
+//! counts | growth | slow-disk | release | load | storm | echo`.
 
 use crate::compare::{self, Settings};
 use crate::compare_ensembles;
@@ -63,14 +63,12 @@ oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow 
                         the quorum (quorum), or all write snapshots under load (latency); needs a C compiler
   --disks LIST          of MS or MS:MBPS, the fsync delay and the throughput cap (default 2,10,2:125,10:125)
   --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)   --oxkeeper, --directory as above
-oxkeeper-bench page [part...] [options]          writes the figures of docs/performance.md and docs/reference/benchmarks.md;
-                        parts: standalone, ensemble, memory, slow-disk, failover; --oxkeeper, --directory as above
-  --etcd PROGRAM        --etcd-benchmark PROGRAM    --zookeeper VERSION (default 3.9.6)
-  --results DIR         keeps the samples (default target/bench/page)    --render   writes the pages from them, without measuring
-  --limit S             repeats no sample after this time (default 690)  --quick    a short trial that writes to DIR/quick only
-oxkeeper-bench release [part...] --previous BINARY   compares with ZooKeeper and the previous release, and writes the ratios
-                        to README.md and those two pages; parts: ensemble, tls, fsync, memory, restart, instructions; options
-                        as for page, with the defaults --zookeeper 3.8.0, --results target/bench/release and --limit 780
+oxkeeper-bench release [part...] --previous BINARY   compares with ZooKeeper and the previous release, and writes README.md,
+                        docs/performance.md and dev/bench/samples.tsv; parts: memory, restart, ensemble, tls, fsync, failover
+  --zookeeper VERSION   (default 3.9.6)       --oxkeeper, --directory as above
+  --results DIR         keeps the samples of each part (default target/bench/release)
+  --quick               a short trial that writes to DIR/quick only
+  --render              writes the pages from samples.tsv, without measuring
 oxkeeper-bench load --address A:P [options]      run one load on any server
   --op get|exists|set|create|mixed|multi|children   --path PARENT (default /bench, gets 1000 children if missing)
   --sessions N          --outstanding N      --rate PER_SECOND (open loop)      --seconds S      --bytes N
@@ -97,8 +95,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "counts" => counts::run(&options),
             "growth" => growth::run(&options),
             "slow-disk" => slow_disk::run(&options),
-            "page" => page::run(&options, &page::PAGE),
-            "release" => page::run(&options, &page::RELEASE),
+            "release" => page::run(&options),
             "load" => run_load(&options),
             "storm" => run_storm(&options),
             "echo" => run_echo(&options),
@@ -136,8 +133,6 @@ fn help() -> String {
 
 const FLAGS: [&str; 5] = ["quick", "render", "brief", "help", "clickhouse"];
 const VALUES: &[&str] = &[
-    "etcd",
-    "etcd-benchmark",
     "against",
     "servers",
     "oxkeeper",

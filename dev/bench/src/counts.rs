@@ -144,7 +144,7 @@ fn report(counts: &Counts, baseline: &Counts, max_percent: f64) -> Result<(), St
 
 type Counts = Vec<(String, f64)>;
 
-pub(crate) fn count(binary: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
+fn count(binary: &Path, directory: &Path, settings: &str) -> io::Result<Counts> {
     let server = ProfiledServer::start(binary, directory, settings)?;
     let timer_threads = server.timer_threads()?;
     if settings == CLICKHOUSE {

@@ -25,7 +25,7 @@ const READ_BYTES: usize = 256 * 1024;
 pub const CHILDREN: usize = 10_000;
 pub const DATA_BYTES: usize = 100;
 /// Data of this length and more is kept.
-const LARGE_BYTES: usize = 64 << 10;
+const LARGE_BYTES: usize = 4 << 10;
 
 /// The server.
 pub struct Echo {

@@ -3,7 +3,7 @@
 //! | modules | purpose |
 //! |---|---|
 //! | [`pool`], [`load_threads`], [`source`], [`hostile_sockets`] | generate load |
-//! | [`server`], [`ensemble`], `etcd` | start servers and read their resource use |
+//! | [`server`], [`ensemble`] | start servers and read their resource use |
 //! | [`echo`], [`machine_pauses`] | show the machine's limits |
 //! | [`compare`], [`compare_ensembles`], [`compare_tls`] | run each [`workload`] on all servers |
 //! | [`counts`], [`elections`], `growth`, `restarts`, `shapes`, `slow_disk` | the other benchmarks |
@@ -24,7 +24,6 @@ pub mod echo;
 pub mod elections;
 pub mod endpoint;
 pub mod ensemble;
-mod etcd;
 pub mod frame;
 mod growth;
 pub mod hostile_sockets;

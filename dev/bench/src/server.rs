@@ -7,7 +7,7 @@ use oxkeeper_testkit::launcher::{self, Signal};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -400,6 +400,16 @@ pub fn process_cpu(pid: u32) -> io::Result<Duration> {
     ticks(&text)
         .map(|ticks| Duration::from_millis(ticks * 10))
         .ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// Returns the bytes that all processes have written to the block device of a directory, if it has
+/// one. A process's own counter would miss the file system's journal.
+pub fn device_written_bytes(directory: &Path) -> Option<u64> {
+    let device = fs::metadata(directory).ok()?.dev();
+    let name = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    let stat = fs::read_to_string(format!("/sys/dev/block/{name}/stat")).ok()?;
+    let sectors: u64 = stat.split_whitespace().nth(6)?.parse().ok()?;
+    Some(sectors * 512)
 }
 
 /// Returns the ticks that all processors have spent on programs (or that the host has taken), and

@@ -140,14 +140,9 @@ fn recover(run: &Run<'_>, megabytes: usize, kills_leader: bool) -> io::Result<Sa
     Ok(vec![(Metric::Milliseconds, started_at.elapsed().as_secs_f64() * 1e3)])
 }
 
-/// Measures [`recover`] at 10 ms per fsync. The data is in memory, so that the real disk adds
-/// nothing to the model. The library is below `parent`, since /dev/shm may forbid executables.
-pub(crate) fn sample(
-    kind: &ServerKind,
-    megabytes: usize,
-    kills_leader: bool,
-    parent: &Path,
-) -> io::Result<Sample> {
+/// Measures [`recover`] without a leader, at 10 ms per fsync. The data is in memory, so that the
+/// real disk adds nothing. The library is below `parent`, since /dev/shm may forbid executables.
+pub(crate) fn sample(kind: &ServerKind, megabytes: usize, parent: &Path) -> io::Result<Sample> {
     let scratch = ScratchDirectory::new(parent)?;
     let run = Run {
         kind,
@@ -156,7 +151,7 @@ pub(crate) fn sample(
         directory: Path::new("/dev/shm"),
         duration: Duration::ZERO,
     };
-    recover(&run, megabytes, kills_leader)
+    recover(&run, megabytes, true)
 }
 
 fn rejoin(run: &Run<'_>) -> io::Result<Sample> {

@@ -37,7 +37,8 @@ pub enum Metric {
     EmptyLogMs,
     /// The reload pause, divided by [`Metric::EmptyLogMs`].
     OfEmptyLog,
-    Instructions,
+    /// Written to the block device for one operation, by all members together.
+    DeviceKilobytes,
 }
 
 impl Metric {
@@ -58,7 +59,7 @@ impl Metric {
             Self::P99OfBystander => "p99 / of an uninvolved server",
             Self::EmptyLogMs => "ms with an empty log",
             Self::OfEmptyLog => "times the pause with an empty log",
-            Self::Instructions => "instructions/op",
+            Self::DeviceKilobytes => "device kB/op",
             Self::Retries => "retries",
             Self::ConnectionBytes => "bytes/connection",
             Self::Disconnected => "sessions disconnected",

@@ -6,18 +6,13 @@
 //!
 //! `oxkeeper-bench` measures, as a release build in a process of its own. Results replace their
 //! sections in target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another
-//! file; `bench page` and `bench release` write the figures of docs/performance.md.
+//! file; `bench release` writes the figures of docs/performance.md.
 
 use crate::capi;
 use crate::process::execute;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-/// Release of etcd to compare with.
-const ETCD: &str = "v3.7.5";
-/// Release of its load generator, which is in another Go module.
-const ETCD_TOOLS: &str = "v3.7.3";
 
 /// The instructions for each operation, as they were when this file was last written.
 const COUNTS: &str = "dev/bench/instructions.txt";
@@ -37,18 +32,6 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             let mut script = Command::new("python3");
             script.arg(root.join("dev/bench/zkcli.py"));
             execute(script.arg("--oxkeeper").arg(target.join("release/oxkeeper")).args(rest))
-        }
-        "page" => {
-            let etcd = etcd(&target.join(format!("etcd-{ETCD}")))?;
-            let mut command = generator(root, &target, first, rest)?;
-            execute(
-                command
-                    .arg("--etcd")
-                    .arg(etcd.join("etcd"))
-                    .arg("--etcd-benchmark")
-                    .arg(etcd.join("benchmark"))
-                    .args(rest),
-            )
         }
         "elections" | "growth" | "release" | "shapes" | "slow-disk" => {
             execute(generator(root, &target, first, rest)?.args(rest))
@@ -115,29 +98,6 @@ pub fn count_command(target: &Path, is_blessed: bool) -> [OsString; 6] {
         if is_blessed { "--write" } else { "--against" }.into(),
         COUNTS.into(),
     ]
-}
-
-/// Builds etcd and its load generator in this directory, unless they are there.
-fn etcd(directory: &Path) -> Result<PathBuf, String> {
-    let directory = std::path::absolute(directory).map_err(|error| error.to_string())?;
-    if ["etcd", "benchmark"].iter().all(|program| directory.join(program).exists()) {
-        return Ok(directory);
-    }
-    std::fs::create_dir_all(&directory)
-        .map_err(|error| format!("{}: {error}", directory.display()))?;
-    let go = |arguments: &[&str]| {
-        let mut command = Command::new("go");
-        execute(command.args(arguments).current_dir(&directory))
-            .map_err(|error| format!("{error}; etcd is built with Go, which must be installed"))
-    };
-    if !directory.join("go.mod").exists() {
-        go(&["mod", "init", "etcd"])?;
-    }
-    let (server, generator) = ("go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/v3/tools/benchmark");
-    go(&["get", &format!("{server}@{ETCD}"), &format!("{generator}@{ETCD_TOOLS}")])?;
-    go(&["build", "-o", "etcd", server])?;
-    go(&["build", "-o", "benchmark", generator])?;
-    Ok(directory)
 }
 
 fn build(root: &Path, arguments: &[&str]) -> Result<(), String> {

@@ -1,85 +1,104 @@
-//! Runs the same loads on several kinds of server in alternating rounds.
+//! The published loads, which run on several kinds of server in alternating rounds.
 
 use super::Recorder;
 use super::parts::Run;
-use crate::compare;
 use crate::endpoint::Endpoint;
-use crate::etcd::Etcd;
 use crate::pool::Pace;
 use crate::report::Sample;
 use crate::shapes::deployment::Deployment;
 use crate::workload::Requests;
+use crate::{compare, shapes};
 use oxkeeper_tls::Context;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+const SAMPLE_DURATION: Duration = Duration::from_secs(2);
 /// The warm-up of servers without a JIT compiler, for each load.
-const WARM_UP_PER_LOAD: Duration = Duration::from_secs(1);
+const WARM_UP_PER_LOAD: Duration = Duration::from_millis(300);
+
+const GET: Requests = Requests::GetData;
+const SET: Requests = Requests::SetData(100);
+const PIPELINED: Pace = Pace::Closed { outstanding: 16 };
+const SYNCHRONOUS: Pace = Pace::Closed { outstanding: 1 };
+
+pub const READS: Load = small("Pipelined reads", GET, 16, PIPELINED);
+pub const WRITES: Load = small("Pipelined writes", SET, 16, PIPELINED);
+pub const SYNC_READS: Load = small("Synchronous reads", GET, 200, SYNCHRONOUS);
+pub const SYNC_WRITES: Load = small("Synchronous writes", SET, 200, SYNCHRONOUS);
+pub const ONE_CLIENT: Load = small("One client", SET, 1, SYNCHRONOUS);
+pub const PACED_READS: Load = small("5,000 reads/s", GET, 16, Pace::Open { per_second: 5000.0 });
+pub const PACED_WRITES: Load = small("1,000 writes/s", SET, 16, Pace::Open { per_second: 1000.0 });
+pub const TLS_READS: Load = Load { title: "Pipelined reads, TLS", ..READS };
+pub const TLS_WRITES: Load = Load { title: "Pipelined writes, TLS", ..WRITES };
+pub const FSYNC_WRITES: Load = Load { title: "Pipelined writes, 2 ms fsync", ..WRITES };
+pub const FSYNC_CLIENT: Load = Load { title: "One client, 2 ms fsync", ..ONE_CLIENT };
+pub const DISCOVERY: Load = Load { title: "Service discovery", work: Work::Shape("discovery") };
+pub const LOCK: Load = Load { title: "Contended lock", work: Work::Shape("lock") };
+pub const LARGE_READS: Load = Load { title: "500 kB reads", work: Work::Shape("get-500k") };
+pub const MEDIUM_WRITES: Load = Load { title: "50 kB writes", work: Work::Shape("set-50k") };
+pub const LARGE_WRITES: Load = Load { title: "500 kB writes", work: Work::Shape("set-500k") };
 
 pub struct Load {
     pub title: &'static str,
-    pub requests: Requests,
-    pub sessions: usize,
-    pub pace: Pace,
-    pub placement: Placement,
+    work: Work,
 }
 
-/// The servers to which the sessions connect.
 #[derive(Clone, Copy)]
-pub enum Placement {
-    Leader,
-    Followers,
-    All,
+enum Work {
+    Small { requests: Requests, sessions: usize, pace: Pace },
+    Shape(&'static str),
 }
 
-pub enum Target {
-    /// With the clients' TLS settings, if any.
-    Servers(Box<Deployment>, Option<Arc<Context>>),
-    /// `only` restricts it to the load with that title.
-    Echo {
-        deployment: Box<Deployment>,
-        only: Option<&'static str>,
-    },
-    Etcd(Etcd),
+const fn small(title: &'static str, requests: Requests, sessions: usize, pace: Pace) -> Load {
+    Load { title, work: Work::Small { requests, sessions, pace } }
+}
+
+/// Running servers of one kind.
+pub struct Target {
+    pub name: &'static str,
+    pub deployment: Deployment,
+    /// The clients' TLS settings.
+    pub tls: Option<Arc<Context>>,
 }
 
 impl Target {
-    /// Returns `None` for a load in which these servers do not take part.
-    fn measure(&mut self, load: &Load, duration: Duration) -> Option<io::Result<Sample>> {
-        match (self, load.pace) {
-            (Self::Servers(deployment, tls), _) => {
-                Some(load.measure(deployment, tls.as_ref(), duration))
+    fn supports(&self, load: &Load) -> bool {
+        !self.deployment.kind.is_echo()
+            || matches!(load.work, Work::Shape(key) if shapes::ON_ECHO.contains(&key))
+    }
+
+    fn measure(&mut self, run: &Run<'_>, load: &Load, duration: Duration) -> io::Result<Sample> {
+        match load.work {
+            Work::Shape(key) => shapes::sample(key, &mut self.deployment, duration, run.directory),
+            Work::Small { requests, sessions, pace } => {
+                // The leader comes last, so that a single client uses a follower.
+                let addresses = self.deployment.addresses()?.into_iter().rev();
+                let endpoints: Vec<_> =
+                    addresses.map(|address| Endpoint { address, tls: self.tls.clone() }).collect();
+                let source = || compare::source_of(requests, 0);
+                let cpu = || self.deployment.cpu();
+                compare::load_of(&endpoints, &cpu, &source, sessions, pace, duration)
             }
-            (Self::Echo { deployment, only }, _) => only
-                .is_none_or(|title| title == load.title)
-                .then(|| load.measure(deployment, None, duration)),
-            (Self::Etcd(etcd), Pace::Closed { outstanding }) => {
-                Some(etcd.measure(load.requests, load.sessions, outstanding, duration))
-            }
-            (Self::Etcd(_), Pace::Open { .. }) => None,
         }
     }
-}
 
-impl Load {
-    fn measure(
-        &self,
-        deployment: &Deployment,
-        tls: Option<&Arc<Context>>,
-        duration: Duration,
-    ) -> io::Result<Sample> {
-        let addresses = deployment.addresses()?;
-        let addresses = match self.placement {
-            Placement::Leader => &addresses[..1],
-            Placement::Followers => &addresses[1..],
-            Placement::All => &addresses[..],
+    fn warm_up(&mut self, run: &Run<'_>, loads: &[Load], java_warm_up: Duration) {
+        eprintln!("warming up {}", self.name);
+        // A new kind of request makes the JVM discard compiled code, so it sees each load twice.
+        let (steps, step) = match self.deployment.kind.is_java() {
+            true => (2 * loads.len(), java_warm_up / (2 * loads.len()) as u32),
+            false => (loads.len(), WARM_UP_PER_LOAD),
         };
-        let endpoints: Vec<_> =
-            addresses.iter().map(|&address| Endpoint { address, tls: tls.cloned() }).collect();
-        let source = || compare::source_of(self.requests, 0);
-        let cpu = || deployment.cpu();
-        compare::load_of(&endpoints, &cpu, &source, self.sessions, self.pace, duration)
+
+        for load in loads.iter().cycle().take(steps.div_ceil(run.divisor as usize)) {
+            // A cold server may fall behind. A lasting fault also fails the samples.
+            if self.supports(load)
+                && let Err(error) = self.measure(run, load, step / run.divisor)
+            {
+                eprintln!("warm-up of {}, {}: {error}", self.name, load.title);
+            }
+        }
     }
 }
 
@@ -87,36 +106,22 @@ impl Load {
 pub(super) fn alternate(
     run: &Run<'_>,
     recorder: &mut Recorder,
-    mut targets: Vec<(&str, Target)>,
+    targets: &mut [Target],
     loads: &[Load],
     java_warm_up: Duration,
 ) -> io::Result<()> {
-    for (name, target) in &mut targets {
-        eprintln!("warming up {name}");
-        // A new kind of request makes the JVM discard compiled code, so it sees each load twice.
-        let (steps, step) = match target {
-            Target::Servers(deployment, _) if deployment.kind.is_java() => {
-                let steps = 2 * loads.len();
-                (steps, java_warm_up / steps as u32)
-            }
-            _ => (loads.len(), WARM_UP_PER_LOAD),
-        };
-        for load in loads.iter().cycle().take(steps) {
-            // A cold server may fall behind. A lasting fault also fails the samples.
-            if let Some(Err(error)) = target.measure(load, step / run.divisor) {
-                eprintln!("warm-up of {name}, {}: {error}", load.title);
-            }
-        }
+    for target in targets.iter_mut() {
+        target.warm_up(run, loads, java_warm_up);
     }
+
     for _ in run.rounds() {
         targets.rotate_left(1);
         for load in loads {
-            for (name, target) in &mut targets {
+            for target in targets.iter_mut().filter(|target| target.supports(load)) {
                 // No server should wait for the write-back of another one's files.
                 rustix::fs::sync();
-                if let Some(sample) = target.measure(load, run.duration) {
-                    recorder.record(load.title, name, sample)?;
-                }
+                let sample = target.measure(run, load, SAMPLE_DURATION / run.divisor.min(2));
+                recorder.record(load.title, target.name, sample)?;
             }
         }
     }

@@ -1,19 +1,17 @@
-//! `oxkeeper-bench page` and `release`: measure the figures of the README and the manual.
+//! `oxkeeper-bench release`: measures the figures of the README and the performance page.
 //!
-//! `parts` and `release` take the samples, and `tables` and `ratios` render them. Each sample is
-//! saved at once and a failure does not stop the run, so nothing measured is lost.
+//! `parts` takes the samples, and `tables` renders them. Each sample is saved at once and a failure
+//! does not stop the run, so nothing measured is lost.
 
 mod loads;
+mod memory;
 mod parts;
-mod ratios;
-mod release;
 mod tables;
 
 use crate::command::{self, Options};
-use crate::etcd;
 use crate::report::{Sample, Samples, replace_section};
 use crate::server::{self, ServerKind};
-use parts::{Part, Run};
+use parts::{PARTS, Run};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -23,43 +21,12 @@ const ZOOKEEPER: &str = "ZooKeeper";
 const OXKEEPER: &str = "Oxkeeper";
 const PREVIOUS: &str = "Previous release";
 const ECHO: &str = "Echo server";
-const ETCD: &str = "etcd";
 
 /// Samples of each load and each failover.
 const ROUNDS: usize = 3;
 
-/// A set of measurements, and the sections that show them.
-pub(crate) struct Suite {
-    parts: &'static [(&'static str, Part)],
-    pages: fn(&Samples) -> Vec<tables::Page>,
-    /// Whether the third server is the previous release. Otherwise it is etcd.
-    compares_releases: bool,
-    sample_seconds: u64,
-    /// The defaults of `--results`, `--zookeeper` and `--limit`.
-    results: &'static str,
-    zookeeper: &'static str,
-    limit_seconds: f64,
-}
-
-pub(crate) const PAGE: Suite = Suite {
-    parts: &parts::PARTS,
-    pages: tables::pages,
-    compares_releases: false,
-    sample_seconds: 5,
-    results: "target/bench/page",
-    zookeeper: "3.9.6",
-    limit_seconds: 690.0,
-};
-
-pub(crate) const RELEASE: Suite = Suite {
-    parts: &release::PARTS,
-    pages: ratios::pages,
-    compares_releases: true,
-    sample_seconds: 3,
-    results: "target/bench/release",
-    zookeeper: "3.8.0",
-    limit_seconds: 780.0,
-};
+/// The raw samples of the published run, below the workspace.
+const DATA_FILE: &str = "dev/bench/samples.tsv";
 
 /// Saves the samples of one part after each measurement.
 struct Recorder {
@@ -87,86 +54,96 @@ impl Recorder {
 }
 
 /// Measures the named parts, or all of them, and writes the pages.
-pub(crate) fn run(options: &Options, suite: &Suite) -> Result<(), String> {
-    let names: Vec<_> = suite.parts.iter().map(|(name, _)| *name).collect();
-    if let Some(argument) =
-        options.positionals.iter().find(|argument| !names.contains(&argument.as_str()))
-    {
-        return Err(format!("unknown part {argument}; the parts are {}", names.join(", ")));
+pub(crate) fn run(options: &Options) -> Result<(), String> {
+    let names = PARTS.map(|part| part.name);
+    if let Some(name) = options.positionals.iter().find(|name| !names.contains(&name.as_str())) {
+        return Err(format!("unknown part {name}; the parts are {}", names.join(", ")));
     }
-    let mut results = PathBuf::from(options.text("results").unwrap_or(suite.results));
+
+    let mut results = PathBuf::from(options.text("results").unwrap_or("target/bench/release"));
     let mut output = PathBuf::from(".");
     if options.flag("quick") {
         results.push("quick");
         output.clone_from(&results);
     }
-    let files: Vec<_> = names.iter().map(|name| results.join(format!("{name}.tsv"))).collect();
-    if !options.flag("render") {
-        fs::create_dir_all(&results).map_err(at(&results))?;
-        measure(options, suite, &files)?;
+    for directory in [&results, &output.join("docs"), &output.join("dev/bench")] {
+        fs::create_dir_all(directory).map_err(at(directory))?;
     }
+
+    let data_file = output.join(DATA_FILE);
     let mut samples = Samples::default();
-    for file in &files {
-        samples.load(file).map_err(at(file))?;
-    }
-    for (name, sections) in (suite.pages)(&samples) {
-        let (from, to) = (PathBuf::from(name), output.join(name));
-        let mut page = fs::read_to_string(&from).map_err(at(&from))?;
-        for (marker, text) in sections {
-            replace_section(&mut page, marker, &text);
+    if options.flag("render") {
+        samples.load(&data_file).map_err(at(&data_file))?;
+    } else {
+        let files = names.map(|name| results.join(format!("{name}.tsv")));
+        measure(options, &files)?;
+        for file in &files {
+            samples.load(file).map_err(at(file))?;
         }
-        fs::create_dir_all(to.parent().expect("below the output")).map_err(at(&to))?;
-        fs::write(&to, page).map_err(at(&to))?;
-        println!("wrote {}", to.display());
+        samples.conditions.dedup();
+        samples.save(&data_file).map_err(at(&data_file))?;
     }
+
+    write_pages(&samples, &output)?;
     let failures = samples.failures();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
-fn measure(options: &Options, suite: &Suite, files: &[PathBuf]) -> Result<(), String> {
+fn write_pages(samples: &Samples, output: &Path) -> Result<(), String> {
+    for (name, sections) in tables::pages(samples) {
+        let mut page = fs::read_to_string(name).map_err(at(Path::new(name)))?;
+        for (marker, text) in sections {
+            replace_section(&mut page, marker, &text);
+        }
+
+        let path = output.join(name);
+        fs::write(&path, page).map_err(at(&path))?;
+        println!("wrote {}", path.display());
+    }
+    Ok(())
+}
+
+fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
     let started_at = Instant::now();
+    let is_quick = options.flag("quick");
+    let previous = options.text("previous").ok_or("--previous BINARY is required")?;
+    let binary = fs::canonicalize(previous).map_err(at(Path::new(previous)))?;
+    let zookeeper = format!("java-{}", options.text("zookeeper").unwrap_or("3.9.6"));
+
     let scratch = command::scratch(options)?;
     let kind = |name: &str| {
         ServerKind::from_name(name, &command::oxkeeper(options), Some("3g"), scratch.path())
     };
-    let is_quick = options.flag("quick");
-    let zookeeper = options.text("zookeeper").unwrap_or(suite.zookeeper);
-    let mut servers =
-        vec![(ZOOKEEPER, kind(&format!("java-{zookeeper}"))?), (OXKEEPER, kind("oxkeeper")?)];
-    let mut etcd = None;
-    if suite.compares_releases {
-        let path = options.text("previous").ok_or("--previous BINARY is required")?;
-        let binary = fs::canonicalize(path).map_err(at(Path::new(path)))?;
-        servers.push((PREVIOUS, ServerKind::OtherBuild { binary, measures_lock_holds: false }));
-    } else {
-        etcd = Some(etcd::Binaries::from_options(options)?);
-    }
-    let run = Run {
-        servers,
+    let mut run = Run {
+        servers: vec![
+            (ZOOKEEPER, kind(&zookeeper)?),
+            (PREVIOUS, ServerKind::OtherBuild { binary, measures_lock_holds: false }),
+            (OXKEEPER, kind("oxkeeper")?),
+        ],
         echo: kind("echo")?,
-        etcd,
         directory: scratch.path(),
-        duration: Duration::from_secs(if is_quick { 1 } else { suite.sample_seconds }),
         divisor: if is_quick { 50 } else { 1 },
-        repeat_until: started_at
-            + options.seconds("limit", if is_quick { 0.0 } else { suite.limit_seconds })?,
+        repeat_until: started_at,
     };
     let conditions =
         conditions(&run).map_err(|error| format!("cannot describe the run: {error}"))?;
+
     // All files are emptied first, so that an interrupted run is not mixed with an earlier one.
     let mut chosen = Vec::new();
-    for ((name, part), file) in suite.parts.iter().copied().zip(files) {
-        if options.positionals.is_empty()
-            || options.positionals.iter().any(|argument| argument == name)
-        {
-            chosen.push((name, part, file, Recorder::create(file, &conditions).map_err(at(file))?));
+    for (part, file) in PARTS.into_iter().zip(files) {
+        if options.positionals.is_empty() || options.positionals.iter().any(|it| it == part.name) {
+            chosen.push((part, file, Recorder::create(file, &conditions).map_err(at(file))?));
         }
     }
-    for (name, part, file, mut recorder) in chosen {
-        if let Err(error) = part(&run, &mut recorder) {
-            recorder.record(name, "all servers", Err(error)).map_err(at(file))?;
+
+    for (part, file, mut recorder) in chosen {
+        if !is_quick {
+            run.repeat_until = started_at + Duration::from_secs(part.cutoff_seconds);
         }
-        eprintln!("{name} finished {:.0?} into the run", started_at.elapsed());
+        if let Err(error) = (part.measure)(&run, &mut recorder) {
+            recorder.record(part.name, "all servers", Err(error)).map_err(at(file))?;
+        }
+        eprintln!("{} finished {:.0?} into the run", part.name, started_at.elapsed());
     }
     Ok(())
 }
@@ -201,9 +178,6 @@ fn versions(run: &Run<'_>) -> io::Result<Vec<String>> {
             }
             ServerKind::Oxkeeper { .. } | ServerKind::Echo { .. } => {}
         }
-    }
-    if let Some(etcd) = &run.etcd {
-        versions.push(format!("etcd {}", etcd.version()?));
     }
     Ok(versions)
 }

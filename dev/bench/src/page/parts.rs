@@ -1,77 +1,49 @@
-//! The measurements of the performance page. `docs/reference/benchmarks.md` states their method,
-//! and must change with them.
+//! The parts of the published run. `docs/reference/benchmarks.md` states their method, and must
+//! change with them.
 
-use super::loads::{Load, Placement, Target, alternate};
-use super::{ECHO, ETCD, ROUNDS, Recorder};
-use crate::compare::{self, MEGABYTE};
+use super::loads::*;
+use super::{ECHO, ROUNDS, Recorder, memory};
 use crate::elections::{self, Event};
-use crate::etcd::{self, Etcd};
-use crate::pool::Pace;
-use crate::server::{Server, ServerKind};
+use crate::endpoint::Certificates;
+use crate::ensemble::Ensemble;
+use crate::server::{ScratchDirectory, ServerKind};
 use crate::shapes::deployment::Deployment;
-use crate::workload::{Metric, Requests};
-use crate::{compare_ensembles, slow_disk};
+use crate::workload::Metric;
+use crate::{compare, restarts, slow_disk};
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-pub(super) type Part = fn(&Run<'_>, &mut Recorder) -> io::Result<()>;
+pub(super) struct Part {
+    pub name: &'static str,
+    pub measure: fn(&Run<'_>, &mut Recorder) -> io::Result<()>,
+    /// From this second of the run, the part repeats no round. That leaves time for one round of
+    /// each later part within 18 minutes.
+    pub cutoff_seconds: u64,
+}
 
 /// Failover is last, because its rounds are what a slow machine can best do without.
-pub(super) const PARTS: [(&str, Part); 5] = [
-    ("standalone", |run, recorder| loads(run, recorder, 1, &[STANDALONE_READS, STANDALONE_WRITES])),
-    ("ensemble", |run, recorder| {
-        loads(run, recorder, 3, &[ENSEMBLE_READS, ENSEMBLE_WRITES, PACED_READS, PACED_WRITES])
-    }),
-    ("memory", memory),
-    ("slow-disk", recovery),
-    ("failover", failover),
+pub(super) const PARTS: [Part; 6] = [
+    Part { name: "memory", measure: memory::measure, cutoff_seconds: 0 },
+    Part { name: "restart", measure: restart, cutoff_seconds: 0 },
+    Part { name: "ensemble", measure: plaintext, cutoff_seconds: 720 },
+    Part { name: "tls", measure: tls, cutoff_seconds: 920 },
+    Part { name: "fsync", measure: slow_fsync, cutoff_seconds: 1000 },
+    Part { name: "failover", measure: failover, cutoff_seconds: 1020 },
 ];
 
-const WARM_UP_PER_JVM: Duration = Duration::from_secs(30);
-const WARM_UP_BEFORE_FAILOVER: Duration = Duration::from_secs(10);
-
-const PIPELINED: Pace = Pace::Closed { outstanding: 16 };
-pub const STANDALONE_READS: Load = Load {
-    title: "Standalone, pipelined reads",
-    requests: Requests::GetData,
-    sessions: 16,
-    pace: PIPELINED,
-    placement: Placement::Leader,
-};
-pub const STANDALONE_WRITES: Load = Load {
-    title: "Standalone, pipelined writes",
-    requests: Requests::SetData(100),
-    ..STANDALONE_READS
-};
-pub const ENSEMBLE_READS: Load = Load {
-    title: "Ensemble, synchronous reads",
-    sessions: 200,
-    pace: Pace::Closed { outstanding: 1 },
-    ..STANDALONE_READS
-};
-pub const ENSEMBLE_WRITES: Load = Load { title: "Ensemble, pipelined writes", ..STANDALONE_WRITES };
-pub const PACED_READS: Load =
-    Load { title: "5,000 reads/s", pace: Pace::Open { per_second: 5000.0 }, ..STANDALONE_READS };
-pub const PACED_WRITES: Load =
-    Load { title: "1,000 writes/s", pace: Pace::Open { per_second: 1000.0 }, ..STANDALONE_WRITES };
-
-/// Titles, with the number of znodes.
-pub const TREE_SIZES: [(&str, u64); 2] = [("Empty server", 0), ("1,000,000 znodes", 1_000_000)];
-/// Titles, with the megabytes that the server lacks and whether the leader is killed.
-pub const RECOVERIES: [(&str, usize, bool); 2] =
-    [("Rejoin, 300 MB behind", 300, false), ("Restore quorum, 500 MB behind", 500, true)];
-pub const FAILOVERS: [(&str, Event); 2] =
-    [("Leader crashes (SIGKILL)", Event::Kill), ("Leader hangs (SIGSTOP)", Event::Hang)];
+pub const IDLE: &str = "Idle ensemble";
+pub const RESTART: &str = "Restart after a crash, 600 MB of log";
+pub const RELOAD: &str = "Reload pause, 600 MB of log";
+pub const RECOVERY: &str = "Restore quorum, 300 MB behind";
+pub const CRASH: &str = "Leader crashes (SIGKILL)";
+pub const HANG: &str = "Leader hangs (SIGSTOP)";
 
 /// The settings of a run.
 pub struct Run<'a> {
     pub servers: Vec<(&'static str, ServerKind)>,
     pub echo: ServerKind,
-    pub etcd: Option<etcd::Binaries>,
     pub directory: &'a Path,
-    /// The minimum length of a sample of a load.
-    pub duration: Duration,
     /// Divides warm-ups and data sizes in a trial run.
     pub divisor: u32,
     /// After this time, only first rounds begin.
@@ -84,55 +56,106 @@ impl Run<'_> {
     }
 }
 
-fn loads(run: &Run<'_>, recorder: &mut Recorder, members: usize, loads: &[Load]) -> io::Result<()> {
-    let mut targets = Vec::new();
-    for (name, kind) in &run.servers {
-        let deployment = Deployment::start(kind, members, run.directory)?;
-        compare::populate(deployment.addresses()?[0])?;
-        targets.push((*name, Target::Servers(deployment.into(), None)));
-    }
-    let deployment = Deployment::start(&run.echo, 1, run.directory)?.into();
-    // The echo server does not replicate, so it is no ceiling for the writes of an ensemble.
-    let only = (members > 1).then_some(ENSEMBLE_READS.title);
-    targets.push((ECHO, Target::Echo { deployment, only }));
-    if let Some(etcd) = run.etcd.as_ref().filter(|_| members > 1) {
-        targets.push((ETCD, Target::Etcd(Etcd::start(etcd, run.directory, members)?)));
-    }
-    alternate(run, recorder, targets, loads, WARM_UP_PER_JVM * members as u32)
+fn plaintext(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
+    let mut targets = start(run, |kind| Ensemble::start(kind, run.directory, None, ""))?;
+    let deployment = Deployment::start(&run.echo, 1, run.directory)?;
+    targets.push(Target { name: ECHO, deployment, tls: None });
+
+    let loads = [
+        READS,
+        WRITES,
+        SYNC_READS,
+        SYNC_WRITES,
+        ONE_CLIENT,
+        PACED_READS,
+        PACED_WRITES,
+        LOCK,
+        MEDIUM_WRITES,
+        LARGE_WRITES,
+        LARGE_READS,
+        DISCOVERY,
+    ];
+    alternate(run, recorder, &mut targets, &loads, Duration::from_secs(90))?;
+
+    targets.retain(|target| target.name != ECHO);
+    idle(run, recorder, &targets)
 }
 
-pub(super) fn memory(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
-    let measure = |kind: &ServerKind, znodes: u64| {
-        // A JVM grows into whatever heap it may use, so it gets a small one.
-        let server = Server::start(&kind.with_heap("768m"), run.directory)?;
-        if znodes > 0 {
-            compare_ensembles::fill(server.address, znodes / u64::from(run.divisor))?;
-        }
-        Ok(vec![(Metric::Megabytes, server.memory().0 as f64 / MEGABYTE)])
-    };
-    for (title, znodes) in TREE_SIZES {
-        for (name, kind) in &run.servers {
-            recorder.record(title, name, measure(kind, znodes))?;
+/// Measures all ensembles during the same periods.
+fn idle(run: &Run<'_>, recorder: &mut Recorder, targets: &[Target]) -> io::Result<()> {
+    let period = Duration::from_secs(5) / run.divisor.min(5);
+    // Lets the servers finish what the loads have caused.
+    std::thread::sleep(period);
+
+    for _ in 0..ROUNDS {
+        let before: Vec<_> = targets.iter().map(|target| target.deployment.thread_cpu()).collect();
+        std::thread::sleep(period);
+        for (target, before) in targets.iter().zip(before) {
+            let mut used = Duration::ZERO;
+            for (thread, cpu) in target.deployment.thread_cpu() {
+                used += cpu.saturating_sub(before.get(&thread).copied().unwrap_or_default());
+            }
+            let sample = vec![(Metric::ServerCpuMs, used.div_duration_f64(period) * 1e3)];
+            recorder.record(IDLE, target.name, Ok(sample))?;
         }
     }
     Ok(())
 }
 
-fn recovery(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
-    for (title, megabytes, kills_leader) in RECOVERIES {
-        for (name, kind) in &run.servers {
-            let megabytes = megabytes / run.divisor as usize;
-            let sample = slow_disk::sample(kind, megabytes, kills_leader, run.directory);
-            recorder.record(title, name, sample)?;
+fn tls(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
+    let certificates = Certificates::write(run.directory)?;
+    let settings = certificates.ensemble_settings();
+    let mut targets = start(run, |kind| Ensemble::start(kind, run.directory, None, &settings))?;
+    for target in &mut targets {
+        target.tls = Some(certificates.client_context()?);
+    }
+    alternate(run, recorder, &mut targets, &[TLS_READS, TLS_WRITES], Duration::from_secs(75))
+}
+
+/// The files are in memory, so that the real disk adds nothing to the model.
+fn slow_fsync(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
+    let scratch = ScratchDirectory::new(run.directory)?;
+    let environment = slow_disk::environment(scratch.path(), 2)?;
+    let mut targets = start(run, |kind| {
+        Ensemble::start_with(kind, Path::new("/dev/shm"), None, "", environment.clone())
+    })?;
+    alternate(run, recorder, &mut targets, &[FSYNC_WRITES, FSYNC_CLIENT], Duration::from_secs(50))
+}
+
+fn start(
+    run: &Run<'_>,
+    start_ensemble: impl Fn(&ServerKind) -> io::Result<Ensemble>,
+) -> io::Result<Vec<Target>> {
+    let mut targets = Vec::new();
+    for (name, kind) in &run.servers {
+        let deployment = Deployment::from_ensemble(start_ensemble(kind)?)?;
+        compare::populate(deployment.addresses()?[0])?;
+        targets.push(Target { name, deployment, tls: None });
+    }
+    Ok(targets)
+}
+
+fn restart(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
+    let log_bytes = 600_000_000 / u64::from(run.divisor);
+    let missed_megabytes = 300 / run.divisor as usize;
+    for (name, kind) in &run.servers {
+        recorder.record(RESTART, name, restarts::after_crash(kind, log_bytes, run.directory))?;
+        if !kind.is_java() {
+            recorder.record(RELOAD, name, restarts::reload(kind, log_bytes, run.directory))?;
         }
+        recorder.record(
+            RECOVERY,
+            name,
+            slow_disk::sample(kind, missed_megabytes, run.directory),
+        )?;
     }
     Ok(())
 }
 
 fn failover(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
-    let warm_up = WARM_UP_BEFORE_FAILOVER / run.divisor;
+    let warm_up = Duration::from_secs(5) / run.divisor;
     for _ in run.rounds() {
-        for (title, event) in FAILOVERS {
+        for (title, event) in [(CRASH, Event::Kill), (HANG, Event::Hang)] {
             for (name, kind) in &run.servers {
                 rustix::fs::sync();
                 let sample = elections::sample(kind, event, warm_up, run.directory);

@@ -1,173 +1,120 @@
-//! Selects the figures for each marked section of the manual's pages. The text around the markers
-//! is edited in the pages themselves.
+//! Selects the figures for each marked section of the README and the performance page. The text
+//! around the markers is edited in the pages themselves.
 
-use super::parts::{
-    ENSEMBLE_READS, ENSEMBLE_WRITES, FAILOVERS, PACED_READS, PACED_WRITES, RECOVERIES,
-    STANDALONE_READS, STANDALONE_WRITES, TREE_SIZES,
-};
-use super::{ECHO, ETCD, OXKEEPER, ROUNDS, ZOOKEEPER};
-use crate::report::{Samples, distinct, median, number, table};
+use super::loads::*;
+use super::memory::{EMPTY, REJOINING, REWRITTEN, SERVING, SMALL_ZNODES};
+use super::parts::{CRASH, HANG, IDLE, RECOVERY, RELOAD, RESTART};
+use super::{ECHO, OXKEEPER, PREVIOUS, ROUNDS, ZOOKEEPER};
+use crate::report::{Samples, distinct, median, number, table, with_range};
 use crate::workload::Metric;
 
-/// The name of a pair of marks, and the text between them.
+/// The name of a pair of markers, and the text between them.
 type Section = (&'static str, String);
-/// A path below the workspace, and its sections.
-pub type Page = (&'static str, Vec<Section>);
 
-/// A table of medians, with a row for each workload and a column for each server.
-struct Summary {
-    marker: &'static str,
-    heading: &'static str,
-    workloads: &'static [&'static str],
-    servers: &'static [&'static str],
-    /// The values of a cell, each with the divisor that gives the unit of the heading.
-    metrics: &'static [(Metric, f64)],
-    /// The number of samples that the page promises. A cell with fewer says so.
-    samples: usize,
+/// Returns the path of each page below the workspace, and its sections.
+pub fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
+    [("README.md", readme(samples)), ("docs/performance.md", performance(samples))]
 }
 
-const BOTH: &[&str] = &[ZOOKEEPER, OXKEEPER];
-const SUMMARIES: [Summary; 6] = [
-    Summary {
-        marker: "throughput",
-        heading: "Operations/s",
-        workloads: &[
-            STANDALONE_READS.title,
-            STANDALONE_WRITES.title,
-            ENSEMBLE_READS.title,
-            ENSEMBLE_WRITES.title,
-        ],
-        servers: &[ZOOKEEPER, OXKEEPER, ECHO],
-        metrics: &[(Metric::PerSecond, 1.0)],
-        samples: ROUNDS,
-    },
-    Summary {
-        marker: "latency",
-        heading: "p99 / p99.9, ms",
-        workloads: &[PACED_READS.title, PACED_WRITES.title],
-        servers: BOTH,
-        metrics: &[(Metric::P99Us, 1e3), (Metric::P999Us, 1e3)],
-        samples: ROUNDS,
-    },
-    Summary {
-        marker: "cpu",
-        heading: "CPU microseconds",
-        workloads: &[ENSEMBLE_READS.title, ENSEMBLE_WRITES.title],
-        servers: &[ZOOKEEPER, OXKEEPER, ETCD],
-        metrics: &[(Metric::ServerCpuUs, 1.0)],
-        samples: ROUNDS,
-    },
-    Summary {
-        marker: "memory",
-        heading: "Resident MB",
-        workloads: &[TREE_SIZES[0].0, TREE_SIZES[1].0],
-        servers: BOTH,
-        metrics: &[(Metric::Megabytes, 1.0)],
-        samples: 1,
-    },
-    Summary {
-        marker: "failover",
-        heading: "Longest write, ms / sessions disconnected",
-        workloads: &[FAILOVERS[0].0, FAILOVERS[1].0],
-        servers: BOTH,
-        metrics: &[(Metric::Milliseconds, 1.0), (Metric::Disconnected, 1.0)],
-        samples: ROUNDS,
-    },
-    Summary {
-        marker: "slow-disk",
-        heading: "Seconds",
-        workloads: &[RECOVERIES[0].0, RECOVERIES[1].0],
-        servers: BOTH,
-        metrics: &[(Metric::Milliseconds, 1e3)],
-        samples: 1,
-    },
-];
-
-/// Describes the conditions and the failures of a run.
-pub fn notes(samples: &Samples) -> String {
-    distinct(samples.conditions.iter().chain(&samples.failures())).join("\n\n")
+fn readme(samples: &Samples) -> Vec<Section> {
+    let layout = Layout { samples, servers: &[ZOOKEEPER, OXKEEPER], rounds: ROUNDS };
+    let small = [READS.title, WRITES.title, SYNC_WRITES.title];
+    let large = [DISCOVERY.title, LARGE_READS.title, MEDIUM_WRITES.title];
+    let tables = [
+        layout.table("Operations/s", Metric::PerSecond, &small),
+        layout.table("CPU per request, µs", Metric::ServerCpuUs, &large),
+    ];
+    vec![("ensemble", tables.join("\n\n"))]
 }
 
-pub fn pages(samples: &Samples) -> Vec<Page> {
-    let mut sections = vec![("conditions", notes(samples))];
-    sections.extend(SUMMARIES.iter().map(|summary| (summary.marker, summary.render(samples))));
+fn performance(samples: &Samples) -> Vec<Section> {
+    let repeated = Layout { samples, servers: &[ZOOKEEPER, PREVIOUS, OXKEEPER], rounds: ROUNDS };
+    let with_echo = Layout { servers: &[ECHO, ZOOKEEPER, PREVIOUS, OXKEEPER], ..repeated };
+    let single = Layout { rounds: 1, ..repeated };
+
+    let small = [READS, WRITES, SYNC_READS, SYNC_WRITES, TLS_READS, TLS_WRITES, FSYNC_WRITES];
+    let small = small.map(|load| load.title);
+    let large = [DISCOVERY, LOCK, LARGE_READS, MEDIUM_WRITES, LARGE_WRITES].map(|load| load.title);
+    let large_writes = [MEDIUM_WRITES.title, LARGE_WRITES.title];
+    let one_client = [ONE_CLIENT.title, FSYNC_CLIENT.title];
+    let paced = [PACED_READS.title, PACED_WRITES.title];
+    let memory = [EMPTY, SMALL_ZNODES, SERVING, REJOINING, REWRITTEN];
+    let failovers = [CRASH, HANG];
+    let restarts = [RESTART, RELOAD, RECOVERY];
+
+    let conditions = distinct(samples.conditions.iter().chain(&samples.failures())).join("\n\n");
     vec![
-        ("docs/performance.md", sections),
-        ("docs/reference/benchmarks.md", vec![("samples", raw(samples))]),
+        ("conditions", conditions),
+        ("throughput", repeated.table("Operations/s", Metric::PerSecond, &small)),
+        ("latency", repeated.table("Median write latency, µs", Metric::P50Us, &one_client)),
+        ("tail-latency", repeated.table("99th percentile, µs", Metric::P99Us, &paced)),
+        ("cpu", with_echo.table("CPU per request, µs", Metric::ServerCpuUs, &large)),
+        ("device", repeated.table("Device kB per write", Metric::DeviceKilobytes, &large_writes)),
+        ("idle", repeated.table("CPU per second, ms", Metric::ServerCpuMs, &[IDLE])),
+        ("memory", single.table("Resident MB", Metric::Megabytes, &memory)),
+        ("failover", repeated.table("Longest write, ms", Metric::Milliseconds, &failovers)),
+        ("disconnects", repeated.table("Disconnected sessions", Metric::Disconnected, &failovers)),
+        ("restart", single.table("Milliseconds", Metric::Milliseconds, &restarts)),
     ]
 }
 
-impl Summary {
-    fn render(&self, samples: &Samples) -> String {
-        let rows = self.workloads.iter().map(|workload| {
-            let cells = self.servers.iter().map(|server| self.cell(samples, workload, server));
-            (*workload, cells.collect())
-        });
-        table(self.heading, self.servers, rows)
-    }
-
-    fn cell(&self, samples: &Samples, workload: &str, server: &str) -> String {
-        let samples = samples.of_workload(workload);
-        let medians = self.metrics.iter().map(|(metric, divisor)| {
-            number(median(&samples.values(server, metric.title())) / divisor)
-        });
-        let text = medians.collect::<Vec<_>>().join(" / ");
-        match samples.count(server) {
-            0 => "-".to_owned(),
-            count if count < self.samples => format!("{text} (n={count})"),
-            _ => text,
-        }
-    }
+/// Tables with a column of medians for each server, and Oxkeeper's ratio to ZooKeeper.
+struct Layout<'a> {
+    samples: &'a Samples,
+    servers: &'a [&'a str],
+    /// The number of samples that the page promises. A cell with fewer says so.
+    rounds: usize,
 }
 
-/// Renders every sample of the repeated workloads. The summary already shows the single ones.
-fn raw(samples: &Samples) -> String {
-    let repeated = SUMMARIES.iter().filter(|summary| summary.samples > 1);
-    let workloads = distinct(repeated.flat_map(|summary| summary.workloads));
-    let tables = workloads.into_iter().map(|workload| {
-        let table = samples.of_workload(workload).raw_table(&[ZOOKEEPER, OXKEEPER, ECHO, ETCD]);
-        format!("### {workload}\n\n{table}")
-    });
-    tables.collect::<Vec<_>>().join("\n\n")
+impl Layout<'_> {
+    fn table(&self, heading: &str, metric: Metric, workloads: &[&str]) -> String {
+        let rows = workloads.iter().map(|workload| {
+            let samples = self.samples.of_workload(workload);
+            let values = self.servers.iter().map(|server| samples.values(server, metric.title()));
+            let mut cells: Vec<_> = values.map(|values| self.cell(&values)).collect();
+            cells.push(with_range(&samples.ratios(OXKEEPER, ZOOKEEPER, metric.title()), number));
+            (*workload, cells)
+        });
+
+        let mut columns = self.servers.to_vec();
+        columns.push("Ratio to ZooKeeper");
+        table(heading, &columns, rows)
+    }
+
+    fn cell(&self, values: &[f64]) -> String {
+        let text = number(median(values));
+        let count = values.len();
+        if (1..self.rounds).contains(&count) { format!("{text} (n={count})") } else { text }
+    }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
-    use crate::report::replace_section;
     use std::{fs, io};
 
-    /// Fills in the real pages, which must have all markers.
-    pub fn rendered<const N: usize>(pages: Vec<Page>) -> [String; N] {
-        <[Page; N]>::try_from(pages).unwrap().map(|(name, sections)| {
-            let path = format!("{}/../../{name}", env!("CARGO_MANIFEST_DIR"));
-            let mut page = fs::read_to_string(path).unwrap();
-            for (marker, text) in sections {
-                assert!(page.contains(&format!("<!--/{marker}-->")), "{name} lacks {marker}");
-                replace_section(&mut page, marker, &text);
-            }
-            page
-        })
-    }
-
     #[test]
-    fn the_pages_show_medians_raw_samples_and_failures() {
-        let file = tempfile::NamedTempFile::new().unwrap();
+    fn saved_samples_render_as_medians_ratios_and_failures() {
         let mut original = Samples::default();
-        for (server, rate) in [(OXKEEPER, 9.0), (ZOOKEEPER, 4.0), (OXKEEPER, 1.0), (OXKEEPER, 2.0)]
-        {
-            original.record(ENSEMBLE_WRITES.title, server, Ok(vec![(Metric::PerSecond, rate)]));
+        for round in [[10.0, 50.0, 100.0], [20.0, 60.0, 60.0], [30.0, 80.0, 120.0]] {
+            for (server, rate) in [ZOOKEEPER, PREVIOUS, OXKEEPER].into_iter().zip(round) {
+                original.record(WRITES.title, server, Ok(vec![(Metric::PerSecond, rate)]));
+            }
         }
-        original.record(ENSEMBLE_WRITES.title, ZOOKEEPER, Err(io::Error::other("no\nleader")));
+        original.record(CRASH, OXKEEPER, Ok(vec![(Metric::Milliseconds, 7.0)]));
+        original.record(CRASH, ZOOKEEPER, Err(io::Error::other("no\nleader")));
+
+        let file = tempfile::NamedTempFile::new().unwrap();
         original.save(file.path()).unwrap();
         let mut samples = Samples::default();
         samples.load(file.path()).unwrap();
         fs::write(&file, "sample\tload\tserver\tms=").unwrap();
         assert!(samples.load(file.path()).is_err());
 
-        let [summary, raw] = rendered(pages(&samples));
-        assert!(summary.contains("| Ensemble, pipelined writes | 4 (n=1) | 2 | - |"), "{summary}");
-        assert!(summary.contains("on ZooKeeper failed: no leader"), "{summary}");
-        assert!(raw.contains("| ZooKeeper | 4 |\n| Oxkeeper | 9 |\n| Oxkeeper | 1 |"), "{raw}");
+        let [readme, page] = pages(&samples).map(|(_, sections)| format!("{sections:?}"));
+        assert!(readme.contains("| Pipelined writes | 20 | 100 | 4 (3 to 10) |"), "{readme}");
+        assert!(page.contains("| Pipelined writes | 20 | 60 | 100 | 4 (3 to 10) |"), "{page}");
+        assert!(page.contains("(SIGKILL) | - | - | 7 (n=1) | - |"), "{page}");
+        assert!(page.contains("on ZooKeeper failed: no leader"), "{page}");
     }
 }

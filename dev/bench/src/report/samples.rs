@@ -165,19 +165,6 @@ impl Samples {
         }
         table(heading, &[vec!["server", "n"], metrics].concat(), rows)
     }
-
-    /// Renders every successful measurement of these servers.
-    pub fn raw_table(&self, servers: &[&str]) -> String {
-        let records = servers.iter().flat_map(|server| self.of_server(server));
-        let records: Vec<_> = records.filter(|record| record.result.is_ok()).collect();
-        let metrics = metric_titles(records.iter().copied());
-        let rows = records.iter().map(|record| {
-            let cells =
-                metrics.iter().map(|metric| record.value(metric).map_or("-".into(), number));
-            (record.server.as_str(), cells.collect())
-        });
-        table("Server", &metrics, rows)
-    }
 }
 
 fn metric_titles<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<&'a str> {

@@ -17,7 +17,7 @@ use crate::report::grouped;
 use std::io;
 
 /// Returns a UUID as text, always the same for a number.
-fn uuid(number: usize) -> String {
+pub fn uuid(number: usize) -> String {
     let hex = format!("{:032x}", fastrand::Rng::with_seed(number as u64).u128(..));
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }

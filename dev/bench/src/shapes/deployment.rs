@@ -104,10 +104,16 @@ impl Deployment {
     pub fn cpu(&self) -> Duration {
         let mut compilers = self.compilers.borrow_mut();
         if self.kind.is_java() {
-            compilers.extend(self.pids().into_iter().flat_map(compiler_threads));
+            compilers.extend(self.pids().into_iter().flat_map(|pid| threads(pid, is_compiler)));
         }
         let all = self.pids().into_iter().filter_map(|pid| server::process_cpu(pid).ok());
         all.sum::<Duration>().saturating_sub(compilers.values().sum())
+    }
+
+    /// CPU time of each running thread, except Java's compilers. It is exact enough for an idle
+    /// server, but misses threads that have exited.
+    pub fn thread_cpu(&self) -> BTreeMap<PathBuf, Duration> {
+        self.pids().into_iter().flat_map(|pid| threads(pid, |name| !is_compiler(name))).collect()
     }
 
     /// Sum of the most resident memory that each server has had since [`Deployment::reset_peaks`].
@@ -144,12 +150,16 @@ impl Deployment {
     }
 }
 
-/// Returns the directory in /proc and the CPU time of each compiler thread of a Java process.
-fn compiler_threads(pid: u32) -> impl Iterator<Item = (PathBuf, Duration)> {
+fn is_compiler(thread_name: &str) -> bool {
+    thread_name.contains("CompilerThre")
+}
+
+/// Returns the directory in /proc and the CPU time of each thread whose name is wanted.
+fn threads(pid: u32, is_wanted: fn(&str) -> bool) -> impl Iterator<Item = (PathBuf, Duration)> {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    threads.filter_map(|thread| {
+    threads.filter_map(move |thread| {
         let read = |name| std::fs::read_to_string(thread.path().join(name)).ok();
-        read("comm").filter(|name| name.contains("CompilerThre"))?;
+        read("comm").filter(|name| is_wanted(name))?;
         let nanoseconds = read("schedstat")?.split(' ').next()?.parse().ok()?;
         Some((thread.path(), Duration::from_nanos(nanoseconds)))
     })

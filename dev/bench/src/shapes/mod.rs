@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `applications`, `noisy_clients` | the shapes |
+//! | `applications`, `large_values`, `noisy_clients` | the shapes |
 //! | `request`, `clients` | requests, and sessions that send them and check the replies |
 //! | `runner`, `deployment`, `bystanders` | the measurement of a step on one server or three |
 //! | `results` | the samples and the expected results |
@@ -15,18 +15,21 @@ mod applications;
 mod bystanders;
 mod clients;
 pub(crate) mod deployment;
+mod large_values;
 mod noisy_clients;
 mod request;
 mod results;
 mod runner;
 
 use crate::command::{self, Options};
+use crate::report::Sample;
 use crate::server::ServerKind;
+use crate::workload::Metric;
 use deployment::Deployment;
 use results::Results;
 use runner::{Runner, Sizing, Step};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// A tree with its clients, and one or more measured steps.
@@ -46,7 +49,10 @@ const fn shape(
 
 /// The shapes at the beginning of [`SHAPES`] that have no bystanders. They leave no large tree
 /// behind, and so can warm Java.
-const APPLICATIONS: usize = 5;
+const APPLICATIONS: usize = 9;
+
+/// The shapes that also run on the echo server.
+pub(crate) const ON_ECHO: [&str; 3] = ["discovery", "get-500k", "herd"];
 
 /// All shapes in the order of a run. Those that leave a large tree behind come last, since Java's
 /// snapshots of it would count for the later ones.
@@ -60,7 +66,11 @@ pub(crate) const SHAPES: &[Shape] = &[
     ),
     shape("helix", "messages and watched states of 200 participants", applications::helix),
     shape("dubbo", "10,000 ephemerals in watched lists", applications::dubbo),
-    shape("herd", "5,000 clients read 500 KB again, also on the echo server", applications::herd),
+    shape("discovery", "200 watchers of a changing list", large_values::discovery),
+    shape("get-500k", "48 clients read 500 kB", large_values::reads),
+    shape("set-50k", "50 kB writes at 30 MB/s", |it| large_values::writes(it, "set-50k", 50_000)),
+    shape("set-500k", "the same with 500 kB", |it| large_values::writes(it, "set-500k", 500_000)),
+    shape("herd", "5,000 clients read 500 KB again", applications::herd),
     shape("writes", "writes of 1 MB, multis of 10,000 operations", noisy_clients::large_writes),
     shape("session", "one session with 130,000 ephemerals", noisy_clients::large_session),
     shape("watches", "1,500,000 watches, with wchs, top and wchp", noisy_clients::many_watches),
@@ -110,7 +120,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         .collect::<Result<_, _>>()?;
     let (duration, limit) = (options.seconds("seconds", 2.0)?, options.seconds("limit", 6.0)?);
     let mut run = Run {
-        sizing: Sizing { scale, duration, limit, oxkeeper: &oxkeeper },
+        sizing: Sizing { scale, duration, limit, oxkeeper: &oxkeeper, directory: scratch.path() },
         warm_up: options.seconds("warm", 20.0)?,
         directory: command::directory(options),
         results: Results::default(),
@@ -128,7 +138,8 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     );
     for members in sizes {
         for kind in &kinds {
-            let suits = |shape: &&Shape| !kind.is_echo() || (shape.key, *members) == ("herd", 1);
+            let suits =
+                |shape: &&Shape| !kind.is_echo() || (ON_ECHO.contains(&shape.key) && *members == 1);
             run.run_server(kind, *members, SHAPES.iter().filter(is_chosen).filter(suits));
         }
         let (tables, verdicts) = std::mem::take(&mut run.results).render();
@@ -210,6 +221,25 @@ impl Run<'_> {
         };
         self.results.notes.push(format!("{} {what} {place}.", kind.name()));
     }
+}
+
+/// Measures the first step of an application's shape on running servers, at a quarter of its scale.
+pub(crate) fn sample(
+    key: &str,
+    deployment: &mut Deployment,
+    duration: Duration,
+    directory: &Path,
+) -> io::Result<Sample> {
+    let shape = SHAPES[..APPLICATIONS].iter().find(|it| it.key == key).expect("a known shape");
+    let limit = Duration::from_secs(10);
+    let sizing =
+        Sizing { scale: 0.25, duration, limit, oxkeeper: Path::new("oxkeeper"), directory };
+    let mut steps = Vec::new();
+    execute(shape, deployment, sizing, &mut steps)?;
+
+    let mut sample = results::sample(&steps[0]);
+    sample.push((Metric::PerSecond, steps[0].operations as f64 / duration.as_secs_f64()));
+    Ok(sample)
 }
 
 /// Runs a shape, and appends the steps that have begun, also if it fails.

@@ -31,7 +31,8 @@ impl Results {
             let title = format!("{}{suffix}", self.title(step));
             samples.record(&title, server, Ok(sample(step)));
             if server == "echo" {
-                notes.push(format!("The echo server needs {:?} of CPU{suffix}.", step.cpu));
+                let cpu = step.cpu.div_f64(step.operations.max(1) as f64);
+                notes.push(format!("{title}: the echo server needs {cpu:.1?} of CPU per request."));
             } else if step.impact.is_some() {
                 noisy_clients.push(title);
             } else {
@@ -72,12 +73,16 @@ impl Results {
     }
 }
 
-fn sample(step: &Step) -> Sample {
+pub fn sample(step: &Step) -> Sample {
     let millis = |time: Duration| time.as_secs_f64() * 1e3;
     let mut sample =
         vec![(Metric::ServerCpuUs, millis(step.cpu) * 1e3 / step.operations.max(1) as f64)];
     match step.impact {
-        None => sample.push((Metric::Megabytes, step.peak_bytes as f64 / MEGABYTE)),
+        None => {
+            let kilobytes = |bytes: u64| bytes as f64 / 1e3 / step.operations.max(1) as f64;
+            sample.push((Metric::Megabytes, step.peak_bytes as f64 / MEGABYTE));
+            sample.extend(step.device_bytes.map(|it| (Metric::DeviceKilobytes, kilobytes(it))));
+        }
         Some(impact) => sample.extend([
             (Metric::ServerCpuMs, millis(step.cpu)),
             (Metric::AddedMegabytes, step.added_bytes as f64 / MEGABYTE),

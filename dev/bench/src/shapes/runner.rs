@@ -3,6 +3,7 @@
 use super::bystanders::{self, ClientImpact};
 use super::clients::Clients;
 use super::deployment::Deployment;
+use crate::server::device_written_bytes;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -26,6 +27,8 @@ pub struct Sizing<'a> {
     pub limit: Duration,
     /// The program whose `top` looks at the servers.
     pub oxkeeper: &'a Path,
+    /// A directory on the servers' disk.
+    pub directory: &'a Path,
 }
 
 /// The figures of one measured part of a shape, summed over all members.
@@ -36,6 +39,7 @@ pub struct Step {
     /// Answered requests; a multi is one.
     pub operations: u64,
     pub cpu: Duration,
+    pub device_bytes: Option<u64>,
     pub peak_bytes: u64,
     /// The peak, less the memory at the beginning.
     pub added_bytes: u64,
@@ -64,6 +68,10 @@ impl<'a> Runner<'a> {
     /// Scales a number of clients, znodes or watches.
     pub fn size(&self, full: usize) -> usize {
         ((full as f64 * self.sizing.scale) as usize).max(4)
+    }
+
+    pub fn is_echo(&self) -> bool {
+        self.deployment.kind.is_echo()
     }
 
     pub fn leader(&self) -> io::Result<SocketAddr> {
@@ -162,6 +170,7 @@ impl<'a> Runner<'a> {
     ) -> (Step, io::Result<()>) {
         let (cpu, bytes, answered) =
             (self.deployment.cpu(), self.deployment.peak_bytes(), clients.answered);
+        let device_before = device_written_bytes(self.sizing.directory);
         clients.deadline = Instant::now() + limit;
         let result = work(clients);
         if result.is_ok() {
@@ -169,11 +178,13 @@ impl<'a> Runner<'a> {
         }
         clients.deadline = self.setup_deadline();
         let peak_bytes = self.deployment.peak_bytes();
+        let device_after = device_written_bytes(self.sizing.directory);
         let step = Step {
             key,
             title,
             operations: clients.answered - answered,
             cpu: self.deployment.cpu().saturating_sub(cpu),
+            device_bytes: device_after.zip(device_before).map(|(after, before)| after - before),
             peak_bytes,
             added_bytes: peak_bytes.saturating_sub(bytes),
             is_incomplete: result.is_err(),
