@@ -15,6 +15,8 @@ pub enum Cause {
     /// A leader that regains its quorum restarts the timeouts of the sessions that the outage may
     /// have disconnected (`no-expiry-without-quorum`).
     LostQuorum,
+    /// A leader that was paused extends all session deadlines by its pause.
+    ProcessPause,
     /// A client resumes a session that ZooKeeper expires, and its next write hangs too.
     ResumedSession,
     /// A lease is at least one round trip old, and covers only a third of the session timeout.
@@ -42,7 +44,6 @@ const LIST: &[(Cause, &[Row])] = &[
             ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(4), 11_726),
             ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(12), 19_736),
             ("long-pauses-then-offline-leader", ReleaseMs, Some(12), 41_108),
-            ("pauses-then-kill-leader", ReleaseMs, Some(12), 18_746),
             ("recurring-pause-leader-5s", ReleaseMs, Some(12), 32_972),
         ],
     ),
@@ -67,6 +68,7 @@ const LIST: &[(Cause, &[Row])] = &[
             ("wan-delay-all-2s", ReleaseMs, Some(4), 11_145),
         ],
     ),
+    (Cause::ProcessPause, &[("pauses-then-kill-leader", ReleaseMs, Some(12), 18_746)]),
     (
         Cause::ResumedSession,
         &[
