@@ -528,7 +528,9 @@ mod tests {
     /// Receives the snapshot of an empty tree, or one that cannot be loaded.
     fn receive(ledger: &Ledger, zxid: Zxid, is_valid: bool) -> Received {
         let mut stream = crate::SnapshotStream::buffered(&mut Tree::new(TreeOptions::default()));
-        let without_root = [&[0; 8][..], b"\0\0\0\x01/"].concat();
+        // The file then has 4,096 bytes, so that its trailer needs a new sector.
+        let node = [&b"\0\0\0\x04/a/b"[..], &3987i32.to_be_bytes(), &[0; 3987 + 68]].concat();
+        let without_root = [&[0; 8][..], &node, b"\0\0\0\x01/"].concat();
         let body = if is_valid { stream.chunks.next().unwrap().unwrap() } else { without_root };
 
         let mut receiver = crate::SnapshotReceiver::new(&ledger.store(), zxid).unwrap();
@@ -559,6 +561,19 @@ mod tests {
     }
 
     #[test]
+    fn a_full_disk_fails_the_transfer_of_a_small_snapshot() {
+        let sim = SimDisk::new();
+        let disk: DiskRef = Arc::new(sim.clone());
+        let ledger = with_one_transaction(&disk);
+        let mut stream = crate::SnapshotStream::buffered(&mut Tree::new(TreeOptions::default()));
+        let body = stream.chunks.next().unwrap().unwrap();
+
+        let mut receiver = crate::SnapshotReceiver::new(&ledger.store(), Zxid::new(2, 5)).unwrap();
+        sim.set_capacity(Some(0));
+        assert_eq!(receiver.feed(&body).unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+
+    #[test]
     fn a_refused_snapshot_leaves_the_old_tree_and_cannot_be_adopted() {
         let old = Zxid::new(1, 1);
         let zxid = Zxid::new(2, 5);
@@ -566,7 +581,7 @@ mod tests {
             let sim = SimDisk::new();
             let disk: DiskRef = Arc::new(sim.clone());
             let mut ledger = with_one_transaction(&disk);
-            let received = Some(receive(&ledger, zxid, is_disk_full));
+            let received = Some(receive(&ledger, zxid, false));
             sim.set_capacity(is_disk_full.then_some(0));
 
             let mut is_released = false;

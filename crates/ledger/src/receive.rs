@@ -62,7 +62,12 @@ impl SnapshotReceiver {
             at = end.unwrap_or(piece.len());
             self.writer.write_all(&piece[..at])?;
             self.bytes += at as u64;
-            self.signature_bytes = end.map(|_| 0);
+            if end.is_some() {
+                // A full disk must fail the transfer, which is retried. NEWLEADER follows at once,
+                // and a failure after it is fatal.
+                self.writer.flush()?;
+                self.signature_bytes = Some(0);
+            }
         }
         let Some(signature_bytes) = &mut self.signature_bytes else { return Ok(None) };
         let taken = (SIGNATURE.len() - *signature_bytes).min(piece.len() - at);

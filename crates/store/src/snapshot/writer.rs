@@ -138,8 +138,9 @@ impl Write for SnapshotWriter {
         self.encoder.as_mut().expect("taken only by finish").write(bytes)
     }
 
+    /// Writes the buffered bytes, except for those that a compressor holds. It does not fsync.
     fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        self.encoder.as_mut().expect("taken only by finish").get_mut().flush()
     }
 }
 

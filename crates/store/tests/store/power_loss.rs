@@ -143,7 +143,11 @@ fn a_large_record_that_is_interrupted_between_its_writes_is_dropped() {
         disk.fail_write(seed % 3);
         assert!(log.append(&[payload(2, &vec![2; 200_000])]).is_err(), "seed {seed}");
         drop((log, opened));
-        if seed % 2 == 0 { disk.crash() } else { disk.power_cut(seed) }
+        if seed % 2 == 0 {
+            disk.crash()
+        } else {
+            disk.power_cut(seed)
+        }
 
         let opened = open(&disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert!(common::history(&opened) == [(Zxid(1), acknowledged)], "seed {seed}");
