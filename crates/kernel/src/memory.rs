@@ -55,13 +55,19 @@ pub fn return_freed_memory() {
 /// Limits glibc to the 16 arenas that it uses on two processors, unless the environment sets a
 /// limit. Its default is 8 for each processor, and each arena keeps megabytes of freed memory. Call
 /// this before the first thread starts.
+///
+/// Under `RLIMIT_DATA` there is only one arena. That limit also counts memory that was returned to
+/// the system, so a new tree must reuse the addresses of the old one.
 pub fn limit_arenas() {
     #[cfg(all(linux_calls, target_env = "gnu"))]
     if std::env::var_os("MALLOC_ARENA_MAX").is_none()
         && !std::env::var("GLIBC_TUNABLES").is_ok_and(|list| list.contains("malloc.arena_max"))
     {
+        let data_limit = rustix::process::getrlimit(rustix::process::Resource::Data);
+        let arenas = if data_limit.current.is_some() { 1 } else { 16 };
+
         // SAFETY: the call takes two numbers, and locks the allocator.
-        unsafe { libc::mallopt(libc::M_ARENA_MAX, 16) };
+        unsafe { libc::mallopt(libc::M_ARENA_MAX, arenas) };
     }
 }
 

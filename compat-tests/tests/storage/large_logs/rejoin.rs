@@ -1,5 +1,5 @@
 //! Checks the sizing rule of `docs/operate/deploy.md`: a follower restarts and rejoins within it.
-//! Without control groups, only the peak resident size is checked.
+//! The first round runs under RLIMIT_DATA, the others in a control group where possible.
 
 use std::process::Command;
 
@@ -62,14 +62,19 @@ fn a_follower_rejoins_within_the_sizing_rule() {
         MemoryLimit::Data { .. } => String::new(),
     };
     println!("limit: {limit} bytes, by {enter:?}");
-    let wrapper = format!("#!/bin/sh -e\n{enter}\nexec {:?} \"$@\"\n", oxkeeper_binary());
-    Installation::of(&mut ensemble.members[follower].server).write(wrapper.as_bytes(), 0o755);
+    let ulimit = format!("ulimit -S -d {}", limit / 1024);
+    let wrapper =
+        |command: &str| format!("#!/bin/sh -e\n{command}\nexec {:?} \"$@\"\n", oxkeeper_binary());
+    let installation = Installation::of(&mut ensemble.members[follower].server);
 
     // Each round changes the size, so that no value is overwritten in place.
-    for (method, writes, size) in
-        [("SNAP", ZNODES * 11 / 10, DATA_BYTES - 100), ("DIFF", ZNODES * 3 / 4, DATA_BYTES)]
-    {
+    for (method, writes, size, command) in [
+        ("SNAP", ZNODES * 11 / 10, DATA_BYTES - 200, &ulimit),
+        ("SNAP", ZNODES * 11 / 10, DATA_BYTES - 100, &enter),
+        ("DIFF", ZNODES * 3 / 4, DATA_BYTES, &enter),
+    ] {
         ensemble.kill(follower);
+        installation.write(wrapper(command).as_bytes(), 0o755);
         let mut client = Client::connect(ensemble.address(leader));
         let data = vec![b'y'; size];
         for first in (0..writes).step_by(50) {
@@ -95,7 +100,7 @@ fn a_follower_rejoins_within_the_sizing_rule() {
 
     // A second tree would not fit beside the server.
     let preflight = Command::new("sh")
-        .args(["-ec", &wrapper, "sh", "preflight"])
+        .args(["-ec", &wrapper(&enter), "sh", "preflight"])
         .arg(ensemble.members[follower].server.configuration())
         .output()
         .expect("sh runs");
