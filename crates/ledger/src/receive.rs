@@ -1,7 +1,7 @@
 //! Receives a leader's snapshot into a staging file. Recovery ignores that file, so an interrupted
 //! transfer leaves the old data intact.
 
-use log::info;
+use log::{error, info};
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::Store;
 use oxkeeper_store::snapshot::SnapshotWriter;
@@ -44,7 +44,7 @@ impl SnapshotReceiver {
     /// When the file cannot be made.
     pub fn new(store: &Store, zxid: Zxid) -> io::Result<Self> {
         info!("Getting a snapshot from leader {zxid}");
-        let writer = store.staged_snapshot_writer(zxid)?;
+        let writer = store.staged_snapshot_writer(zxid).inspect_err(log_write_error)?;
         Ok(Self { zxid, scanner: BodyScanner::default(), writer, signature_bytes: None, bytes: 0 })
     }
 
@@ -60,12 +60,12 @@ impl SnapshotReceiver {
                 .feed(piece)
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
             at = end.unwrap_or(piece.len());
-            self.writer.write_all(&piece[..at])?;
+            self.writer.write_all(&piece[..at]).inspect_err(log_write_error)?;
             self.bytes += at as u64;
             if end.is_some() {
                 // A full disk must fail the transfer, which is retried. NEWLEADER follows at once,
                 // and a failure after it is fatal.
-                self.writer.flush()?;
+                self.writer.flush().inspect_err(log_write_error)?;
                 self.signature_bytes = Some(0);
             }
         }
@@ -94,4 +94,9 @@ impl SnapshotReceiver {
         info!("Received snapshot {} from the leader: {} bytes", self.zxid, self.bytes);
         Received { zxid: self.zxid, on_progress: Box::new(|| {}), writer: Box::new(self.writer) }
     }
+}
+
+/// The caller only closes the link, which would look like a network failure.
+fn log_write_error(error: &io::Error) {
+    error!("Cannot store the leader's snapshot: {error}. Check the disk of dataDir");
 }
