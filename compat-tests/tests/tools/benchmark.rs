@@ -28,10 +28,10 @@ fn rows<'a>(tables: &'a str, column: &str) -> Vec<&'a str> {
 fn every_benchmark_workload_runs_on_a_standalone_server() {
     let tables = tables("1", &[]);
     let (programs, neighbours) = (rows(&tables, "program"), rows(&tables, "neighbour"));
-    assert_eq!((programs.len(), neighbours.len()), (6, 18), "{tables}");
+    assert_eq!((programs.len(), neighbours.len()), (10, 18), "{tables}");
     // A dash would be a figure that the benchmark cannot read, such as the longest hold.
     assert!(neighbours.iter().all(|row| !row.contains("| - |")), "{tables}");
-    assert!(tables.contains("The echo server needs"), "{tables}");
+    assert!(tables.contains("the echo server needs"), "{tables}");
 }
 
 #[test]
