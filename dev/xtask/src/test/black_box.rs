@@ -39,10 +39,14 @@ enum Property {
     CLibrary,
     /// It runs a second time on the debug C library, which has assertions and overflow checks.
     DebugCLibrary,
+    /// It runs in a network namespace, because Chromium aborts its requests whenever another test
+    /// adds an interface.
+    OwnNetwork,
 }
 
 use Property::{
-    Alone, Background, CLibrary, DebugCLibrary, DebugServer, LoadGenerator, Sequential, Threads,
+    Alone, Background, CLibrary, DebugCLibrary, DebugServer, LoadGenerator, OwnNetwork, Sequential,
+    Threads,
 };
 
 /// Each module with its prerequisites. All ensemble tests have [`JAVA`], because
@@ -92,7 +96,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("monitoring::admin_server", &[&JAVA], &[Background]),
     ("monitoring::alerts", &[&PROMETHEUS], &[Background]),
     ("monitoring::collectors", &[&JAVA, &GO], &[Background]),
-    ("monitoring::console", &[&JAVA, &BROWSER], &[Background]),
+    ("monitoring::console", &[&JAVA, &BROWSER, &NETWORK], &[Background, OwnNetwork]),
     ("monitoring::dashboard", &[], &[LoadGenerator]),
     ("monitoring::four_letter_commands", &[&JAVA], &[Background]),
     ("monitoring::health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[Threads(10)]),
@@ -200,6 +204,7 @@ pub fn step(path: &str) -> Step {
             DebugCLibrary => step.after(&[DEBUG_C_LIBRARY]),
             Sequential => step.args(&["--test-threads=1"]),
             Threads(count) => step.args(&[format!("--test-threads={count}")]),
+            OwnNetwork => in_own_network(step),
             Alone | Background | DebugServer => step,
         };
     }
@@ -215,6 +220,14 @@ pub fn ignored(name: &str, module: &str, filter: &str) -> Step {
 pub fn with_debug_server(mut step: Step) -> Step {
     step.after.retain(|build| *build != RELEASE_BUILD);
     step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[DEBUG_BUILD])
+}
+
+fn in_own_network(mut step: Step) -> Step {
+    let prefix = ["unshare", "--net", "sh", "-ec", r#"ip link set lo up; exec "$@""#, "sh"];
+    step.command.splice(0..0, prefix.map(Into::into));
+
+    // Cargo can download nothing there, so this build has to fetch the dependencies.
+    step.after(&[DEBUG_BUILD])
 }
 
 fn has(module: &str, property: Property) -> bool {
