@@ -131,24 +131,12 @@ impl Ledger {
 
     /// Executes a step. Everything that was appended before must be durable. `received` is
     /// the snapshot that has come in, if any, and `applied` the last zxid of the running tree.
+    /// Calls `release` when that tree can be freed to make room for the next one. After that call,
+    /// the outcome has a tree or is an error.
     ///
     /// # Errors
     /// When the step has failed, and the files are in doubt.
     pub fn step(
-        &mut self,
-        step: DiskStep,
-        received: Option<Received>,
-        applied: Zxid,
-    ) -> Result<StepOutcome, LedgerError> {
-        self.step_releasing(step, received, applied, &mut || {})
-    }
-
-    /// Works like [`Ledger::step`], but calls `release` when the running tree can be freed to make
-    /// room for the next one. After that call, the outcome has a tree or is an error.
-    ///
-    /// # Errors
-    /// As [`Ledger::step`].
-    pub fn step_releasing(
         &mut self,
         step: DiskStep,
         received: Option<Received>,
@@ -495,11 +483,12 @@ mod tests {
         assert_eq!(opened.last_zxid, LOST);
         let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
         let mut ledger = Ledger::new(Arc::new(Mutex::new(opened.store)), options).expect("lists");
-        let installed =
-            ledger.step(DiskStep::InstallSnapshot(Zxid::ZERO), None, LOST).expect("there is room");
+        let installed = ledger
+            .step(DiskStep::InstallSnapshot(Zxid::ZERO), None, LOST, &mut || {})
+            .expect("there is room");
         assert!(matches!(installed, StepOutcome::Replaced(tree) if tree.last_zxid() == Zxid::ZERO));
         let abandoned = ledger
-            .step(DiskStep::AbandonSnapshot, None, Zxid::ZERO)
+            .step(DiskStep::AbandonSnapshot, None, Zxid::ZERO, &mut || {})
             .expect("nothing has to be there");
         assert!(
             matches!(abandoned, StepOutcome::Replaced(tree) if tree.last_zxid() == LOST && tree.node_count() > 0)
@@ -553,9 +542,9 @@ mod tests {
             let mut release = || releases += 1;
             let received = Some(receive(&ledger, zxid, true));
             let install = DiskStep::InstallSnapshot(zxid);
-            let installed = ledger.step_releasing(install, received, Zxid::new(1, 1), &mut release);
+            let installed = ledger.step(install, received, Zxid::new(1, 1), &mut release);
             assert!(matches!(installed, Ok(StepOutcome::Replaced(_))), "{installed:?}");
-            let _ = ledger.step_releasing(DiskStep::AbandonSnapshot, None, zxid, &mut release);
+            let _ = ledger.step(DiskStep::AbandonSnapshot, None, zxid, &mut release);
             assert_eq!(releases, if corrupt.is_none() { 2 } else { 0 }, "{corrupt:?}");
         }
     }
@@ -586,14 +575,14 @@ mod tests {
 
             let mut is_released = false;
             let install = DiskStep::InstallSnapshot(zxid);
-            let outcome = ledger.step_releasing(install, received, old, &mut || is_released = true);
+            let outcome = ledger.step(install, received, old, &mut || is_released = true);
             let Ok(StepOutcome::SnapshotRefused { reloaded, .. }) = outcome else {
                 panic!("{outcome:?}")
             };
             assert_eq!(is_released, !is_disk_full);
             assert_eq!(reloaded.map(|tree| tree.last_zxid()), is_released.then_some(old));
 
-            assert!(ledger.step(DiskStep::CommitEpoch(2), None, old).is_err());
+            assert!(ledger.step(DiskStep::CommitEpoch(2), None, old, &mut || {}).is_err());
             drop(ledger);
             sim.set_capacity(None);
             assert_eq!(open(&disk).last_zxid, old);
@@ -610,7 +599,7 @@ mod tests {
             let disk: DiskRef = Arc::new(SimDisk::new());
             let mut ledger = with_one_transaction(&disk);
             for step in steps {
-                ledger.step(step, None, Zxid::new(1, 1)).expect("there is room");
+                ledger.step(step, None, Zxid::new(1, 1), &mut || {}).expect("there is room");
             }
             assert_eq!(ledger.log().last_appended(), Some(Zxid::new(1, 1)), "{steps:?}");
             ledger.append(&[created(Zxid::new(1, 2))]).expect("it is the successor");
@@ -628,9 +617,15 @@ mod tests {
             [DiskStep::SaveAccepted(2), DiskStep::AnnounceEpoch(2), DiskStep::CommitEpoch(2)]
         {
             sim.set_capacity(Some(sim.used_bytes()));
-            assert!(matches!(ledger.step(step, None, Zxid::ZERO), Ok(StepOutcome::Blocked(_))));
+            assert!(matches!(
+                ledger.step(step, None, Zxid::ZERO, &mut || {}),
+                Ok(StepOutcome::Blocked(_))
+            ));
             sim.set_capacity(None);
-            assert!(matches!(ledger.step(step, None, Zxid::ZERO), Ok(StepOutcome::Unchanged)));
+            assert!(matches!(
+                ledger.step(step, None, Zxid::ZERO, &mut || {}),
+                Ok(StepOutcome::Unchanged)
+            ));
         }
         drop(ledger);
         let epochs =
@@ -645,7 +640,9 @@ mod tests {
         write_tree_snapshot(&mut Tree::new(options.tree), writer, SnapshotEnd::default())
             .expect("writes");
         let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options).expect("lists");
-        ledger.step(DiskStep::SaveAccepted(1), None, Zxid::ZERO).expect("there is room");
+        ledger
+            .step(DiskStep::SaveAccepted(1), None, Zxid::ZERO, &mut || {})
+            .expect("there is room");
         ledger.append(&[created(Zxid::new(1, 1))]).expect("there is room");
         ledger.sync().expect("syncs");
         ledger
@@ -660,7 +657,7 @@ mod tests {
         let last = Zxid::new(2, 1);
         let writer = ledger.store().snapshot_writer(Zxid::new(1, 1), Compression::None).unwrap();
         write_tree_snapshot(&mut Tree::new(options.tree), writer, SnapshotEnd::default()).unwrap();
-        ledger.step(DiskStep::SaveAccepted(2), None, Zxid::ZERO).unwrap();
+        ledger.step(DiskStep::SaveAccepted(2), None, Zxid::ZERO, &mut || {}).unwrap();
         ledger.append(&[created(Zxid::new(1, 2)), created(last)]).unwrap();
         ledger.close().unwrap();
         sim.corrupt_byte("/data/version-2/snapshot.100000001".as_ref(), 100, |byte| byte ^ 4);
@@ -679,8 +676,8 @@ mod tests {
             assert!(durable.standing == Standing::Gap && durable.has_diverged);
 
             let mut ledger = Ledger::new(Arc::new(Mutex::new(store)), options.clone()).unwrap();
-            ledger.step(DiskStep::InstallSnapshot(Zxid::ZERO), None, last).unwrap();
-            ledger.step(end, None, Zxid::ZERO).unwrap();
+            ledger.step(DiskStep::InstallSnapshot(Zxid::ZERO), None, last, &mut || {}).unwrap();
+            ledger.step(end, None, Zxid::ZERO, &mut || {}).unwrap();
             let writer = ledger.store().snapshot_writer(last, Compression::None);
             assert_eq!(writer.is_err(), end == DiskStep::AbandonSnapshot);
         }
@@ -714,7 +711,7 @@ mod tests {
             .collect();
         logs.iter().for_each(|log| disk.remove(&directory.join(&log.name)).expect("is there"));
         assert_eq!(logs.len(), 1);
-        let refused = ledger.step(step, None, Zxid::ZERO);
+        let refused = ledger.step(step, None, Zxid::ZERO, &mut || {});
         assert!(refused.is_err_and(|error| error.to_string().contains("was removed")));
     }
 
@@ -743,16 +740,16 @@ mod tests {
                 DiskStep::SaveAccepted(4),
                 DiskStep::AnnounceEpoch(3),
             ] {
-                ledger.step(step, None, Zxid::ZERO).expect("there is room");
+                ledger.step(step, None, Zxid::ZERO, &mut || {}).expect("there is room");
             }
             let zxid = Zxid::new(3, 1);
             ledger.append(&[created(zxid)]).expect("there is room");
             ledger.sync().expect("syncs");
             for step in [DiskStep::SaveAccepted(6), DiskStep::InstallSnapshot(Zxid::ZERO)] {
-                ledger.step(step, None, zxid).expect("there is room");
+                ledger.step(step, None, zxid, &mut || {}).expect("there is room");
             }
             sim.cut_power_before(nth);
-            let outcome = ledger.step(DiskStep::CommitEpoch(6), None, Zxid::ZERO);
+            let outcome = ledger.step(DiskStep::CommitEpoch(6), None, Zxid::ZERO, &mut || {});
             drop(ledger);
             sim.power_cut(seed);
             let last = open(&disk).last_zxid;

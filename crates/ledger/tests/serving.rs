@@ -348,17 +348,18 @@ fn an_invalid_received_snapshot_is_refused_without_stopping_the_server() {
     let body = [&[0; 8][..], &node, b"\0\0\0\x01/", b"\0\0\0\x0aBenWasHere"].concat();
     assert_eq!(receiver.feed(&body).expect("it has the form of one"), Some(body.len()));
     let refused = ledger
-        .step(DiskStep::InstallSnapshot(at(99)), Some(receiver.finish()), leader.last)
+        .step(DiskStep::InstallSnapshot(at(99)), Some(receiver.finish()), leader.last, &mut || {})
         .expect("nothing is in doubt");
     assert!(matches!(refused, StepOutcome::SnapshotRefused { .. }));
     // What was to follow is passed over, until the core has given it up.
     assert!(ledger.is_ignoring_appends());
     assert!(matches!(
-        ledger.step(DiskStep::AnnounceEpoch(7), None, leader.last),
+        ledger.step(DiskStep::AnnounceEpoch(7), None, leader.last, &mut || {}),
         Ok(StepOutcome::Unchanged)
     ));
-    let given_up =
-        ledger.step(DiskStep::AbandonSnapshot, None, leader.last).expect("nothing is in doubt");
+    let given_up = ledger
+        .step(DiskStep::AbandonSnapshot, None, leader.last, &mut || {})
+        .expect("nothing is in doubt");
     assert!(matches!(given_up, StepOutcome::Replaced(tree) if tree.last_zxid() == leader.last));
     assert!(!ledger.is_ignoring_appends());
     ledger.append(&[txn(leader.last.next(), 0)]).expect("the old history goes on");

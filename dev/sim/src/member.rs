@@ -698,7 +698,7 @@ impl Member {
         let is_skipped = self.ledger.is_ignoring_appends();
         let mut is_released = false;
         let mut release = || is_released = true;
-        match self.ledger.step_releasing(step, received, self.tree.last_zxid(), &mut release) {
+        match self.ledger.step(step, received, self.tree.last_zxid(), &mut release) {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Replaced(_)) if mutants::keeps_tree(step) => {}
             Ok(StepOutcome::Replaced(tree)) if is_released => {

@@ -352,7 +352,7 @@ impl TransactionWriter {
         }
         let applied = dispatcher.tree().last_zxid();
         let mut release = || rejoin::release_tree(&dispatcher);
-        match self.ledger.step_releasing(step, received, applied, &mut release) {
+        match self.ledger.step(step, received, applied, &mut release) {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Blocked(error)) => return Err(error),
             Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
