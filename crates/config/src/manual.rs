@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 use crate::four_letter::Command;
 use crate::rows::SECTIONS;
 use crate::table::{self, OptionRow, Scope, Status};
-use crate::value::Kind;
+use crate::value::{Kind, range};
 
 const HEAD: &str = "\
 # Configuration
@@ -41,12 +41,14 @@ As in ZooKeeper, `JAVA_TOOL_OPTIONS` and `JDK_JAVA_OPTIONS` supply defaults, and
 These three are split as in the JVM: quotes group, and a backslash is an ordinary character. `SERVER_JVMFLAGS` and
 `JVMFLAGS` have the quotes and escapes of a shell, except that a backslash before a letter stays.
 
-| Column *Where* | The option is set |
-|---|---|
-| file | only in `zoo.cfg` |
-| file, -D | in `zoo.cfg`, or as `-Dzookeeper.<name>=value`. `zoo.cfg` wins, as in ZooKeeper |
-| file, -D, -D bare | in either of those ways, or as `-D<name>=value`, which both override |
-| -D bare | only as `-D<name>=value`, without `zookeeper.`. As in ZooKeeper, not in `zoo.cfg` |
+Set an option in `zoo.cfg`, or as `-Dzookeeper.<name>=value`. As in ZooKeeper, `zoo.cfg` wins. The
+exceptions are marked:
+
+- *File only*: the option works only in `zoo.cfg`.
+- *Only `-D<name>`*: it works only as that property, without `zookeeper.`. As in ZooKeeper, it has no effect in `zoo.cfg`.
+- *Also `-D<name>`*: that property works too, and both other forms override it.
+
+Unless an integer is marked as decimal, it may also be hexadecimal (`0x...`), or octal with a leading `0`.
 
 A standalone server ignores the options marked *Ensemble only*, as in ZooKeeper.
 
@@ -68,6 +70,10 @@ Mistakes are handled as follows:
 - An unknown name causes a warning that suggests the option that was probably meant.
 ";
 
+const COUNTERPARTS: &str = "\
+The following are set separately, but have the same meaning, values and defaults as their `ssl.`
+counterparts [for clients](#tls-for-clients):";
+
 const COMMANDS_TITLE: &str = "Four-letter commands";
 const COMMANDS: &str = "\
 `4lw.commands.whitelist` lists the enabled four-letter commands. Send one to the client port:
@@ -81,6 +87,7 @@ struct Appendix {
     title: &'static str,
     introduction: &'static str,
     has: fn(Status) -> bool,
+    write: fn(&mut String, &[&OptionRow]) -> fmt::Result,
 }
 
 const APPENDICES: [Appendix; 3] = [
@@ -90,19 +97,22 @@ const APPENDICES: [Appendix; 3] = [
                        without the requested security setting. Those for the client port apply \
                        only if a client port accepts TLS.",
         has: |status| matches!(status, Status::UnsupportedSecurity(_)),
+        write: write_table,
     },
     Appendix {
         title: "Other unsupported options",
         introduction: "Each one that is set causes a warning at startup, and the server runs \
                        without it. Oxkeeper cannot load Java classes.",
         has: |status| matches!(status, Status::Unsupported(_)),
+        write: write_table,
     },
     Appendix {
         title: "Options without effect",
         introduction: "These are accepted, but control parts of the Java implementation that \
-                       Oxkeeper does not have. Each row says what the option does in ZooKeeper \
-                       and, in italics, why it has no effect here.",
+                       Oxkeeper does not have. They are grouped by the reason, and listed with \
+                       their default, their values and what they do in ZooKeeper.",
         has: |status| matches!(status, Status::Ignored(_)),
+        write: write_by_reason,
     },
 ];
 
@@ -130,7 +140,8 @@ fn write_page(page: &mut String) -> fmt::Result {
 
     for (index, section) in sections().enumerate() {
         write_section(page, section.title, section.introduction)?;
-        write_table(page, section.rows.iter().filter(is_supported))?;
+        let rows: Vec<_> = section.rows.iter().filter(is_supported).collect();
+        write_table(page, &rows)?;
         // The common options come before the details of the syntax.
         if index == 0 {
             write_section(page, SYNTAX_TITLE, SYNTAX.trim_end())?;
@@ -140,9 +151,10 @@ fn write_page(page: &mut String) -> fmt::Result {
     for command in Command::ALL {
         writeln!(page, "| `{}` | {} |", command.name(), command.description())?;
     }
-    for Appendix { title, introduction, has } in APPENDICES {
+    for Appendix { title, introduction, has, write } in APPENDICES {
         write_section(page, title, introduction)?;
-        write_table(page, table::rows().filter(|row| has(row.status)))?;
+        let rows: Vec<_> = table::rows().filter(|row| has(row.status)).collect();
+        write(page, &rows)?;
     }
     Ok(())
 }
@@ -151,30 +163,77 @@ fn write_section(page: &mut String, title: &str, text: &str) -> fmt::Result {
     writeln!(page, "\n## {title}\n\n{text}")
 }
 
-fn write_table<'a>(page: &mut String, rows: impl Iterator<Item = &'a OptionRow>) -> fmt::Result {
-    writeln!(page, "\n| Option | Default | Effect | Values | Where |\n|---|---|---|---|---|")?;
+fn write_table(page: &mut String, rows: &[&OptionRow]) -> fmt::Result {
+    writeln!(page, "\n| Option | Default | Effect | Values |\n|---|---|---|---|")?;
+    let mut counterparts = Vec::new();
     for row in rows {
-        let default =
-            if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
-        let note = match row.status {
-            Status::EnsembleOnly(_) => Some("Ensemble only."),
-            status => reason(status),
-        };
-        let note = note.map_or_else(String::new, |note| format!(" *{note}*"));
-        // The description of a duration names its units already.
-        let shows_unit = !row.unit.is_empty() && row.kind != Kind::HoursOrDuration;
-        let unit = if shows_unit { format!(" ({})", row.unit) } else { String::new() };
-        let scope = match row.scope {
-            Scope::File => "file",
-            Scope::FileOrProperty => "file, -D",
-            Scope::FileOrEitherProperty => "file, -D, -D bare",
-            Scope::BareProperty => "-D bare",
-        };
-        let (name, effect, values) =
-            (row.name, row.effect.replace('|', "\\|"), row.kind.describe_allowed());
-        writeln!(page, "| `{name}` | {default} | {effect}{note} | {values}{unit} | {scope} |")?;
+        if repeats_client_option(row) {
+            counterparts.push(format!("`{}`", row.name));
+        } else {
+            writeln!(page, "| `{}` | {} |", row.name, cells(row))?;
+        }
+    }
+
+    if !counterparts.is_empty() {
+        writeln!(page, "\n{COUNTERPARTS}\n{}.", counterparts.join(",\n"))?;
     }
     Ok(())
+}
+
+/// Returns whether the row of `ssl.quorum.X` would read exactly like that of `ssl.X`.
+fn repeats_client_option(row: &OptionRow) -> bool {
+    let Some(suffix) = row.name.strip_prefix("ssl.quorum.") else { return false };
+    table::find(&format!("ssl.{suffix}")).is_some_and(|client| cells(client) == cells(row))
+}
+
+/// Returns the cells after the name.
+fn cells(row: &OptionRow) -> String {
+    let default = if row.default.is_empty() { String::new() } else { format!("`{}`", row.default) };
+    let effect = row.effect.replace('|', "\\|");
+    let note = match row.status {
+        Status::EnsembleOnly(_) => Some("Ensemble only."),
+        status => reason(status),
+    };
+    let note = note.map_or_else(String::new, |note| format!(" *{note}*"));
+    format!("{default} | {effect}{note}{} | {}", scope_note(row), values(row))
+}
+
+/// Lists each reason once, with its options below it.
+fn write_by_reason(page: &mut String, rows: &[&OptionRow]) -> fmt::Result {
+    let mut rows = rows.to_vec();
+    writeln!(page)?;
+    while let Some(shared) = rows.first().and_then(|row| reason(row.status)) {
+        writeln!(page, "- {shared}")?;
+        for row in rows.extract_if(.., |row| reason(row.status) == Some(shared)) {
+            let OptionRow { name, default, effect, .. } = row;
+            let equals = if default.is_empty() { "" } else { "=" };
+            let values = values(row);
+            let scope = scope_note(row);
+            writeln!(page, "  - `{name}{equals}{default}` ({values}): {effect}{scope}")?;
+        }
+    }
+    Ok(())
+}
+
+fn scope_note(row: &OptionRow) -> String {
+    match row.scope {
+        Scope::FileOrProperty => String::new(),
+        Scope::File => " *File only.*".to_owned(),
+        Scope::FileOrEitherProperty => format!(" *Also `-D{}`.*", row.name),
+        Scope::BareProperty => format!(" *Only `-D{}`.*", row.name),
+    }
+}
+
+fn values(row: &OptionRow) -> String {
+    let allowed = match row.kind {
+        Kind::JavaInt { min, max } => format!("integer{}", range(min, max)),
+        // This description names its units already.
+        Kind::HoursOrDuration => {
+            return row.kind.describe_allowed().replace("an integer", "a decimal integer");
+        }
+        kind => kind.describe_allowed().replace("integer", "decimal integer"),
+    };
+    if row.unit.is_empty() { allowed } else { format!("{allowed}; {}", row.unit) }
 }
 
 /// Returns why an option is not supported; `None` if it is.

@@ -305,7 +305,7 @@ pub fn strip_inline_comment(text: &str) -> Option<&str> {
     Some(trim(&text[..tail]))
 }
 
-fn range(min: i64, max: i64) -> String {
+pub(crate) fn range(min: i64, max: i64) -> String {
     let low = min <= i64::from(i32::MIN);
     match max {
         // Rows without bounds of their own use Java's.

@@ -72,7 +72,8 @@ options! {
         status: Supported(Set(|c, v| c.operator.admin_mut().snapshot_requires_auth = v.bool())),
     }
 
-    /// The minimum time between snapshots requested through the AdminServer.
+    /// The minimum time between restores through the AdminServer. As in ZooKeeper, snapshots are
+    /// limited by the same number in microseconds: 0.3 s by default.
     "admin.rateLimiterIntervalInMS" => {
         scope: FileOrProperty, kind: ANY_INT, default: "300000", unit: "ms",
         status: Supported(Set(|c, v| c.operator.admin_mut().rate_limiter_interval = v.u64())),

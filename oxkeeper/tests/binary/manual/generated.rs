@@ -18,7 +18,7 @@ const BLESS: &str = "OXKEEPER_BLESS=1 cargo test -p oxkeeper --test binary manua
 const COMMANDS: &str = "\
 # Commands
 
-This is the `--help` output of every command. [Tools](tools.md) describes their behaviour in detail.
+Every command prints its section with `-h` or `--help`. [Tools](tools.md) describes their behaviour in detail.
 The commands of `oxkeeper cli` have [their own page](shell.md).
 ";
 
@@ -70,7 +70,10 @@ fn the_commands_page_is_current() {
 fn the_shell_page_is_current() {
     let mut page = SHELL.to_owned();
     for command in oxkeeper_cli::manual::commands() {
-        let lines: String = command.help().lines().map(wrapped).collect();
+        let help = command.help();
+        let bare_example = format!("\nExample:\n  {}", command.name);
+        let help = help.strip_suffix(&bare_example).unwrap_or(&help);
+        let lines: String = help.lines().map(wrapped).collect();
         page += &format!("\n## {}\n\n```text\n{lines}```\n", command.name);
     }
     assert_current("shell.md", &page);
@@ -82,7 +85,7 @@ fn help_sections(subcommand: &[&str]) -> String {
         Command::new(BINARY).args(&subcommand[1..]).arg("--help").env_clear().output().unwrap();
     assert!(output.status.success(), "{subcommand:?}: {output:?}");
     let help = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
-    let lines: String = help.lines().map(wrapped).collect();
+    let lines: String = without_repetition(&help).lines().map(wrapped).collect();
     let mut text = format!("\n## {}\n\n```text\n{lines}```\n", subcommand.join(" "));
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     for name in listed.map_while(|line| line.split_whitespace().next()) {
@@ -91,6 +94,20 @@ fn help_sections(subcommand: &[&str]) -> String {
         }
     }
     text
+}
+
+/// Removes what the introduction covers: the flag `--help`, and the list of shell commands.
+fn without_repetition(help: &str) -> String {
+    let is_help_flag = |line: &str| {
+        let line = line.trim();
+        line.starts_with("-h, --help") || line == "Print help"
+    };
+    let lines: Vec<_> = help.lines().filter(|line| !is_help_flag(line)).collect();
+    let text = lines.join("\n").replace("Options:\n\n  ", "Options:\n  ");
+
+    let mut paragraphs: Vec<_> = text.split("\n\n").collect();
+    paragraphs.retain(|it| *it != "Options:" && !it.starts_with("Shell commands:"));
+    paragraphs.join("\n\n")
 }
 
 /// Wraps a line, as a terminal would and a code block does not. Descriptions keep their column.
@@ -121,22 +138,60 @@ fn the_metrics_page_is_current() {
     for ((name, kind), (_, help)) in comments("# TYPE ").zip(comments("# HELP ")) {
         metrics.insert(name, (kind, help));
     }
-    let mut sections =
-        ["Oxkeeper's own metrics", "ZooKeeper's metrics", "Placeholders for dashboards"].map(
-            |title| format!("\n## {title}\n\n| Metric | Type | Description |\n|---|---|---|\n"),
-        );
+
+    let mut own = MetricTable::default();
+    let mut inherited = MetricTable::default();
+    let mut placeholders = MetricTable::default();
     for (name, (kind, help)) in metrics {
-        let section = if name.starts_with("oxkeeper_") {
-            0
-        } else if help.starts_with("Always 0") {
-            2
+        if name.starts_with("oxkeeper_") {
+            own.add(&format!("{name}{}", labels(&scraped, name)), kind, help);
+        } else if let Some(reason) = help.strip_prefix("Always 0: ") {
+            placeholders.add(name, kind, reason);
+        } else if only_names_the_request(name, help) {
+            inherited.add(name, kind, "Completed requests of that type.");
         } else {
-            1
-        };
-        let labels = labels(&scraped, name);
-        sections[section] += &format!("| `{name}{labels}` | {kind} | {help} |\n");
+            inherited.add(name, kind, help);
+        }
     }
+
+    let sections = [
+        own.render("Oxkeeper's own metrics", "Description"),
+        inherited.render("ZooKeeper's metrics", "Description"),
+        placeholders.render("Placeholders for dashboards", "Why it is always 0"),
+    ];
     assert_current("metrics.md", &format!("{METRICS}{}", sections.concat()));
+}
+
+/// Metrics with the same type and description share a row.
+#[derive(Default)]
+struct MetricTable {
+    /// The names, and the other cells.
+    rows: Vec<(String, String)>,
+}
+
+impl MetricTable {
+    fn add(&mut self, name: &str, kind: &str, description: &str) {
+        let cells = format!("{kind} | {description}");
+        match self.rows.iter_mut().find(|(_, other)| *other == cells) {
+            Some((names, _)) => *names += &format!(", `{name}`"),
+            None => self.rows.push((format!("`{name}`"), cells)),
+        }
+    }
+
+    fn render(&self, title: &str, last_column: &str) -> String {
+        let mut text =
+            format!("\n## {title}\n\n| Metric | Type | {last_column} |\n|---|---|---|\n");
+        for (names, cells) in &self.rows {
+            text += &format!("| {names} | {cells} |\n");
+        }
+        text
+    }
+}
+
+/// Returns whether the description of an `op_count_*` metric says no more than its name.
+fn only_names_the_request(name: &str, help: &str) -> bool {
+    let Some(request) = name.strip_prefix("op_count_") else { return false };
+    help.eq_ignore_ascii_case(&format!("Completed {} requests.", request.replace('_', "")))
 }
 
 /// Returns the label names of a metric, as in `{rule,mode}`. Those of ZooKeeper's metrics are left
