@@ -559,7 +559,9 @@ mod tests {
 
         let mut receiver = crate::SnapshotReceiver::new(&ledger.store(), Zxid::new(2, 5)).unwrap();
         sim.set_capacity(Some(0));
-        assert_eq!(receiver.feed(&body).unwrap_err().kind(), io::ErrorKind::StorageFull);
+        let error = receiver.feed(&body).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+        assert!(crate::is_snapshot_write_error(&error));
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub use members::{restore_proposed_config, write_config_znode};
 pub use mismatch_log::MismatchLog;
 pub use open::{open, open_after_reload};
 pub use reader::{Incoming, LinkReader};
-pub use receive::{Received, SnapshotReceiver};
+pub use receive::{Received, SnapshotReceiver, is_snapshot_write_error};
 pub use replay::{
     ReplayOutcome, ReplayTarget, replay, replay_to, set_snapshot_zxid, write_tree_snapshot,
 };

@@ -44,7 +44,7 @@ impl SnapshotReceiver {
     /// When the file cannot be made.
     pub fn new(store: &Store, zxid: Zxid) -> io::Result<Self> {
         info!("Getting a snapshot from leader {zxid}");
-        let writer = store.staged_snapshot_writer(zxid).inspect_err(log_write_error)?;
+        let writer = store.staged_snapshot_writer(zxid).map_err(write_error)?;
         Ok(Self { zxid, scanner: BodyScanner::default(), writer, signature_bytes: None, bytes: 0 })
     }
 
@@ -60,12 +60,12 @@ impl SnapshotReceiver {
                 .feed(piece)
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
             at = end.unwrap_or(piece.len());
-            self.writer.write_all(&piece[..at]).inspect_err(log_write_error)?;
+            self.writer.write_all(&piece[..at]).map_err(write_error)?;
             self.bytes += at as u64;
             if end.is_some() {
                 // A full disk must fail the transfer, which is retried. NEWLEADER follows at once,
                 // and a failure after it is fatal.
-                self.writer.flush().inspect_err(log_write_error)?;
+                self.writer.flush().map_err(write_error)?;
                 self.signature_bytes = Some(0);
             }
         }
@@ -96,7 +96,16 @@ impl SnapshotReceiver {
     }
 }
 
-/// The caller only closes the link, which would look like a network failure.
-fn log_write_error(error: &io::Error) {
+/// Returns whether a transfer has failed because of the local disk, and not because of the link.
+pub fn is_snapshot_write_error(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<WriteError>())
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct WriteError(io::Error);
+
+fn write_error(error: io::Error) -> io::Error {
     error!("Cannot store the leader's snapshot: {error}. Check the disk of dataDir");
+    io::Error::new(error.kind(), WriteError(error))
 }

@@ -531,6 +531,10 @@ impl Dispatcher {
                 }
             });
         }
+        if service.is_full() {
+            // The server may have joined without a snapshot after all.
+            self.services.health.disk_writes.set_leader_snapshot_error(None);
+        }
         let leaves_clients = leads
             && self.services.config.ensemble.as_ref().is_some_and(|own| !own.options.leader_serves);
         self.services.status.set(match service {

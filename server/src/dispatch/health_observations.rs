@@ -318,6 +318,10 @@ impl HealthObservations {
                 Input::LinkUp { link } if link.0 & LinkId::OUTGOING_BIT != 0 => {
                     unpoisoned(self.clock.lock()).record_connection(now_ms);
                 }
+                Input::SnapshotNotStored { error, .. } => {
+                    self.disk_writes.set_leader_snapshot_error(Some(error.clone()));
+                }
+                Input::SnapshotReceived { .. } => self.disk_writes.set_leader_snapshot_error(None),
                 Input::ElectionLink { peer, is_up } => {
                     let mut contacts = unpoisoned(self.contacts.lock());
                     let contact = contacts.entry(*peer).or_default();

@@ -7,7 +7,7 @@ use super::listen::warn_evicted;
 use super::progress::{CatchUpReports, Progress};
 use crate::system::locks::unpoisoned;
 use log::debug;
-use oxkeeper_ledger::{Incoming, LinkReader};
+use oxkeeper_ledger::{Incoming, LinkReader, is_snapshot_write_error};
 use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_replica::core::Input;
@@ -160,7 +160,7 @@ impl Readers {
         if let Err(error) = reader.input.feed(received, longest, store, |arrival| {
             arrived(links, &reader.link, &mut reader.progress, arrival, inputs)
         }) {
-            self.fail(registry, id, &error.to_string(), inputs);
+            self.fail_read(registry, id, &error, inputs);
         }
     }
 
@@ -179,7 +179,7 @@ impl Readers {
             match self.read(id, inputs) {
                 Ok(ReadOutcome::More) => self.ready.push_back(id),
                 Ok(ReadOutcome::Empty) => {}
-                Err(error) => self.fail(registry, id, &error.to_string(), inputs),
+                Err(error) => self.fail_read(registry, id, &error, inputs),
             }
         }
     }
@@ -236,6 +236,19 @@ impl Readers {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    fn fail_read(
+        &mut self,
+        registry: &Registry,
+        id: LinkId,
+        error: &io::Error,
+        inputs: &mut Vec<Input>,
+    ) {
+        if is_snapshot_write_error(error) {
+            inputs.push(Input::SnapshotNotStored { link: id, error: error.to_string() });
+        }
+        self.fail(registry, id, &error.to_string(), inputs);
     }
 
     /// Closes a broken link and tells the core.

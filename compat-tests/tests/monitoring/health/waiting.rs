@@ -315,6 +315,36 @@ fn follower_with_a_full_disk_reports_that_it_cannot_vote() {
     cluster.wait_until_healthy();
 }
 
+/// The disk has room for the epoch files and the log, so only the snapshot fails.
+#[test]
+fn follower_without_room_for_the_snapshot_reports_it_and_joins_later() {
+    let directory = TemporaryDirectory::new();
+    let disk = SmallDisk::mount(directory.path.join("small"));
+    fs::write(disk.path.join("myid"), "1").expect("myid");
+    let plan = plan_with(0)
+        .line("forceSnapshotSync", "true")
+        .member_line(0, "dataDir", &disk.path.display().to_string())
+        .member_line(0, "dataLogDir", &directory.path.join("log").display().to_string());
+    let mut cluster = new_cluster("no room for a snapshot", &plan);
+    cluster.ensemble.start_with_leader(2);
+    cluster.stop(&[0]);
+    let mut session = Client::connect(cluster.ensemble.address(2));
+    session.call_ok(&request::set_data("/", Some(&[7; 500_000]), -1));
+
+    let spare = disk.path.join("spare");
+    fs::write(&spare, [1; 100_000]).expect("there is room");
+    disk.fill();
+    fs::remove_file(spare).expect("it was written");
+
+    cluster.spawn(&[0]);
+    let text = "the leader's snapshot could not be stored in dataDir: No space";
+    cluster.servers[0].expect_finding("disk-errors", text, ClientAccess::Refused);
+
+    disk.free_space();
+    cluster.wait_until_healthy();
+    cluster.ensemble.assert_same_tree_on_all();
+}
+
 #[test]
 fn hanging_fsync_is_reported_as_stalled_writes() {
     let directory = TemporaryDirectory::new();

@@ -186,6 +186,13 @@ pub enum Input {
     /// A disk step must wait for an operator. The role ends, and the server takes part in no
     /// election until the step is done.
     DiskBlocked,
+    /// The body after a SNAP packet could not be written to the disk.
+    SnapshotNotStored {
+        /// The link.
+        link: LinkId,
+        /// The cause, for the health check.
+        error: String,
+    },
     /// A link has ended.
     LinkDown {
         /// Id of the quorum connection.

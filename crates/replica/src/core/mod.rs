@@ -411,6 +411,9 @@ impl Core {
             Input::LinkUp { link } => self.zab.handle(at, Zab::LinkUp { link }),
             Input::Packet { link, packet } => self.packet(at, link, packet),
             Input::SnapshotReceived { link } => self.zab.handle(at, Zab::SnapshotReceived { link }),
+            Input::SnapshotNotStored { link, .. } => {
+                self.zab.handle(at, Zab::SnapshotNotStored { link })
+            }
             Input::Progress { link } => self.zab.handle(at, Zab::Progress { link }),
             Input::DiskBlocked => self.zab.handle(at, Zab::DiskBlocked),
             Input::TruncateRefused => self.zab.handle(at, Zab::TruncateRefused),

@@ -107,6 +107,11 @@ pub enum Input {
         /// The link.
         link: LinkId,
     },
+    /// The body after a SNAP packet could not be written to the disk.
+    SnapshotNotStored {
+        /// The link.
+        link: LinkId,
+    },
     /// A part of a snapshot's body arrived, or a part of a [`crate::PeerStep::Synchronise`] went
     /// out, so the other side is alive. Needed once every quarter of `tickTime`, and when a dial
     /// has connected and begins its TLS or SASL handshake.

@@ -29,6 +29,8 @@ pub enum RoleEnd {
     LeaderBehindVoter,
     #[error("timed out synchronising with the leader")]
     SyncTimedOut,
+    #[error("the leader's snapshot cannot be stored")]
+    SnapshotNotStored,
 
     // Any learner.
     #[error("lost the connection to the leader")]
@@ -91,7 +93,9 @@ impl RoleEnd {
     /// when a new leader starts the session timers.
     pub(crate) fn cause(self) -> ElectionCause {
         match self {
-            Self::LinkBroken | Self::LinkRejected => ElectionCause::LinkLost,
+            Self::LinkBroken | Self::LinkRejected | Self::SnapshotNotStored => {
+                ElectionCause::LinkLost
+            }
             Self::LeaderSilent { .. }
             | Self::LeaderTimedOut
             | Self::FollowersLeft

@@ -60,6 +60,8 @@ impl Peer {
             // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
             // back.
             RoleEnd::LeaderEpochTooLow => return self.shared.options.tick_ms,
+            // Each attempt costs the leader a snapshot.
+            RoleEnd::SnapshotNotStored => return self.shared.options.tick_ms,
             RoleEnd::LinkRejected if is_rejected => return REJECTED_PAUSE_MS,
             RoleEnd::LinkRejected
             | RoleEnd::LinkBroken

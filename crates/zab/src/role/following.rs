@@ -308,6 +308,9 @@ impl Following {
             Input::Packet { link, packet } if self.link == Some(link) => {
                 return self.packet(now_ms, shared, packet);
             }
+            Input::SnapshotNotStored { link } if self.link == Some(link) => {
+                return Err(RoleEnd::SnapshotNotStored);
+            }
             Input::SnapshotReceived { link } if self.link == Some(link) => {
                 return self.handle_snapshot(now_ms, shared);
             }

@@ -309,6 +309,7 @@ impl Leading {
             }
             Input::Tick => return self.tick(now_ms, shared),
             Input::SnapshotReceived { .. }
+            | Input::SnapshotNotStored { .. }
             | Input::TruncateRefused
             | Input::DiskBlocked
             | Input::Diverged { .. }

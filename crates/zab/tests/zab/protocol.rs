@@ -520,6 +520,25 @@ fn a_log_that_cannot_be_truncated_is_replaced_by_a_snapshot() {
 }
 
 #[test]
+fn a_learner_that_cannot_store_a_snapshot_retries_after_one_tick() {
+    let mut server = learner(durable(z(2, 3), 2, 2));
+    server.accept_epoch(5);
+    server.leader_sends_plain(PacketKind::SNAP, z(4, 7));
+    let link = server.dialled;
+    assert_eq!(server.handle(Input::SnapshotNotStored { link: LinkId(link.0 + 1) }), NOTHING);
+    assert_eq!(
+        server.handle(Input::SnapshotNotStored { link }),
+        ["close", "look: the leader's snapshot cannot be stored", "barrier"]
+    );
+
+    server.done();
+    assert_eq!(server.peer.next_timer_ms(), Some(server.now_ms + TICK_MS));
+    server.now_ms += TICK_MS;
+    server.handle(Input::Tick);
+    assert_eq!(server.find_leader(), ["dial 3"]);
+}
+
+#[test]
 fn a_follower_is_synchronised_by_snapshot() {
     let mut server = learner(durable(z(2, 3), 2, 2));
     server.accept_epoch(5);

@@ -17,6 +17,10 @@ impl DiskWrites {
         };
     }
 
+    pub fn set_leader_snapshot_error(&self, error: Option<String>) {
+        unpoisoned(self.0.lock()).leader_snapshot = error;
+    }
+
     pub fn is_failing(&self, write: DiskWrite) -> bool {
         unpoisoned(self.0.lock()).failures.contains_key(&write)
     }

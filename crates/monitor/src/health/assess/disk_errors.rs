@@ -24,6 +24,8 @@ pub enum DiskWrite {
 pub struct DiskErrors {
     /// The error of each write whose last attempt has failed.
     pub failures: BTreeMap<DiskWrite, String>,
+    /// Why the last snapshot from a leader could not be stored, until the server has joined.
+    pub leader_snapshot: Option<String>,
     /// When the periodic small writes began, while they are in progress.
     pub writing_since_ms: Option<u64>,
 }
@@ -35,7 +37,12 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
         return None;
     }
 
+    // `joining` reports this one, as the reason why the server does not serve.
     let errors = &facts.disk_errors;
+    if errors.leader_snapshot.is_some() {
+        return None;
+    }
+
     let is_hung = errors.writing_since_ms.is_some_and(|ms| waited_ms(facts, ms) > HUNG_MS);
     let message = match errors.failures.first_key_value() {
         Some((DiskWrite::Probe, error)) => format!("a data directory is not writable: {error}"),

@@ -58,6 +58,12 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
             DraftFinding::new(kind(obstacle), severity, obstacle.problem(), obstacle.remedy());
         drafts.push(DraftFinding { member: obstacle.member(), ..draft });
     }
+    if let Some(error) = &facts.disk_errors.leader_snapshot {
+        let message = format!("the leader's snapshot could not be stored in dataDir: {error}");
+        let remedy = "make room for a whole snapshot, or repair the disk; the server then joins \
+                      automatically";
+        drafts.push(DraftFinding::new(Kind::DiskErrors, severity, message, remedy));
+    }
     if drafts.is_empty() {
         let draft = progress(facts, ensemble.waiting.map(|waiting| waiting.step), duration_ms);
         let kind = if facts.service.is_read_only { Kind::ReadOnly } else { draft.kind };
