@@ -98,7 +98,7 @@ async function serverRejectsAChangeAfterTheLastPoll({
 }
 
 /** @param {Fixture} fixture */
-async function editSurvivesAChange({ page, hooks, show, write, read, has, picture }) {
+async function editSurvivesAChange({ page, hooks, show, write, read, has, text, picture }) {
   // An open page must keep working after a rollback to 0.4.0, which ignores these parameters.
   hooks.intercept = url => {
     for (const name of ['parts', 'czxid']) url.searchParams.delete(name);
@@ -113,8 +113,9 @@ async function editSurvivesAChange({ page, hooks, show, write, read, has, pictur
   await has('#note', 'Nothing was saved.');
   assert.equal((await read('/edited')).data, 'theirs');
 
-  await page.click('#notice-action');
+  await page.click('#notice-action', { count: 2 });
   await page.waitForSelector('#value', { visible: true });
+  assert.equal(await text('#notice-action'), 'Acknowledge');
   await picture('live-conflict');
   await page.click('#notice-action');
   await page.click('#save');

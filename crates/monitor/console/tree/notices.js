@@ -2,14 +2,17 @@
 
 import { showLogin } from '../account.js';
 import * as api from '../api.js';
-import { byId, onClick, setText } from '../dom.js';
+import { byId, setText } from '../dom.js';
 
 /** @typedef {{ label: string, run: () => unknown }} Action */
 
 /** @type {?Action} */
 let noticeAction = null;
 
-onClick('notice-action', () => noticeAction?.run());
+byId('notice-action').addEventListener('click', event => {
+  // A double click on "Show current data" would also hit "Acknowledge", which replaces it.
+  if (event.detail < 2) noticeAction?.run();
+});
 
 /** @param {string} text */
 export function showStatus(text) {
