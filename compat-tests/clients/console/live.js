@@ -173,6 +173,31 @@ async function breakingJsonAsksFirst({ page, dialogs, show, read, has }) {
 }
 
 /** @param {Fixture} fixture */
+async function slowSaveLocksTheEditor({ page, hooks, show, read, has }) {
+  await show('/slow', '!');
+  await page.click('#edit');
+  await page.keyboard.type('once');
+
+  let writeCount = 0;
+  let release;
+  const released = new Promise(resolve => (release = resolve));
+  hooks.intercept = async url => {
+    if (!url.searchParams.has('do')) return;
+    writeCount++;
+    await released;
+  };
+  await page.click('#save');
+  await page.click('#save');
+  await page.type('#data', 'lost');
+  const draft = await page.$eval('#data', editor => editor.value);
+  release();
+
+  await has('#value', 'once!');
+  assert.deepEqual([writeCount, (await read('/slow')).data], [1, draft]);
+  await has('#note', 'Done.');
+}
+
+/** @param {Fixture} fixture */
 async function otherTabsNoticeChanges({ page, show, write, has }) {
   await show('/tabs', 'first');
   await page.click('#tab-history');
@@ -201,6 +226,7 @@ module.exports = async function testLiveTree(...parameters) {
     editSurvivesAChange,
     refreshKeepsSelectionAndScrollPosition,
     breakingJsonAsksFirst,
+    slowSaveLocksTheEditor,
     otherTabsNoticeChanges,
   ]) {
     fixture.hooks.intercept = () => {};

@@ -50,7 +50,7 @@ onClick('cancel', () => {
   showStatus('');
   render();
 });
-onClick('save', () => save().catch(showError));
+onClick('save', () => valuePane.whileLocked(save).catch(showError));
 onClick('delete', () => deleteZnode().catch(showError));
 onSubmit('add', () => createChild().catch(showError));
 

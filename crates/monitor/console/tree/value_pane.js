@@ -103,6 +103,22 @@ export class ValuePane {
     byId('edit').focus();
   }
 
+  /**
+   * Runs a save with a read-only editor, because text typed meanwhile would be lost. Ignores a
+   * second save, which would conflict with the first.
+   * @param {() => Promise<void>} save
+   */
+  async whileLocked(save) {
+    if (this.#editor.readOnly) return;
+
+    this.#editor.readOnly = true;
+    try {
+      await save();
+    } finally {
+      this.#editor.readOnly = false;
+    }
+  }
+
   /** Returns null without a change, so that null data stays null. Throws on invalid hex. */
   editedBytes() {
     return this.#draft && this.hasChanges ? this.#draft.encode(this.#editor.value) : null;
