@@ -42,6 +42,24 @@ pub fn prefault_pages(part: &Range<usize>, allocation: &Range<usize>) {
 #[cfg(not(linux_calls))]
 pub fn prefault_pages(_part: &Range<usize>, _allocation: &Range<usize>) {}
 
+/// Returns the whole pages within `bytes` to the system. They may read as zeros afterwards.
+#[cfg(linux_calls)]
+pub fn discard_pages(bytes: &mut [u8]) {
+    let page = rustix::param::page_size();
+    let address = bytes.as_ptr().addr();
+    let Some(aligned) = bytes.get_mut(address.next_multiple_of(page) - address..) else { return };
+
+    let length = aligned.len() / page * page;
+    if length > 0 {
+        // SAFETY: the pages are borrowed exclusively and stay mapped, and any content is valid.
+        unsafe { libc::madvise(aligned.as_mut_ptr().cast(), length, libc::MADV_DONTNEED) };
+    }
+}
+
+/// Does nothing: the pages stay resident until their allocation is freed.
+#[cfg(not(linux_calls))]
+pub fn discard_pages(_bytes: &mut [u8]) {}
+
 /// Returns freed memory to the system. glibc may keep hundreds of megabytes below memory that is
 /// still in use. Other C libraries return it by themselves.
 pub fn return_freed_memory() {
@@ -140,6 +158,18 @@ mod tests {
         // Nothing happens without memory, or with less than a page.
         prefault_pages(&(HUGE..2 * HUGE), &(HUGE..2 * HUGE));
         prefault_pages(&(start + 1..start + 2), &(start + 1..start + 2));
+    }
+
+    #[test]
+    fn only_whole_pages_are_discarded() {
+        let page = rustix::param::page_size();
+        let mut bytes = vec![1; 5 * page];
+        let start = bytes.as_ptr().align_offset(page);
+
+        discard_pages(&mut bytes[start + 1..start + 2]);
+        discard_pages(&mut bytes[start + 1..start + 3 * page - 1]);
+        let zeros = (0..bytes.len()).filter(|at| bytes[*at] == 0);
+        assert!(zeros.eq(start + page..start + 2 * page));
     }
 
     #[test]

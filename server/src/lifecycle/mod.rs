@@ -2,7 +2,6 @@
 //! and graceful shutdown.
 
 mod free_memory;
-mod heap_growth;
 mod listeners;
 mod maintenance;
 pub mod reload;

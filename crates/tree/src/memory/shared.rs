@@ -4,6 +4,7 @@
 //! from the moment the tree replaces or deletes them until the last reply is sent. They count once,
 //! however many threads hold them.
 
+use super::heap::{Buffer, Heap};
 use std::ops::Deref;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 use std::sync::atomic::{AtomicU8, AtomicUsize};
@@ -56,13 +57,13 @@ impl MemoryAccount {
 #[derive(Debug)]
 struct Block {
     /// A separate allocation, since a weak reference keeps that of its `Arc`.
-    bytes: Box<[u8]>,
+    bytes: Buffer,
     account: OnceLock<Arc<MemoryAccount>>,
     flags: AtomicU8,
 }
 
 impl Block {
-    fn new(bytes: Vec<u8>, flags: u8) -> Arc<Self> {
+    fn new(bytes: impl Into<Buffer>, flags: u8) -> Arc<Self> {
         Arc::new(Self { bytes: bytes.into(), account: OnceLock::new(), flags: flags.into() })
     }
 
@@ -171,8 +172,9 @@ impl SharedCache {
 pub(crate) struct Allocation(Arc<Block>);
 
 impl Allocation {
-    pub fn zeroed(length: usize) -> Self {
-        Self(Block::new(vec![0; length], 0))
+    /// The caller must overwrite all bytes.
+    pub fn new(heap: &Heap, length: usize) -> Self {
+        Self(Block::new(heap.allocate(length), 0))
     }
 
     #[inline]
@@ -185,9 +187,9 @@ impl Allocation {
     }
 
     /// Returns the bytes for a change, which replies do not see.
-    pub fn make_mut(&mut self) -> &mut [u8] {
+    pub fn make_mut(&mut self, heap: &Heap) -> &mut [u8] {
         if self.is_shared() {
-            *self = Self(Block::new(self.bytes().to_vec(), 0));
+            *self = Self(Block::new(heap.copy(self.bytes()), 0));
         }
         &mut Arc::get_mut(&mut self.0).expect("only the tree holds it").bytes
     }
@@ -213,14 +215,17 @@ mod tests {
     #[test]
     fn overwritten_data_is_charged_once_until_its_last_reply_is_sent() {
         for is_queued_first in [true, false] {
-            let (account, mut data) = (Arc::new(MemoryAccount::new(600)), Allocation::zeroed(1000));
+            let heap = Heap::default();
+            let account = Arc::new(MemoryAccount::new(600));
+            let mut data = Allocation::new(&heap, 1000);
+            data.make_mut(&heap).fill(0);
             let mut replies = vec![data.share_suffix(990); 3];
             let queue = || replies.iter().for_each(|reply| reply.charge_to(&account));
             if is_queued_first {
                 queue();
                 assert_eq!((account.bytes(), replies[0].charged_bytes()), (0, 0));
             }
-            data.make_mut().fill(1);
+            data.make_mut(&heap).fill(1);
             queue();
             replies.truncate(1);
             assert_eq!((account.bytes(), account.capped_bytes()), (1000, 600));

@@ -6,7 +6,9 @@
 //!
 //! Views are independent of each other, so a slow reader delays no other snapshot.
 
+use crate::memory::heap::{Buffer, Heap};
 use crate::tree::{ROOT, Tree};
+use crate::znode::contents::MAX_CELL;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Record as _, Write as _, Zxid, acl};
 use std::collections::BTreeMap;
@@ -53,11 +55,13 @@ const FREE_BATCH: usize = 4;
 struct SavedNodes {
     /// The length of all records that were inserted.
     bytes: usize,
-    parts: Vec<HashMap<u32, Box<[u8]>>>,
+    /// Holds the large records. In the tree's own heap, they would leave holes between its values.
+    heap: Heap,
+    parts: Vec<HashMap<u32, Buffer>>,
     /// Parts below this one are written and removed.
     removed: usize,
     /// What is left of the part that was removed last.
-    freed: std::collections::hash_map::IntoIter<u32, Box<[u8]>>,
+    freed: std::collections::hash_map::IntoIter<u32, Buffer>,
 }
 
 impl SavedNodes {
@@ -65,12 +69,13 @@ impl SavedNodes {
         self.parts.get((slot / PART) as usize)?.get(&slot).map(|record| &**record)
     }
 
-    fn insert(&mut self, slot: u32, record: Box<[u8]>) {
+    fn insert(&mut self, slot: u32, record: Vec<u8>) {
         let part = (slot / PART) as usize;
         if part >= self.parts.len() {
             self.parts.resize_with(part + 1, HashMap::default);
         }
         self.bytes += record.len();
+        let record = if record.len() > MAX_CELL { self.heap.copy(&record) } else { record.into() };
         self.parts[part].insert(slot, record);
     }
 
@@ -311,7 +316,7 @@ impl Tree {
             bytes.ustring(Some(&path));
             write_rest(self, slot, &mut bytes);
         }
-        self.views[index].before.insert(slot, bytes.into_boxed_slice());
+        self.views[index].before.insert(slot, bytes);
     }
 
     /// Saves a session for the view. Call this before each change of it.

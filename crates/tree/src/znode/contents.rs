@@ -11,6 +11,7 @@
 mod compaction;
 
 use crate::memory::blocks::{Blocks, PrefaultRange};
+use crate::memory::heap::Heap;
 use crate::memory::shared::{Allocation, Shared};
 use crate::memory::slab::Slab;
 use crate::tree::Node;
@@ -26,7 +27,7 @@ const PAGE_BYTES: usize = UNIT << PAGE_BITS;
 /// Number of pages from which a tree that is loaded takes its memory in blocks.
 const MANY_PAGES: usize = 128;
 /// Longer contents have an allocation of their own.
-const MAX_CELL: usize = 4096;
+pub(crate) const MAX_CELL: usize = 4096;
 /// Number of the sizes of cells.
 const SIZES: usize = 64;
 
@@ -180,6 +181,7 @@ pub(crate) struct Contents {
     pages: Vec<Page>,
     blocks: Blocks,
     sizes: Vec<Size>,
+    heap: Heap,
     allocated: Slab<Option<Allocation>>,
     free_allocated: Vec<u32>,
 }
@@ -200,6 +202,7 @@ impl Default for Contents {
             }],
             blocks: Blocks::default(),
             sizes: vec![Size::default(); SIZES],
+            heap: Heap::default(),
             allocated: Slab::default(),
             free_allocated: Vec::new(),
         }
@@ -343,7 +346,8 @@ impl Contents {
             let (page, start) = split_address(at);
             &mut self.bytes[page][start..]
         } else {
-            self.allocated.get_mut(at - ALLOCATED).as_mut().expect("it is in use").make_mut()
+            let allocation = self.allocated.get_mut(at - ALLOCATED).as_mut();
+            allocation.expect("it is in use").make_mut(&self.heap)
         }
     }
 
@@ -353,7 +357,7 @@ impl Contents {
         {
             return at;
         }
-        let bytes = Some(Allocation::zeroed(length));
+        let bytes = Some(Allocation::new(&self.heap, length));
         let number = match self.free_allocated.pop() {
             Some(number) => {
                 *self.allocated.get_mut(number) = bytes;

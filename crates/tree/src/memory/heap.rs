@@ -1,0 +1,271 @@
+//! A best-fit allocator for large values, which returns freed pages to the system in small steps.
+//!
+//! glibc's allocator does not suit these values. It reuses freed memory only within an arena, so a
+//! value that one thread loads and another rewrites leaves a hole. `malloc_trim` returns the holes,
+//! but visits all of them under the arena's lock, so its pause grows with the tree.
+
+use bytes::BytesMut;
+use oxkeeper_base::unpoisoned;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex};
+use std::{fmt, mem};
+
+/// The first region is small, because most trees have few large values.
+const FIRST_REGION_BYTES: usize = 112 << 10;
+/// From this size, glibc maps and unmaps an allocation without adjusting its own thresholds.
+const REGION_BYTES: usize = if cfg!(test) { 1 << 20 } else { 32 << 20 };
+/// Pages are returned after this much has been freed. Until then they are reused without a fault.
+const DISCARD_INTERVAL_BYTES: usize = 4 << 20;
+/// A smaller hole takes only a value that nearly fills it, since the rest would be too short both
+/// for another value and for a whole page.
+const MIN_SPLIT_BYTES: usize = 16 << 10;
+
+/// Owned bytes of a fixed length.
+#[derive(Debug)]
+pub(crate) enum Buffer {
+    Boxed(Box<[u8]>),
+    Heap(Box<Extent>),
+}
+
+impl From<Vec<u8>> for Buffer {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::Boxed(bytes.into())
+    }
+}
+
+impl Deref for Buffer {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Boxed(bytes) => bytes,
+            Self::Heap(extent) => &extent.bytes,
+        }
+    }
+}
+
+impl DerefMut for Buffer {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut [u8] {
+        match self {
+            Self::Boxed(bytes) => bytes,
+            Self::Heap(extent) => &mut extent.bytes,
+        }
+    }
+}
+
+/// A used part of a region. Any thread can drop it, which frees it.
+#[derive(Debug)]
+pub(crate) struct Extent {
+    heap: Heap,
+    position: Position,
+    bytes: BytesMut,
+}
+
+impl Drop for Extent {
+    fn drop(&mut self) {
+        unpoisoned(self.heap.0.lock()).free(self.position, mem::take(&mut self.bytes));
+    }
+}
+
+/// A handle to the allocator. No other lock is taken while its lock is held.
+#[derive(Clone, Default)]
+pub(crate) struct Heap(Arc<Mutex<Regions>>);
+
+impl Heap {
+    /// Returns a buffer that the caller must overwrite completely: it may contain older values.
+    pub fn allocate(&self, length: usize) -> Buffer {
+        assert!(length > 0, "an empty extent has no position of its own");
+        let (position, bytes) = unpoisoned(self.0.lock()).allocate(length);
+        Buffer::Heap(Box::new(Extent { heap: self.clone(), position, bytes }))
+    }
+
+    pub fn copy(&self, bytes: &[u8]) -> Buffer {
+        let mut buffer = self.allocate(bytes.len());
+        buffer.copy_from_slice(bytes);
+        buffer
+    }
+}
+
+impl fmt::Debug for Heap {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Heap").finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    region: u64,
+    offset: usize,
+}
+
+impl Position {
+    fn advanced(self, bytes: usize) -> Self {
+        Self { offset: self.offset + bytes, ..self }
+    }
+}
+
+/// A region is one allocation, which lives as long as any of its extents and holes.
+#[derive(Default)]
+struct Regions {
+    /// The part of the newest region that was never used, as spare capacity.
+    tail: BytesMut,
+    tail_position: Position,
+    /// Where the used part of each older region ends.
+    ends: BTreeSet<Position>,
+    /// Free parts. No two are adjacent.
+    holes: BTreeMap<Position, BytesMut>,
+    holes_by_length: BTreeSet<(usize, Position)>,
+    /// Holes that may have resident pages.
+    dirty_holes: BTreeSet<Position>,
+    /// Bytes freed since pages were last returned.
+    freed_bytes: usize,
+}
+
+impl Regions {
+    fn allocate(&mut self, length: usize) -> (Position, BytesMut) {
+        let Some(position) = self.find_hole(length) else { return self.allocate_at_tail(length) };
+
+        let is_dirty = self.dirty_holes.contains(&position);
+        let mut rest = self.remove_hole(position);
+        let bytes = rest.split_to(length);
+        if !rest.is_empty() {
+            self.insert_hole(position.advanced(length), rest, is_dirty);
+        }
+        (position, bytes)
+    }
+
+    fn find_hole(&self, length: usize) -> Option<Position> {
+        let smallest = |min| self.holes_by_length.range((min, Position::default())..).next();
+        let close_fit = smallest(length).filter(|(found, _)| *found <= length + length / 8);
+        let (_, position) = close_fit.or_else(|| smallest(length.max(MIN_SPLIT_BYTES)))?;
+        Some(*position)
+    }
+
+    fn allocate_at_tail(&mut self, length: usize) -> (Position, BytesMut) {
+        if self.tail.capacity() < length {
+            // The rest of the old tail is not resident, so abandoning it costs only addresses.
+            let end = self.tail_position;
+            let region_bytes = if end.region == 0 { FIRST_REGION_BYTES } else { REGION_BYTES };
+            self.tail = BytesMut::with_capacity(region_bytes.max(length));
+            self.tail_position = Position { region: end.region + 1, offset: 0 };
+            self.ends.insert(end);
+            self.release_if_unused(end.region);
+        }
+
+        let position = self.tail_position;
+        self.tail_position = position.advanced(length);
+        self.tail.resize(length, 0);
+        (position, self.tail.split())
+    }
+
+    fn free(&mut self, mut position: Position, mut bytes: BytesMut) {
+        // This spares the new hole, which a rewrite is about to use again.
+        if self.freed_bytes >= DISCARD_INTERVAL_BYTES {
+            self.discard_dirty_holes();
+        }
+        self.freed_bytes += bytes.len();
+
+        // `unsplit` joins adjacent parts of one allocation without a copy.
+        let next = position.advanced(bytes.len());
+        if self.holes.contains_key(&next) {
+            bytes.unsplit(self.remove_hole(next));
+        }
+        if let Some((&previous, hole)) = self.holes.range(..position).next_back()
+            && previous.advanced(hole.len()) == position
+        {
+            let second = mem::replace(&mut bytes, self.remove_hole(previous));
+            bytes.unsplit(second);
+            position = previous;
+        }
+
+        self.insert_hole(position, bytes, true);
+        self.release_if_unused(position.region);
+    }
+
+    /// Frees an older region that consists of one hole.
+    fn release_if_unused(&mut self, region: u64) {
+        let start = Position { region, offset: 0 };
+        if let Some(hole) = self.holes.get(&start)
+            && self.ends.remove(&start.advanced(hole.len()))
+        {
+            self.remove_hole(start);
+        }
+    }
+
+    fn discard_dirty_holes(&mut self) {
+        for position in mem::take(&mut self.dirty_holes) {
+            oxkeeper_kernel::discard_pages(self.holes.get_mut(&position).expect("a hole"));
+        }
+        self.freed_bytes = 0;
+    }
+
+    fn insert_hole(&mut self, position: Position, bytes: BytesMut, is_dirty: bool) {
+        self.holes_by_length.insert((bytes.len(), position));
+        self.holes.insert(position, bytes);
+        if is_dirty {
+            self.dirty_holes.insert(position);
+        }
+    }
+
+    fn remove_hole(&mut self, position: Position) -> BytesMut {
+        let bytes = self.holes.remove(&position).expect("a hole");
+        self.holes_by_length.remove(&(bytes.len(), position));
+        self.dirty_holes.remove(&position);
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_survive_the_reuse_and_discarding_of_their_neighbours() {
+        let heap = Heap::default();
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut values: Vec<(Buffer, Vec<u8>)> = Vec::new();
+
+        for step in 0..10_000 {
+            let allocating_percent = if step / 1000 % 2 == 0 { 70 } else { 30 };
+            if values.is_empty() || random.u8(..100) < allocating_percent {
+                let max_length = if step % 100 == 0 { 2 * REGION_BYTES } else { 40_000 };
+                let expected = vec![random.u8(1..); random.usize(1..max_length)];
+                values.push((heap.copy(&expected), expected));
+            } else {
+                let (buffer, expected) = values.swap_remove(random.usize(..values.len()));
+                assert!(*buffer == *expected, "step {step}");
+            }
+        }
+
+        drop(values);
+        let regions = heap.0.lock().unwrap();
+        let newest_region = Position { offset: 0, ..regions.tail_position };
+        assert_eq!(Vec::from_iter(regions.holes.keys()), [&newest_region]);
+    }
+
+    #[test]
+    fn adjacent_holes_are_joined_without_a_copy() {
+        let heap = Heap::default();
+        let [first, second, third, _last] = [10_000; 4].map(|length| heap.allocate(length));
+        let address = first.as_ptr();
+
+        drop([first, third, second]);
+        assert_eq!(heap.allocate(30_000).as_ptr(), address);
+    }
+
+    #[test]
+    fn a_discard_visits_only_recently_freed_holes() {
+        let heap = Heap::default();
+        let mut values: Vec<_> = (0..2000).map(|_| Some(heap.allocate(16 << 10))).collect();
+
+        let mut max_dirty = 0;
+        for value in values.iter_mut().step_by(2) {
+            *value = None;
+            max_dirty = max_dirty.max(heap.0.lock().unwrap().dirty_holes.len());
+        }
+        assert_eq!(max_dirty, 256);
+    }
+}
