@@ -39,7 +39,8 @@ Names without the prefix `oxkeeper_` are those of ZooKeeper 3.9, plus `op_count_
 3.10. The four-letter command `mntr` reports them with the prefix `zk_`. There are no JVM metrics;
 `process_*` covers CPU time, memory and file descriptors.
 
-Quantiles cover the last ten minutes. Some metrics exist only in an ensemble, on the leader, or with
+Quantiles cover the time since a scrape at least ten minutes ago, or else since startup.
+Some metrics exist only in an ensemble, on the leader, or with
 rate limits. The `*_per_namespace` metrics have the label `key`. They cover the first 4,096 top-level
 znodes with names of at most 512 bytes, and the log warns about any others.
 ";
