@@ -284,7 +284,7 @@ rows! {
         SyncProcessorQueueFlushTime "sync_processor_queue_flush_time_ms" Advanced, "time from \
              writing a transaction's batch until it is durable, in ms";
         QuorumAckLatency "quorum_ack_latency" Advanced, "quorum: time from a proposal until the \
-             leader has ACKs from a quorum, in ms";
+             leader has ACKs from a quorum and applies it, in ms";
         RequestThrottleQueueTime "request_throttle_queue_time_ms" Advanced, "neutral: there is no \
              throttler queue; the server stops reading from the connection instead";
         JvmPauseTime "jvm_pause_time_ms" Advanced, "neutral: there is no JVM";
