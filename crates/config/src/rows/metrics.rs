@@ -64,7 +64,7 @@ options! {
         status: Supported(ByTls),
     }
 
-    /// The format of the key store. It only affects error messages: the content decides.
+    /// The format of the key store: `JKS`, `PKCS12` or `PEM`. The content overrides it.
     "metricsProvider.ssl.keyStore.type" => {
         scope: File, kind: Text,
         status: Supported(ByTls),
