@@ -16,7 +16,7 @@ pub const ERROR: std::ops::Range<usize> = 16..20;
 
 /// Length of the longest frame without its length field, which is a signed number of 32 bits.
 pub const MAX_BYTES: usize = i32::MAX as usize;
-/// Data, lists and events of this length are shared by the replies that carry them.
+/// Data and events of this length are shared by the replies that carry them.
 pub const MIN_SHARED_BYTES: usize = 8 << 10;
 
 /// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.

@@ -26,6 +26,9 @@ use oxkeeper_tree::watches::{Mode, Table, WatcherType, Watches};
 use oxkeeper_tree::{Node, ParentCache, Tree};
 use std::cell::RefCell;
 
+/// Lists are shared from a smaller size than data, because encoding costs more than copying.
+const MIN_SHARED_LIST_BYTES: usize = 4 << 10;
+
 /// The watches of the connection's front.
 pub enum WatchesAccess<'a> {
     /// Locked when a watch is set.
@@ -310,8 +313,8 @@ impl<'a> ReadContext<'a> {
         out: &mut Vec<u8>,
     ) -> Result<(), ReadError> {
         let shared = match self.tree.child_list_bytes_of(node.id()) {
-            ..MIN_SHARED_BYTES => None,
-            MIN_SHARED_BYTES..=MAX_LIST_BYTES => self.tree.shared_children(node.id()),
+            ..MIN_SHARED_LIST_BYTES => None,
+            MIN_SHARED_LIST_BYTES..=MAX_LIST_BYTES => self.tree.shared_children(node.id()),
             _ => {
                 self.exceeded_limit = Some(ExceededLimit::Frame);
                 return Err(ErrorCode::MARSHALLING_ERROR.into());
