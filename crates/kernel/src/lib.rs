@@ -15,7 +15,9 @@ pub mod sockets;
 pub mod threads;
 
 pub use files::is_only_open_handle;
-pub use memory::{discard_pages, limit_arenas, prefault_pages, return_freed_memory};
+pub use memory::{
+    discard_pages, has_data_limit, limit_arenas, prefault_pages, return_freed_memory,
+};
 
 use std::fs;
 use std::path::Path;

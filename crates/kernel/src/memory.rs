@@ -70,6 +70,11 @@ pub fn return_freed_memory() {
     }
 }
 
+/// Returns whether `RLIMIT_DATA` is set.
+pub fn has_data_limit() -> bool {
+    rustix::process::getrlimit(rustix::process::Resource::Data).current.is_some()
+}
+
 /// Limits glibc to the 16 arenas that it uses on two processors, unless the environment sets a
 /// limit. Its default is 8 for each processor, and each arena keeps megabytes of freed memory. Call
 /// this before the first thread starts.
@@ -81,8 +86,7 @@ pub fn limit_arenas() {
     if std::env::var_os("MALLOC_ARENA_MAX").is_none()
         && !std::env::var("GLIBC_TUNABLES").is_ok_and(|list| list.contains("malloc.arena_max"))
     {
-        let data_limit = rustix::process::getrlimit(rustix::process::Resource::Data);
-        let arenas = if data_limit.current.is_some() { 1 } else { 16 };
+        let arenas = if has_data_limit() { 1 } else { 16 };
 
         // SAFETY: the call takes two numbers, and locks the allocator.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, arenas) };

@@ -66,19 +66,38 @@ pub(crate) struct Extent {
 
 impl Drop for Extent {
     fn drop(&mut self) {
-        unpoisoned(self.heap.0.lock()).free(self.position, mem::take(&mut self.bytes));
+        unpoisoned(self.heap.regions.lock()).free(self.position, mem::take(&mut self.bytes));
     }
 }
 
 /// A handle to the allocator. No other lock is taken while its lock is held.
-#[derive(Clone, Default)]
-pub(crate) struct Heap(Arc<Mutex<Regions>>);
+#[derive(Clone)]
+pub(crate) struct Heap {
+    regions: Arc<Mutex<Regions>>,
+    /// `RLIMIT_DATA` also counts returned pages, so a hole must be reusable by the whole process.
+    /// Buffers then come from the global allocator, which has only one arena under that limit.
+    has_data_limit: bool,
+}
+
+impl Default for Heap {
+    fn default() -> Self {
+        Self::new(oxkeeper_kernel::has_data_limit())
+    }
+}
 
 impl Heap {
+    fn new(has_data_limit: bool) -> Self {
+        Self { regions: Arc::default(), has_data_limit }
+    }
+
     /// Returns a buffer that the caller must overwrite completely: it may contain older values.
     pub fn allocate(&self, length: usize) -> Buffer {
+        if self.has_data_limit {
+            return vec![0; length].into();
+        }
+
         assert!(length > 0, "an empty extent has no position of its own");
-        let (position, bytes) = unpoisoned(self.0.lock()).allocate(length);
+        let (position, bytes) = unpoisoned(self.regions.lock()).allocate(length);
         Buffer::Heap(Box::new(Extent { heap: self.clone(), position, bytes }))
     }
 
@@ -224,7 +243,7 @@ mod tests {
 
     #[test]
     fn values_survive_the_reuse_and_discarding_of_their_neighbours() {
-        let heap = Heap::default();
+        let heap = Heap::new(false);
         let mut random = fastrand::Rng::with_seed(1);
         let mut values: Vec<(Buffer, Vec<u8>)> = Vec::new();
 
@@ -241,14 +260,21 @@ mod tests {
         }
 
         drop(values);
-        let regions = heap.0.lock().unwrap();
+        let regions = heap.regions.lock().unwrap();
         let newest_region = Position { offset: 0, ..regions.tail_position };
         assert_eq!(Vec::from_iter(regions.holes.keys()), [&newest_region]);
     }
 
     #[test]
+    fn no_region_is_reserved_under_a_data_limit() {
+        let heap = Heap::new(true);
+        assert_eq!(*heap.copy(&[7; 5000]), [7; 5000]);
+        assert_eq!(heap.regions.lock().unwrap().tail.capacity(), 0);
+    }
+
+    #[test]
     fn adjacent_holes_are_joined_without_a_copy() {
-        let heap = Heap::default();
+        let heap = Heap::new(false);
         let [first, second, third, _last] = [10_000; 4].map(|length| heap.allocate(length));
         let address = first.as_ptr();
 
@@ -258,13 +284,13 @@ mod tests {
 
     #[test]
     fn a_discard_visits_only_recently_freed_holes() {
-        let heap = Heap::default();
+        let heap = Heap::new(false);
         let mut values: Vec<_> = (0..2000).map(|_| Some(heap.allocate(16 << 10))).collect();
 
         let mut max_dirty = 0;
         for value in values.iter_mut().step_by(2) {
             *value = None;
-            max_dirty = max_dirty.max(heap.0.lock().unwrap().dirty_holes.len());
+            max_dirty = max_dirty.max(heap.regions.lock().unwrap().dirty_holes.len());
         }
         assert_eq!(max_dirty, 256);
     }
