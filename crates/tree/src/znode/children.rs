@@ -9,7 +9,7 @@
 //! Up to [`MAX_SORTED`] names are sorted into that order when they are listed. To sort more would
 //! cost more than to send them.
 //!
-//! A list of several chunks is encoded once for all replies that wait to be sent at the same time.
+//! A long list is encoded once for all replies that wait to be sent at the same time.
 //! Once it has been sorted it keeps its order, since a lock lists its contenders after each change.
 
 use crate::memory::shared::{Shared, SharedCache};
