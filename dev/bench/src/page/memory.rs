@@ -25,7 +25,7 @@ const VALUE_BYTES: usize = 20_000;
 /// Time for the servers to return freed memory.
 const SETTLE: Duration = Duration::from_secs(30);
 /// A JVM grows into whatever heap it may use, so it gets a small one.
-const HEAP: &str = "768m";
+const HEAP: &str = "1g";
 
 pub(super) fn measure(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> {
     let mut followers = Vec::new();
