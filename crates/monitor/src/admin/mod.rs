@@ -3,11 +3,12 @@
 //! - `http`: connections, limits and timeouts.
 //! - `commands`: the list of commands and the data that they print.
 //! - `responses`: the JSON response of each command.
-//! - `page`, `metrics_page`: the web console and `/metrics`.
+//! - `page`, `bundle`, `metrics_page`: the web console and `/metrics`.
 //! - `rate_limiter`: limits expensive requests.
 //!
 //! The server crate runs the thread and collects the data.
 
+mod bundle;
 pub mod commands;
 pub mod http;
 pub mod metrics_page;

@@ -1,26 +1,25 @@
-//! Serves the web console's page and JavaScript modules, which are embedded in the binary.
+//! Serves the web console as one page, which is embedded in the binary.
 //!
-//! The Content-Security-Policy allows only these modules and the style sheet, by their hashes. So a
-//! page also never runs a module of another release.
+//! The Content-Security-Policy allows only the page's script and style sheet, by their hashes. Both
+//! are inlined: browsers match no external style sheet against a hash, and Firefox ESR 115 matches
+//! no external script.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_admin_api::routes::Route;
 use sha2::{Digest as _, Sha256};
 
+use super::bundle::bundle;
 use super::http::Response;
 
 const HTML: &str = include_str!("../../console/index.html");
-/// Inlined, because browsers do not match external style sheets against the policy's hashes.
 const STYLE: &str = include_str!("../../console/style.css");
-const MODULE_PREFIX: &str = "/console-modules/";
 
 macro_rules! modules {
     ($($name:literal,)*) => { &[$(($name, include_str!(concat!("../../console/", $name))),)*] };
 }
 
-/// Names and sources. An `import` carries no hash, so the policy blocks it unless an earlier script
-/// element has requested that module. Each module must therefore follow those that it imports.
+/// Paths and sources. Each module must follow those that it imports.
 const MODULES: &[(&str, &str)] = modules![
     "format.js",
     "dom.js",
@@ -58,35 +57,24 @@ impl Page {
     /// Adds the style sheet and the modules to the embedded page.
     #[must_use]
     pub fn new() -> Self {
-        let mut head = format!("<style>{STYLE}</style>\n");
-        let mut script_hashes = String::new();
-        for (name, source) in MODULES {
-            let hash = integrity_hash(source);
-            // The URL is relative, because a proxy may add a path prefix.
-            let attributes = format!(r#"src=".{MODULE_PREFIX}{name}" integrity="{hash}""#);
-            head += &format!("<script type=\"module\" {attributes}></script>\n");
-            script_hashes += &format!(" '{hash}'");
-        }
-
+        let script = bundle(MODULES);
+        let head = format!("<style>{STYLE}</style>\n<script type=\"module\">{script}</script>\n");
         let policy = format!(
-            "default-src 'none'; script-src{script_hashes}; style-src '{}'; connect-src 'self'; \
-             img-src data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
-            integrity_hash(STYLE)
+            "default-src 'none'; script-src '{}'; style-src '{}'; connect-src 'self'; img-src \
+             data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
+            hash_source(&script),
+            hash_source(STYLE)
         );
         Self { html: HTML.replacen("</head>", &(head + "</head>"), 1), policy }
     }
 
-    /// Returns the page or the module at this path.
+    /// Returns the page, if this is one of its paths.
     #[must_use]
     pub fn response(&self, path: &str) -> Option<Response> {
-        if matches!(Route::find(path), Some(Route::Console | Route::ConsoleIndex)) {
-            let page = Response::text(200, "text/html;charset=utf-8", self.html.as_str());
-            return Some(page.with_header("Content-Security-Policy", self.policy.as_str()));
-        }
-
-        let requested = path.strip_prefix(MODULE_PREFIX)?;
-        let (_, source) = MODULES.iter().find(|(name, _)| *name == requested)?;
-        Some(Response::text(200, "text/javascript;charset=utf-8", *source))
+        matches!(Route::find(path), Some(Route::Console | Route::ConsoleIndex)).then(|| {
+            Response::text(200, "text/html;charset=utf-8", self.html.as_str())
+                .with_header("Content-Security-Policy", self.policy.as_str())
+        })
     }
 }
 
@@ -96,7 +84,7 @@ impl Default for Page {
     }
 }
 
-fn integrity_hash(source: &str) -> String {
+fn hash_source(source: &str) -> String {
     format!("sha256-{}", STANDARD.encode(Sha256::digest(source)))
 }
 
@@ -120,6 +108,14 @@ mod tests {
             }
         }
         assert!(import_count >= MODULES.len());
+    }
+
+    #[test]
+    fn page_has_one_script_and_loads_no_other() {
+        let html = Page::new().html;
+        assert_eq!(html.matches("<script").count(), 1);
+        assert_eq!(html.matches("</script").count(), 1);
+        assert!(html.contains("<script type=\"module\">"));
     }
 
     #[test]
