@@ -528,13 +528,30 @@ cases!(
 
 fn reload_with_fault(name: &str, fault: Fault, leader: Subject) {
     let (mut ensemble, secrets) = prepare_for(name, fault, [server_under_test(), leader]);
+    let has_untrusted_ca = matches!(fault, Fault::UntrustedCa);
+    let trust_store = secrets.path("trust3.pem");
+    if has_untrusted_ca {
+        std::fs::copy(secrets.path("ca.pem"), &trust_store).expect("a trust store");
+        secrets.set(&mut ensemble, 2, ("ssl.quorum.trustStore.location", &trust_store));
+    }
     ensemble.start_with_leader(1);
     reload(&ensemble.members[2].server);
+
     inject(fault, &mut ensemble, &secrets);
-    let outcome = try_reload(ensemble.members[2].server.process_id());
-    let is_refused = outcome.errors.contains("cannot join the leader");
-    assert!(outcome.code == Some(EXIT_INVALID) && is_refused, "{name}: {outcome:?}");
-    assert_eq!(ensemble.mode(2), Some(Mode::Follower));
+    let assert_refused = |cause: &str| {
+        let outcome = try_reload(ensemble.members[2].server.process_id());
+        let is_refused = outcome.errors.contains(cause);
+        assert!(outcome.code == Some(EXIT_INVALID) && is_refused, "{name}: {outcome:?}");
+        assert_eq!(ensemble.mode(2), Some(Mode::Follower));
+    };
+    if has_untrusted_ca {
+        assert_refused("would reject certificate");
+
+        // Once the member trusts the new CA, only the leader can reject the certificate.
+        let cas = ["ca.pem", "other.pem"].map(|ca| std::fs::read(secrets.path(ca)).expect("a CA"));
+        std::fs::write(&trust_store, cas.concat()).expect("a trust store");
+    }
+    assert_refused("cannot join the leader");
 }
 
 cases!(
