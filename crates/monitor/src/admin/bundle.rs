@@ -1,7 +1,7 @@
 //! Joins the console's JavaScript modules into one script, so that the build needs no Node.js.
 //!
 //! Each module becomes a function that returns its exports. Only these forms are translated, as
-//! Prettier lays them out. Any other form is a syntax error in the browser test.
+//! Prettier lays them out. Other forms are not supported.
 //!
 //! - `import * as name from './file.js';` and `import { a, b } from './file.js';`
 //! - `export` before `function`, `async function`, `class` or `const` with one name.
