@@ -8,7 +8,9 @@ use oxkeeper_compat_tests::subject::Subject;
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
+use std::collections::BTreeSet;
 use std::fs;
+use std::path::PathBuf;
 
 fn three_members(name: &str, subject: Subject) -> Ensemble {
     Ensemble::new(name, &Plan::new(&[subject; 3], &[]))
@@ -209,7 +211,7 @@ fn a_member_that_lost_its_logs_wins_no_election() {
 }
 
 /// Cuts the record that contains `text` out of a member's only log, and returns that log.
-fn remove_record(ensemble: &Ensemble, index: usize, text: &str) -> std::path::PathBuf {
+fn remove_record(ensemble: &Ensemble, index: usize, text: &str) -> PathBuf {
     let directory = ensemble.members[index].server.data_directory().join("version-2");
     let mut files = fs::read_dir(directory).expect("a directory").flatten();
     let log = files.find(|it| it.file_name().to_string_lossy().starts_with("log."));
@@ -263,9 +265,71 @@ fn rewrite_log(ensemble: &Ensemble, index: usize, mut change: impl FnMut(&mut [u
 #[test]
 fn digests_in_another_charset_do_not_prevent_an_election() {
     let (mut ensemble, paths) = with_wrong_digests("another charset", "Zürich");
+    // ZooKeeper writes no epoch record, which here would prove that these digests are wrong.
+    for member in &ensemble.members[..2] {
+        let record = member.server.data_directory().join("version-2/oxkeeper.epochs");
+        fs::remove_file(record).expect("a record");
+    }
+
     ensemble.start_all();
     assert_present(&ensemble, &paths);
     assert_eq!(ensemble.members[0].server.log().matches("Digests ").count(), 1);
+}
+
+/// The lost log ends an epoch and changes few znodes, so its digests look like another charset.
+fn lose_log_with_non_ascii_paths(name: &str, force_sync: &str) {
+    let plan = Plan::new(&[Subject::Oxkeeper; 3], &[]).line("forceSync", force_sync);
+    let mut ensemble = Ensemble::new(name, &plan);
+    ensemble.start_with_leader(1);
+    let mut writer = SequentialWriter::open(&ensemble, 0, "José");
+    writer.write(12);
+    let path = writer.acknowledged[0].clone();
+    ensemble.assert_same_tree_on_all();
+
+    // A restart begins a log.
+    stop(&mut ensemble, &[2]);
+    let earlier_logs = logs(&ensemble, 2);
+    ensemble.start(2);
+    writer.client.call_ok(&request::set_data(&path, Some(b"new"), -1));
+    ensemble.assert_same_tree_on_all();
+    let later_logs = logs(&ensemble, 2);
+    stop(&mut ensemble, &[2, 0, 1]);
+
+    ensemble.start_with_leader(1);
+    SequentialWriter::open(&ensemble, 0, "next-epoch").write(1);
+    ensemble.assert_same_tree_on_all();
+    stop(&mut ensemble, &[2, 0, 1]);
+    for lost in later_logs.difference(&earlier_logs) {
+        fs::remove_file(lost).expect("ours");
+    }
+
+    // The second start must find the evidence, too.
+    for _ in 0..2 {
+        fs::write(ensemble.members[2].server.log_path(), "").expect("ours");
+        ensemble.spawn(2);
+        wait_for_log(&ensemble, 2, &["Digest mismatch after recovery: this server will not"]);
+        stop(&mut ensemble, &[2]);
+    }
+
+    start(&mut ensemble, &[2, 0, 1]);
+    ensemble.assert_same_tree_on_all();
+    for index in 0..3 {
+        let mut reader = SequentialWriter::open(&ensemble, index, "reader");
+        assert_eq!(reader.client.get_data(&path), b"new", "server {}", index + 1);
+    }
+}
+
+cases!(
+    a_lost_log_is_detected_despite_non_ascii_paths,
+    lose_log_with_non_ascii_paths,
+    [with_fsync("yes"), without_fsync("no"),]
+);
+
+fn logs(ensemble: &Ensemble, index: usize) -> BTreeSet<PathBuf> {
+    let directory = ensemble.members[index].server.data_directory().join("version-2");
+    let files = fs::read_dir(directory).expect("a directory").flatten();
+    let logs = files.filter(|file| file.file_name().to_string_lossy().starts_with("log."));
+    logs.map(|file| file.path()).collect()
 }
 
 #[test]

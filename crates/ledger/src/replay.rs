@@ -76,9 +76,14 @@ pub fn replay_to(
     mismatch: impl FnMut(DigestMismatch),
 ) -> Result<ReplayOutcome, LedgerError> {
     let last = store.log_summary().last;
+    let mark_at = |zxid| if zxid == last.zxid { last.mark } else { store.mark_at(zxid) };
+
+    // Without this, a log that is missing before an election could pass for another charset. The
+    // member would keep its vote, and as leader overwrite the intact members.
+    tree.set_recorded_utf8_epoch(store.epochs().utf8_epoch(mark_at));
+
     let at =
         stop.filter(|stop| stop.may_have_tail || stop.at.zxid == last.zxid).map(|stop| stop.at);
-    let mark_at = |zxid| if zxid == last.zxid { last.mark } else { store.mark_at(zxid) };
     // A directory that may have been lost ends with -1, and holds not even the empty history.
     let is_at_stop = store.startup_findings().last == last.zxid
         && at.is_some_and(|at| at.zxid == tree.last_zxid() && !at.mark.differs(mark_at(at.zxid)));

@@ -258,6 +258,18 @@ impl Tree {
         self.charset.paths > 0
     }
 
+    /// Returns the last epoch in which a transaction's digest has matched while a non-ASCII path
+    /// existed. Its leader hashes paths in UTF-8.
+    pub fn utf8_epoch(&self) -> Option<u32> {
+        self.charset.utf8_epoch
+    }
+
+    /// Sets the [`Tree::utf8_epoch`] of an earlier run. No mismatch with a transaction of that
+    /// epoch is excusable.
+    pub fn set_recorded_utf8_epoch(&mut self, epoch: Option<u32>) {
+        self.charset.recorded_utf8_epoch = epoch;
+    }
+
     /// Returns the first zxid of an epoch if no digest has matched since it began. Transactions may
     /// be missing before it.
     pub fn unverified_epoch_start(&self) -> Option<Zxid> {

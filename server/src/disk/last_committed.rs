@@ -1,6 +1,7 @@
 //! Persists the last committed zxid in `oxkeeper.epochs`, so that the next startup can detect that
 //! committed transactions are missing from the log. The record may lag after a crash, which is
-//! safe: it is only a lower bound.
+//! safe: it is only a lower bound. It also has the last epoch with UTF-8 digests, which reveals a
+//! missing log in a tree with non-ASCII paths.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
@@ -11,6 +12,8 @@ use oxkeeper_proto::Milestone;
 /// Writes a record if it differs from the last one. Returns the record that is on the disk now.
 pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milestone> {
     let services = &dispatcher.services;
+    record_utf8_epoch(dispatcher);
+
     // Without fsync it is unknown what is durable.
     if !services.config.storage.force_sync {
         return None;
@@ -38,5 +41,20 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
             warn!("Cannot record the last committed zxid in oxkeeper.epochs: {error}");
             last
         }
+    }
+}
+
+/// Records the tree's last epoch with UTF-8 digests. That holds whether or not the log is durable.
+fn record_utf8_epoch(dispatcher: &Dispatcher) {
+    let services = &dispatcher.services;
+    // A standalone ZooKeeper would continue the same epoch, in its own charset.
+    if services.config.ensemble.is_none() {
+        return;
+    }
+    let Some(epoch) = dispatcher.tree().utf8_epoch() else { return };
+
+    let epochs = unpoisoned(services.store.lock()).epochs();
+    if let Err(error) = epochs.record_utf8_epoch(epoch) {
+        warn!("Cannot record the last epoch with UTF-8 digests in oxkeeper.epochs: {error}");
     }
 }

@@ -27,6 +27,8 @@ pub struct EpochRecord {
     /// First zxid of a log that was removed while the server was running, until a snapshot covers
     /// it.
     pub lost_log: Option<Zxid>,
+    /// The last epoch whose leader is known to have hashed non-ASCII paths in UTF-8.
+    pub utf8_epoch: Option<u32>,
 }
 
 /// The first line of format 2. A server that knows only format 1 ignores such a file, which is
@@ -59,6 +61,7 @@ impl EpochRecord {
                 "standing" => record.is_new = value == "new",
                 "held" => record.last_committed = Some(parse_milestone(value)?),
                 "lost" => record.lost_log = Some(Zxid(i64::from_str_radix(value, 16).ok()?)),
+                "utf8_epoch" => record.utf8_epoch = Some(value.parse().ok()?),
                 "begin" => epoch_starts.push(parse_milestone(value)?),
                 // Written by a later version.
                 _ => {}
@@ -91,6 +94,9 @@ impl EpochRecord {
         }
         if let Some(log) = self.lost_log {
             line("lost", format!("{log:x}"));
+        }
+        if let Some(epoch) = self.utf8_epoch {
+            line("utf8_epoch", epoch.to_string());
         }
         for begin in self.epoch_starts.list() {
             line("begin", milestone(begin));

@@ -159,11 +159,11 @@ impl EpochFiles {
             "epoch-promised-once: a start forgets no promise"
         );
 
-        // If the files do not match the record, its list of epochs may describe another history.
-        let epoch_starts = match &record {
-            Some(record) if evidence.is_none() => record.epoch_starts.clone(),
-            _ => EpochStarts::default(),
-        };
+        // If the files do not match the record, its epochs may be those of another history.
+        let matching = record.as_ref().filter(|_| evidence.is_none());
+        let epoch_starts = matching.map(|record| record.epoch_starts.clone()).unwrap_or_default();
+        let utf8_epoch = matching.and_then(|record| record.utf8_epoch);
+
         // An announcement is left by a catch-up that did not finish. The record must still explain
         // the epoch that `currentEpoch` was about to become.
         let is_announced = self.read(CURRENT_TEMPORARY)?.is_some();
@@ -180,6 +180,7 @@ impl EpochFiles {
             last_committed,
             epoch_starts,
             lost_log: None,
+            utf8_epoch,
         };
         note_restore(&mut new, logged);
         if new.is_restored() && (found.is_initialized || found.is_allowed_by_operator) {
@@ -323,6 +324,8 @@ impl EpochFiles {
         let new = EpochRecord {
             is_new: true,
             lost_log: None,
+            // A standalone ZooKeeper would continue the same epoch, in its own charset.
+            utf8_epoch: None,
             last_committed,
             epoch_starts: record
                 .epoch_starts
@@ -479,6 +482,33 @@ impl EpochFiles {
         self.update_record(&record)
     }
 
+    /// Records that the leader of an epoch hashes paths in UTF-8. Writes only if that is new.
+    ///
+    /// # Errors
+    /// When the disk fails. The earlier record stays.
+    pub fn record_utf8_epoch(&self, epoch: u32) -> io::Result<()> {
+        let _changing = self.lock();
+        // A record made from the epoch files would not know that the member is new.
+        let Some(record) = self.read_record() else { return Ok(()) };
+
+        // A tree that lacks a log matches only up to the gap. Lowering the epoch to that point
+        // would hide the gap from the next start.
+        let utf8_epoch = record.utf8_epoch.max(Some(epoch));
+        self.update_record(&EpochRecord { utf8_epoch, ..record })
+    }
+
+    /// Returns the epoch of [`EpochFiles::record_utf8_epoch`], unless the files beside the record
+    /// were replaced. `mark_at` looks up a transaction in the logs.
+    pub fn utf8_epoch(&self, mark_at: impl FnOnce(Zxid) -> Mark) -> Option<u32> {
+        let record = self.read_record()?;
+        let epoch = record.utf8_epoch?;
+
+        // In another ensemble's files, a JVM may have led an epoch with the same number.
+        let is_replaced = self.record_of_files().accepted < record.accepted
+            || record.last_committed.is_some_and(|at| at.mark.differs(mark_at(at.zxid)));
+        (!is_replaced).then_some(epoch)
+    }
+
     /// Records that the history is about to be replaced, by a restore for instance. The member
     /// becomes new, and only its promise still counts.
     ///
@@ -496,6 +526,7 @@ impl EpochFiles {
             next: current,
             last_committed: None,
             epoch_starts: EpochStarts::default(),
+            utf8_epoch: None,
             ..record
         })
     }

@@ -452,6 +452,42 @@ fn a_crash_while_updating_current_epoch_leaves_the_old_or_new_epoch() {
     assert_eq!(found, BTreeSet::from([1, 2]));
 }
 
+#[test]
+fn the_utf8_epoch_is_kept_until_the_files_leave_their_ensemble() {
+    let disk = filled_directory(&[]);
+    let store = open(&disk).unwrap().store;
+    let committed = Milestone { zxid: Zxid(30), mark: store.mark_at(Zxid(30)) };
+    let epochs = store.epochs();
+    epochs.set_accepted(3).unwrap();
+    epochs.set_current(3).unwrap();
+    epochs.record_utf8_epoch(3).unwrap();
+    epochs.record_utf8_epoch(2).unwrap();
+    epochs.record_committed(Some(1), committed, &EpochStarts::default(), None).unwrap();
+    assert_eq!(epochs.utf8_epoch(|_| Mark(7)), None, "beside another history");
+    drop(store);
+
+    let after = |change: &dyn Fn(&SimDisk, &Store)| {
+        let disk = disk.fork();
+        let store = open(&disk).unwrap().store;
+        change(&disk, &store);
+        store.epochs().utf8_epoch(|zxid| store.mark_at(zxid))
+    };
+    let start_as = |server, store: &Store| {
+        let found = StartupFindings { server: Some(server), ..store.startup_findings() };
+        store.epochs().load(found, store.log_summary(), |zxid| store.mark_at(zxid)).unwrap();
+    };
+    let start_standalone = |store: &Store| {
+        store.epochs().load_standalone(store.startup_findings(), store.log_summary()).unwrap();
+    };
+    let accepted = Path::new("/data/version-2/acceptedEpoch");
+
+    assert_eq!(after(&|_, store| start_as(1, store)), Some(3));
+    assert_eq!(after(&|_, store| start_as(2, store)), None);
+    assert_eq!(after(&|_, store| start_standalone(store)), None);
+    assert_eq!(after(&|_, store| store.epochs().reset().unwrap()), None);
+    assert_eq!(after(&|disk, _| disk.put(accepted, b"2")), None);
+}
+
 /// Otherwise its vote could count for a leader that lacks what it has acknowledged.
 #[test]
 fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {

@@ -273,11 +273,10 @@ impl Tree {
             }
             self.fuzzy_until = None;
             if zxid == target {
-                return if self.options.digest_enabled {
-                    expected.and_then(|expected| self.compare_digest(zxid, expected))
-                } else {
-                    None
-                };
+                let announced = expected.filter(|_| self.options.digest_enabled)?;
+                let is_excusable = self.charset.may_explain_snapshot_mismatch(zxid);
+                let mismatch = DigestMismatch { zxid, announced, actual, is_excusable };
+                return (announced != actual).then_some(mismatch);
             }
         }
         if zxid.0 % 128 == 0 {
@@ -290,18 +289,11 @@ impl Tree {
         let announced = announced.filter(|_| self.options.digest_enabled)?;
         if announced == actual {
             self.charset.record_match(zxid);
+            return None;
         }
-        self.compare_digest(zxid, announced)
-    }
 
-    #[inline]
-    fn compare_digest(&self, zxid: Zxid, announced: u64) -> Option<DigestMismatch> {
-        (announced != self.digest).then(|| DigestMismatch {
-            zxid,
-            announced,
-            actual: self.digest,
-            is_excusable: self.charset.may_explain_mismatch(zxid),
-        })
+        let is_excusable = self.charset.may_explain_txn_mismatch(zxid);
+        Some(DigestMismatch { zxid, announced, actual, is_excusable })
     }
 
     fn apply_multi(

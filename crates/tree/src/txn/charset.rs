@@ -6,7 +6,8 @@
 //!
 //! Any epoch may follow any zxid, so a log that is missing before an election looks like a leader
 //! with another charset. Two signs of such a gap hold in every charset: a znode's version skips a
-//! number, or the digests differ by more than the non-ASCII paths can contribute.
+//! number, or the digests differ by more than the non-ASCII paths can contribute. No digest matches
+//! after such a gap, so a member also records the last proven epoch for its next start.
 
 use crate::znode::digest::is_excluded;
 use oxkeeper_proto::Zxid;
@@ -20,7 +21,10 @@ pub const CHARSET_EXPLANATION: &str = "the tree has a non-ASCII path, which ZooK
 pub(crate) struct CharsetEvidence {
     /// The nodes whose share in the digest depends on the charset.
     pub paths: usize,
-    utf8_epoch: Option<u32>,
+    /// The last epoch in which a transaction's digest has matched with such a node present.
+    pub utf8_epoch: Option<u32>,
+    /// The same, as an earlier run has recorded it.
+    pub recorded_utf8_epoch: Option<u32>,
     /// The first transaction of the earliest epoch that has begun since the last match.
     pub unverified_epoch_start: Option<Zxid>,
     /// Whether there has been a sign of missing transactions since then.
@@ -65,8 +69,15 @@ impl CharsetEvidence {
         self.has_gap |= difference >> 32 >= uncertain_nodes;
     }
 
-    pub fn may_explain_mismatch(&self, zxid: Zxid) -> bool {
+    /// Returns whether a charset may explain a mismatch with a snapshot's digest. The recorded
+    /// epoch does not count here: a ZooKeeper follower computes that digest in its own charset.
+    pub fn may_explain_snapshot_mismatch(&self, zxid: Zxid) -> bool {
         self.paths > 0 && !self.has_gap && self.utf8_epoch != Some(zxid.epoch())
+    }
+
+    /// Returns whether a charset may explain a mismatch with a transaction's digest.
+    pub fn may_explain_txn_mismatch(&self, zxid: Zxid) -> bool {
+        self.may_explain_snapshot_mismatch(zxid) && self.recorded_utf8_epoch != Some(zxid.epoch())
     }
 }
 

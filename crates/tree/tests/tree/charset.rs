@@ -71,6 +71,25 @@ fn a_match_with_a_non_ascii_path_proves_the_charset_of_its_epoch() {
     assert_eq!(apply(&mut tree, &ERROR, 1), Some(true));
 }
 
+#[test]
+fn a_recorded_utf8_epoch_leaves_no_excuse_for_its_transactions() {
+    let mut tree = Tree::new(TreeOptions::default());
+    tree.set_recorded_utf8_epoch(Some(2));
+    assert_eq!(apply(&mut tree, &create("/東京"), 1), Some(true));
+
+    // A ZooKeeper follower may have written the snapshot.
+    tree.expect_digest_at(Zxid::new(2, 1), Some(1));
+    assert_eq!(apply_at(&mut tree, Zxid::new(2, 1), &ERROR, 1), Some(true));
+    assert_eq!(apply(&mut tree, &ERROR, 1), Some(false));
+
+    let other_charset = tree.digest() ^ 1;
+    let digest = tree.digest();
+    assert_eq!(tree.utf8_epoch(), None);
+    assert_eq!(apply(&mut tree, &ERROR, digest), None);
+    assert_eq!(apply_at(&mut tree, Zxid::new(3, 1), &ERROR, other_charset), Some(true));
+    assert_eq!(tree.utf8_epoch(), Some(2));
+}
+
 const SESSION: Txn<'_> = Txn::CreateSession(CreateSessionTxn { time_out: 4000 });
 const EPOCH_START: Zxid = Zxid::new(1, 1);
 
