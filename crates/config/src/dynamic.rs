@@ -47,7 +47,7 @@ impl DynamicFiles {
         me: Sid,
         known: KnownConfigs,
     ) -> Self {
-        let KnownConfigs { active, last_seen, copy, is_from_record } = known;
+        let KnownConfigs { active, last_seen, copy, is_from_record, .. } = known;
         let (config_dir_files, initial_steps) =
             DynamicConfigFiles::new(me, &active, last_seen.as_ref());
         let copy_file = snap_dir.join(MembershipRecord::NAME);

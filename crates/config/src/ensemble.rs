@@ -22,6 +22,8 @@ pub struct EnsembleConfig {
     pub copy: MembershipRecord,
     /// Whether the copy was later than the files next to zoo.cfg.
     pub is_from_record: bool,
+    /// Whether `config` is from files that an operator has edited.
+    pub is_edited: bool,
     /// dynamicConfigFile, as written.
     pub dynamic_config_file: Option<PathBuf>,
     /// Whether this server has no vote in `config`.
@@ -173,6 +175,7 @@ impl EnsembleConfig {
             last_seen: self.last_seen.clone(),
             copy: self.copy.clone(),
             is_from_record: self.is_from_record,
+            is_edited: self.is_edited,
         }
     }
 

@@ -21,6 +21,14 @@ pub fn restore_proposed_config(me: Sid, known: &mut KnownConfigs, tree: &Tree, e
     }
     let from_file =
         proposed.filter(|proposed| is_proposed_file_valid(proposed, known, tree, epoch));
+
+    // The name of an edited file may end in any number, such as a date. The configuration in the
+    // tree then looks later, but is the one that the operator has replaced.
+    if known.is_edited {
+        known.last_seen = from_file;
+        return;
+    }
+
     let newest_in_files =
         known.active.version.max(from_file.as_ref().map_or(0, |config| config.version));
     let from_tree = later_in_tree(me, &known.active, newest_in_files, tree, epoch);
@@ -78,22 +86,33 @@ fn history_reaches(version: u64, tree: &Tree, epoch: i64) -> bool {
 }
 
 /// Writes the active configuration into `/zookeeper/config`, unless the tree has a later one of the
-/// same ensemble.
-pub fn write_config_znode(me: Sid, active: &Config, tree: &mut Tree, time_ms: i64) {
-    let (text, version) = (active.to_text(), Zxid(active.version.cast_signed()));
-    match config_in(tree).filter(|in_tree| !is_same_ensemble(me, active, in_tree)) {
-        None => {
-            tree.set_config_node_if_newer(&text, version, time_ms, &mut oxkeeper_tree::NoopSink)
-        }
-        Some(other) => {
+/// same ensemble. If an operator has edited the active one, it replaces a later one too.
+pub fn write_config_znode(
+    me: Sid,
+    active: &Config,
+    is_edited: bool,
+    tree: &mut Tree,
+    time_ms: i64,
+) {
+    let text = active.to_text();
+    let version = Zxid(active.version.cast_signed());
+
+    match config_in(tree) {
+        Some(shown) if !is_same_ensemble(me, active, &shown) => {
             warn!(
                 "Ignoring configuration {:x} in /zookeeper/config: it lists this server at a \
-                 different address, so the data appears to be copied from another ensemble. Using \
-                 the servers in the local configuration files",
-                other.version
+                 different address, so the address was edited or the data was copied from another \
+                 ensemble. Using the servers in the local configuration files",
+                shown.version
             );
             tree.set_config_node(&text, version, time_ms);
         }
+        // A file that is edited in place keeps its version. Curator replaces its connect string
+        // with this znode, and would follow the old list to servers that have left.
+        Some(shown) if shown != *active && (is_edited || shown.version == active.version) => {
+            tree.set_config_node(&text, version, time_ms);
+        }
+        _ => tree.set_config_node_if_newer(&text, version, time_ms, &mut oxkeeper_tree::NoopSink),
     }
 }
 
@@ -189,11 +208,35 @@ mod tests {
     }
 
     #[test]
+    fn an_edited_server_list_overrides_the_tree_under_any_version() {
+        let before = config("a", 5);
+        let record = MembershipRecord::new(before.clone());
+        let survivor = |version| Config { version, ..Config::parse("server.1=a1:1:2").unwrap() };
+
+        for (version, record, is_applied) in [
+            (5, Some(&record), true),
+            (4, Some(&record), true),
+            (5, None, true),
+            // Without a record, this looks like a crash during a reconfiguration.
+            (4, None, false),
+        ] {
+            let mut known = MembershipRecord::begin(ME, survivor(version), None, record.cloned());
+            let mut tree = tree(&before, 9);
+            write_config_znode(ME, &known.active, known.is_edited, &mut tree, 0);
+            restore_proposed_config(ME, &mut known, &tree, 0);
+
+            let shown = if is_applied { &known.active } else { &before };
+            assert_eq!(config_in(&tree).as_ref(), Some(shown), "{version} {record:?}");
+            assert_eq!(known.last_seen.is_none(), is_applied, "{version} {record:?}");
+        }
+    }
+
+    #[test]
     fn a_new_tree_has_no_configuration_until_it_is_written() {
         let mut tree = Tree::new(TreeOptions::default());
         tree.set_config_node("", Zxid::ZERO, 0);
         assert_eq!(config_in(&tree), None);
-        write_config_znode(ME, &config("a", 0), &mut tree, 0);
+        write_config_znode(ME, &config("a", 0), false, &mut tree, 0);
         assert_eq!(config_in(&tree), Some(config("a", 0)));
     }
 
@@ -203,10 +246,10 @@ mod tests {
         let mut known = known(2, None);
         restore_proposed_config(ME, &mut known, &tree, 0);
         assert_eq!(known.last_seen, None);
-        write_config_znode(ME, &known.active, &mut tree, 0);
+        write_config_znode(ME, &known.active, false, &mut tree, 0);
         assert_eq!(config_in(&tree), Some(config("a", 2)));
         // A later one of our own stays.
-        write_config_znode(ME, &config("a", 1), &mut tree, 0);
+        write_config_znode(ME, &config("a", 1), false, &mut tree, 0);
         assert_eq!(config_in(&tree), Some(config("a", 2)));
     }
 }

@@ -75,7 +75,8 @@ impl ConfigFiles {
             true => copy.and_then(|copy| recorded_membership(me, &config, copy, None)),
             false => copy,
         };
-        let known = MembershipRecord::begin(me, config.clone(), last_seen, copy);
+        let mut known = MembershipRecord::begin(me, config.clone(), last_seen, copy);
+        known.is_edited &= !auto_reconfig;
         let (dynamic, first_step) =
             DynamicConfigFiles::new(me, &known.active, known.last_seen.as_ref());
         let is_read_only = disk.exists(Path::new(READ_ONLY)).unwrap_or(false);

@@ -274,7 +274,7 @@ impl Member {
             .map_err(|error| start(&error))?;
         let schemes = schemes(options.reconfig_enabled);
         if options.reconfig_enabled {
-            write_config_znode(sid, &config, &mut tree, now.wall_ms);
+            write_config_znode(sid, &config, known.is_edited, &mut tree, now.wall_ms);
         }
         let mut core_options = CoreOptions {
             local_sessions: options.local_sessions,
@@ -730,7 +730,13 @@ impl Member {
     fn replace_tree(&mut self, now: Now, step: DiskStep, tree: Tree) {
         self.tree = tree;
         if self.reconfig_enabled {
-            write_config_znode(self.core.peer().me(), &self.members, &mut self.tree, now.wall_ms);
+            write_config_znode(
+                self.core.peer().me(),
+                &self.members,
+                false,
+                &mut self.tree,
+                now.wall_ms,
+            );
         }
         let (zxid, digest) = (self.tree.last_zxid(), self.tree.digest());
         self.events.push(match step {

@@ -3,6 +3,8 @@
 mod admin_authorization;
 mod certs;
 mod diagnostics;
+mod edited_members;
+mod ensemble;
 mod identifiers;
 mod manual;
 mod membership_changes;

@@ -1,89 +1,12 @@
 //! Resizes and restores an ensemble of real processes with `oxkeeper.autoReconfig`. The simulator
 //! covers the orders and faults; this covers the options, the threads and the health check.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::net::SocketAddr;
 use std::process::Command;
 
-use oxkeeper_driver::client::CreateMode;
-use oxkeeper_driver::{Acl, ZooKeeper};
-use oxkeeper_testkit::launcher::{self, MemberPorts, Process};
 use oxkeeper_testkit::ports::free_port;
-use oxkeeper_testkit::{TIMEOUT, wait_for};
 
-struct Ensemble {
-    directory: tempfile::TempDir,
-    ports: Vec<MemberPorts>,
-    running: BTreeMap<usize, Process>,
-}
-
-impl Ensemble {
-    fn new() -> Self {
-        let ports = MemberPorts::reserve(3).unwrap();
-        Self { directory: tempfile::tempdir().unwrap(), ports, running: BTreeMap::new() }
-    }
-
-    fn start(&mut self, id: usize, listed: usize, option: &str) {
-        let home = self.directory.path().join(id.to_string());
-        launcher::write_myid(&home, id).unwrap();
-        let mut text = format!(
-            "dataDir=.\ntickTime=500\ninitLimit=40\nsyncLimit=20\nadmin.enableServer=false\n\
-             standaloneEnabled=false\n4lw.commands.whitelist=*\noxkeeper.autoReconfig=true\n\
-             oxkeeper.ensembleSizeFile=../size\n{option}\n"
-        );
-        for (id, ports) in (1..=listed).zip(&self.ports) {
-            text += &format!("{};{}\n", ports.server_line(id), ports.client_address());
-        }
-        launcher::write_config(&home, launcher::parse_settings(&text)).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
-        command.arg("./zoo.cfg").current_dir(&home);
-        self.running.insert(id, Process::spawn(&mut command, &home.join("log")).unwrap());
-    }
-
-    fn kill_all(&mut self) {
-        self.running.clear();
-    }
-
-    fn restore(&self, arguments: &str) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
-        command.args(["restore", "--member", "--move-aside"]).args(arguments.split(' '));
-        let output = command.current_dir(&self.directory).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-    }
-
-    fn address(&self, id: usize) -> SocketAddr {
-        self.ports[id - 1].client_address()
-    }
-
-    /// Waits until the response to a four-letter command contains a text. Returns what follows it.
-    fn expect(&self, id: usize, command: &str, text: &str) -> String {
-        wait_for(format!("{text:?} in {command} of server {id}"), || {
-            let response = launcher::four_letter(self.address(id), command.as_bytes()).ok()?;
-            Some(response.split_once(text)?.1.to_owned())
-        })
-    }
-
-    fn connect(&self, id: usize) -> ZooKeeper {
-        let client = ZooKeeper::connect(&self.address(id).to_string(), 10_000).unwrap();
-        assert!(client.wait_connected(TIMEOUT).is_connected());
-        client
-    }
-
-    fn create(&self, id: usize, path: &str) {
-        self.connect(id).create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
-    }
-}
-
-impl Drop for Ensemble {
-    fn drop(&mut self) {
-        self.kill_all();
-        for id in (1..=3).filter(|_| std::thread::panicking()) {
-            let log = fs::read_to_string(self.directory.path().join(format!("{id}/log")));
-            eprintln!("server {id}:\n{}", log.unwrap_or_default());
-        }
-    }
-}
+use crate::ensemble::Ensemble;
 
 #[test]
 fn ensemble_grows_to_three_and_shrinks_when_the_size_file_changes() {

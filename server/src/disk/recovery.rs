@@ -103,8 +103,9 @@ pub fn recover_after_reload(
     let tree = &mut recovered.tree;
     let last_zxid = if recovered.tail.is_some() { tree.last_zxid() } else { last_zxid };
     tree.set_last_zxid(last_zxid);
-    let members = config.ensemble.as_ref().map(|ensemble| (ensemble.my_id, &ensemble.config));
-    prepare_tree(members, config.reconfig_enabled, tree, now);
+    if let Some(ensemble) = &config.ensemble {
+        prepare_tree(config, &ensemble.config, tree, now);
+    }
     let orphaned = tree.orphaned_owners();
     for owner in &orphaned {
         info!("Deleting orphaned ephemeral znodes: session {owner} no longer exists");

@@ -26,6 +26,7 @@ use crate::system::lock_profile::{self, Lock, Timed};
 use crate::system::locks::{TreeGuard, Waiters, assert_tree_not_locked, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
 use log::error;
+use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::metrics::{Summary, SummarySet};
 use oxkeeper_net::Queue;
 use oxkeeper_proto::{Zxid, path};
@@ -37,7 +38,7 @@ use oxkeeper_replica::inbox::{FrontShared, Service};
 use oxkeeper_replica::meter::namespace;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{Config, PacketKind, Role, Sid};
+use oxkeeper_zab::{Config, PacketKind, Role};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -553,12 +554,8 @@ impl Dispatcher {
 
     /// Fills in `/zookeeper/config` in a freshly loaded tree.
     pub fn prepare_tree(&self, tree: &mut Tree) {
-        let members = self.links.is_some().then(|| {
-            let core = self.core();
-            (core.peer().me(), core.peer().config().clone())
-        });
-        let members = members.as_ref().map(|(me, members)| (*me, members));
-        prepare_tree(members, self.services.config.reconfig_enabled, tree, self.services.now());
+        let active = self.core().peer().config().clone();
+        prepare_tree(&self.services.config, &active, tree, self.services.now());
         self.count_config_node();
     }
 
@@ -630,20 +627,13 @@ impl Host for Dispatcher {
 
 /// Fills in `/zookeeper/config` in a freshly loaded tree. Without `reconfigEnabled`, it shows this
 /// server's own configuration file.
-pub fn prepare_tree(
-    members: Option<(Sid, &Config)>,
-    reconfig_enabled: bool,
-    tree: &mut Tree,
-    now: Now,
-) {
-    let Some((me, members)) = members else { return };
-    match reconfig_enabled {
-        true => oxkeeper_ledger::write_config_znode(me, members, tree, now.wall_ms),
-        false => tree.set_config_node(
-            &members.to_text(),
-            Zxid(members.version.cast_signed()),
-            now.wall_ms,
-        ),
+pub fn prepare_tree(config: &ServerConfig, active: &Config, tree: &mut Tree, now: Now) {
+    let Some(ensemble) = &config.ensemble else { return };
+    if config.reconfig_enabled {
+        let is_edited = ensemble.is_edited && active.version == ensemble.config.version;
+        oxkeeper_ledger::write_config_znode(ensemble.my_id, active, is_edited, tree, now.wall_ms);
+    } else {
+        tree.set_config_node(&active.to_text(), Zxid(active.version.cast_signed()), now.wall_ms);
     }
 }
 

@@ -94,6 +94,12 @@ impl Loader {
                 config_file.display()
             ));
         }
+        if known.is_edited {
+            self.info(format!(
+                "The server list was edited; using it instead of the one in {}",
+                path.display()
+            ));
+        }
         if !dynamic::is_writable(&files_directory) {
             self.warn(format!(
                 "{} is not writable: reconfigurations are saved only in {}, and Apache ZooKeeper \
@@ -224,6 +230,7 @@ impl Loader {
             last_seen: known.last_seen,
             copy: known.copy,
             is_from_record: known.is_from_record,
+            is_edited: known.is_edited,
             dynamic_config_file: self.dynamic_file.clone(),
             is_observer,
             has_client_port: true,

@@ -27,8 +27,9 @@ impl Loader {
             });
         let known = MembershipRecord::begin(me, listed, None, copy);
         let active = known.active.clone();
-        // With `is_from_record`, the server would bring zoo.cfg up to date.
-        self.known = Some(KnownConfigs { is_from_record: false, ..known });
+        // With `is_from_record`, the server would bring zoo.cfg up to date. An edit of zoo.cfg only
+        // says which servers are wanted.
+        self.known = Some(KnownConfigs { is_from_record: false, is_edited: false, ..known });
         active
     }
 

@@ -47,6 +47,9 @@ pub struct KnownConfigs {
     pub copy: MembershipRecord,
     /// Whether the record was later than the files next to zoo.cfg.
     pub is_from_record: bool,
+    /// Whether an operator has edited those files: the record does not recognise them, and they are
+    /// not later than it. They then override the configuration in `/zookeeper/config`.
+    pub is_edited: bool,
 }
 
 /// Why the text of a [`MembershipRecord`] cannot be read.
@@ -198,35 +201,44 @@ impl MembershipRecord {
             .map(|copy| copy.resolved.clone());
         let hosts: Vec<&Config> = [&files].into_iter().chain(&earlier).collect();
 
+        let recorded_version = copy.as_ref().map(|copy| copy.active.version);
         let Some(mut copy) = copy.filter(is_known) else {
+            // Later files are those of a reconfiguration that the record has missed: under
+            // ZooKeeper, or with a full disk.
+            let is_edited = recorded_version >= Some(files.version);
             let copy = Self { resolved: files.with_hosts_from(&hosts), ..Self::new(files.clone()) };
-            return KnownConfigs { copy, active: files, last_seen: next, is_from_record: false };
+
+            // A crash can leave the file of a proposal that has become active since. The edited
+            // files replace that configuration, although their name may give a lower version.
+            let last_seen = next.filter(|next| !is_edited || Some(next.version) > recorded_version);
+            return KnownConfigs {
+                copy,
+                active: files,
+                last_seen,
+                is_from_record: false,
+                is_edited,
+            };
         };
 
         let latest = |one: Option<Config>, other: Option<Config>| {
             one.into_iter().chain(other).max_by_key(|config| config.version)
         };
-        let last_seen = latest(copy.proposed.clone(), next);
-        if copy.active.version <= files.version {
-            copy.active = files.clone();
-            copy.resolved = files.with_hosts_from(&hosts);
-            return KnownConfigs { active: files, last_seen, copy, is_from_record: false };
-        }
-
-        // The same files may be there at each start.
-        copy.supersede(sum);
-        copy.resolved = copy.active.with_hosts_from(&hosts);
-        let active = copy.active.clone();
-        if active.members.contains_key(&me) {
-            KnownConfigs { active, last_seen, copy, is_from_record: true }
+        let mut last_seen = latest(copy.proposed.clone(), next);
+        let is_from_record = copy.active.version > files.version;
+        if is_from_record {
+            // The same files may be there at each start.
+            copy.supersede(sum);
         } else {
-            KnownConfigs {
-                active: files,
-                last_seen: latest(Some(active), last_seen),
-                copy,
-                is_from_record: true,
-            }
+            copy.active = files.clone();
         }
+        copy.resolved = copy.active.with_hosts_from(&hosts);
+
+        let mut active = copy.active.clone();
+        if is_from_record && !active.members.contains_key(&me) {
+            last_seen = latest(Some(active), last_seen);
+            active = files;
+        }
+        KnownConfigs { active, last_seen, copy, is_from_record, is_edited: false }
     }
 }
 
@@ -289,6 +301,33 @@ mod tests {
         assert_eq!(begin(3, config(0x30, &[3, 4]), None, &copy), (0x30, None, false));
         copy.propose(&config(0x30, &[3, 4]));
         assert_eq!(begin(3, first, Some(config(0x28, &[3])), &copy), (0x20, Some(0x30), true));
+    }
+
+    #[test]
+    fn files_are_edited_if_the_record_neither_recognises_nor_precedes_them() {
+        let mut copy = MembershipRecord::new(config(0, &[1, 2]));
+        copy.activate(&config(0x20, &[1, 2, 3]));
+        copy.propose(&config(0x30, &[1, 2, 3, 4]));
+
+        for (files, is_edited) in [
+            (config(0x20, &[1]), true),
+            (config(0x11, &[1]), true),
+            (config(0, &[1]), true),
+            // Active, superseded, and activated without room for the record.
+            (config(0x20, &[1, 2, 3]), false),
+            (config(0, &[1, 2]), false),
+            (config(0x30, &[1, 2, 3, 4]), false),
+        ] {
+            let known = MembershipRecord::begin(Sid(1), files.clone(), None, Some(copy.clone()));
+            assert_eq!(known.is_edited, is_edited, "{files:?}");
+            assert!(!MembershipRecord::begin(Sid(1), files, None, None).is_edited, "no record");
+        }
+
+        // As in ZooKeeper, the file of a pending configuration still counts.
+        let with_next =
+            |version| begin(1, config(0x11, &[1]), Some(config(version, &[1, 2])), &copy);
+        assert_eq!(with_next(0x30), (0x11, Some(0x30), false));
+        assert_eq!(with_next(0x20), (0x11, None, false));
     }
 
     #[test]

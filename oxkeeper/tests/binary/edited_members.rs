@@ -1,0 +1,157 @@
+//! Shortens the server list by hand after a lost quorum: in a dynamic file, as for ZooKeeper, and
+//! with the commands of the runbook.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use oxkeeper_testkit::manual::Page;
+use oxkeeper_testkit::wait_for;
+
+use crate::ensemble::Ensemble;
+
+const RECONFIG: &str = "reconfigEnabled=true\nskipACL=yes";
+
+/// Returns a stopped ensemble that began with server 1 alone, and was reconfigured to three.
+fn grown_ensemble() -> Ensemble {
+    let mut ensemble = Ensemble::new();
+    let options = format!("{RECONFIG}\nstandaloneEnabled=false");
+    ensemble.configure(1, 1, &options);
+    ensemble.spawn(1);
+    ensemble.create(1, "/kept");
+
+    for id in [2, 3] {
+        ensemble.configure(id, id, &options);
+        ensemble.spawn(id);
+        ensemble.expect(id, "srvr", "Mode: follower");
+        let members = ensemble.server_lines(id).trim().replace('\n', ",");
+        ensemble.connect(1).reconfig(None, None, Some(&members), -1).unwrap();
+    }
+
+    for id in [1, 2, 3] {
+        wait_for(format!("the dynamic file of server {id}"), || {
+            let text = fs::read_to_string(dynamic_file(&ensemble, id)?).ok()?;
+            let is_settled = !ensemble.home(id).join("zoo.cfg.dynamic.next").exists();
+            (is_settled && text.contains("server.3")).then_some(())
+        });
+    }
+    ensemble.kill_all();
+    ensemble
+}
+
+fn dynamic_file(ensemble: &Ensemble, id: usize) -> Option<PathBuf> {
+    let text = fs::read_to_string(ensemble.home(id).join("zoo.cfg")).ok()?;
+    text.lines().find_map(|line| line.strip_prefix("dynamicConfigFile=")).map(PathBuf::from)
+}
+
+fn use_dynamic_file(ensemble: &Ensemble, name: &str, lines: &str) {
+    let config = ensemble.home(1).join("zoo.cfg");
+    let before = dynamic_file(ensemble, 1).unwrap().display().to_string();
+    fs::write(ensemble.home(1).join(name), lines).unwrap();
+    fs::write(&config, fs::read_to_string(&config).unwrap().replace(&before, name)).unwrap();
+}
+
+/// Starts server 1 twice. It must lead alone, with its data, and list only itself.
+fn assert_serves_alone(ensemble: &mut Ensemble) {
+    for start in ["first", "second"] {
+        ensemble.spawn(1);
+        ensemble.expect(1, "srvr", "Mode: leader");
+        ensemble.create(1, &format!("/kept/{start}"));
+
+        let (data, _) = ensemble.connect(1).get("/zookeeper/config", false).unwrap();
+        let text = String::from_utf8(data.unwrap()).unwrap();
+        assert_eq!(text.matches("server.").count(), 1, "{start} start: {text}");
+        ensemble.kill_all();
+    }
+}
+
+#[test]
+fn a_dynamic_file_that_is_edited_in_place_takes_effect() {
+    let mut ensemble = grown_ensemble();
+    fs::write(dynamic_file(&ensemble, 1).unwrap(), ensemble.server_lines(1)).unwrap();
+    assert_serves_alone(&mut ensemble);
+}
+
+#[test]
+fn a_dynamic_file_with_a_date_in_its_name_takes_effect() {
+    let mut ensemble = grown_ensemble();
+    use_dynamic_file(&ensemble, "zoo.cfg.dynamic.20270101", &ensemble.server_lines(1));
+    assert_serves_alone(&mut ensemble);
+}
+
+/// Runs a block of the runbook on server 1, the only survivor. Returns whether it has succeeded.
+fn run_step(ensemble: &Ensemble, step: usize) -> bool {
+    let page = Page::read("docs/runbooks/no-quorum.md");
+    let blocks: Vec<_> =
+        page.examples("sh").filter(|block| block.section == "Shorten the server list").collect();
+    assert_eq!(blocks.len(), 4, "each block of the runbook needs a test");
+
+    let binaries = Path::new(env!("CARGO_BIN_EXE_oxkeeper")).parent().unwrap();
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-ec", &blocks[step].text])
+        .env("PATH", format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()))
+        .env("CONFIG", ensemble.home(1).join("zoo.cfg"))
+        .env("DATA_DIR", ensemble.home(1))
+        .env("SERVERS", ensemble.server_lines(1).trim())
+        .env("SURVIVOR", ensemble.address(1).to_string());
+    let output = shell.output().unwrap();
+    println!("{output:?}");
+    output.status.success()
+}
+
+const WRITE_LIST: usize = 0;
+const MOVE_RECORD: usize = 1;
+const CHECK: usize = 2;
+const DISCARD_MEMBERSHIP: usize = 3;
+
+#[test]
+fn the_runbook_recovers_a_reconfigured_ensemble() {
+    let mut ensemble = grown_ensemble();
+    assert!(run_step(&ensemble, WRITE_LIST));
+
+    // The ensemble began with this list, so the record takes it for an outdated file.
+    ensemble.spawn(1);
+    ensemble.expect(1, "hlth", "servers 2 and 3 are missing");
+    ensemble.kill_all();
+
+    assert!(run_step(&ensemble, WRITE_LIST));
+    assert!(run_step(&ensemble, MOVE_RECORD));
+    assert_serves_alone(&mut ensemble);
+
+    ensemble.spawn(1);
+    ensemble.expect(1, "srvr", "Mode: leader");
+    assert!(run_step(&ensemble, CHECK));
+}
+
+#[test]
+fn the_runbook_recovers_an_ensemble_without_reconfiguration() {
+    let mut ensemble = Ensemble::new();
+    for id in [1, 2, 3] {
+        ensemble.configure(id, 3, "");
+        ensemble.spawn(id);
+    }
+    ensemble.create(1, "/kept");
+    ensemble.kill_all();
+
+    assert!(run_step(&ensemble, WRITE_LIST));
+    assert!(run_step(&ensemble, MOVE_RECORD));
+    assert_serves_alone(&mut ensemble);
+}
+
+#[test]
+fn the_runbook_discards_the_voters_of_auto_reconfig() {
+    let mut ensemble = Ensemble::new();
+    for id in [1, 2, 3] {
+        ensemble.start(id, 3, "");
+    }
+    ensemble.create(1, "/kept");
+    ensemble.kill_all();
+
+    assert!(run_step(&ensemble, WRITE_LIST));
+    ensemble.spawn(1);
+    ensemble.expect(1, "hlth", "oxkeeper.discardMembership=");
+    assert!(run_step(&ensemble, DISCARD_MEMBERSHIP));
+    ensemble.kill_all();
+    assert_serves_alone(&mut ensemble);
+}
