@@ -48,9 +48,14 @@ pub enum StepOutcome {
     Unchanged,
     /// This tree replaces it.
     Replaced(Box<Tree>),
-    /// A leader's history has replaced ours, and ends with this zxid. Its snapshot may be fuzzy and
-    /// contain effects of transactions up to this one, so the digests in them must not be compared.
-    Adopted(Zxid),
+    /// A leader's history has replaced ours.
+    Adopted {
+        /// Its last zxid. Its snapshot may be fuzzy and contain effects of transactions up to this
+        /// one, so the digests in them must not be compared.
+        through: Zxid,
+        /// The new names of the old files, the oldest first.
+        set_aside: Vec<String>,
+    },
     /// The truncation was refused, and nothing has changed. Give the core `TruncateRefused`. Until
     /// it answers with [`DiskStep::Resume`] only barriers are executed.
     TruncateRefused,
@@ -199,7 +204,7 @@ impl Ledger {
             .epochs()
             .set_current(epoch)
             .map_err(|e| LedgerError::new(format!("cannot write currentEpoch: {e}")))?;
-        Ok(StepOutcome::Adopted(adopted))
+        Ok(adopted)
     }
 
     /// Checks that nobody has removed a log file while the server was running. After a restart the
@@ -368,8 +373,8 @@ impl Ledger {
         Ok(tree)
     }
 
-    /// Replaces the old history by the staged one, if there is one, and returns its last zxid.
-    fn adopt(&mut self) -> Result<Option<Zxid>, LedgerError> {
+    /// Replaces the old history by the staged one, if there is one.
+    fn adopt(&mut self) -> Result<Option<StepOutcome>, LedgerError> {
         let Some(zxid) = self.staged.take() else { return Ok(None) };
         let last = self.log().last_appended().unwrap_or(zxid).max(zxid);
         // The staged log must be durable first. From the first write of `adopt_staged` on, a start
@@ -386,7 +391,8 @@ impl Ledger {
             .announce_current(epoch)
             .map_err(|e| LedgerError::new(format!("cannot write currentEpoch.tmp: {e}")))?;
 
-        self.store()
+        let set_aside = self
+            .store()
             .adopt_staged(last)
             .map_err(|e| LedgerError::new(format!("cannot install the leader's snapshot: {e}")))?;
         info!(
@@ -394,7 +400,7 @@ impl Ledger {
              {last}"
         );
         self.reopen_log()?;
-        Ok(Some(last))
+        Ok(Some(StepOutcome::Adopted { through: last, set_aside }))
     }
 
     /// Drops the staged history after a catch-up that did not finish. The running tree came from

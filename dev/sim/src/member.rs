@@ -708,7 +708,7 @@ impl Member {
                 self.assert_placeholder_is_unused();
             }
             Ok(StepOutcome::Replaced(tree)) => self.replace_tree(now, step, *tree),
-            Ok(StepOutcome::Adopted(through)) => self.tree.expect_digest_at(through, None),
+            Ok(StepOutcome::Adopted { through, .. }) => self.tree.expect_digest_at(through, None),
             Ok(StepOutcome::TruncateRefused) => {
                 self.events.push(Event::TruncateRefused);
                 self.handle(now, vec![Input::TruncateRefused]);

@@ -356,7 +356,7 @@ impl TransactionWriter {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Blocked(error)) => return Err(error),
             Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
-            Ok(StepOutcome::Adopted(through)) => {
+            Ok(StepOutcome::Adopted { through, .. }) => {
                 dispatcher.tree_for_writing().expect_digest_at(through, None)
             }
             Ok(StepOutcome::TruncateRefused) => {

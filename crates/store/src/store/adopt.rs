@@ -39,10 +39,11 @@ const GIVEN_UP: &str = "given-up-";
 impl Store {
     /// Replaces the history by a leader's staged one, which must be complete and durable, with a
     /// closed log that ends with `last`. After a crash the next start finishes the replacement.
+    /// Returns the new names of the old files, the oldest first.
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn adopt_staged(&mut self, last: Zxid) -> io::Result<()> {
+    pub fn adopt_staged(&mut self, last: Zxid) -> io::Result<Vec<String>> {
         let old_ends_later = Files::list(&self.disk, &self.directories)?.end()? > Some(last);
         self.epochs().clear_restore_point()?;
         self.adopt(last, if old_ends_later { GIVEN_UP } else { REPLACED })
@@ -53,16 +54,16 @@ impl Store {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn adopt_restored(&mut self, last: Zxid) -> io::Result<()> {
+    pub fn adopt_restored(&mut self, last: Zxid) -> io::Result<Vec<String>> {
         // The record comes first. After a crash in the other order it would name a last committed
         // transaction that the restored history lacks, and the start would report a gap.
         self.epochs().reset()?;
         self.adopt(last, GIVEN_UP)
     }
 
-    fn adopt(&mut self, last: Zxid, label_prefix: &str) -> io::Result<()> {
+    fn adopt(&mut self, last: Zxid, label_prefix: &str) -> io::Result<Vec<String>> {
         self.durable_end.withdraw();
-        adopt(&self.disk, &self.directories, last, label_prefix)?;
+        let set_aside = adopt(&self.disk, &self.directories, last, label_prefix)?;
         self.inventory.logs.reset(last);
         self.found.corrupt_snapshot = None;
         self.read_back.clear();
@@ -76,7 +77,7 @@ impl Store {
         self.take_inventory(base.as_deref())?;
         let newest = self.logs()?.pop().map(|(first, _)| first);
         self.log_directory().record_added_logs(LogState::closed(newest, last));
-        Ok(())
+        Ok(set_aside)
     }
 
     /// Returns the files of replaced histories that the purge may remove; see
@@ -127,15 +128,17 @@ pub fn replace_history(
     // The record comes before the plan. After a crash in the other order it would name a last
     // committed transaction that the restored history lacks, and the start would report a gap.
     mark_as_new_member(disk, &directories.snapshots())?;
-    adopt(disk, directories, zxid, GIVEN_UP)
+    adopt(disk, directories, zxid, GIVEN_UP)?;
+    Ok(())
 }
 
+/// Returns the names under which the old files were set aside.
 fn adopt(
     disk: &DiskRef,
     directories: &Directories,
     last: Zxid,
     label_prefix: &str,
-) -> io::Result<()> {
+) -> io::Result<Vec<String>> {
     let files = Files::list(disk, directories)?;
     let label = files.free_label(label_prefix, last);
     let old: Vec<&str> = files.history.iter().map(|file| file.name.as_str()).collect();
@@ -147,7 +150,12 @@ fn adopt(
         names::ADOPTION_PLAN,
         &Plan::text(&label, &old),
     )?;
-    finish_adopting(disk, directories)
+    finish_adopting(disk, directories)?;
+    Ok(old.iter().map(|name| aside_name(name, &label)).collect())
+}
+
+fn aside_name(name: &str, label: &str) -> String {
+    format!("{}{name}.{label}", names::ASIDE_PREFIX)
 }
 
 /// Returns whether a file belongs to a replaced history that the purge may remove: even the oldest
@@ -166,7 +174,7 @@ pub fn is_replaced_before(name: &str, oldest_retained: Zxid) -> bool {
 
 /// Returns the name of a snapshot that a truncation sets aside.
 pub(crate) fn truncated_snapshot_name(name: &str, zxid: Zxid) -> String {
-    format!("{}{name}.{REPLACED}{zxid:x}", names::ASIDE_PREFIX)
+    aside_name(name, &format!("{REPLACED}{zxid:x}"))
 }
 
 /// The content of the file [`names::ADOPTION_PLAN`].
@@ -300,10 +308,7 @@ impl<'a> Files<'a> {
     }
 
     fn set_aside(&self, file: &File, label: &str) -> io::Result<()> {
-        self.disk.rename(
-            &file.path(),
-            &file.directory.join(format!("{}{}.{label}", names::ASIDE_PREFIX, file.name)),
-        )
+        self.disk.rename(&file.path(), &file.directory.join(aside_name(&file.name, label)))
     }
 }
 

@@ -266,7 +266,8 @@ fn adopt(store: &mut Store, zxid: Zxid) -> Outcome<()> {
     let mut writer = store.staged_snapshot_writer(zxid)?;
     writer.write_all(&common::body(zxid, 8))?;
     writer.finish(SnapshotEnd::default())?;
-    Ok(store.adopt_staged(zxid)?)
+    store.adopt_staged(zxid)?;
+    Ok(())
 }
 
 /// Stops `work` before each of its steps on a copy of the disk, cuts the power, and lets `check`
