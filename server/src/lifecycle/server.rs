@@ -239,9 +239,7 @@ impl Opened {
         let now = clock::now();
         // Seed before any hash table exists: clients choose the tree's keys, and could force
         // collisions.
-        oxkeeper_proto::collections::set_seed(
-            now.wall_ms as u64 ^ u64::from(std::process::id()) << 40,
-        );
+        oxkeeper_proto::collections::set_seed(u64::from_ne_bytes(oxkeeper_tls::random()));
         let metrics = Metrics::new();
         let (scheme_options, sasl_registry) =
             sasl::scheme_options_with_registry(&config, &metrics)?;
