@@ -108,6 +108,10 @@ impl ServerConfig {
             close_session_txn: self.nodes.close_session_txn_enabled,
             compatible_with: self.compatible_with,
             max_length: self.max_txn_length(),
+            deferred_close_session_length: self
+                .nodes
+                .is_close_session_txn_deferred
+                .then(|| self.max_length()),
             local_sessions: match &self.ensemble {
                 Some(ensemble) if ensemble.options.local_sessions_enabled => {
                     match ensemble.options.local_sessions_upgrading_enabled {

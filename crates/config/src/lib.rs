@@ -301,6 +301,8 @@ pub struct NodeOptions {
     pub digest_enabled: bool,
     /// closeSessionTxn.enabled.
     pub close_session_txn_enabled: bool,
+    /// Only `oxkeeper.compatibleWith` disables closeSessionTxn.enabled.
+    pub is_close_session_txn_deferred: bool,
     /// extendedTypesEnabled.
     pub extended_types_enabled: bool,
     /// emulate353TTLNodes.

@@ -375,6 +375,7 @@ impl ServerHarness {
             prepare,
             digest_enabled: true,
             close_session_txn: true,
+            deferred_close_session_length: None,
             compatible_with: None,
             max_length: MAX_LENGTH,
             local_sessions: LocalSessions::Off,

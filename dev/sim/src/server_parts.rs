@@ -219,6 +219,7 @@ pub fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
         },
         digest_enabled: true,
         close_session_txn: true,
+        deferred_close_session_length: None,
         compatible_with: None,
         max_length: MAX_LENGTH,
         local_sessions: LocalSessions::Off,

@@ -22,6 +22,7 @@ impl Loader {
             disable("serializeLastProcessedZxid.enabled", is_on);
         }
         if version < V3_6 {
+            config.nodes.is_close_session_txn_deferred = config.nodes.close_session_txn_enabled;
             // These versions ignore the list of paths, but only if it is within their limit.
             disable("closeSessionTxn.enabled", &mut config.nodes.close_session_txn_enabled);
             let method = std::mem::take(&mut storage.snapshot_compression);

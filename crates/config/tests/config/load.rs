@@ -467,6 +467,20 @@ fn startup_error_explains_file_encoding_problems() {
 }
 
 #[test]
+fn ephemeral_limit_is_deferred_only_if_compatible_with_disables_it() {
+    for (lines, expected) in [
+        ("oxkeeper.compatibleWith=3.4", Some(2 * 1_048_575)),
+        ("oxkeeper.compatibleWith=3.5", Some(2 * 1_048_575)),
+        ("oxkeeper.compatibleWith=3.5\ncloseSessionTxn.enabled=false", None),
+        ("oxkeeper.compatibleWith=3.6", None),
+        ("closeSessionTxn.enabled=false", None),
+    ] {
+        let options = config(lines, "").core_options();
+        assert_eq!(options.deferred_close_session_length, expected, "{lines}");
+    }
+}
+
+#[test]
 fn compatible_with_disables_features_of_newer_versions() {
     let lines = "snapshot.compression.method=gz\nreconfigEnabled=true\ndigest.enabled=false\n";
     // Compression, paths in closeSession, reconfig, the last zxid in snapshots; the extra size.

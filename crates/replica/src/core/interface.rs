@@ -33,6 +33,9 @@ pub struct CoreOptions {
     /// Length of the longest transaction that every server can read, bytes (`jute.maxbuffer` and
     /// its extra).
     pub max_length: i32,
+    /// If only `compatible_with` disables `close_session_txn`: the `max_length` that will limit a
+    /// session's ephemeral znodes once that option is removed. It is measured but not enforced.
+    pub deferred_close_session_length: Option<i32>,
     /// Whether new sessions are local.
     pub local_sessions: LocalSessions,
     /// Time without a leader after which a member serves reads, milliseconds

@@ -554,6 +554,7 @@ fn member(
         },
         digest_enabled: true,
         close_session_txn: true,
+        deferred_close_session_length: None,
         compatible_with: None,
         max_length: MAX_LENGTH,
         local_sessions,

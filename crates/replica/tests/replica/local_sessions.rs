@@ -29,6 +29,7 @@ fn options(local_sessions: LocalSessions, read_only_after_ms: Option<u64>) -> Co
         },
         digest_enabled: true,
         close_session_txn: true,
+        deferred_close_session_length: None,
         compatible_with: None,
         max_length: 1 << 20,
         local_sessions,

@@ -234,6 +234,7 @@ fn options() -> CoreOptions {
         },
         digest_enabled: true,
         close_session_txn: true,
+        deferred_close_session_length: None,
         compatible_with: None,
         max_length: MAX_LENGTH,
         local_sessions: LocalSessions::Off,

@@ -210,6 +210,7 @@ impl Server {
             },
             digest_enabled: true,
             close_session_txn: true,
+            deferred_close_session_length: None,
             compatible_with: None,
             max_length: 1 << 20,
             local_sessions,

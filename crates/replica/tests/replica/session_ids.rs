@@ -23,6 +23,7 @@ fn restart_and_open_session(tree: &mut Tree, wall_ms: i64) -> SessionId {
         },
         digest_enabled: true,
         close_session_txn: true,
+        deferred_close_session_length: None,
         compatible_with: None,
         max_length: 1 << 20,
         local_sessions: LocalSessions::Off,

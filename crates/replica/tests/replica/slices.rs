@@ -49,6 +49,7 @@ fn options(close_session_txn: bool) -> CoreOptions {
         },
         digest_enabled: true,
         close_session_txn,
+        deferred_close_session_length: None,
         compatible_with: None,
         max_length: MAX_LENGTH,
         local_sessions: LocalSessions::Off,
@@ -59,13 +60,13 @@ fn options(close_session_txn: bool) -> CoreOptions {
 
 impl Server {
     fn new(close_session_txn: bool) -> Self {
-        Self::over(Tree::new(TreeOptions::default()), close_session_txn)
+        Self::over(Tree::new(TreeOptions::default()), options(close_session_txn))
     }
 
-    fn over(tree: Tree, close_session_txn: bool) -> Self {
+    fn over(tree: Tree, options: CoreOptions) -> Self {
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).unwrap());
         let now = Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 };
-        let mut core = Core::standalone(options(close_session_txn), schemes.clone(), &tree, now);
+        let mut core = Core::standalone(options, schemes.clone(), &tree, now);
         core.set_slice_limits(SLICES);
         let commits = Commits::default();
         Self {
@@ -307,7 +308,7 @@ fn ephemerals_are_limited_only_if_close_session_txn_is_enabled() {
         assert_eq!(server.core.sessions_near_ephemeral_limit().count(), usize::from(lists));
 
         // The next start has the list, and counts what the session has.
-        let mut server = Server::over(server.tree, true);
+        let mut server = Server::over(server.tree, options(true));
         let (connection, session) = client;
         server.handle(Input::ReopenSession { connection, session, timeout_ms: TIMEOUT_MS });
         assert_eq!(fill(&mut server, client, 20 * fitting..21 * fitting), expected);
@@ -316,4 +317,33 @@ fn ephemerals_are_limited_only_if_close_session_txn_is_enabled() {
         assert_eq!(server.tree.ephemeral_count(), 0);
         assert!((4000..=MAX_LENGTH as usize).contains(&server.longest_transaction));
     }
+}
+
+#[test]
+fn deferred_ephemeral_limit_is_measured_but_not_enforced() {
+    const LIMIT: usize = 1400;
+    let deferred =
+        || CoreOptions { deferred_close_session_length: Some(LIMIT as i32 + 48), ..options(false) };
+    let near = |server: &Server| Vec::from_iter(server.core.sessions_near_ephemeral_limit());
+    let mut server = Server::over(Tree::new(TreeOptions::default()), deferred());
+    let client = server.client();
+    let (connection, session) = client;
+
+    // Each path takes 14 bytes in the list.
+    for count in 1..=1000 {
+        server.write(client, OpCode::CREATE, create(&format!("/{count:09}"), 1));
+        server.finish();
+        let expected = (count >= 80).then_some((session, count * 14, LIMIT));
+        assert_eq!(near(&server), Vec::from_iter(expected));
+    }
+
+    // The next leader counts what the session has.
+    let mut server = Server::over(server.tree, deferred());
+    assert_eq!(near(&server), [(session, 14_000, LIMIT)]);
+
+    server.handle(Input::ReopenSession { connection, session, timeout_ms: TIMEOUT_MS });
+    server.write(client, OpCode::CLOSE_SESSION, Vec::new());
+    server.finish();
+    assert_eq!(near(&server), []);
+    assert!(server.longest_transaction < 100, "closeSession lists no paths");
 }
