@@ -78,6 +78,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         is_log_blocked: dispatcher.services.log_gate.is_blocked(),
         write_pending_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),
+        is_ephemeral_limit_deferred: config.nodes.is_close_session_txn_deferred,
         fsyncs: observations.fsyncs(config, now.mono_ms),
         clock: observations.clock(now),
         certificates: super::certificates::active_certificates(status.is_serving()),

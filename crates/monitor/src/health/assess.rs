@@ -727,6 +727,7 @@ mod tests {
             is_log_blocked: false,
             write_pending_since_ms: None,
             usages: Vec::new(),
+            is_ephemeral_limit_deferred: false,
             fsyncs: FsyncFacts { threshold_ms: 1000, ..FsyncFacts::default() },
             clock: ClockFacts::default(),
             certificates: Vec::new(),

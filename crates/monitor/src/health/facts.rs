@@ -91,6 +91,8 @@ pub struct Facts {
     pub write_pending_since_ms: Option<u64>,
     /// What is used of each limit.
     pub usages: Vec<Usage>,
+    /// Whether [`Limit::Ephemerals`] applies only after `oxkeeper.compatibleWith` is removed.
+    pub is_ephemeral_limit_deferred: bool,
     /// Slow syncs of the log.
     pub fsyncs: FsyncFacts,
     /// What is known of the clock.

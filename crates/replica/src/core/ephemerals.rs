@@ -8,25 +8,37 @@ use oxkeeper_proto::{SessionId, txn};
 use oxkeeper_tree::Tree;
 use std::collections::BTreeSet;
 
+/// The budget of a session whose limit is not enforced. No session can use it up.
+const UNLIMITED_BYTES: usize = usize::MAX / 2;
+
 pub(super) struct EphemeralBudgets {
+    /// The enforced limit.
     limit: Option<usize>,
+    /// The limit that the health check measures against: the enforced one, or the one that will
+    /// apply without `oxkeeper.compatibleWith`. Without either, nothing is counted.
+    reported_limit: Option<usize>,
     /// Bytes that each session may still add. Sessions without ephemeral nodes have no entry.
     remaining_bytes: HashMap<SessionId, usize>,
-    /// The sessions that have reached 80 % of their budget at some time.
+    /// The sessions that have reached 80 % of the reported limit at some time.
     near_limit: BTreeSet<SessionId>,
 }
 
 impl EphemeralBudgets {
     pub fn new(options: &CoreOptions, tree: &Tree) -> Self {
-        let overhead = txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH;
-        let bytes = (options.max_length as usize).saturating_sub(overhead);
-        let limit = options.close_session_txn.then_some(bytes);
-        let mut budgets =
-            Self { limit, remaining_bytes: HashMap::default(), near_limit: BTreeSet::new() };
-        if limit.is_some() {
+        let limit = options.close_session_txn.then(|| list_bytes(options.max_length));
+        let reported_limit = limit.or(options.deferred_close_session_length.map(list_bytes));
+        let mut budgets = Self {
+            limit,
+            reported_limit,
+            remaining_bytes: HashMap::default(),
+            near_limit: BTreeSet::new(),
+        };
+
+        if reported_limit.is_some() {
             for (session, _) in tree.ephemeral_owners() {
                 let (count, path_bytes) = tree.ephemeral_count_and_bytes(session);
-                budgets.set(session, bytes.saturating_sub(path_bytes + count * LENGTH_BYTES));
+                let used_bytes = path_bytes + count * LENGTH_BYTES;
+                budgets.set(session, budgets.initial_bytes().saturating_sub(used_bytes));
             }
         }
         budgets
@@ -39,13 +51,13 @@ impl EphemeralBudgets {
 
     #[inline]
     pub fn remaining_bytes(&self, session: SessionId) -> usize {
-        self.remaining_bytes.get(&session).copied().or(self.limit).unwrap_or(usize::MAX)
+        self.remaining_bytes.get(&session).copied().unwrap_or(self.initial_bytes())
     }
 
     pub fn set(&mut self, session: SessionId, remaining_bytes: usize) {
-        let Some(limit) = self.limit else { return };
+        let Some(limit) = self.reported_limit else { return };
         self.remaining_bytes.insert(session, remaining_bytes);
-        if remaining_bytes <= limit / 5 {
+        if self.used_bytes(remaining_bytes) >= limit - limit / 5 {
             self.near_limit.insert(session);
         }
     }
@@ -64,11 +76,23 @@ impl EphemeralBudgets {
     /// See [`Core::sessions_near_ephemeral_limit`](super::Core::sessions_near_ephemeral_limit).
     pub fn near_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
         self.near_limit.iter().filter_map(|session| {
-            Some((
-                *session,
-                self.limit?.saturating_sub(self.remaining_bytes(*session)),
-                self.limit?,
-            ))
+            let used_bytes = self.used_bytes(self.remaining_bytes(*session));
+            Some((*session, used_bytes, self.reported_limit?))
         })
     }
+
+    #[inline]
+    fn initial_bytes(&self) -> usize {
+        self.limit.unwrap_or(UNLIMITED_BYTES)
+    }
+
+    fn used_bytes(&self, remaining_bytes: usize) -> usize {
+        self.initial_bytes().saturating_sub(remaining_bytes)
+    }
+}
+
+/// Returns the room for paths in a closeSession transaction of this length.
+fn list_bytes(max_length: i32) -> usize {
+    let overhead = txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH;
+    (max_length as usize).saturating_sub(overhead)
 }

@@ -240,6 +240,7 @@ impl Core {
 
     /// Returns the sessions whose ephemeral nodes have taken 80 % of what a session may have, each
     /// with the bytes that their paths take now, and the limit. Only a leader counts them.
+    /// The bytes can exceed a limit that is [deferred](CoreOptions::deferred_close_session_length).
     pub fn sessions_near_ephemeral_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
         self.role.leader().into_iter().flat_map(|leader| leader.preparer.budgets().near_limit())
     }

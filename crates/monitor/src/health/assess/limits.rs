@@ -16,6 +16,11 @@ const MIN_SPAN_MS: u64 = 2_000;
 /// Longer subjects are cut off. A path can be as long as a request.
 const MAX_SUBJECT_CHARS: usize = 300;
 
+const DEFERRED_EPHEMERALS_REMEDY: &str = "before you remove that option, spread the znodes over \
+                                          several sessions, or on all servers raise jute.maxbuffer \
+                                          or set closeSessionTxn.enabled=false; at the limit, \
+                                          creates fail with QuotaExceeded";
+
 /// Earlier samples of each usage that still exists: when, and how much.
 #[derive(Debug, Default)]
 pub(super) struct Trends(BTreeMap<(Limit, String), VecDeque<(u64, u64)>>);
@@ -75,6 +80,16 @@ pub(super) fn finding(
     if !usage.is_near_limit() || is_known_as_full {
         return None;
     }
+
+    // Clients may exceed this limit without harm for now, so it is never critical.
+    if limit == Limit::Ephemerals && facts.is_ephemeral_limit_deferred {
+        let message =
+            format!("{} that applies once oxkeeper.compatibleWith is removed", message(usage));
+        let draft =
+            DraftFinding::new(limit.kind(), Severity::Warning, message, DEFERRED_EPHEMERALS_REMEDY);
+        return Some(DraftFinding { subject: usage.subject.clone(), ..draft });
+    }
+
     let mut message = message(usage);
     if let Some(time_to_limit_ms) = time_to_limit_ms.filter(|_| used < max) {
         message += &format!(
@@ -124,6 +139,10 @@ fn message(usage: &Usage) -> String {
         Limit::Request => {
             format!("the request {name} had a size of {}, {}", format_size(used), buffer_text())
         }
+        Limit::Sequence if used == max => format!(
+            "the sequence counter of znode {name} has stopped at {max}, so sequential creates fail \
+             with NodeExists"
+        ),
         Limit::Sequence => format!("the sequence counter of znode {name} {}", counter_text()),
         Limit::Version => format!("the version of znode {name} {}", counter_text()),
         Limit::Ephemerals => format!(
@@ -165,7 +184,7 @@ fn remedy(limit: Limit) -> &'static str {
         }
         Limit::Sequence => {
             "stop the clients that use it, then delete the znode with its children and recreate \
-             it; past 2147483647, sequential names no longer sort in order"
+             it; the counter stops at 2147483647, and sequential names then repeat"
         }
         Limit::Version => {
             "stop the clients that use it, then delete and recreate the znode; past 2147483647, \
@@ -200,6 +219,27 @@ mod tests {
             let hidden = found(Usage { is_visible: false, ..usage(limit, 800) });
             assert!(!hidden.expect("a warning").message.contains("/a"));
         }
+    }
+
+    #[test]
+    fn exceeding_a_deferred_ephemeral_limit_is_only_a_warning() {
+        let facts = Facts { is_ephemeral_limit_deferred: true, ..standalone_facts() };
+        let found = |limit, used| {
+            finding(&facts, &Headroom { usage: usage(limit, used), time_to_limit_ms: None })
+        };
+        assert!(found(Limit::Ephemerals, 799).is_none());
+
+        let draft = found(Limit::Ephemerals, 1430).expect("a warning");
+        assert_eq!(draft.severity, Severity::Warning);
+        assert!(draft.message.contains("143 %"), "{}", draft.message);
+        assert!(draft.message.ends_with("compatibleWith is removed"), "{}", draft.message);
+        assert_eq!(found(Limit::Data, 1430).expect("a finding").severity, Severity::Critical);
+    }
+
+    #[test]
+    fn exhausted_sequence_counter_names_the_error() {
+        assert!(!message(&usage(Limit::Sequence, 999)).contains("NodeExists"));
+        assert!(message(&usage(Limit::Sequence, 1000)).contains("NodeExists"));
     }
 
     /// Each row: the use at intervals of a minute, and the minutes that are left then.
