@@ -103,7 +103,7 @@ groups:
         expr: oxkeeper_findings{job="zookeeper", kind=~"child-list|reply-size|data-size|request-size|ephemerals"} > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "A znode or client of {{ $labels.instance }} is near a limit: {{ $labels.kind }}. See its /api/health or log for details" }
+        annotations: { summary: "A znode or client of {{ $labels.instance }} is near or over a limit: {{ $labels.kind }}. See its /api/health or log for details" }
       - alert: ZooKeeperCounterNearEnd
         expr: oxkeeper_findings{job="zookeeper", kind=~"sequence-counter|version-counter"} > 0
         for: 1m
@@ -116,7 +116,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "At the current rate, a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}" }
       - alert: ZooKeeperFinding
-        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-incompatible|member-behind|member-differs|member-address|member-files|membership|slow-syncs|clock|certificate|certificate-host|protection|quorum-tls|sasl-unconfigured|kerberos|keeper-znodes|newer-data"} > 0
+        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-incompatible|member-behind|non-voter|member-differs|member-address|port-unserved|client-ahead|member-files|membership|slow-syncs|clock|certificate|certificate-host|protection|quorum-tls|sasl-unconfigured|kerberos|keeper-znodes|newer-data"} > 0
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} fails the health check {{ $labels.kind }}. See its /api/health for the fix" }

@@ -8,7 +8,9 @@ mod disk_writes;
 mod fsync_median;
 mod learner_lag;
 mod limits;
+mod ports;
 mod progress;
+mod refused_clients;
 
 use crate::system::locks::unpoisoned;
 use clock::ClockLog;
@@ -18,17 +20,19 @@ use fsync_median::FsyncMedian;
 use learner_lag::LagTracker;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_monitor::health::{
-    ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, FsyncFacts, Health,
-    HealthHistory, PeerContact, TlsMismatch, assess,
+    AnnouncedConfig, ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption,
+    FsyncFacts, Health, HealthHistory, PeerContact, TlsMismatch, assess,
 };
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::core::{Core, Input};
 use oxkeeper_replica::request::Now;
 use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, PacketKind, Peer, Role, Sid};
+use ports::PortObservations;
 use progress::{CommitProgress, PauseTracker};
+use refused_clients::RefusedClients;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 pub use limits::{LimitObservations, Resources};
 
@@ -48,7 +52,11 @@ pub struct HealthObservations {
     pub pause_tracker: PauseTracker,
     pub limits: LimitObservations,
     pub refused_connections: RefusedConnections,
+    pub refused_clients: RefusedClients,
+    pub ports: PortObservations,
     pub disk_writes: DiskWrites,
+    /// Whether this server has served under a configuration that lists it.
+    has_served_as_member: AtomicBool,
     commits: Mutex<CommitProgress>,
     /// The transactions up to this zxid are replayed history, and not traffic.
     replayed_through: AtomicI64,
@@ -90,7 +98,10 @@ impl HealthObservations {
             pause_tracker: PauseTracker::new(now_ms),
             limits: LimitObservations::default(),
             refused_connections: RefusedConnections::default(),
+            refused_clients: RefusedClients::default(),
+            ports: PortObservations::default(),
             disk_writes: DiskWrites::default(),
+            has_served_as_member: AtomicBool::new(false),
             commits: Mutex::default(),
             replayed_through: AtomicI64::new(if is_serving { i64::MIN } else { i64::MAX }),
             backlog_until_ms: AtomicU64::new(0),
@@ -126,9 +137,17 @@ impl HealthObservations {
         let learner_lags = unpoisoned(self.learner_lags.lock()).sample(now_ms, last_sent, served);
         let own_lag = unpoisoned(self.clock.lock()).own_lag(now_ms);
         let tls_mismatches = unpoisoned(self.tls_mismatches.lock()).clone();
+
+        if peer.is_serving() && peer.config().members.contains_key(&peer.me()) {
+            self.has_served_as_member.store(true, Ordering::Relaxed);
+        }
+        let has_served_as_member = self.has_served_as_member.load(Ordering::Relaxed);
+
         EnsembleFacts {
             me: peer.me(),
             role: peer.role(),
+            is_unlisted_observer: at_start.is_observer && !has_served_as_member,
+            has_auto_reconfig: at_start.static_config.is_some(),
             leader: peer.upstream(),
             config: self.with_known_hosts(at_start, peer.config()),
             last_leader_contact_ms: load_time(&self.last_leader_contact_ms)
@@ -336,8 +355,7 @@ impl HealthObservations {
                     let mut contacts = unpoisoned(self.contacts.lock());
                     let contact = contacts.entry(*from).or_default();
                     contact.last_contact_ms = Some(now_ms);
-                    contact.voters =
-                        announced.map(|config| (config.version, config.voters().collect()));
+                    contact.config = announced.as_ref().map(AnnouncedConfig::new);
                 }
                 _ => {}
             }

@@ -41,13 +41,13 @@ use oxkeeper_config::{AdminConfig, MetricsProvider, ServerConfig};
 use oxkeeper_monitor::admin::commands::{
     AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
 };
-use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response};
+use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response, TlsPort};
 use oxkeeper_monitor::admin::metrics_page;
 use oxkeeper_monitor::admin::page::Page;
 use oxkeeper_monitor::admin::rate_limiter::RateLimiter;
 use oxkeeper_monitor::admin::responses;
 use oxkeeper_monitor::four_letter::{Mode, environment};
-use oxkeeper_monitor::health::{Health, Serving};
+use oxkeeper_monitor::health::{Health, Serving, UnservedPort};
 use oxkeeper_monitor::json::pretty;
 use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
 use oxkeeper_proto::{SessionId, Zxid, perms};
@@ -64,6 +64,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Java's exit code for an AdminServer that cannot start.
 pub const EXIT_ADMIN_SERVER: i32 = 4;
+
+/// The port is not tried again in the background: that could take it from its owner during a
+/// restart of that service.
+const UNSERVED_REMEDY: &str = "this server has no probes or console. Correct the cause, choose \
+                               another admin.serverPort or set admin.enableServer=false; then \
+                               reload or restart the server";
 
 pub struct AdminServer {
     config: AdminConfig,
@@ -103,31 +109,51 @@ impl AdminServer {
     /// Listens and answers from now on, if the configuration asks for an AdminServer.
     ///
     /// # Errors
-    /// The port cannot be bound. As in Java, the exit code is 4.
+    /// The port cannot be bound, for which the exit code is 4 as in Java, or its certificates
+    /// cannot be used. A member continues, so the failure is also recorded in `sockets`.
     pub fn start(
         config: &ServerConfig,
         sockets: &mut Sockets,
     ) -> Result<Option<Arc<Self>>, Failure> {
         let Some(admin) = &config.operator.admin else { return Ok(None) };
-        let tls = https::admin_server_tls(config, admin)?;
+        let unserved = |reason: String| UnservedPort {
+            port: admin.port,
+            purpose: "AdminServer",
+            reason,
+            remedy: UNSERVED_REMEDY,
+        };
+
+        let tls = https::admin_server_tls(config, admin)
+            .inspect_err(|failure| sockets.abandon(ADMIN, unserved(failure.message.clone())))?;
+        let error = match Self::listen(admin, tls, sockets) {
+            Ok(server) => return Ok(Some(server)),
+            Err(error) => error,
+        };
+        sockets.abandon(ADMIN, unserved(error.to_string()));
+
         let outcome = match config.ensemble {
             Some(_) => "Continuing without an AdminServer",
             None => "Unable to start AdminServer, exiting abnormally",
         };
-        let config = admin;
-        let display_address =
-            config.address.map_or("0.0.0.0".to_owned(), |address| address.to_string());
-        let refuse = |error: io::Error| Failure {
+        Err(Failure {
             exit_code: EXIT_ADMIN_SERVER,
             message: format!(
-                "{outcome}: Problem starting AdminServer on address {display_address}, port {} and \
-                 command URL {}: {error} (change admin.serverPort, or set \
-                 admin.enableServer=false)",
-                config.port, config.command_url
+                "{outcome}: Problem starting AdminServer on address {}, port {} and command URL \
+                 {}: {error} (change admin.serverPort, or set admin.enableServer=false)",
+                display_address(admin),
+                admin.port,
+                admin.command_url
             ),
-        };
-        let listener = sockets.http_listener(ADMIN, config.address, config.port).map_err(refuse)?;
-        let port = listener.local_addr().map_err(refuse)?.port();
+        })
+    }
+
+    fn listen(
+        config: &AdminConfig,
+        tls: Option<TlsPort>,
+        sockets: &mut Sockets,
+    ) -> io::Result<Arc<Self>> {
+        let listener = sockets.http_listener(ADMIN, config.address, config.port)?;
+        let port = listener.local_addr()?.port();
         // Java takes the number for microseconds in the command snapshot, and for milliseconds in
         // restore.
         let interval = config.rate_limiter_interval;
@@ -149,10 +175,10 @@ impl AdminServer {
         let handler: Arc<dyn Handler> = server.clone();
         std::thread::Builder::new()
             .name("admin".to_owned())
-            .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))
-            .map_err(refuse)?;
+            .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))?;
         info!(
-            "Started AdminServer on address {display_address}, port {port} and command URL {}",
+            "Started AdminServer on address {}, port {port} and command URL {}",
+            display_address(config),
             config.command_url
         );
         if config.console_enabled {
@@ -163,7 +189,7 @@ impl AdminServer {
             );
             info!("Web console available at {scheme}://{address}/");
         }
-        Ok(Some(server))
+        Ok(server)
     }
 
     /// Connects the AdminServer with a running server.
@@ -730,4 +756,8 @@ impl AttachedServer {
             restore,
         }
     }
+}
+
+fn display_address(config: &AdminConfig) -> String {
+    config.address.map_or("0.0.0.0".to_owned(), |address| address.to_string())
 }

@@ -42,15 +42,17 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
             observations.service_history(),
         )
     };
-    let (keeper_znodes, has_newer_znodes) = {
+    let (keeper_znodes, has_newer_znodes, last_zxid) = {
         let tree = dispatcher.tree();
         let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
         (
             KEEPER_ZNODES.into_iter().filter(|mark| tree.get(mark).is_some()).collect(),
             is_for_3_4 && tree.any_container_or_ttl_node().is_some(),
+            tree.last_zxid(),
         )
     };
     let (wanted_voters, membership_wait) = super::membership::report(dispatcher);
+    let sees_clients = audience.sees_clients(services);
     let health = observations.assess(&Facts {
         now,
         tick_ms: config.tick_time_ms.into(),
@@ -74,7 +76,10 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         disk_errors: observations.disk_writes.errors(),
         connection_limits: observations
             .refused_connections
-            .reached_limits(now.mono_ms, audience.sees_clients(services)),
+            .reached_limits(now.mono_ms, sees_clients),
+        oversized_requests: observations.refused_clients.oversized_requests(sees_clients),
+        sessions_ahead: observations.refused_clients.sessions_ahead(last_zxid, sees_clients),
+        unserved_ports: observations.ports.unserved(),
         is_log_blocked: dispatcher.services.log_gate.is_blocked(),
         write_pending_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),

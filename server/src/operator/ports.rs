@@ -1,11 +1,10 @@
-//! Tracks the listening sockets by option name, so that a reload can pass them on. Also lists each
-//! port's TLS and authentication requirements for the health report.
+//! Tracks the listening sockets by option name, so that a reload can pass them on. Also lists the
+//! bound ports with their TLS and authentication requirements for the health report.
 
 use crate::dispatch::services::Services;
 use crate::tls::{self, ClientAuth, Family};
-use oxkeeper_config::MetricsProvider;
 use oxkeeper_monitor::admin::http;
-use oxkeeper_monitor::health::{Port, PortTls};
+use oxkeeper_monitor::health::{Port, PortTls, UnservedPort};
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
@@ -24,6 +23,8 @@ pub struct Sockets {
     pub inherited: Vec<(&'static str, TcpListener)>,
     /// Those that serve HTTP.
     pub http: Vec<(&'static str, Arc<TcpListener>)>,
+    /// The HTTP ports that could not be opened.
+    pub unserved: Vec<UnservedPort>,
 }
 
 impl Sockets {
@@ -47,6 +48,29 @@ impl Sockets {
         listener.set_nonblocking(false)?;
         self.http.push((option, listener.clone()));
         Ok(listener)
+    }
+
+    /// Records that the port of this option is not served, and closes it if it was bound.
+    pub fn abandon(&mut self, option: &str, port: UnservedPort) {
+        self.inherited.retain(|(name, _)| *name != option);
+        self.http.retain(|(name, _)| *name != option);
+        self.unserved.push(port);
+    }
+}
+
+/// Tells the health checks which HTTP ports are bound, and which have failed.
+pub fn record_http_ports(
+    services: &Services,
+    bound: &[(&'static str, Arc<TcpListener>)],
+    unserved: &[UnservedPort],
+) {
+    for (option, listener) in bound {
+        if let Ok(address) = listener.local_addr() {
+            services.health.ports.record_http_port(option, address.port());
+        }
+    }
+    for port in unserved {
+        services.health.ports.record_unserved(port.clone());
     }
 }
 
@@ -88,23 +112,23 @@ pub fn list(services: &Services) -> Vec<Port> {
             ..port("members", None, tls)
         });
     }
-    if let Some(admin) = &config.operator.admin {
-        let plain =
-            port("admin", Some(admin.port), mode(admin.force_https, admin.port_unification));
+
+    let bound = |option| services.health.ports.http_port(option);
+    if let Some((admin, number)) = config.operator.admin.as_ref().zip(bound(ADMIN)) {
+        let plain = port("admin", Some(number), mode(admin.force_https, admin.port_unification));
         ports.push(Port { needs_certificate: admin.need_client_auth, ..plain });
     }
-    if let MetricsProvider::Prometheus { port: number, .. } = config.operator.metrics {
-        let secured = config.operator.metrics_tls.as_ref();
-        if secured.is_none_or(|secured| !secured.is_only_port && secured.port != number) {
-            ports.push(port("metrics", Some(number), PortTls::Off));
-        }
-        if let Some(secured) = secured {
-            let tls = mode(secured.is_only_port || secured.port != number, true);
-            ports.push(Port {
-                needs_certificate: secured.client_auth == ClientAuth::Need,
-                ..port("metrics", Some(secured.port), tls)
-            });
-        }
+    if let Some(number) = bound(METRICS) {
+        ports.push(port("metrics", Some(number), PortTls::Off));
+    }
+    if let Some((secured, number)) = config.operator.metrics_tls.as_ref().zip(bound(SECURE_METRICS))
+    {
+        // With the same number in both options, one socket serves both protocols.
+        let tls = mode(secured.is_only_port || bound(METRICS).is_some(), true);
+        ports.push(Port {
+            needs_certificate: secured.client_auth == ClientAuth::Need,
+            ..port("metrics", Some(number), tls)
+        });
     }
     ports
 }

@@ -7,12 +7,14 @@ mod joining;
 mod lag;
 mod limits;
 mod membership;
+mod non_voter;
+pub(super) mod refused_clients;
+pub(super) mod server_lines;
+pub(super) mod unserved_ports;
 mod unverified_peers;
 mod versions;
 
-use super::facts::{
-    ClockFacts, EnsembleFacts, Facts, FileCorruption, FsyncFacts, PeerContact, Repair,
-};
+use super::facts::{ClockFacts, EnsembleFacts, Facts, FileCorruption, FsyncFacts, Repair};
 use super::{DisplayRole, Finding, Health, Kind, MemberHealth, MemberState, Serving, Severity};
 use super::{certificates, clickhouse};
 use oxkeeper_base::duration::precise as duration;
@@ -75,6 +77,8 @@ pub struct HealthHistory {
     findings: BTreeMap<(Kind, Option<Sid>, String), u64>,
     members: BTreeMap<Sid, (MemberState, u64)>,
     trends: limits::Trends,
+    /// Since when this server has followed without a vote.
+    non_voter_since_ms: Option<u64>,
 }
 
 /// A finding without its age.
@@ -146,11 +150,15 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
         )
     }));
     drafts.extend(membership::finding(facts, history));
+    drafts.extend(non_voter::finding(facts, history));
+    drafts.extend(facts.unserved_ports.iter().map(unserved_ports::finding));
     drafts.extend(reactors(facts));
     drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
     drafts.extend(disk_errors::finding(facts));
     drafts.extend(facts.connection_limits.iter().map(connections::finding));
+    drafts.extend(refused_clients::oversized_requests(facts));
+    drafts.extend(refused_clients::sessions_ahead(facts));
     drafts.extend(clock(facts));
     drafts.extend(lag::findings(facts, &members));
     drafts.extend(sasl_without_jaas(facts));
@@ -309,7 +317,7 @@ fn describe(
         has_same_voters: if is_self {
             Some(true)
         } else {
-            contact.and_then(|contact| has_same_voters(contact, ensemble))
+            server_lines::has_same_voters(ensemble, sid)
         },
         address: member
             .addresses
@@ -385,14 +393,6 @@ fn presence(
         None if is_voter && !is_uninformed => (MemberState::Missing, None),
         None => (MemberState::Unknown, None),
     }
-}
-
-/// Compares the voter sets. `None` while the versions differ, since a reconfig is still
-/// propagating.
-fn has_same_voters(contact: &PeerContact, ensemble: &EnsembleFacts) -> Option<bool> {
-    let (version, voters) = contact.voters.as_ref()?;
-    (*version == ensemble.config.version)
-        .then(|| voters.iter().copied().eq(ensemble.config.voters()))
 }
 
 /// Detects stalled writes, from this server's pending writes or from the leader's report.
@@ -675,22 +675,15 @@ fn others(
                     .for_member(sid),
             );
         }
-        if member.has_same_voters == Some(false) {
-            let message = format!("server {sid} is configured with a different set of voters");
-            let remedy =
-                "use the same server.N lines on all servers, and restart the ones you change";
-            drafts.push(
-                DraftFinding::new(Kind::MemberDiffers, Severity::Warning, message, remedy)
-                    .for_member(sid),
-            );
-        }
+        drafts.extend(server_lines::findings(ensemble, sid));
     }
     drafts
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::facts::{LearnerLag, OwnLag, ServiceFacts};
+    use super::super::facts::{LearnerLag, OwnLag, PeerContact, ServiceFacts};
+    use super::server_lines::AnnouncedConfig;
     use super::*;
     use oxkeeper_proto::Zxid;
     use oxkeeper_replica::request::Now;
@@ -724,6 +717,9 @@ mod tests {
             directory_problem: None,
             disk_errors: disk_errors::DiskErrors::default(),
             connection_limits: Vec::new(),
+            oversized_requests: None,
+            sessions_ahead: Vec::new(),
+            unserved_ports: Vec::new(),
             is_log_blocked: false,
             write_pending_since_ms: None,
             usages: Vec::new(),
@@ -742,7 +738,7 @@ mod tests {
     }
 
     /// Server 1 of three voters and an observer, all connected.
-    fn member(role: Role) -> Facts {
+    pub(super) fn member(role: Role) -> Facts {
         let sids = [Sid(1), Sid(2), Sid(3)];
         let mut config = Config::majority(
             sids.map(|sid| (sid, Member::participant("localhost", 2888, 3888))).into(),
@@ -754,7 +750,7 @@ mod tests {
             is_connected: true,
             changed_ms: LONG_AGO_MS,
             last_contact_ms: Some(LONG_AGO_MS),
-            voters: Some((0, sids.into())),
+            config: Some(AnnouncedConfig::new(&config)),
         };
         let learner = |sid: i64| LearnerView {
             link: LinkId(sid.unsigned_abs()),
@@ -769,6 +765,8 @@ mod tests {
         let ensemble = EnsembleFacts {
             me: Sid(1),
             role,
+            is_unlisted_observer: false,
+            has_auto_reconfig: false,
             leader: Some(leader).filter(|_| role != Role::Looking),
             config,
             last_leader_contact_ms: None,
@@ -799,7 +797,7 @@ mod tests {
         Facts { ensemble: Some(ensemble), service, ..standalone_facts() }
     }
 
-    fn found(facts: &Facts) -> Vec<(Kind, Severity, Option<i64>)> {
+    pub(super) fn found(facts: &Facts) -> Vec<(Kind, Severity, Option<i64>)> {
         let health = assess(facts, &mut HealthHistory::default());
         health
             .findings
@@ -808,10 +806,20 @@ mod tests {
             .collect()
     }
 
-    fn changed(mut facts: Facts, change: impl FnOnce(&mut Facts, &mut EnsembleFacts)) -> Facts {
+    pub(super) fn changed(
+        mut facts: Facts,
+        change: impl FnOnce(&mut Facts, &mut EnsembleFacts),
+    ) -> Facts {
         let mut ensemble = facts.ensemble.take().expect("a member");
         change(&mut facts, &mut ensemble);
         Facts { ensemble: Some(ensemble), ..facts }
+    }
+
+    /// Lets a server send a vote with this configuration.
+    pub(super) fn announce(ensemble: &mut EnsembleFacts, sid: i64, text: &str) {
+        let config = Config::parse(text).expect("a configuration");
+        let contact = ensemble.contacts.get_mut(&Sid(sid)).expect("connected");
+        contact.config = Some(AnnouncedConfig::new(&config));
     }
 
     #[test]
@@ -1003,10 +1011,9 @@ mod tests {
         assert_eq!(found(&lagging), [(Kind::MemberBehind, Severity::Warning, Some(2))]);
         assert_eq!(assess(&lagging, &mut HealthHistory::default()).members[1].lag_txns, Some(5));
         let differs = changed(member(Role::Leading), |_, ensemble| {
-            ensemble.contacts.get_mut(&Sid(3)).expect("connected").voters =
-                Some((0, vec![Sid(1), Sid(3)]));
+            announce(ensemble, 3, "server.1=a:2888:3888\nserver.3=c:2888:3888");
             // This one has not heard of a reconfiguration yet.
-            ensemble.contacts.get_mut(&Sid(2)).expect("connected").voters = Some((9, vec![Sid(2)]));
+            announce(ensemble, 2, "server.2=b:2888:3888\nversion=9");
         });
         assert_eq!(found(&differs), [(Kind::MemberDiffers, Severity::Warning, Some(3))]);
     }

@@ -2,7 +2,10 @@
 //! milliseconds, except for certificate dates.
 
 use super::certificates::CertificateStatus;
-use super::{DiskErrors, KerberosProblem, Kind, ReachedLimit, TlsMismatch};
+use super::{
+    AnnouncedConfig, DiskErrors, KerberosProblem, Kind, OversizedRequests, ReachedLimit,
+    SessionAhead, TlsMismatch, UnservedPort,
+};
 use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
@@ -85,6 +88,12 @@ pub struct Facts {
     pub disk_errors: DiskErrors,
     /// The connection limits that refuse clients.
     pub connection_limits: Vec<ReachedLimit>,
+    /// The latest requests that exceeded `jute.maxbuffer`.
+    pub oversized_requests: Option<OversizedRequests>,
+    /// The refused sessions that have seen a zxid which this server still lacks.
+    pub sessions_ahead: Vec<SessionAhead>,
+    /// The configured ports that the server runs without.
+    pub unserved_ports: Vec<UnservedPort>,
     /// Whether writes are stopped because the log is lost or not writable.
     pub is_log_blocked: bool,
     /// Since when a write has waited while none was committed here.
@@ -137,6 +146,10 @@ pub struct EnsembleFacts {
     pub me: Sid,
     /// Its role.
     pub role: Role,
+    /// It was started as an observer, and has not served as a listed member since.
+    pub is_unlisted_observer: bool,
+    /// Whether `oxkeeper.autoReconfig` is set.
+    pub has_auto_reconfig: bool,
     /// The server that it learns from, or itself if it leads.
     pub leader: Option<Sid>,
     /// The active configuration, with real hosts in place of wildcards where they are known.
@@ -201,8 +214,8 @@ pub struct PeerContact {
     pub changed_ms: u64,
     /// When something came in from it last.
     pub last_contact_ms: Option<u64>,
-    /// The version and the voters of its configuration, if it has said.
-    pub voters: Option<(u64, Vec<Sid>)>,
+    /// The configuration in its last vote.
+    pub config: Option<AnnouncedConfig>,
 }
 
 /// Slow syncs of the transaction log.

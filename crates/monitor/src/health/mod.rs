@@ -15,6 +15,9 @@ mod units;
 
 pub use assess::connections::ReachedLimit;
 pub use assess::disk_errors::{DiskErrors, DiskWrite};
+pub use assess::refused_clients::{OversizedRequests, SessionAhead};
+pub use assess::server_lines::AnnouncedConfig;
+pub use assess::unserved_ports::UnservedPort;
 pub use assess::{
     FORMER_MEMBER_REMEDY, HOSTNAME_REMEDY, HealthHistory, JAAS_REMEDY, assess,
     former_member_message, hostname_mismatch_text,
@@ -80,10 +83,13 @@ kinds! {
     MemberOutside   "member-outside" "Another server is running but cannot join the ensemble.";
     MemberIncompatible "member-incompatible" "A member on ZooKeeper keeps failing to catch up with this leader.";
     MemberBehind    "member-behind"  "A follower or observer has replication lag.";
-    MemberDiffers   "member-differs" "The configuration of another member has other voters.";
+    NonVoter        "non-voter"      "This server follows the leader, but has no vote.";
+    MemberDiffers   "member-differs" "The configuration of another member has other voters or ports.";
     MemberAddress   "member-address" "Only a wildcard is known as the address of another member.";
+    PortUnserved    "port-unserved"  "A configured port is not served.";
     OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";
     ConnectionLimit "connection-limit" "`maxClientCnxns` or `maxCnxns` refuses clients.";
+    ClientAhead     "client-ahead"   "A session is refused because it has seen a later zxid.";
     DiskErrors      "disk-errors"    "Snapshots or other writes to a data directory fail.";
     SlowSyncs       "slow-syncs"     "Transaction log fsyncs are slow.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";
@@ -104,7 +110,7 @@ kinds! {
     ChildList       "child-list"     "A list of children is nearly too long for Java's client.";
     ReplySize       "reply-size"     "A reply was nearly too long for Java's client.";
     DataSize        "data-size"      "The data of a znode are near `jute.maxbuffer`.";
-    RequestSize     "request-size"   "A request was near `jute.maxbuffer`.";
+    RequestSize     "request-size"   "A request was near `jute.maxbuffer`, or several exceeded it.";
     SequenceCounter "sequence-counter" "The counter of sequential children is near 2^31.";
     VersionCounter  "version-counter" "The version of a znode is near 2^31.";
     Ephemerals      "ephemerals"     "A session has nearly as many ephemeral znodes as it may.";

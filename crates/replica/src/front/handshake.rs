@@ -9,9 +9,24 @@ use crate::frame;
 use crate::inbox::{AnsweredRequest, Service};
 use crate::java_address::JavaAddress;
 use crate::request::{ConnId, Now};
+use core::net::SocketAddr;
 use log::{debug, info, warn};
 use oxkeeper_proto::records::{ConnectRequest, ConnectResponse};
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Write as _, Zxid, mutant};
+
+/// Bound on the refusals that wait for the server to take them.
+const MAX_RECORDED_REFUSALS: usize = 256;
+
+/// A connect request that was refused because the client has seen a later zxid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClientAhead {
+    /// The session to resume; [`SessionId::NONE`] for a new one.
+    pub session: SessionId,
+    /// The zxid that the client has seen.
+    pub seen: Zxid,
+    /// Address of the client.
+    pub peer: SocketAddr,
+}
 
 /// The core's answer to a connect request.
 pub(super) struct SessionAnswer {
@@ -129,6 +144,10 @@ impl Front {
                  our last zxid is {last_zxid} client must try another server",
                 request.session_id, request.last_zxid_seen,
             );
+            if is_from_client(request) && self.stats.clients_ahead.len() < MAX_RECORDED_REFUSALS {
+                let session = SessionId(request.session_id);
+                self.stats.clients_ahead.push(ClientAhead { session, seen, peer: peer.0 });
+            }
             return false;
         }
         true
@@ -259,6 +278,16 @@ impl Front {
             // Java does not count a resumed session as a request.
             None => self.count_sent(id.slot),
         }
+    }
+}
+
+/// Tells a client's request from a port scanner's probe for another protocol, such as SMB, which
+/// also starts with a length and can decode with an arbitrary zxid.
+fn is_from_client(request: &ConnectRequest<'_>) -> bool {
+    match request.passwd.unwrap_or_default().len() {
+        16 => true,
+        0 => request.protocol_version == 0 && request.time_out > 0,
+        _ => false,
     }
 }
 

@@ -40,6 +40,7 @@ mod statistics;
 
 pub use admin::{AdminRequest, is_operator_identity, operator_identity};
 pub use authentication::SaslStep;
+pub use handshake::ClientAhead;
 pub use large_frames::LargeFrame;
 pub use slow_requests::SlowRequest;
 pub use statistics::{AnsweredRun, ConnectionInfo, ConnectionStats, FrontStats, Latency, Sizes};

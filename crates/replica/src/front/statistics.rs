@@ -1,6 +1,6 @@
 //! Statistics of the connections, for the four-letter commands and the metrics.
 
-use super::{Front, LENGTH_BYTES, LargeFrame, SlowRequest, Wait};
+use super::{ClientAhead, Front, LENGTH_BYTES, LargeFrame, SlowRequest, Wait};
 use crate::inbox::AnsweredRequest;
 use crate::meter::ReadMetrics;
 use crate::request::{ConnId, Identities, Now};
@@ -127,6 +127,8 @@ pub struct FrontStats {
     /// Tokens missing from the throttle at each connect request since the metrics were last
     /// updated.
     pub token_deficits: Vec<u64>,
+    /// Clients that were refused for their zxid, since the metrics were last updated.
+    pub clients_ahead: Vec<ClientAhead>,
     /// Frames that were nearly too long, since the metrics were last updated.
     pub large_frames: Vec<LargeFrame>,
     /// Clients that tried SASL although the server has no JAAS section, since the metrics were

@@ -35,6 +35,9 @@ impl Reactor {
                 Summary::ConnectionTokenDeficit,
                 stats.token_deficits.drain(..).map(|deficit| deficit as i64),
             );
+            for client in stats.clients_ahead.drain(..) {
+                self.services.health.refused_clients.record_ahead(now.mono_ms, client);
+            }
         }
         if !stats.large_frames.is_empty() {
             self.services
@@ -50,6 +53,24 @@ impl Reactor {
             if stats.slowest.is_some() {
                 self.log_slow_request(stats);
             }
+        }
+    }
+
+    /// Records a frame that was refused for its length, if it is a session's oversized request.
+    #[cold]
+    pub(super) fn record_oversized(
+        &self,
+        now: Now,
+        session: SessionId,
+        peer: SocketAddr,
+        length: i32,
+    ) {
+        // The first bytes of a port scan or an HTTP probe look like a huge length too.
+        if session != SessionId::NONE
+            && let Ok(bytes) = u64::try_from(length)
+        {
+            let refused = &self.services.health.refused_clients;
+            refused.record_oversized(now.mono_ms, session, peer.ip(), bytes);
         }
     }
 

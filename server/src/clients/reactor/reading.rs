@@ -261,6 +261,7 @@ impl Reactor {
                     front.session(slot),
                     JavaAddress(connection.peer)
                 );
+                self.record_oversized(now, front.session(slot), connection.peer, length);
                 return false;
             }
             Err(error) => {

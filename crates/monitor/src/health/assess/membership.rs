@@ -5,7 +5,7 @@ use crate::health::{Facts, Kind, Severity};
 use oxkeeper_zab::membership::Wait;
 
 /// DNS caches and the kubelet's delivery of a ConfigMap make a normal rollout wait up to this long.
-const ROLLOUT_GRACE_MS: u64 = 180_000;
+pub(super) const ROLLOUT_GRACE_MS: u64 = 180_000;
 
 pub(super) fn finding(facts: &Facts, history: &HealthHistory) -> Option<DraftFinding> {
     let wait = facts.membership_wait.as_ref().filter(|_| !facts.service.is_stopping)?;
