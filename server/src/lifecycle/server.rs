@@ -32,7 +32,7 @@ use crate::operator::client_admin::ClientAdmin;
 use crate::operator::membership::Membership;
 use crate::operator::metrics_server::MetricsServer;
 use crate::operator::peer_checks;
-use crate::operator::ports::Sockets;
+use crate::operator::ports::{self, Sockets};
 use crate::peers::PeerSockets;
 use crate::peers::security::LinkSecurity;
 use crate::sasl::SaslRegistry;
@@ -47,6 +47,7 @@ use oxkeeper_config::dynamic;
 use oxkeeper_config::{EXIT_INVALID_INVOCATION, MetricsProvider, ServerConfig};
 use oxkeeper_ledger::{Ledger, LedgerOptions};
 use oxkeeper_monitor::audit::AuditLog;
+use oxkeeper_monitor::health::UnservedPort;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_monitor::service_manager::{self, Notifier};
 use oxkeeper_net::{Queue, Wakeup};
@@ -158,6 +159,7 @@ struct OperatorPorts {
     metrics: Option<Arc<MetricsServer>>,
     admin: Option<Arc<AdminServer>>,
     sockets: Vec<(&'static str, Arc<TcpListener>)>,
+    unserved: Vec<UnservedPort>,
 }
 
 impl OperatorPorts {
@@ -171,7 +173,8 @@ impl OperatorPorts {
             }
             started => started?,
         };
-        Ok(Self { metrics, admin, sockets: std::mem::take(&mut sockets.http) })
+        let unserved = std::mem::take(&mut sockets.unserved);
+        Ok(Self { metrics, admin, sockets: std::mem::take(&mut sockets.http), unserved })
     }
 
     fn attach(
@@ -182,6 +185,7 @@ impl OperatorPorts {
         tasks: &TaskQueues,
         client_admin: Arc<ClientAdmin>,
     ) {
+        ports::record_http_ports(&dispatcher.services, &self.sockets, &self.unserved);
         if let Some(admin) = &self.admin {
             admin.attach(AttachedServer::new(
                 dispatcher.clone(),
