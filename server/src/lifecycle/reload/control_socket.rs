@@ -61,8 +61,8 @@ impl Outcome {
         let (exit_code, advice) = match refusal {
             Refusal::Broken(_) => (
                 EXIT_BROKEN,
-                "\nThe server keeps running unchanged. Fix this error first: a restart would fail \
-                 too",
+                "\nThe server keeps running unchanged. Fix this error first: it would affect a \
+                 restart too",
             ),
             Refusal::Files(_) => (
                 EXIT_BROKEN,

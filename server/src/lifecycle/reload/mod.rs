@@ -57,7 +57,8 @@ use std::fmt;
 /// Why a reload was refused.
 #[derive(Debug, PartialEq, Eq)]
 enum Refusal {
-    /// The configuration or the binary is wrong, so that a restart would fail, too.
+    /// The configuration or the binary is wrong, so that a restart would fail too, or leave a
+    /// member without its AdminServer or its leader.
     Broken(String),
     /// The files may not hold the state, so that a restart could lose data.
     Files(String),
