@@ -77,7 +77,11 @@ impl<K: Copy + Send + 'static> Lookups<K> {
             let _ = sender.send(LookupResult { key, found, is_late: false });
         };
         if let Err(error) = thread::Builder::new().name("Resolver".to_owned()).spawn(look_up) {
-            let _ = self.sender.send(LookupResult { key, found: Err(error), is_late: false });
+            let _ = self.sender.send(LookupResult {
+                key,
+                found: Err(no_thread(&error)),
+                is_late: false,
+            });
         }
     }
 
@@ -92,6 +96,14 @@ impl<K: Copy + Send + 'static> Lookups<K> {
     pub fn next_timer_ms(&self) -> Option<u64> {
         (self.outstanding > 0).then_some(self.check_at_ms)
     }
+}
+
+/// The bare error, EAGAIN, would read like a failure of the name server.
+fn no_thread(error: &io::Error) -> io::Error {
+    io::Error::other(format!(
+        "cannot start a thread for the lookup: {error}; check the thread limit (TasksMax, pids.max, \
+         ulimit -u)"
+    ))
 }
 
 fn names() -> MutexGuard<'static, Names> {
@@ -201,7 +213,7 @@ fn query_within(
     };
     if let Err(error) = thread::Builder::new().name("Resolver".to_owned()).spawn(query) {
         names().pending.remove(host);
-        return Err(error);
+        return Err(no_thread(&error));
     }
     receiver.recv_timeout(limit).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
