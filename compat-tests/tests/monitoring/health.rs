@@ -1,9 +1,11 @@
 //! Injects faults and checks that every monitoring interface reports them: four-letter commands,
 //! probes, metrics, tools, the console, the log and the systemd status. Needs root.
 
+mod configuration;
 mod disk_errors;
 mod false_alarms;
 mod limits;
+mod refused_clients;
 mod waiting;
 
 use crate::mount_empty_disk;

@@ -173,6 +173,31 @@ fn nearing_the_ephemeral_limit_causes_a_warning() {
     monitored.wait_until_healthy();
 }
 
+#[test]
+fn ephemeral_limit_is_announced_while_compatible_with_disables_it() {
+    const EPHEMERAL: i32 = 1;
+    let directory = TemporaryDirectory::new();
+    let options = Options::test_defaults()
+        .line("oxkeeper.compatibleWith", "3.5")
+        .property("jute.maxbuffer", "10000")
+        .property("zookeeper.jute.maxbuffer.extrasize", "10000");
+    let (server, monitored) = start_standalone(&directory, options);
+    let mut session = Client::connect(server.address());
+    let creates: Vec<Request> = (0..30)
+        .map(|number| request::create_flags(&format!("/{number:0995}"), EPHEMERAL))
+        .collect();
+
+    session.call_all_ok(&creates[..15]);
+    assert_eq!(monitored.query(Hlth), "well all.");
+
+    session.call_all_ok(&creates[15..]);
+    assert_eq!(monitored.query(Hlth), "warning all ephemerals.");
+    assert!(monitored.query(Status).contains("once oxkeeper.compatibleWith is removed"));
+
+    session.call_all_ok(&[request::without_body(op::CLOSE_SESSION)]);
+    monitored.wait_until_healthy();
+}
+
 /// Returns a transaction log with these operations and records.
 fn log_of(txns: Vec<(i32, Writer)>) -> Vec<u8> {
     let adler32 = |bytes: &[u8]| {
