@@ -116,7 +116,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "At the current rate, a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}" }
       - alert: ZooKeeperFinding
-        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-incompatible|member-behind|non-voter|member-differs|member-address|port-unserved|client-ahead|member-files|membership|slow-syncs|clock|certificate|certificate-host|protection|quorum-tls|sasl-unconfigured|kerberos|keeper-znodes|newer-data"} > 0
+        expr: oxkeeper_findings{job="zookeeper", kind=~"reactor-stalled|output-backlog|member-outside|member-incompatible|member-behind|non-voter|member-differs|member-address|port-unserved|client-ahead|data-replaced|member-files|membership|slow-syncs|clock|certificate|certificate-host|protection|quorum-tls|sasl-unconfigured|kerberos|keeper-znodes|newer-data"} > 0
         for: 1m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} fails the health check {{ $labels.kind }}. See its /api/health for the fix" }

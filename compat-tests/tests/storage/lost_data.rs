@@ -4,7 +4,7 @@
 
 use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
-use oxkeeper_compat_tests::subject::Subject;
+use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
@@ -317,6 +317,20 @@ fn lose_log_with_non_ascii_paths(name: &str, force_sync: &str) {
         let mut reader = SequentialWriter::open(&ensemble, index, "reader");
         assert_eq!(reader.client.get_data(&path), b"new", "server {}", index + 1);
     }
+
+    let health = |index| four_letter(ensemble.address(index), b"hlth").expect("a response");
+    let directory = ensemble.members[2].server.data_directory().join("version-2");
+    let newest_log = fs::read_dir(directory)
+        .expect("a directory")
+        .flatten()
+        .map(|file| file.file_name().to_string_lossy().into_owned())
+        .filter(|name| name.starts_with("oxkeeper.aside.log."))
+        .max();
+    assert!(health(2).contains(&newest_log.expect("an old log")), "{}", health(2));
+    assert_eq!(
+        [0, 1, 2].map(|index| health(index).contains("data-replaced")),
+        [false, false, true]
+    );
 }
 
 cases!(

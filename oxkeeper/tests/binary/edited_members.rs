@@ -79,6 +79,23 @@ fn a_dynamic_file_with_a_date_in_its_name_takes_effect() {
     assert_serves_alone(&mut ensemble);
 }
 
+#[test]
+fn health_names_a_pending_configuration_and_the_runbook_discards_it() {
+    let mut ensemble = grown_ensemble();
+    use_dynamic_file(&ensemble, "zoo.cfg.dynamic.20270101", &ensemble.server_lines(1));
+    // Without the record, the list in the data may be an acknowledged proposal.
+    fs::remove_file(ensemble.home(1).join("version-2/oxkeeper.members")).unwrap();
+
+    ensemble.spawn(1);
+    let rest = ensemble.expect(1, "hlth", "a quorum of the pending configuration ");
+    assert!(rest.contains("but servers 2 and 3 are missing"), "{rest}");
+    ensemble.kill_all();
+
+    assert!(run_step(&ensemble, WRITE_LIST));
+    assert!(run_step(&ensemble, MOVE_RECORD));
+    assert_serves_alone(&mut ensemble);
+}
+
 /// Runs a block of the runbook on server 1, the only survivor. Returns whether it has succeeded.
 fn run_step(ensemble: &Ensemble, step: usize) -> bool {
     let page = Page::read("docs/runbooks/no-quorum.md");

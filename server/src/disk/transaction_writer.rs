@@ -356,8 +356,11 @@ impl TransactionWriter {
             Ok(StepOutcome::Unchanged) => {}
             Ok(StepOutcome::Blocked(error)) => return Err(error),
             Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
-            Ok(StepOutcome::Adopted { through, .. }) => {
-                dispatcher.tree_for_writing().expect_digest_at(through, None)
+            Ok(StepOutcome::Adopted { through, set_aside }) => {
+                dispatcher.tree_for_writing().expect_digest_at(through, None);
+                let is_requested = dispatcher.core().peer().has_diverged();
+                let replacements = &dispatcher.services.health.replacements;
+                replacements.record_snapshot(now.mono_ms, is_requested, set_aside);
             }
             Ok(StepOutcome::TruncateRefused) => {
                 dispatcher.handle(dispatcher.services.now(), [Input::TruncateRefused])

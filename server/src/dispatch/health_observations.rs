@@ -11,6 +11,7 @@ mod limits;
 mod ports;
 mod progress;
 mod refused_clients;
+mod replaced_data;
 
 use crate::system::locks::unpoisoned;
 use clock::ClockLog;
@@ -30,6 +31,7 @@ use oxkeeper_zab::{Config, ElectionCause, LinkId, Notification, PacketKind, Peer
 use ports::PortObservations;
 use progress::{CommitProgress, PauseTracker};
 use refused_clients::RefusedClients;
+use replaced_data::Replacements;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -55,6 +57,7 @@ pub struct HealthObservations {
     pub refused_clients: RefusedClients,
     pub ports: PortObservations,
     pub disk_writes: DiskWrites,
+    pub replacements: Replacements,
     /// Whether this server has served under a configuration that lists it.
     has_served_as_member: AtomicBool,
     commits: Mutex<CommitProgress>,
@@ -101,6 +104,7 @@ impl HealthObservations {
             refused_clients: RefusedClients::default(),
             ports: PortObservations::default(),
             disk_writes: DiskWrites::default(),
+            replacements: Replacements::default(),
             has_served_as_member: AtomicBool::new(false),
             commits: Mutex::default(),
             replayed_through: AtomicI64::new(if is_serving { i64::MIN } else { i64::MAX }),
@@ -142,6 +146,7 @@ impl HealthObservations {
             self.has_served_as_member.store(true, Ordering::Relaxed);
         }
         let has_served_as_member = self.has_served_as_member.load(Ordering::Relaxed);
+        let last_seen = peer.last_seen_config();
 
         EnsembleFacts {
             me: peer.me(),
@@ -150,6 +155,7 @@ impl HealthObservations {
             has_auto_reconfig: at_start.static_config.is_some(),
             leader: peer.upstream(),
             config: self.with_known_hosts(at_start, peer.config()),
+            pending_config: (last_seen.version > peer.config().version).then(|| last_seen.clone()),
             last_leader_contact_ms: load_time(&self.last_leader_contact_ms)
                 .filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
             contacts: unpoisoned(self.contacts.lock()).clone(),

@@ -312,6 +312,9 @@ impl Opened {
         let mut services = Services::new(config, schemes, metrics, store);
         services.audit = audit;
         services.reports = reports;
+        if replayed.has_diverged {
+            services.health.replacements.record_mismatch(tree.last_zxid());
+        }
         services.earlier_connections_end_ms = earlier_connections_end_ms;
         services.client_port = AtomicU16::new(port_of(listeners.plain.as_ref()).unwrap_or(0));
         services.secure_client_port = port_of(listeners.secure.as_ref());

@@ -74,6 +74,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
         file_corruption: observations.file_corruption(),
         directory_problem: observations.directory_problem(),
         disk_errors: observations.disk_writes.errors(),
+        replaced_data: observations.replacements.last(),
         connection_limits: observations
             .refused_connections
             .reached_limits(now.mono_ms, sees_clients),

@@ -8,7 +8,9 @@ mod lag;
 mod limits;
 mod membership;
 mod non_voter;
+mod pending_config;
 pub(super) mod refused_clients;
+pub(super) mod replaced_data;
 pub(super) mod server_lines;
 pub(super) mod unserved_ports;
 mod unverified_peers;
@@ -156,6 +158,7 @@ pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
     drafts.extend(output_backlog(facts));
     drafts.extend(disk(facts));
     drafts.extend(disk_errors::finding(facts));
+    drafts.extend(replaced_data::finding(facts));
     drafts.extend(facts.connection_limits.iter().map(connections::finding));
     drafts.extend(refused_clients::oversized_requests(facts));
     drafts.extend(refused_clients::sessions_ahead(facts));
@@ -349,9 +352,10 @@ fn presence(
             _ => (MemberState::Joining, None),
         };
     }
-    let is_voter = ensemble.config.is_voter(sid);
     let is_leader = ensemble.role == Role::Leading && facts.service.is_serving;
     let is_electing = ensemble.waiting.is_some_and(|waiting| waiting.step == JoinStep::Electing);
+    let is_pending_voter = ensemble.pending_config.as_ref().is_some_and(|it| it.is_voter(sid));
+    let is_voter = ensemble.config.is_voter(sid) || (is_electing && is_pending_voter);
     // A member that comes back connects to voters only. So an observer knows who is gone only when
     // it has lost its leader, and has had the time to call the voters.
     let is_uninformed_observer = !ensemble.config.is_voter(ensemble.me)
@@ -715,6 +719,7 @@ mod tests {
             disk_full_since_ms: None,
             file_corruption: None,
             directory_problem: None,
+            replaced_data: None,
             disk_errors: disk_errors::DiskErrors::default(),
             connection_limits: Vec::new(),
             oversized_requests: None,
@@ -769,6 +774,7 @@ mod tests {
             has_auto_reconfig: false,
             leader: Some(leader).filter(|_| role != Role::Looking),
             config,
+            pending_config: None,
             last_leader_contact_ms: None,
             contacts: [2, 3, 4].map(|sid| (Sid(sid), contact.clone())).into(),
             learners: if role == Role::Leading {

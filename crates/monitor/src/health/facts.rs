@@ -4,7 +4,7 @@
 use super::certificates::CertificateStatus;
 use super::{
     AnnouncedConfig, DiskErrors, KerberosProblem, Kind, OversizedRequests, ReachedLimit,
-    SessionAhead, TlsMismatch, UnservedPort,
+    ReplacedData, SessionAhead, TlsMismatch, UnservedPort,
 };
 use oxkeeper_config::security_settings::SecuritySetting;
 use oxkeeper_proto::Zxid;
@@ -86,6 +86,8 @@ pub struct Facts {
     pub directory_problem: Option<DirectoryProblem>,
     /// Failing writes to the data directories.
     pub disk_errors: DiskErrors,
+    /// The last replacement of this server's data after a digest mismatch.
+    pub replaced_data: Option<ReplacedData>,
     /// The connection limits that refuse clients.
     pub connection_limits: Vec<ReachedLimit>,
     /// The latest requests that exceeded `jute.maxbuffer`.
@@ -154,6 +156,8 @@ pub struct EnsembleFacts {
     pub leader: Option<Sid>,
     /// The active configuration, with real hosts in place of wildcards where they are known.
     pub config: Config,
+    /// A later configuration that is not known to be committed. An election needs its quorum too.
+    pub pending_config: Option<Config>,
     /// When something came in from that server last, if this one learns from it.
     pub last_leader_contact_ms: Option<u64>,
     /// What is known of the others by their election messages.

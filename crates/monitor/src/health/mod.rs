@@ -16,6 +16,7 @@ mod units;
 pub use assess::connections::ReachedLimit;
 pub use assess::disk_errors::{DiskErrors, DiskWrite};
 pub use assess::refused_clients::{OversizedRequests, SessionAhead};
+pub use assess::replaced_data::ReplacedData;
 pub use assess::server_lines::AnnouncedConfig;
 pub use assess::unserved_ports::UnservedPort;
 pub use assess::{
@@ -90,6 +91,7 @@ kinds! {
     OutputBacklog   "output-backlog" "Unsent replies and events exceed their memory budget.";
     ConnectionLimit "connection-limit" "`maxClientCnxns` or `maxCnxns` refuses clients.";
     ClientAhead     "client-ahead"   "A session is refused because it has seen a later zxid.";
+    DataReplaced    "data-replaced"  "This server has replaced its data after a digest mismatch.";
     DiskErrors      "disk-errors"    "Snapshots or other writes to a data directory fail.";
     SlowSyncs       "slow-syncs"     "Transaction log fsyncs are slow.";
     Clock           "clock"          "The clock was set, or differs from the leader's.";

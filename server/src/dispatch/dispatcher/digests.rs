@@ -26,7 +26,10 @@ impl Dispatcher {
         application.recorder.add(Counter::DigestMismatchesCount, mismatches.len() as u64);
         drop(application);
 
-        if !mismatches.is_empty() && self.links.is_some() {
+        if let Some(last) = mismatches.last()
+            && self.links.is_some()
+        {
+            self.services.health.replacements.record_mismatch(last.zxid);
             let diverged = |mismatch: &DigestMismatch| Input::Diverged {
                 zxid: mismatch.zxid,
                 by: mismatch.actual.wrapping_sub(mismatch.announced),

@@ -2,7 +2,7 @@
 //! reason ([`oxkeeper_zab::Waiting`]); this module assigns a severity based on how long it has
 //! lasted.
 
-use super::{CRITICAL_DURATION_MS, DraftFinding, age_ms, grace_period_ms};
+use super::{CRITICAL_DURATION_MS, DraftFinding, age_ms, grace_period_ms, pending_config};
 use crate::health::{Facts, Kind, MemberHealth, MemberState, Severity};
 use oxkeeper_zab::{JoinStep, Obstacle, Role, Sid};
 
@@ -64,8 +64,12 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
                       automatically";
         drafts.push(DraftFinding::new(Kind::DiskErrors, severity, message, remedy));
     }
-    if drafts.is_empty() {
-        let draft = progress(facts, ensemble.waiting.map(|waiting| waiting.step), duration_ms);
+    let pending = pending_config::describe_wait(facts, ensemble);
+    if drafts.is_empty() || pending.is_some() {
+        let mut draft = progress(facts, ensemble.waiting.map(|waiting| waiting.step), duration_ms);
+        if let Some(message) = pending {
+            draft = DraftFinding::new(draft.kind, draft.severity, message, pending_config::REMEDY);
+        }
         let kind = if facts.service.is_read_only { Kind::ReadOnly } else { draft.kind };
         drafts.push(DraftFinding { kind, ..draft });
     }
@@ -144,7 +148,7 @@ fn progress(facts: &Facts, step: Option<JoinStep>, duration_ms: u64) -> DraftFin
 }
 
 /// Names servers with their verb.
-fn servers(sids: &[Sid]) -> String {
+pub(super) fn servers(sids: &[Sid]) -> String {
     let names: Vec<String> = sids.iter().map(Sid::to_string).collect();
     match names.as_slice() {
         [] => "no server is".to_owned(),

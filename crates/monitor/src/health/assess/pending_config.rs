@@ -1,0 +1,79 @@
+//! Explains an election that waits for the voters of a pending configuration. No active file lists
+//! them, so an operator would not know that they are needed.
+
+use super::joining::servers;
+use super::presence;
+use crate::health::{EnsembleFacts, Facts, MemberState};
+use oxkeeper_zab::{JoinStep, Sid};
+
+pub(super) const REMEDY: &str = "start the missing servers. Only if they are permanently lost: \
+                                 shorten the server list as described in \
+                                 docs/runbooks/no-quorum.md";
+
+/// Returns what the election waits for, if a pending configuration has no quorum.
+pub(super) fn describe_wait(facts: &Facts, ensemble: &EnsembleFacts) -> Option<String> {
+    let pending = ensemble.pending_config.as_ref()?;
+    // With the same members, as when a leader numbers the first list, `no-quorum` says it all.
+    if ensemble.waiting?.step != JoinStep::Electing || pending.is_same(&ensemble.config) {
+        return None;
+    }
+
+    let is_missing = |sid: Sid| {
+        sid != ensemble.me && presence(facts, ensemble, sid, None).0 == MemberState::Missing
+    };
+    if pending.quorum().is_reached(|sid| !is_missing(sid)) {
+        return None;
+    }
+
+    let missing: Vec<Sid> = pending.voters().filter(|sid| is_missing(*sid)).collect();
+    Some(format!(
+        "the election needs a quorum of the pending configuration {:x}, but {} missing",
+        pending.version,
+        servers(&missing)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{changed, found, member};
+    use super::*;
+    use crate::health::{Kind, Severity};
+    use oxkeeper_zab::{Config, Role};
+
+    /// Server 1, which is connected to servers 2 to 4 unless they are `down`.
+    fn with_pending(role: Role, voters: &[i64], down: &[i64]) -> Facts {
+        let lines: Vec<String> = voters.iter().map(|sid| format!("server.{sid}=h:1:2")).collect();
+        let pending = Config::parse(&format!("{}\nversion=1f", lines.join("\n")));
+        changed(member(role), |_, ensemble| {
+            ensemble.pending_config = Some(pending.expect("a configuration"));
+            for sid in down {
+                ensemble.contacts.get_mut(&Sid(*sid)).expect("a contact").is_connected = false;
+            }
+        })
+    }
+
+    fn message(facts: &Facts) -> Option<String> {
+        describe_wait(facts, facts.ensemble.as_ref().expect("a member"))
+    }
+
+    #[test]
+    fn election_names_the_pending_configuration_and_its_missing_voters() {
+        let facts = with_pending(Role::Looking, &[1, 4, 5], &[4]);
+        assert_eq!(
+            message(&facts).expect("a wait"),
+            "the election needs a quorum of the pending configuration 1f, but servers 4 and 5 are \
+             missing"
+        );
+        assert!(found(&facts).contains(&(Kind::Electing, Severity::Critical, None)));
+
+        let kinds = found(&with_pending(Role::Looking, &[1, 5], &[2, 3]));
+        assert!(kinds.contains(&(Kind::NoQuorum, Severity::Critical, None)), "{kinds:?}");
+        assert!(kinds.contains(&(Kind::Electing, Severity::Critical, None)), "{kinds:?}");
+    }
+
+    #[test]
+    fn pending_configuration_is_not_blamed_if_it_delays_no_election() {
+        assert_eq!(message(&with_pending(Role::Looking, &[1, 4, 5], &[])), None);
+        assert_eq!(message(&with_pending(Role::Leading, &[1, 4, 5], &[4])), None);
+    }
+}

@@ -1,0 +1,53 @@
+//! Remembers that the leader's snapshot has replaced data with a digest mismatch.
+
+use crate::system::locks::unpoisoned;
+use oxkeeper_monitor::health::ReplacedData;
+use oxkeeper_proto::Zxid;
+use std::sync::Mutex;
+
+#[derive(Default)]
+pub struct Replacements {
+    /// The last mismatch in the present data.
+    mismatch: Mutex<Option<Zxid>>,
+    last: Mutex<Option<ReplacedData>>,
+}
+
+impl Replacements {
+    pub fn record_mismatch(&self, zxid: Zxid) {
+        *unpoisoned(self.mismatch.lock()) = Some(zxid);
+    }
+
+    /// Records that a snapshot has replaced the files. `is_requested` tells this server's request
+    /// from an ordinary SNAP, which may follow a harmless wrong digest of a ZooKeeper leader.
+    pub fn record_snapshot(&self, now_ms: u64, is_requested: bool, set_aside: Vec<String>) {
+        let mismatch = unpoisoned(self.mismatch.lock()).take();
+        if let Some(mismatch) = mismatch.filter(|_| is_requested) {
+            let replaced = ReplacedData { replaced_ms: now_ms, mismatch, set_aside };
+            *unpoisoned(self.last.lock()) = Some(replaced);
+        }
+    }
+
+    pub fn last(&self) -> Option<ReplacedData> {
+        unpoisoned(self.last.lock()).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_snapshot_that_was_requested_after_a_mismatch_is_remembered() {
+        let replacements = Replacements::default();
+        replacements.record_mismatch(Zxid(1));
+        replacements.record_snapshot(10, false, Vec::new());
+        replacements.record_snapshot(20, true, Vec::new());
+        assert_eq!(replacements.last(), None);
+
+        replacements.record_mismatch(Zxid(2));
+        replacements.record_snapshot(30, true, Vec::new());
+        replacements.record_snapshot(40, false, Vec::new());
+        let last = replacements.last().expect("a replacement");
+        assert_eq!((last.replaced_ms, last.mismatch), (30, Zxid(2)));
+    }
+}
