@@ -280,6 +280,11 @@ impl Config {
         }
     }
 
+    /// Whether a line has a TLS client port, which ZooKeeper cannot parse before 3.10.
+    pub fn has_secure_client_port(&self) -> bool {
+        self.members.values().any(|member| member.secure_client.is_some())
+    }
+
     /// Whether the server has a vote.
     pub fn is_voter(&self, sid: Sid) -> bool {
         self.members.get(&sid).is_some_and(|member| member.role == MemberRole::Participant)
@@ -405,7 +410,8 @@ impl Member {
         let format_error = || {
             ConfigError::new(format!(
                 "server.{sid}={value} is invalid; allowed: \
-                 host:port:port[:participant|:observer][;[address:]port], addresses joined by |"
+                 host:port:port[:participant|:observer][;[address:]port][;[address:]tlsPort], \
+                 addresses joined by |"
             ))
         };
 

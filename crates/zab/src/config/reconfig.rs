@@ -7,6 +7,7 @@ use crate::config::quorum::Sid;
 use crate::config::{Config, ConfigError, HostPort, Member};
 use core::net::IpAddr;
 use log::warn;
+use oxkeeper_proto::ZooKeeperVersion;
 
 /// A requested change: either a whole new configuration (`members`), or servers that join and
 /// leave.
@@ -45,6 +46,7 @@ pub enum Refusal {
 pub(crate) struct Rules {
     pub standalone_enabled: bool,
     pub multi_address_enabled: bool,
+    pub compatible_with: Option<ZooKeeperVersion>,
 }
 
 /// Applies a change to a configuration, and keeps its version.
@@ -61,6 +63,16 @@ pub(crate) fn apply_change(
         Some(members) => replaced(members, rules)?,
         None => adjusted(from, change, rules)?,
     };
+
+    // A ZooKeeper 3.9 member could neither follow nor restart with such a line. If the active
+    // configuration has one, there is no such member.
+    let is_3_10 = rules.compatible_with.is_some_and(|version| version >= ZooKeeperVersion::V3_10);
+    if config.has_secure_client_port() && !from.has_secure_client_port() && !is_3_10 {
+        return refuse(
+            "ZooKeeper 3.9 and older cannot read a TLS port in a server.N line. Use \
+             secureClientPort, or set oxkeeper.compatibleWith=3.10 on all members",
+        );
+    }
 
     let min_voters = if rules.standalone_enabled { 2 } else { 1 };
     if config.voters().count() < min_voters {
@@ -120,7 +132,7 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     let member = Member::parse(sid, value).or_else(to_refusal)?;
 
     check_supported(sid, &member, rules)?;
-    if member.client.is_none() {
+    if member.client.is_none() && member.secure_client.is_none() {
         return refuse(&format!("server {sid}: a joining server must specify its client port"));
     }
     Ok((sid, member))
@@ -130,9 +142,6 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
 fn check_supported(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
     if !rules.multi_address_enabled && member.addresses.len() > 1 {
         return refuse(&format!("server {sid}: several addresses need multiAddress.enabled=true"));
-    }
-    if member.secure_client.is_some() {
-        return refuse(&format!("server {sid}: a secure client port in server.N is not supported"));
     }
     Ok(())
 }
@@ -151,7 +160,7 @@ fn collides(one: &Member, other: &Member) -> bool {
 
 fn addresses(member: &Member) -> Vec<HostPort> {
     let peers = member.addresses.iter().flat_map(|address| [address.quorum(), address.election()]);
-    peers.chain(member.client.clone()).collect()
+    peers.chain(member.client.clone()).chain(member.secure_client.clone()).collect()
 }
 
 fn is_everywhere(host: &str) -> bool {
@@ -178,6 +187,9 @@ mod tests {
     const FROM: &str = "server.1=10.0.0.1:1:2:participant;10.0.0.1:3\nserver.2=10.0.0.2:1:2:\
                         participant\nversion=5";
 
+    const RULES: Rules =
+        Rules { standalone_enabled: false, multi_address_enabled: false, compatible_with: None };
+
     fn change<'a>(joining: &'a str, leaving: &'a str) -> Change<'a> {
         Change {
             joining: Some(joining).filter(|text| !text.is_empty()),
@@ -189,7 +201,7 @@ mod tests {
 
     #[test]
     fn incremental_reconfig_adds_removes_and_changes_servers() {
-        let rules = Rules { standalone_enabled: false, multi_address_enabled: false };
+        let rules = RULES;
         let from = Config::parse(FROM).unwrap();
         for (change, expected) in [
             (Change { from_version: -1, ..Change::default() }, Ok(vec![1, 2])),
@@ -227,6 +239,31 @@ mod tests {
     }
 
     #[test]
+    fn tls_port_needs_an_active_one_or_compatibility_with_3_10() {
+        use ZooKeeperVersion::{V3_9, V3_10};
+        let with_tls = "server.1=10.0.0.1:1:2;3\nserver.2=10.0.0.2:1:2;;10.0.0.2:4";
+        let replacing = |members| Change { members: Some(members), ..change("", "") };
+        for (from, compatible_with, change, is_accepted) in [
+            (FROM, None, change("server.3=h:1:2;3;4", ""), false),
+            (FROM, None, replacing(with_tls), false),
+            (FROM, Some(V3_9), change("server.3=h:1:2;;4", ""), false),
+            (FROM, Some(V3_10), change("server.3=h:1:2;;4", ""), true),
+            (FROM, Some(V3_10), replacing(with_tls), true),
+            (FROM, Some(V3_10), change("server.3=h:1:2;;", ""), false),
+            (with_tls, None, change("server.3=h:1:2;3;4", "2"), true),
+            (with_tls, Some(V3_9), replacing(with_tls), true),
+            // A TLS port conflicts like any other.
+            (with_tls, None, change("server.3=h:1:2;10.0.0.2:4", ""), false),
+            (with_tls, None, change("server.3=h:1:2;;10.0.0.1:2", ""), false),
+        ] {
+            let rules = Rules { compatible_with, ..RULES };
+            let refusal = apply_change(&Config::parse(from).unwrap(), &change, rules).err();
+            let expected = (!is_accepted).then_some(Refusal::BadArguments);
+            assert_eq!(refusal, expected, "{from} {compatible_with:?} {change:?}");
+        }
+    }
+
+    #[test]
     fn non_incremental_reconfig_replaces_all_members() {
         let two = "server.1=h:1:2,server.2=i:1:2";
         for (members, standalone_enabled, expected) in [
@@ -245,7 +282,7 @@ mod tests {
             ("server.1=h:1:2,server.2=i:1:2:observer", true, Err(Refusal::Unreadable)),
             ("server.1=h:1:2:observer,server.2=i:1:2:observer", true, Err(Refusal::Unreadable)),
         ] {
-            let rules = Rules { standalone_enabled, multi_address_enabled: false };
+            let rules = Rules { standalone_enabled, ..RULES };
             let change = Change {
                 members: Some(members),
                 joining: Some("nonsense"),
@@ -258,7 +295,7 @@ mod tests {
         }
         let groups =
             Config::parse("server.1=h:1:2\nserver.2=i:1:2\ngroup.1=1:2\nversion=1").unwrap();
-        let rules = Rules { standalone_enabled: true, multi_address_enabled: false };
+        let rules = Rules { standalone_enabled: true, ..RULES };
         assert_eq!(apply_change(&groups, &change("", "9"), rules), Err(Refusal::BadArguments));
     }
 }

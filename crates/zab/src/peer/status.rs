@@ -214,6 +214,7 @@ impl Peer {
         let rules = Rules {
             standalone_enabled: options.standalone_enabled,
             multi_address_enabled: options.multi_address_enabled,
+            compatible_with: options.compatible_with,
         };
         let config = Config {
             version: zxid.0.cast_unsigned(),
