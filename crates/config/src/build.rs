@@ -14,6 +14,7 @@ mod operator;
 mod partial_config;
 mod paths;
 mod recorded_members;
+mod secure_line;
 mod security;
 mod sources;
 mod unenforced;
@@ -208,7 +209,9 @@ impl Loader {
         let own = own.and_then(|members| members.members.get(&Sid(my_id?)));
         let (client_port, client_port_address) = self.client_address(own, my_id);
         let secure_client_address = self.secure_client_address();
+        let secure_line_address = self.secure_line_address(own);
         let has_no_port = client_port.is_none()
+            && secure_line_address.is_none()
             && !self.is_set_explicitly(rows::CLIENT_PORT)
             && !self.is_set_explicitly(rows::SECURE_CLIENT_PORT);
         if has_no_port && !is_distributed && (members.is_some() || self.quorum_lines.is_empty()) {
@@ -242,8 +245,10 @@ impl Loader {
         config.four_letter_whitelist = self.four_letter_whitelist();
         config.access.super_digest = self.super_digest();
         config.security.secure_client_address = secure_client_address;
-        config.security.is_secure_only = client_port.is_none() && secure_client_address.is_some();
-        self.apply_security_options(&mut config.security);
+        config.security.is_secure_only = client_port.is_none()
+            && (secure_client_address.is_some() || secure_line_address.is_some());
+        config.security.secure_line_address = secure_line_address;
+        self.apply_security_options(&mut config);
         self.apply_operator_options(&mut config.operator);
         self.warn_of_admin_bypass(&config);
         config.clients.client_port = client_port.unwrap_or(0);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use oxkeeper_zab::{
-    Config, DynamicConfigFiles, ElectionOptions, HostPort, KnownConfigs, LearnerPort,
+    Config, DynamicConfigFiles, ElectionOptions, HostPort, KnownConfigs, LearnerPort, Member,
     MemberAddress, MembershipRecord, Sid,
 };
 
@@ -167,6 +167,12 @@ impl QuorumSaslOptions {
 }
 
 impl EnsembleConfig {
+    /// Returns the line that determines this server's client ports; `None` after its removal.
+    #[must_use]
+    pub fn own_line(&self) -> Option<&Member> {
+        self.static_config.as_ref().unwrap_or(&self.config).members.get(&self.my_id)
+    }
+
     /// Returns the configurations in the files.
     #[must_use]
     pub fn known_configs(&self) -> KnownConfigs {

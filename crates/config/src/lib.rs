@@ -370,6 +370,10 @@ pub struct SaslOptions {
 pub struct SecurityOptions {
     /// secureClientPort with secureClientPortAddress: the client port that takes TLS alone.
     pub secure_client_address: Option<SocketAddr>,
+    /// The TLS port of this server's `server.N` line at startup, unless secureClientPort is set.
+    pub secure_line_address: Option<oxkeeper_zab::HostPort>,
+    /// Why these options do not allow serving the TLS port of a `server.N` line.
+    pub secure_line_refusal: Option<String>,
     /// clientPort is not set, and clients have only the port for TLS.
     pub is_secure_only: bool,
     /// client.portUnification: clientPort takes TLS, too.
@@ -403,6 +407,13 @@ impl SecurityOptions {
     /// Whether a client port takes TLS.
     #[must_use]
     pub fn accepts_tls_clients(&self) -> bool {
+        self.requires_client_tls() || self.secure_line_address.is_some()
+    }
+
+    /// Whether an option asks for TLS on a client port, so that the server does not start without
+    /// it. The TLS port of a `server.N` line is optional.
+    #[must_use]
+    pub fn requires_client_tls(&self) -> bool {
         self.secure_client_address.is_some() || self.client_port_unification
     }
 }

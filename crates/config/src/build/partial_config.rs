@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
-use oxkeeper_zab::{Member, Sid};
+use oxkeeper_zab::{HostPort, Member, Sid};
 
 use super::Loader;
 use crate::{ConfigError, EffectiveProperties, message_text, rows};
@@ -26,6 +26,8 @@ pub struct PartialConfig {
     pub is_member: bool,
     /// The plaintext client port, or else the TLS one.
     pub client_port: Option<ClientPort>,
+    /// The client port that requires TLS.
+    pub secure_client_port: Option<ClientPort>,
     /// The properties that the file sets.
     pub properties: EffectiveProperties,
 }
@@ -40,6 +42,8 @@ pub struct ClientPort {
     pub port: u16,
     /// Where it is set.
     pub source: PortSource,
+    /// Whether it requires TLS.
+    pub is_secure: bool,
 }
 
 /// Where a client port is set.
@@ -80,7 +84,10 @@ impl PartialConfig {
         let own = data_dir
             .as_deref()
             .zip(my_id)
-            .and_then(|(data_dir, my_id)| loader.port_of_own_line(data_dir, Sid(my_id)));
+            .and_then(|(data_dir, my_id)| loader.ports_of_own_line(data_dir, Sid(my_id)))
+            .unwrap_or_default();
+        let secure_client_port =
+            loader.port_of_options(PortSource::SecureClientPort).or(own.secure);
         Ok(Self {
             data_log_dir: loader.get(rows::DATA_LOG_DIR),
             data_dir,
@@ -88,66 +95,76 @@ impl PartialConfig {
             is_member: servers > 1
                 || loader.is_set_explicitly(rows::DYNAMIC_CONFIG_FILE)
                 || !loader.get(rows::STANDALONE_ENABLED),
-            client_port: loader.client_port(own),
+            client_port: loader.plaintext_port(own.plain).or_else(|| secure_client_port.clone()),
+            secure_client_port,
             properties: EffectiveProperties(loader.raw),
         })
     }
 }
 
+/// The client ports in a `server.N` line.
+#[derive(Default)]
+struct LinePorts {
+    plain: Option<ClientPort>,
+    secure: Option<ClientPort>,
+}
+
 impl Loader {
-    fn client_port(&self, own: Option<ClientPort>) -> Option<ClientPort> {
-        let from_options = |port, address, source| {
-            let port: Option<i64> = self.get(port);
-            let host: Option<String> = self.get(address);
-            let host = host.as_deref().map(without_brackets);
-            Some(ClientPort { host, port: u16::try_from(port?).ok()?, source })
+    /// Returns `secureClientPort` or `clientPort`, with its address.
+    fn port_of_options(&self, source: PortSource) -> Option<ClientPort> {
+        let is_secure = source == PortSource::SecureClientPort;
+        let (port, address) = match is_secure {
+            true => (rows::SECURE_CLIENT_PORT, rows::SECURE_CLIENT_PORT_ADDRESS),
+            false => (rows::CLIENT_PORT, rows::CLIENT_PORT_ADDRESS),
         };
-        match from_options(rows::CLIENT_PORT, rows::CLIENT_PORT_ADDRESS, PortSource::ClientPort) {
-            // The server listens only on the host of its line, if that names one.
-            Some(plain) => {
-                let from_server_line =
-                    own.and_then(|own| own.host).filter(|host| host != "0.0.0.0");
-                Some(ClientPort { host: plain.host.or(from_server_line), ..plain })
-            }
-            None => own.or_else(|| {
-                from_options(
-                    rows::SECURE_CLIENT_PORT,
-                    rows::SECURE_CLIENT_PORT_ADDRESS,
-                    PortSource::SecureClientPort,
-                )
-            }),
-        }
+        let port = u16::try_from(self.get(port)?).ok()?;
+        let host = self.get(address).as_deref().map(without_brackets);
+        Some(ClientPort { host, port, source, is_secure })
     }
 
-    /// Returns the client port in the server's own `server.N` line. As at startup, the membership
+    fn plaintext_port(&self, own: Option<ClientPort>) -> Option<ClientPort> {
+        let Some(plain) = self.port_of_options(PortSource::ClientPort) else { return own };
+
+        // The server listens only on the host of its line, if that names one.
+        let from_server_line = own.and_then(|own| own.host).filter(|host| host != "0.0.0.0");
+        Some(ClientPort { host: plain.host.or(from_server_line), ..plain })
+    }
+
+    /// Returns the client ports in the server's own `server.N` line. As at startup, the membership
     /// stored in the data directory wins if it is newer.
-    fn port_of_own_line(&mut self, data_dir: &Path, me: Sid) -> Option<ClientPort> {
+    fn ports_of_own_line(&mut self, data_dir: &Path, me: Sid) -> Option<LinePorts> {
         if self.get(rows::RECONFIG_ENABLED)
             && let Some(files) = self.read_members()
         {
             let members = self.latest_members(files, me, &self.file.clone(), data_dir);
             if self.known.as_ref().is_some_and(|known| known.is_from_record) {
-                let client = members.members.get(&me)?.client.clone()?;
-                let source = PortSource::DynamicLine;
-                return Some(ClientPort { host: Some(client.host), port: client.port, source });
+                let text = members.members.get(&me)?.to_string();
+                return LinePorts::parse(me, &text, PortSource::DynamicLine);
             }
         }
+
         let is_own = |key: &str| {
             key.strip_prefix(rows::SERVERS.prefix()).is_some_and(|id| id.parse() == Ok(me.0))
         };
         let (_, (text, _)) = self.quorum_lines.iter().find(|(key, _)| is_own(key))?;
-        let port = Member::parse(me, text).ok()?.client?.port;
-        // `Member` has a wildcard where the line has no host, and `status` prints which it was.
-        let host_and_port = text.split(';').nth(1).and_then(|client| client.rsplit_once(':'));
         let source = match self.dynamic_file {
             Some(_) => PortSource::DynamicLine,
             None => PortSource::StaticLine,
         };
-        Some(ClientPort {
-            host: host_and_port.map(|(host, _)| without_brackets(host)),
-            port,
-            source,
-        })
+        LinePorts::parse(me, text, source)
+    }
+}
+
+impl LinePorts {
+    fn parse(me: Sid, text: &str, source: PortSource) -> Option<Self> {
+        let member = Member::parse(me, text).ok()?;
+        let port = |address: Option<HostPort>, is_secure: bool| {
+            // `Member` has a wildcard where the line has no host, and `status` prints which it was.
+            let field = text.split(';').nth(if is_secure { 2 } else { 1 })?;
+            let host = field.rsplit_once(':').map(|(host, _)| without_brackets(host));
+            Some(ClientPort { host, port: address?.port, source, is_secure })
+        };
+        Some(Self { plain: port(member.client, false), secure: port(member.secure_client, true) })
     }
 }
 

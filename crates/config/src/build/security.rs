@@ -2,13 +2,15 @@
 //! each other.
 
 use super::Loader;
-use crate::{
-    AuthProviders, EffectiveProperties, Secret, SecurityOptions, ServerConfig, rows, table,
-};
+use super::secure_line::expects_secure_line;
+use crate::{AuthProviders, EffectiveProperties, Secret, ServerConfig, rows, table};
 
 impl Loader {
     /// Sets the options of TLS and SASL that depend on each other.
-    pub(super) fn apply_security_options(&mut self, config: &mut SecurityOptions) {
+    pub(super) fn apply_security_options(&mut self, server: &mut ServerConfig) {
+        let expects_secure_line = expects_secure_line(server);
+        let needs_x509 = self.needs_x509_for_lines(server);
+        let config = &mut server.security;
         config.tls = self.tls_texts();
         config.sasl.super_users = self
             .values
@@ -21,19 +23,13 @@ impl Loader {
         config.ensemble_names = self.get(rows::ENSEMBLE_AUTH_NAME).map(|names| names.join(","));
         config.x509_san_identity = self.certificate_id();
         config.providers = self.auth_providers();
-        if config.accepts_tls_clients() {
-            let name = self.get(rows::TLS_AUTH_PROVIDER);
-            let provider = format!("{}{name}", rows::AUTH_PROVIDERS.prefix());
-            let is_known = name == "x509" || self.values.contains_key(&provider);
-            if !is_known {
-                let origin = self.origin(rows::TLS_AUTH_PROVIDER);
-                self.problems.push(format!(
-                    "{origin}: ssl.authProvider={name}: No auth provider configured for the SSL \
-                     authentication scheme '{name}'."
-                ));
-            }
+        config.providers.x509 |= needs_x509;
+        config.secure_line_refusal = self.secure_line_refusal();
+        if config.requires_client_tls() {
+            self.problems.extend(self.unknown_tls_auth_provider());
             config.providers.x509 = true;
         } else if self.has_value(rows::KEY_STORE)
+            && !expects_secure_line
             && !self.is_set_explicitly(rows::SECURE_CLIENT_PORT)
         {
             let origin = self.origin(rows::KEY_STORE);
@@ -51,6 +47,21 @@ impl Loader {
             ));
         }
         config.enforced_schemes = self.enforced_schemes(config.providers);
+    }
+
+    /// Returns the error if `ssl.authProvider` names no configured provider.
+    pub(super) fn unknown_tls_auth_provider(&self) -> Option<String> {
+        let name = self.get(rows::TLS_AUTH_PROVIDER);
+        let provider = format!("{}{name}", rows::AUTH_PROVIDERS.prefix());
+        if name == "x509" || self.values.contains_key(&provider) {
+            return None;
+        }
+
+        let origin = self.origin(rows::TLS_AUTH_PROVIDER);
+        Some(format!(
+            "{origin}: ssl.authProvider={name}: No auth provider configured for the SSL \
+             authentication scheme '{name}'."
+        ))
     }
 
     /// Returns which authentication providers are configured, and reports those that do not exist

@@ -100,10 +100,7 @@ impl Loader {
             let text = mask_value(name, text);
             match row.status {
                 // Scripts share options of TLS between clients and servers.
-                Status::UnsupportedSecurity(_)
-                    if no_tls_clients
-                        && name.starts_with("ssl.")
-                        && !name.starts_with("ssl.quorum.") => {}
+                Status::UnsupportedSecurity(_) if no_tls_clients && is_client_tls_option(name) => {}
                 // Without an AdminServer its security settings do not matter.
                 Status::UnsupportedSecurity(reason)
                     if enables_security(name, value)
@@ -130,6 +127,22 @@ impl Loader {
             }
         }
         notices.into_iter().for_each(|message| self.warn(message));
+    }
+
+    /// Describes the first security setting for TLS clients that cannot be enforced.
+    pub(super) fn unsupported_client_tls_setting(&self) -> Option<String> {
+        for (name, Setting { row, text, origin, .. }) in &self.settings {
+            if let Status::UnsupportedSecurity(reason) = row.status
+                && is_client_tls_option(name)
+                && self.values.get(name).is_some_and(|value| enables_security(name, value))
+            {
+                let text = mask_value(name, text);
+                return Some(format!(
+                    "{origin}: {name}={text} is an unsupported security setting: {reason}"
+                ));
+            }
+        }
+        None
     }
 
     /// Applies the setter of each row to its value, or to its default.
@@ -185,4 +198,8 @@ fn unit_hint(row: &OptionRow) -> &'static str {
         "ticks" => " (ticks)",
         _ => "",
     }
+}
+
+fn is_client_tls_option(name: &str) -> bool {
+    name.starts_with("ssl.") && !name.starts_with("ssl.quorum.")
 }

@@ -26,7 +26,7 @@ options! {
     }
 
     /// The TCP port for clients; 0 picks a free one. Required in a zoo.cfg, unless this server's
-    /// `server.N` line has a client port or `secureClientPort` is set.
+    /// `server.N` line has a client or TLS port, or `secureClientPort` is set.
     "clientPort" as CLIENT_PORT: Option<i64> => {
         scope: File, kind: PORT,
         status: Supported(ByKey),
@@ -39,7 +39,8 @@ options! {
     }
 
     /// A client port that accepts only TLS, in addition to `clientPort` or instead of it. The
-    /// certificates come from `ssl.keyStore.location` and `ssl.trustStore.location`.
+    /// certificates come from `ssl.keyStore.location` and `ssl.trustStore.location`. It overrides
+    /// the TLS port of this server's `server.N` line.
     "secureClientPort" as SECURE_CLIENT_PORT: Option<i64> => {
         scope: File, kind: PORT, secure_when: Present,
         status: Supported(ByKey),
@@ -57,7 +58,9 @@ options! {
         status: EnsembleOnly(ByKey),
     }
 
-    /// `server.N=host:port:port[:role][;[address:]port]` declares member N of the ensemble. With
+    /// `server.N=host:port:port[:role][;[address:]port]` declares member N of the ensemble. As in
+    /// ZooKeeper 3.10, a [TLS port](../operate/members.md#tls-ports-in-server-lines) may follow:
+    /// `;2181;2281`, or `;;2281` without a plaintext port. With
     /// `multiAddress.enabled`, several addresses can be joined by `|`. A single voting member runs
     /// standalone, unless `standaloneEnabled` is false.
     "server.*" as SERVERS: Option<String> => {

@@ -6,3 +6,4 @@ mod load;
 mod partial_config;
 mod properties;
 mod random;
+mod secure_line;

@@ -1,0 +1,56 @@
+//! Reads the TLS port of the server's own `server.N` line, a syntax of ZooKeeper 3.10.
+//!
+//! Nothing here is an error, unlike with `secureClientPort`: a reconfiguration can add such a port
+//! to a server without certificates, and that server must still be able to restart.
+
+use oxkeeper_zab::{HostPort, Member};
+
+use super::Loader;
+use crate::{ServerConfig, ZooKeeperVersion, rows};
+
+impl Loader {
+    /// Returns the TLS port of the own line, unless `secureClientPort` overrides it.
+    pub(super) fn secure_line_address(&mut self, own: Option<&Member>) -> Option<HostPort> {
+        let address = own?.secure_client.clone()?;
+        let Some(port) = self.get(rows::SECURE_CLIENT_PORT) else { return Some(address) };
+
+        if port != i64::from(address.port) {
+            let origin = self.origin(rows::SECURE_CLIENT_PORT);
+            self.warn(format!(
+                "{origin}: secureClientPort={port} overrides the TLS port {} in this server's \
+                 server.N line, and ZooKeeper 3.10 does not start with both: remove one of them",
+                address.port
+            ));
+        }
+        None
+    }
+
+    /// Returns why no TLS port of a line can be served, now or after a reconfiguration.
+    pub(super) fn secure_line_refusal(&self) -> Option<String> {
+        if !self.has_value(rows::KEY_STORE) {
+            return Some("ssl.keyStore.location is not set".to_owned());
+        }
+        self.unknown_tls_auth_provider().or_else(|| self.unsupported_client_tls_setting())
+    }
+
+    /// Whether the `x509` scheme is needed for the TLS port of some line. The leader validates
+    /// ACLs, so the lines of other members count. Schemes are fixed at startup, so a key store that
+    /// a reconfiguration can put to use counts as well.
+    pub(super) fn needs_x509_for_lines(&self, config: &ServerConfig) -> bool {
+        let may_get_port =
+            config.ensemble.is_some() && config.reconfig_enabled && self.has_value(rows::KEY_STORE);
+        has_secure_line(config) || may_get_port
+    }
+}
+
+/// Whether the own line has a TLS port, or `reconfig` would accept one for it.
+pub(super) fn expects_secure_line(config: &ServerConfig) -> bool {
+    let is_3_10 = config.compatible_with.is_some_and(|version| version >= ZooKeeperVersion::V3_10);
+    let is_accepted = config.reconfig_enabled && (is_3_10 || has_secure_line(config));
+    config.security.secure_line_address.is_some() || config.ensemble.is_some() && is_accepted
+}
+
+fn has_secure_line(config: &ServerConfig) -> bool {
+    config.security.secure_line_address.is_some()
+        || config.ensemble.as_ref().is_some_and(|it| it.config.has_secure_client_port())
+}
