@@ -53,6 +53,7 @@ struct Member {
     election_port: i32,
     is_observer: bool,
     client: Option<(String, i32)>,
+    secure_client: Option<(String, i32)>,
 }
 
 impl Member {
@@ -60,16 +61,18 @@ impl Member {
     fn parse(number: i64, value: &str) -> Result<Self, MembersError> {
         let wrong = || MembersError::Form(value.to_owned());
         let parts = text::java_split(value, ';');
-        let [server, client @ ..] = &parts[..] else { return Err(wrong()) };
-        let client = match client {
-            [client] => Some(parse_client(client, wrong)?),
-            _ => None,
+        let Some(server) = parts.first() else { return Err(wrong()) };
+        let client_at = |index: usize| {
+            let text = parts.get(index).filter(|text| !text.is_empty());
+            text.map(|text| parse_client(text, wrong)).transpose()
         };
+        let client = client_at(1)?;
+        let secure_client = client_at(2)?;
         if server.contains('|') {
             return Err(MembersError::SeveralAddresses { sid: number });
         }
         let fields = host_and_rest(server)?;
-        if parts.len() > 2 || !(3..=4).contains(&fields.len()) {
+        if parts.len() > 3 || !(3..=4).contains(&fields.len()) {
             return Err(wrong());
         }
         let port = |text: &str| {
@@ -85,17 +88,26 @@ impl Member {
             Some("observer") => true,
             Some(_) => return Err(MembersError::UnknownRole(fields[3].clone())),
         };
-        Ok(Self { host: shown_host(&fields[0]), quorum_port, election_port, is_observer, client })
+        Ok(Self {
+            host: shown_host(&fields[0]),
+            quorum_port,
+            election_port,
+            is_observer,
+            client,
+            secure_client,
+        })
     }
 
     /// Formats the value as servers do.
     fn text(&self) -> String {
         let role = if self.is_observer { "observer" } else { "participant" };
-        let client = self
-            .client
-            .as_ref()
-            .map(|(host, port)| format!(";{}:{port}", delimited(host)))
-            .unwrap_or_default();
+        let address = |(host, port): &(String, i32)| format!("{}:{port}", delimited(host));
+        let plain = self.client.as_ref().map(address);
+        let client = match (plain, self.secure_client.as_ref().map(address)) {
+            (None, None) => String::new(),
+            (Some(plain), None) => format!(";{plain}"),
+            (plain, Some(secure)) => format!(";{};{secure}", plain.unwrap_or_default()),
+        };
         format!(
             "{}:{}:{}:{role}{client}",
             delimited(&self.host),
@@ -153,7 +165,7 @@ fn delimited(host: &str) -> String {
 }
 
 /// Returns the version and the client addresses of a configuration:
-/// `<version> host:port,host:port`.
+/// `<version> host:port,host:port`. As in ZooKeeper 3.10, TLS ports are not listed.
 pub fn client_addresses(configuration: &str) -> String {
     let mut version = String::new();
     let mut servers = Vec::new();
@@ -265,6 +277,18 @@ mod tests {
         let order =
             [10, 11, 2, 14, 1, 12, 13, 6, 5, 4, 3, 9, 8, 7].map(|n| format!("b:{n}")).join(",");
         assert_eq!(client_addresses(&(fourteen + "version=0")), format!("0 {order}"));
+    }
+
+    #[test]
+    fn lines_may_have_a_tls_port() {
+        let file = "server.1=a:1:2;2181;2281\nserver.2=b:1:2;;[::1]:2282\n";
+        let text = from_file(file.as_bytes()).unwrap();
+        assert_eq!(
+            text,
+            "server.1=a:1:2:participant;0.0.0.0:2181;0.0.0.0:2281\n\
+             server.2=b:1:2:participant;;[0:0:0:0:0:0:0:1]:2282\nversion=0"
+        );
+        assert_eq!(client_addresses(&text), "0 ,0.0.0.0:2181");
     }
 
     #[test]
