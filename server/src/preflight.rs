@@ -2,13 +2,15 @@
 //! load the TLS, SASL and Kerberos files, check disk space and briefly bind the ports, without
 //! starting a server.
 
+use crate::clients::line_ports;
+use crate::dispatch::secure_port::SecurePortFailure;
 use crate::operator::limits;
 use crate::peers::listen::my_id_advice;
 use crate::peers::security::LinkSecurity;
 use crate::peers::{loopback, probe, tls_probe};
 use crate::sasl;
 use crate::system::failure::Failure;
-use crate::tls::{self, ClientAuth, Family, Side};
+use crate::tls::{self, ClientAuth, ClientContext, Family, Side};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::ensemble::hosts_of;
@@ -47,13 +49,27 @@ pub fn prepare(request: &Request, config: &ServerConfig) {
 /// Reads the files for TLS, SASL and Kerberos in startup order. Warnings about them go to the log.
 #[must_use]
 pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
+    let mut findings = check_startup_security(config);
+    match line_ports::prepare_configured_port(config, &ClientContext::default()) {
+        Some(Err(SecurePortFailure { port, reason })) => findings.push(Finding::Warning(format!(
+            "the server would start without the TLS port {port} of its server.N line: {reason}"
+        ))),
+        Some(Ok(_)) if !config.security.requires_client_tls() => findings
+            .push(Finding::Passed("the client port certificate loaded successfully".to_owned())),
+        Some(Ok(_)) | None => {}
+    }
+    findings
+}
+
+/// Like [`check_security`], but without the optional TLS port of a `server.N` line.
+pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
     let metrics = config
         .operator
         .metrics_tls
         .as_ref()
         .filter(|_| matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }));
     let metrics = metrics.map(|port| open(config, Family::Metrics, Some(port.client_auth)));
-    let clients = config.security.accepts_tls_clients().then(|| open(config, Family::Client, None));
+    let clients = config.security.requires_client_tls().then(|| open(config, Family::Client, None));
     let to_finding = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
         Ok(used) => used.map(|()| Finding::Passed(format!("{part} loaded successfully"))),
         Err(failure) => Some(Finding::Failed(failure)),
@@ -176,6 +192,10 @@ pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
                 bind,
             );
         }
+    }
+    // Last, because the server starts without this port if it conflicts with another.
+    if let Some(address) = line_ports::configured_address(config) {
+        ports.check("secureClientPort", address.port(), None, |_| clients(address));
     }
     ports.findings
 }

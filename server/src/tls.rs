@@ -12,7 +12,7 @@ pub use oxkeeper_tls::{
     Certificate, ClientAuth, Context, Family, FirstBytes, HostnameMismatch, Options, Phase,
     PortMode, Reload, Session, SessionError, Side, first_bytes,
 };
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
@@ -26,6 +26,30 @@ static WATCHED: Mutex<WatchedContexts> =
 struct WatchedContexts {
     contexts: Vec<Weak<Context>>,
     has_thread: bool,
+}
+
+/// The context of the client ports. For the TLS port of a `server.N` line, it is loaded when that
+/// port is first wanted, which may be long after startup.
+#[derive(Default)]
+pub struct ClientContext(OnceLock<Arc<Context>>);
+
+impl ClientContext {
+    /// Returns `None` until [`Self::load`] has succeeded.
+    pub fn get(&self) -> Option<&Arc<Context>> {
+        self.0.get()
+    }
+
+    /// Loads the stores, unless that has been done.
+    ///
+    /// # Errors
+    /// Those of [`options`] and [`open`].
+    pub fn load(&self, config: &ServerConfig) -> Result<(), Failure> {
+        if self.get().is_none() {
+            let context = open(options(config, Family::Client)?, Side::Server)?;
+            self.0.get_or_init(|| context);
+        }
+        Ok(())
+    }
 }
 
 /// Reads the options of one family from the configuration.

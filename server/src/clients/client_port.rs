@@ -4,6 +4,7 @@
 use crate::clients::connection::Accepted;
 use crate::clients::deadlines::earlier;
 use crate::clients::fd_reserve::{Arrival, FdReserve};
+use crate::dispatch::secure_port::SecurePortFailure;
 use crate::dispatch::services::Services;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ServerConfig;
@@ -13,6 +14,7 @@ use oxkeeper_monitor::metrics::{Counter, Recorder};
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_net::{ConnectionLimits, Listener, Refusal};
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,7 +33,7 @@ const ACCEPT_PAUSE_MS: u64 = 100;
 const MOVE_PAUSE_MS: u64 = 1000;
 
 pub struct ClientPort {
-    /// `None` if the server has no client port, or while it rebinds the same port number.
+    /// `None` if the server does not have this port, or while it rebinds the same port number.
     listener: Option<Listener>,
     limits: Arc<ConnectionLimits>,
     /// Limits on connections that are still in their TLS handshake. Set only on the secure port.
@@ -73,6 +75,18 @@ pub fn record_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     recorder.add(Counter::ConnectionRejected, 1);
 }
 
+/// Describes why the TLS port of the own `server.N` line cannot be bound.
+pub fn bind_failure(address: SocketAddr, error: &io::Error) -> SecurePortFailure {
+    let remedy = match error.kind() {
+        ErrorKind::AddrInUse => "; stop the process that listens on this port, or change the line",
+        ErrorKind::AddrNotAvailable => "; use an address that is assigned to this machine",
+        ErrorKind::PermissionDenied => "; ports below 1024 require CAP_NET_BIND_SERVICE",
+        _ => "",
+    };
+    let reason = format!("cannot bind to {address}: {error}{remedy}");
+    SecurePortFailure { port: address.port(), reason }
+}
+
 /// Returns the limits for one port.
 pub fn connection_limits(config: &ServerConfig) -> Arc<ConnectionLimits> {
     let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
@@ -94,10 +108,10 @@ impl ClientPort {
     /// Creates the secure client port. As in ZooKeeper, a connection counts towards the configured
     /// limits only after its handshake, so idle connections cannot lock out other clients with the
     /// same IP address. One address may have at most `handshakes` in progress.
-    pub fn secure(listener: Listener, config: &ServerConfig, handshakes: usize) -> Self {
+    pub fn secure(listener: Option<Listener>, config: &ServerConfig, handshakes: usize) -> Self {
         Self {
             handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
-            ..Self::new(Some(listener), connection_limits(config))
+            ..Self::new(listener, connection_limits(config))
         }
     }
 
@@ -142,7 +156,7 @@ impl ClientPort {
         now_ms: u64,
     ) -> AcceptOutcome {
         let Some(listener) = &self.listener else { return AcceptOutcome::Nothing };
-        let accepts_commands = self.handshake_limits.is_none();
+        let accepts_commands = !self.is_secure();
         let (stream, peer) = match self.reserve.accept(listener, accepts_commands, now_ms) {
             Ok(Arrival::Connection(stream, peer)) => (stream, peer),
             Ok(Arrival::Refused) => {
@@ -172,7 +186,7 @@ impl ClientPort {
                 return AcceptOutcome::Refused;
             }
         };
-        let is_on_secure_port = self.handshake_limits.is_some();
+        let is_on_secure_port = self.is_secure();
         let limits_after_handshake = is_on_secure_port.then(|| self.limits.clone());
         if round_trip_time(&stream).is_some_and(|time| time <= MAX_LOCAL_ROUND_TRIP) {
             // The connection works without the limit, which some sandboxed kernels lack.
@@ -199,6 +213,20 @@ impl ClientPort {
         self.pending_move = Some(Move { address, at_ms: now_ms });
     }
 
+    pub fn cancel_rebind(&mut self) {
+        self.pending_move = None;
+    }
+
+    /// Stops listening, until the next [`Self::schedule_rebind`].
+    pub fn close(&mut self, services: &Services) {
+        if let Some(address) = self.address() {
+            info!("Closing the client port {address}: it was removed from the server.N line");
+        }
+        self.listener = None;
+        self.cancel_rebind();
+        self.publish_address(services);
+    }
+
     /// Rebinds to the pending address. Unlike in ZooKeeper, the old port stays open until that
     /// succeeds, unless both have the same number.
     pub fn rebind_if_due(
@@ -213,35 +241,60 @@ impl ClientPort {
         else {
             return;
         };
-        let before = self.listener.as_ref().and_then(|listener| listener.local_address().ok());
-        let is_wildcard = |address: &SocketAddr| address.ip().is_unspecified();
-        let is_same_port = before.is_some_and(|before| before.port() == address.port());
-        if before.is_some_and(|before| {
-            before == address || is_same_port && is_wildcard(&before) && is_wildcard(&address)
-        }) {
-            return;
+
+        let outcome = self.rebind(address, registry, token, services);
+        match &outcome {
+            Ok(()) => self.accept_at_ms = Some(now_ms),
+            Err(_) => self.pending_move = Some(Move { address, at_ms: now_ms + MOVE_PAUSE_MS }),
         }
-        info!("binding to port {address}");
-        if is_same_port {
+
+        self.publish_address(services);
+        if self.is_secure() {
+            let failure = outcome.err().map(|error| bind_failure(address, &error));
+            services.secure_port.set_failure(failure);
+        } else if let Err(error) = outcome {
+            error!("Error reconfiguring client port to {address}: {error}");
+        }
+    }
+
+    fn rebind(
+        &mut self,
+        address: SocketAddr,
+        registry: &Registry,
+        token: Token,
+        services: &Services,
+    ) -> io::Result<()> {
+        if let Some(before) = self.address().filter(|before| before.port() == address.port()) {
+            let are_wildcards = before.ip().is_unspecified() && address.ip().is_unspecified();
+            if before == address || are_wildcards {
+                return Ok(());
+            }
             self.listener = None;
         }
-        let bound = Listener::bind(address, services.config.clients.client_port_listen_backlog)
-            .and_then(|mut listener| {
-                listener.register(registry, token, Interest::READABLE)?;
-                Ok(listener)
-            });
-        match bound {
-            Ok(listener) => {
-                let port =
-                    listener.local_address().map_or(address.port(), |address| address.port());
-                services.client_port.store(port, Ordering::Relaxed);
-                self.listener = Some(listener);
-                self.accept_at_ms = Some(now_ms);
-            }
-            Err(error) => {
-                error!("Error reconfiguring client port to {address}: {error}");
-                self.pending_move = Some(Move { address, at_ms: now_ms + MOVE_PAUSE_MS });
-            }
+
+        let backlog = services.config.clients.client_port_listen_backlog;
+        let mut listener = Listener::bind(address, backlog)?;
+        listener.register(registry, token, Interest::READABLE)?;
+        self.listener = Some(listener);
+        info!("binding to port {address}");
+        Ok(())
+    }
+
+    fn publish_address(&self, services: &Services) {
+        let address = self.address();
+        if self.is_secure() {
+            services.secure_port.set_address(address);
+        } else {
+            let port = address.map_or(0, |address| address.port());
+            services.client_port.store(port, Ordering::Relaxed);
         }
+    }
+
+    fn address(&self) -> Option<SocketAddr> {
+        self.listener.as_ref()?.local_address().ok()
+    }
+
+    fn is_secure(&self) -> bool {
+        self.handshake_limits.is_some()
     }
 }

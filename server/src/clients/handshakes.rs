@@ -12,7 +12,7 @@ use crate::clients::tasks::{ReactorTask, TaskQueues};
 use crate::dispatch::services::Services;
 use crate::system::failure::Failure;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
-use crate::tls::{Context, Phase, PortMode, Session};
+use crate::tls::{ClientContext, Phase, PortMode, Session};
 use log::{debug, info, warn};
 use oxkeeper_monitor::four_letter::JavaAddress;
 use oxkeeper_monitor::metrics::{Counter, LifetimeCounter, Recorder};
@@ -75,7 +75,7 @@ impl Handshakes {
         threads: &mut ThreadGroup,
         services: &Arc<Services>,
         tasks: &TaskQueues,
-        context: &Arc<Context>,
+        context: &Arc<ClientContext>,
     ) -> Result<Arc<Self>, Failure> {
         let mut queues = Vec::new();
         for index in 1..=tasks.len() {
@@ -150,7 +150,7 @@ impl Handshakes {
 struct Handshaker {
     services: Arc<Services>,
     tasks: TaskQueues,
-    context: Arc<Context>,
+    context: Arc<ClientContext>,
     x509: X509Scheme,
     recorder: Recorder,
     poll: Poll,
@@ -196,7 +196,7 @@ impl Handshaker {
     fn new(
         services: Arc<Services>,
         tasks: TaskQueues,
-        context: Arc<Context>,
+        context: Arc<ClientContext>,
         poll: Poll,
         queue: Arc<Queue<PendingHandshake>>,
         wakeup: Arc<Wakeup>,
@@ -270,6 +270,8 @@ impl Handshaker {
     }
 
     fn register(&mut self, mut pending: PendingHandshake) {
+        // No port accepts TLS before the certificates are loaded.
+        let Some(context) = self.context.get() else { return };
         let slot = self.free.pop().unwrap_or_else(|| {
             self.clients.push(None);
             self.clients.len() as u32 - 1
@@ -286,7 +288,7 @@ impl Handshaker {
             return;
         }
         let address = pending.accepted.peer.ip().to_string();
-        let session = self.context.accept(PortMode::Tls, &[&address]);
+        let session = context.accept(PortMode::Tls, &[&address]);
         let serial = self.next_serial;
         self.next_serial += 1;
         let timeout_clock_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);

@@ -9,6 +9,7 @@ pub mod deadlines;
 mod fd_reserve;
 pub mod handshakes;
 pub mod limit_metrics;
+pub mod line_ports;
 pub mod rate_limits;
 pub mod reactor;
 pub mod sasl_pool;

@@ -13,6 +13,7 @@ mod direct_reply;
 mod event_loop;
 mod metrics;
 mod outputs;
+mod port_changes;
 mod reading;
 mod ready;
 mod reloading;
@@ -241,9 +242,7 @@ impl Reactor {
         if self.ports.next_timer_ms().is_some_and(|at_ms| at_ms <= now.mono_ms) {
             self.accept(now, front);
             self.accept_secure(now);
-            if let Some(port) = &mut self.ports.plain {
-                port.rebind_if_due(&self.registry, LISTEN, &self.services, now.mono_ms);
-            }
+            self.rebind_ports(now);
         }
         self.read_ready(now, front, tree);
         self.submit(now, front);
@@ -364,11 +363,8 @@ impl Reactor {
                     // The reload may have given up waiting.
                     let _ = report.send(self.run_reload_step(front, step));
                 }
-                ReactorTask::Move(address) => self
-                    .ports
-                    .plain
-                    .iter_mut()
-                    .for_each(|port| port.schedule_rebind(address, now.mono_ms)),
+                ReactorTask::ChangePort(change) => self.change_port(now, change),
+                ReactorTask::Disconnect(kind) => self.disconnect_clients(front, kind),
                 ReactorTask::Respond {
                     connection: ConnectionId { slot, serial },
                     text,

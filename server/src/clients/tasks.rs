@@ -1,9 +1,10 @@
 //! The messages between the reactors (client I/O threads) and other threads: new connections,
-//! four-letter commands and their responses, SASL results and reload steps.
+//! four-letter commands and their responses, SASL results, port changes and reload steps.
 
 use crate::clients::connection::{Accepted, UnsentResponse};
 use crate::clients::deadlines::ConnectionId;
 use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::dispatch::secure_port::SecurePortFailure;
 use oxkeeper_monitor::four_letter::Command;
 use oxkeeper_net::Queue;
 use oxkeeper_replica::front::SaslStep;
@@ -17,8 +18,10 @@ const MAX_TASKS: usize = 1 << 16;
 /// A task that another thread gives to a reactor.
 pub enum ReactorTask {
     Serve(Accepted),
-    /// Moves the client port.
-    Move(SocketAddr),
+    /// For the first reactor, which has the listeners.
+    ChangePort(PortChange),
+    /// Closes the connections of a port that has been removed.
+    Disconnect(PortKind),
     /// Sends the answer to a four-letter command, and ends the connection.
     Respond {
         connection: ConnectionId,
@@ -29,6 +32,24 @@ pub enum ReactorTask {
     SaslResult(SaslStep),
     /// Performs a reload step, and reports the work that is still in progress.
     Reload(ReloadStep, Sender<PendingWork>),
+}
+
+/// One of the two client ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PortKind {
+    Plain,
+    Secure,
+}
+
+/// What a changed `server.N` line means for a client port.
+#[derive(Debug, PartialEq, Eq)]
+pub enum PortChange {
+    /// Opens the port, or moves it. Its connections stay.
+    Move(PortKind, SocketAddr),
+    /// Closes the port and its connections.
+    Close(PortKind),
+    /// The secure port cannot be opened or moved, so it stays as it is.
+    Fail(SecurePortFailure),
 }
 
 /// The stages in which a reload pauses a reactor.

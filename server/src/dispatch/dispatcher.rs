@@ -25,7 +25,6 @@ use crate::system::clock;
 use crate::system::lock_profile::{self, Lock, Timed};
 use crate::system::locks::{TreeGuard, Waiters, assert_tree_not_locked, unpoisoned};
 use effects::{AfterUnlock, CoreEffects};
-use log::error;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::metrics::{Summary, SummarySet};
 use oxkeeper_net::Queue;
@@ -39,7 +38,6 @@ use oxkeeper_replica::meter::namespace;
 use oxkeeper_replica::request::Now;
 use oxkeeper_tree::Tree;
 use oxkeeper_zab::{Config, PacketKind, Role};
-use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{
@@ -615,13 +613,6 @@ impl Host for Dispatcher {
     /// limited.
     fn is_log_behind(&self) -> bool {
         self.unwritten_bytes.load(Ordering::Relaxed) > MAX_UNWRITTEN_BYTES
-    }
-
-    fn move_client_port(&self, address: SocketAddr) {
-        // The first reactor has the listener.
-        if !self.reactors[0].move_port(address) {
-            error!("Cannot move the client port to {address}: the client I/O thread is overloaded");
-        }
     }
 }
 

@@ -11,6 +11,7 @@ pub mod leadership_transfer;
 pub mod log_lag;
 pub mod log_work;
 pub mod reactor_handle;
+pub mod secure_port;
 pub mod services;
 pub mod status;
 pub mod watermarks;

@@ -10,7 +10,6 @@ use oxkeeper_replica::front::{Front, FrontOptions};
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::limits::Limits;
 use oxkeeper_replica::request::Now;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
@@ -21,14 +20,11 @@ pub const WAKE: Token = Token(usize::MAX);
 /// Polling interval while waiting for a turn to finish.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What other threads may ask of a running reactor. Neither call waits for the reactor.
+/// What other threads may ask of a running reactor, without waiting for it.
 pub trait RunningReactor: Send + Sync {
     /// Handles the items of the inbox on the calling thread. Returns false if the reactor has to
     /// be woken for them.
     fn reply_directly(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool;
-
-    /// Requests a rebind of the client port. Returns false if the reactor's queue is full.
-    fn move_port(&self, address: SocketAddr) -> bool;
 }
 
 /// Aligned so that two handles share no cache line, which x86 fetches in pairs.
@@ -105,11 +101,6 @@ impl ReactorHandle {
         {
             self.wakeup.wake();
         }
-    }
-
-    /// See [`RunningReactor::move_port`]. A reactor that has ended has no port to move.
-    pub fn move_port(&self, address: SocketAddr) -> bool {
-        self.reactor().is_none_or(|reactor| reactor.move_port(address))
     }
 
     /// Records when the current turn began, or with `None` that it has ended.

@@ -3,6 +3,7 @@
 
 use crate::dispatch::health_observations::HealthObservations;
 use crate::dispatch::log_work::LogGate;
+use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::status::{SharedStatus, Status};
 use crate::system::clock;
 use oxkeeper_auth::Schemes;
@@ -50,8 +51,8 @@ pub struct Services {
     pub trace_mask: AtomicI64,
     /// The client port, also when the system has chosen it.
     pub client_port: AtomicU16,
-    /// The client port that takes TLS alone, if there is one.
-    pub secure_client_port: Option<u16>,
+    /// The client port that takes TLS alone.
+    pub secure_port: SecurePort,
     /// The state of `oxkeeper.autoReconfig`, if that is set.
     pub membership: Option<Arc<Mutex<Membership>>>,
     /// TLS handshakes of clients that are in progress.
@@ -92,7 +93,7 @@ impl Services {
             extensions: Arc::new(KeeperExtensions::new(config.clients.clickhouse_enabled)),
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
             client_port: AtomicU16::new(0),
-            secure_client_port: None,
+            secure_port: SecurePort::default(),
             membership: config.ensemble.as_ref().and_then(|own| {
                 Some(Arc::new(Mutex::new(Membership::new(own.my_id, own.static_config.clone()?))))
             }),

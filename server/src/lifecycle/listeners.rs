@@ -1,9 +1,12 @@
-//! Binds `clientPort` and `secureClientPort` at startup, or reuses the sockets inherited from a
-//! reload. Bind errors name the option to change.
+//! Binds the plaintext and the secure client port at startup, or reuses the sockets inherited from
+//! a reload. Bind errors name the option to change.
 
-use crate::clients::client_port::connection_limits;
+use crate::clients::client_port::{bind_failure, connection_limits};
+use crate::clients::line_ports;
+use crate::dispatch::secure_port::SecurePortFailure;
 use crate::operator::ports::{CLIENTS, SECURE_CLIENTS, Sockets};
 use crate::system::failure::Failure;
+use crate::tls::ClientContext;
 use log::info;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_net::{ConnectionLimits, Listener};
@@ -15,6 +18,8 @@ pub struct Listeners {
     pub plain: Option<Listener>,
     /// The TLS-only port.
     pub secure: Option<Listener>,
+    /// Why `secure` is missing although the own `server.N` line has a TLS port.
+    pub secure_failure: Option<SecurePortFailure>,
     /// The connection limits of the plaintext port.
     pub limits: Arc<ConnectionLimits>,
 }
@@ -28,7 +33,11 @@ pub fn has_plain_port(config: &ServerConfig) -> bool {
 impl Listeners {
     /// Binds the ports that the configuration has, unless they are inherited. A member may have
     /// none.
-    pub fn bind(config: &ServerConfig, sockets: &mut Sockets) -> Result<Self, Failure> {
+    pub fn bind(
+        config: &ServerConfig,
+        client_tls: &ClientContext,
+        sockets: &mut Sockets,
+    ) -> Result<Self, Failure> {
         let plain = if !has_plain_port(config) {
             None
         } else {
@@ -42,15 +51,16 @@ impl Listeners {
         let secure = secure
             .map(|address| bind(config, sockets, address, &address.to_string(), SECURE_CLIENTS))
             .transpose()?;
-        Ok(Self { plain, secure, limits: connection_limits(config) })
+        let (secure, secure_failure) = match bind_line_port(config, client_tls, sockets) {
+            Ok(of_line) => (secure.or(of_line), None),
+            Err(failure) => (secure, Some(failure)),
+        };
+        Ok(Self { plain, secure, secure_failure, limits: connection_limits(config) })
     }
 
     pub fn ready_message(&self, is_member: bool) -> String {
         let prefix = if is_member { "Looking for a leader; listening on" } else { "Serving on" };
-        let address = |listener: &Option<Listener>| {
-            listener.as_ref().and_then(|listener| listener.local_address().ok())
-        };
-        match (address(&self.plain), address(&self.secure)) {
+        match (address_of(self.plain.as_ref()), address_of(self.secure.as_ref())) {
             (Some(plain), Some(secure)) => format!("{prefix} {plain}, and with TLS on {secure}"),
             (Some(plain), None) => format!("{prefix} {plain}"),
             (None, Some(secure)) => format!("{prefix} {secure} (TLS only)"),
@@ -59,8 +69,30 @@ impl Listeners {
     }
 }
 
-pub fn port_of(listener: Option<&Listener>) -> Option<u16> {
-    listener.and_then(|listener| listener.local_address().ok()).map(|address| address.port())
+pub fn address_of(listener: Option<&Listener>) -> Option<SocketAddr> {
+    listener?.local_address().ok()
+}
+
+/// Binds the TLS port of the own `server.N` line, if there is one.
+fn bind_line_port(
+    config: &ServerConfig,
+    client_tls: &ClientContext,
+    sockets: &mut Sockets,
+) -> Result<Option<Listener>, SecurePortFailure> {
+    // Taken first, so that a failure closes it: its clients would wait in the backlog.
+    let inherited = sockets.take(SECURE_CLIENTS);
+    let Some(address) = line_ports::prepare_configured_port(config, client_tls).transpose()? else {
+        return Ok(None);
+    };
+
+    let listener = match inherited {
+        Some(inherited) => Listener::adopt(inherited),
+        None => {
+            info!("binding to port {address}");
+            Listener::bind(address, config.clients.client_port_listen_backlog)
+        }
+    };
+    listener.map(Some).map_err(|error| bind_failure(address, &error))
 }
 
 /// Binds the client port that `option` configures.

@@ -4,6 +4,7 @@
 //! ([`super::reload`]), the first two also adopt the inherited connections. A snapshot restore
 //! repeats the cycle within the same process.
 
+use crate::clients::line_ports;
 use crate::clients::tasks::{self, TaskQueues};
 use crate::disk::integrity::{CheckDepth, write_rescue_snapshot};
 use crate::disk::last_committed;
@@ -18,7 +19,7 @@ use crate::dispatch::leadership_transfer;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
-use crate::lifecycle::listeners::{Listeners, port_of};
+use crate::lifecycle::listeners::{Listeners, address_of};
 use crate::lifecycle::reload::{
     InheritedState, PendingReload, RecoverySpeed, Reloader, RunningServer, SignalRequests,
     Slowdown, StateSize, StopReason,
@@ -35,12 +36,13 @@ use crate::operator::peer_checks;
 use crate::operator::ports::{self, Sockets};
 use crate::peers::PeerSockets;
 use crate::peers::security::LinkSecurity;
+use crate::sasl;
 use crate::sasl::SaslRegistry;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
-use crate::{sasl, tls};
+use crate::tls::ClientContext;
 use log::{error, info, warn};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::dynamic;
@@ -56,7 +58,7 @@ use oxkeeper_replica::core::Core;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::{Corrupt, Store};
 use oxkeeper_tree::Tree;
-use oxkeeper_zab::{DurableState, Peer, Tail};
+use oxkeeper_zab::{DurableState, Member, Peer, Tail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -124,12 +126,16 @@ fn run_in_directories(
         .map_err(|error| Failure { exit_code: error.exit_code, message: error.message })?;
     let security = LinkSecurity::open(&config)?;
     let operators = OperatorPorts::open(&config, &mut process.sockets)?;
-    let client_tls = open_client_tls(&config)?;
+    let client_tls = Arc::new(ClientContext::default());
+    if config.security.requires_client_tls() {
+        client_tls.load(&config)?;
+    }
     let mut restored: Option<Restored> = None;
     loop {
+        let is_restored = restored.is_some();
         let opened =
-            Opened::open(config.clone(), audit.cloned(), restored.is_some(), &mut process)?;
-        let mut server = opened.start(&operators, security.clone(), client_tls.as_ref())?;
+            Opened::open(config.clone(), audit.cloned(), is_restored, &client_tls, &mut process)?;
+        let mut server = opened.start(&operators, security.clone(), &client_tls)?;
         match restored.take() {
             Some(restored) => restored.notifier.disarm(),
             None => audit.iter().for_each(|audit| audit.log_server_start(true)),
@@ -144,14 +150,6 @@ fn run_in_directories(
         }
         restored = Some(next);
     }
-}
-
-/// Reads the certificates for the ports that take TLS from clients.
-fn open_client_tls(config: &ServerConfig) -> Result<Option<Arc<tls::Context>>, Failure> {
-    let takes_tls = config.security.accepts_tls_clients();
-    takes_tls
-        .then(|| tls::open(tls::options(config, tls::Family::Client)?, tls::Side::Server))
-        .transpose()
 }
 
 /// The AdminServer and metrics ports, which stay open during a restore.
@@ -234,6 +232,7 @@ impl Opened {
         mut config: ServerConfig,
         audit: Option<Arc<AuditLog>>,
         is_restored: bool,
+        client_tls: &ClientContext,
         process: &mut Process,
     ) -> Result<Self, Failure> {
         let started = Instant::now();
@@ -254,7 +253,7 @@ impl Opened {
             message: error.to_string(),
         })?;
         let schemes = Arc::new(schemes);
-        let listeners = Listeners::bind(&config, &mut process.sockets)?;
+        let listeners = Listeners::bind(&config, client_tls, &mut process.sockets)?;
         let mut inherited_state = process.inherited_state.take();
         inherited_state
             .iter_mut()
@@ -316,8 +315,10 @@ impl Opened {
             services.health.replacements.record_mismatch(tree.last_zxid());
         }
         services.earlier_connections_end_ms = earlier_connections_end_ms;
-        services.client_port = AtomicU16::new(port_of(listeners.plain.as_ref()).unwrap_or(0));
-        services.secure_client_port = port_of(listeners.secure.as_ref());
+        let plain = address_of(listeners.plain.as_ref());
+        services.client_port = AtomicU16::new(plain.map_or(0, |address| address.port()));
+        services.secure_port.set_address(address_of(listeners.secure.as_ref()));
+        services.secure_port.set_failure(listeners.secure_failure.clone());
         Ok(Self {
             started,
             now,
@@ -340,7 +341,7 @@ impl Opened {
         self,
         operators: &OperatorPorts,
         link_security: Option<Arc<LinkSecurity>>,
-        client_tls: Option<&Arc<tls::Context>>,
+        client_tls: &Arc<ClientContext>,
     ) -> Result<Server, Failure> {
         let Self {
             started,
@@ -439,9 +440,10 @@ impl Opened {
             listeners,
             client_tls,
         )?;
+        let own_line = line_ports::start(&services, &tasks, client_tls)?;
         if let Some(sockets) = sockets {
             peer_checks::start(&mut threads, &dispatcher, sockets.rpc())?;
-            start_peers(&mut threads, &dispatcher, sockets)?;
+            start_peers(&mut threads, &dispatcher, sockets, own_line.clone())?;
         }
         info!(
             "{ready} after {} ms with {} reactors (client I/O threads)",
@@ -469,6 +471,7 @@ impl Opened {
             restore,
             notifier,
             membership,
+            _own_line: own_line,
         })
     }
 }
@@ -483,6 +486,8 @@ struct Server {
     restore: Arc<RestoreRequest>,
     notifier: Notifier,
     membership: Option<Membership>,
+    /// Keeps the thread of [`line_ports`] running.
+    _own_line: mpsc::Sender<Member>,
 }
 
 /// What the next server instance inherits after a restore.
@@ -569,7 +574,7 @@ impl Server {
             ))
         })?;
         let (client_port, secure_client_port) =
-            (services.client_port(), services.secure_client_port);
+            (services.client_port(), services.secure_port.number());
         Ok(Some(Restored { client_port, secure_client_port, notifier }))
     }
 }

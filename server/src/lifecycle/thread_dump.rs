@@ -30,6 +30,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("TicketRenewal", "schedules the renewal of Kerberos tickets"),
     ("TicketFetch", "asks the KDC for a ticket"),
     ("CertReload", "reloads changed certificates and CRLs"),
+    ("ClientPorts", "applies the client ports of this server's server.N line"),
     ("RateLimits", "reloads the rate limits file"),
     ("SyncThread:0", "writes and fsyncs the transaction log, applies committed transactions"),
     ("Snapshot Thread", "writes snapshots"),

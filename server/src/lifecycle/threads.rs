@@ -23,12 +23,14 @@ use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
-use crate::tls;
+use crate::tls::ClientContext;
+use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::huge_pages;
 use oxkeeper_net::mio::Poll;
 use oxkeeper_replica::front::FrontOptions;
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::request::Now;
+use oxkeeper_zab::Member;
 use std::sync::{Arc, Weak, mpsc};
 
 /// More reactors have not been measured to outweigh the cost of their threads and wake-ups.
@@ -139,7 +141,7 @@ pub fn start_reactors(
     tasks: &TaskQueues,
     (polls, mut adopted): (Vec<Poll>, Option<Vec<Vec<InheritedConnection>>>),
     listeners: Listeners,
-    client_tls: Option<&Arc<tls::Context>>,
+    client_tls: &Arc<ClientContext>,
 ) -> Result<Vec<Weak<SharedReactor>>, Failure> {
     let (command_sender, command_receiver) = mpsc::channel();
     let commands = FourLetterCommands::new(dispatcher.clone(), tasks.clone());
@@ -153,8 +155,8 @@ pub fn start_reactors(
         limits::watch_resources(&services)
     })?;
     crate::clients::rate_limits::start(threads, dispatcher)?;
-    let handshakes = client_tls
-        .map(|context| Handshakes::start(threads, &dispatcher.services, tasks, context))
+    let handshakes = may_serve_tls(&dispatcher.services.config)
+        .then(|| Handshakes::start(threads, &dispatcher.services, tasks, client_tls))
         .transpose()?;
     let workers = Workers {
         four_letter_commands: command_sender,
@@ -163,9 +165,8 @@ pub fn start_reactors(
     };
     let config = &dispatcher.services.config;
     // Limits count for each port, as in ZooKeeper.
-    let handshakes =
-        workers.handshakes.as_ref().map_or(0, |handshakes| handshakes.max_per_address());
-    let secure = listeners.secure.map(|listener| ClientPort::secure(listener, config, handshakes));
+    let max_handshakes = workers.handshakes.as_ref().map(|it| it.max_per_address());
+    let secure = max_handshakes.map(|max| ClientPort::secure(listeners.secure, config, max));
     let mut ports =
         Ports { plain: Some(ClientPort::new(listeners.plain, listeners.limits)), secure };
     // All reactors are open before the first one runs, so that a failure leaves none serving.
@@ -188,18 +189,26 @@ pub fn start_reactors(
     Ok(running)
 }
 
+/// Whether a client port takes TLS, or can do so after a reconfiguration.
+fn may_serve_tls(config: &ServerConfig) -> bool {
+    let may_get_port = config.reconfig_enabled && config.security.secure_line_refusal.is_none();
+    config.security.accepts_tls_clients() || config.ensemble.is_some() && may_get_port
+}
+
 pub fn start_peers(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
     sockets: PeerSockets,
+    own_line: mpsc::Sender<Member>,
 ) -> Result<(), Failure> {
     let config = &dispatcher.services.config;
     let (tick_ms, longest) =
         (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
     let wakeup = sockets.links().wakeup.clone();
     let leases = dispatcher.core().peer().leases().clone();
+    let store = dispatcher.services.store.clone();
     let (peers, heartbeats) =
-        Peers::new(dispatcher.clone(), sockets, leases, dispatcher.services.store.clone(), longest);
+        Peers::new(dispatcher.clone(), sockets, leases, store, longest, own_line);
     let election = heartbeats.election.wakeup.clone();
     threads.spawn_with_stop(
         ShutdownStage::Peers,

@@ -93,7 +93,7 @@ pub fn list(services: &Services) -> Vec<Port> {
         let tls = mode(false, config.security.client_port_unification);
         ports.push(Port { needs_auth, ..port("clients", Some(services.client_port()), tls) });
     }
-    if let Some(number) = services.secure_client_port {
+    if let Some(number) = services.secure_port.number() {
         let secure = port("clients", Some(number), PortTls::Required);
         ports.push(Port {
             needs_auth,

@@ -219,8 +219,8 @@ impl Views {
             view.configuration =
                 ConfigurationView::from_config(&services.config, services.client_port());
             view.configuration.secure_client_port =
-                services.secure_client_port.map_or(-1, i32::from);
-            if services.config.security.is_secure_only {
+                services.secure_port.number().map_or(-1, i32::from);
+            if services.client_port() == 0 {
                 view.configuration.client_port = -1;
             }
             if let Some(quorum) = &mut view.configuration.quorum {

@@ -17,7 +17,7 @@ pub mod link;
 pub mod links;
 pub(crate) mod listen;
 pub mod loopback;
-mod names;
+pub(crate) mod names;
 mod packet_buffer;
 mod packet_queue;
 pub mod probe;
@@ -50,13 +50,13 @@ use oxkeeper_net::mio::{Events, Poll, Token};
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::Store;
-use oxkeeper_zab::{ConfigStep, Leases, LinkId, PeerStep, Sid};
+use oxkeeper_zab::{ConfigStep, Leases, LinkId, Member, PeerStep, Sid};
 use readers::Readers;
 use security::LinkSecurity;
 use stages::{Established, HandshakeFailure, Preamble};
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::net::SocketAddr;
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -92,8 +92,6 @@ pub trait Host: Send + Sync {
     /// Whether the leader has sent more than the disk has taken, and should not be read for a
     /// while.
     fn is_log_behind(&self) -> bool;
-    /// Moves the client port to another address.
-    fn move_client_port(&self, address: SocketAddr);
 }
 
 /// The sockets of a member. They exist before the server that they belong to.
@@ -152,6 +150,8 @@ pub struct Peers {
     /// The number of the next learner's link.
     next_link: u64,
     oracle: Oracle,
+    /// Gets this server's line of each active configuration, for the client ports.
+    own_line: Sender<Member>,
     /// Empty between turns, to reuse its memory.
     tasks: Vec<Task>,
     /// For the core, at the end of the turn.
@@ -174,6 +174,7 @@ impl Peers {
         leases: Arc<Leases>,
         store: Arc<Mutex<Store>>,
         max_txn_bytes: usize,
+        own_line: Sender<Member>,
     ) -> (Self, ElectionThread) {
         let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
         let heartbeats = ElectionThread {
@@ -220,6 +221,7 @@ impl Peers {
             max_unidentified: MAX_UNIDENTIFIED,
             next_link: 1,
             oracle: Oracle::default(),
+            own_line,
             tasks: Vec::new(),
             inputs: Vec::new(),
         };
@@ -386,30 +388,9 @@ impl Peers {
         if let Some(handshakes) = &mut self.handshakes {
             handshakes.set_members(ensemble);
         }
-        if is_active {
-            self.move_client_port();
-        }
-    }
-
-    /// Moves the client port to where the configuration has it. Open connections stay.
-    fn move_client_port(&mut self) {
-        let config = self.ensemble.static_config.as_ref().unwrap_or(&self.ensemble.config);
-        let own = config.members.get(&self.ensemble.my_id);
-        let Some(client) = own.and_then(|own| own.client.clone()) else { return };
-        let host = self.host.clone();
-        // A name server may take long.
-        let resolver = std::thread::Builder::new().name("Resolver".to_owned()).spawn(move || {
-            match names::look_up(&client.host, client.port)
-                .ok()
-                .as_deref()
-                .and_then(oxkeeper_net::listen_address)
-            {
-                Some(address) => host.move_client_port(address),
-                None => error!("Cannot move the client port: {client} is not a local address"),
-            }
-        });
-        if let Err(error) = resolver {
-            error!("Cannot start a thread to resolve the client address: {error}");
+        if is_active && let Some(line) = ensemble.own_line() {
+            // Cannot fail: the receiver outlives its senders.
+            let _ = self.own_line.send(line.clone());
         }
     }
 

@@ -13,7 +13,6 @@ use oxkeeper_net::Queue;
 use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_replica::request::Now;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -86,9 +85,5 @@ impl RunningReactor for SharedReactor {
         self.reactor
             .try_lock()
             .is_ok_and(|mut reactor| reactor.reply_directly(now, handle, max_replies))
-    }
-
-    fn move_port(&self, address: SocketAddr) -> bool {
-        self.tasks.push(ReactorTask::Move(address)).is_ok()
     }
 }

@@ -372,7 +372,7 @@ impl Reactor {
     fn warn_of_tls_client(&self, connection: &Connection) {
         static LIMITER: SharedLogLimiter = SharedLogLimiter::new();
         let Some(suppressed) = LIMITER.allow() else { return };
-        let remedy = match self.services.secure_client_port {
+        let remedy = match self.services.secure_port.number() {
             Some(port) => format!("Connect to the secureClientPort {port}"),
             None => "Configure a secureClientPort".to_owned(),
         };

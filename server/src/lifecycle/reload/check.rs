@@ -7,9 +7,12 @@
 
 use super::launch_context::{CHECK_FLAG, Executable, exec_refusal};
 use super::{Refusal, SignalRequests, certificates, ensemble, handoff, ports};
-use crate::operator::ports::ADMIN;
+use crate::clients::line_ports;
+use crate::dispatch::secure_port::SecurePortFailure;
+use crate::operator::ports::{ADMIN, SECURE_CLIENTS};
 use crate::preflight::{self, Finding};
 use crate::sasl::kerberos_watch;
+use crate::tls::ClientContext;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::{LoadedConfig, ServerConfig};
 use oxkeeper_kernel::exec::memory_file;
@@ -251,7 +254,7 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
     config.check_directories().map_err(|error| error.message)?;
     kerberos_watch::check_reload(config, &check_input["kerberos"])?;
     check_audit_file(config)?;
-    for finding in preflight::check_security(config) {
+    for finding in preflight::check_startup_security(config) {
         match finding {
             Finding::Failed(failure) => return Err(failure.message),
             Finding::Warning(message) if needs_admin => return Err(message),
@@ -261,6 +264,16 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
     certificates::check(config, &check_input["quorum_chains"])?;
     let mut wanted = ports::configured_ports(config);
     wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
+    // The same holds for the TLS port of a `server.N` line.
+    if bound_ports.iter().any(|(option, _)| option == SECURE_CLIENTS)
+        && let Some(prepared) =
+            line_ports::prepare_configured_port(config, &ClientContext::default())
+    {
+        let address = prepared.map_err(|SecurePortFailure { port, reason }| {
+            format!("cannot serve the TLS port {port} of this server's server.N line: {reason}")
+        })?;
+        wanted.push(ports::ConfiguredPort { option: SECURE_CLIENTS, address });
+    }
     bound_ports.extend(ensemble::bound_election_ports(check_input));
     match &config.ensemble {
         Some(ensemble) => ensemble::check_ports(ensemble, &wanted, &bound_ports)?,

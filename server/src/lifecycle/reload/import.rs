@@ -154,7 +154,9 @@ impl InheritedState {
 
     /// Returns the listening sockets that this configuration keeps, and closes the others.
     pub fn take_ports(&mut self, config: &ServerConfig) -> Vec<(&'static str, TcpListener)> {
-        ports::assign_listeners(ports::configured_ports(config), std::mem::take(&mut self.ports))
+        let mut configured = ports::configured_ports(config);
+        configured.extend(ports::line_port(config));
+        ports::assign_listeners(configured, std::mem::take(&mut self.ports))
     }
 
     pub fn locks(&self) -> &[Arc<File>] {

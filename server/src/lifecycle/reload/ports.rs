@@ -2,6 +2,7 @@
 //! Unchanged ports keep their sockets. New ports are test-bound beforehand, so that a conflict
 //! refuses the reload instead of killing the server.
 
+use crate::clients::line_ports;
 use crate::lifecycle::listeners::has_plain_port;
 use crate::operator::ports::{ADMIN, CLIENTS, METRICS, SECURE_CLIENTS, SECURE_METRICS};
 use oxkeeper_config::{MetricsProvider, ServerConfig};
@@ -16,7 +17,7 @@ pub struct ConfiguredPort {
     pub address: SocketAddr,
 }
 
-/// Returns the client and admin ports.
+/// Returns the client and admin ports, except for [`line_port`].
 pub fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
     let at = |host: Option<IpAddr>, port| {
         SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port)
@@ -36,6 +37,12 @@ pub fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
         .into_iter()
         .filter_map(|(option, at)| Some(ConfiguredPort { option, address: at? }))
         .collect()
+}
+
+/// Returns the TLS port of the own `server.N` line, without which a server can start.
+pub fn line_port(config: &ServerConfig) -> Option<ConfiguredPort> {
+    let address = line_ports::configured_address(config)?;
+    Some(ConfiguredPort { option: SECURE_CLIENTS, address })
 }
 
 impl ConfiguredPort {

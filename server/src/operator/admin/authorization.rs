@@ -93,7 +93,7 @@ pub fn caller_identities(
     let reaches = |bound: IpAddr| !bound.is_loopback() || peer.is_loopback();
     let by_plain_port = services.client_port() != 0 && reaches(config.client_address().ip());
     let by_secure_port =
-        config.security.secure_client_address.is_some_and(|address| reaches(address.ip()));
+        services.secure_port.address().is_some_and(|address| reaches(address.ip()));
     if !by_plain_port && !by_secure_port {
         return Err((403, "Access denied: no client port is reachable from your address."));
     }

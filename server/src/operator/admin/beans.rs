@@ -95,6 +95,7 @@ fn lines(attached: &AttachedServer) -> String {
     attached.views.gather(needs, |view| {
         let mut beans = Beans {
             config: &services.config,
+            secure_address: services.secure_port.address(),
             view,
             metrics: metrics(view),
             name: String::new(),
@@ -142,6 +143,7 @@ struct Membership<'a> {
 /// Writes the lines.
 struct Beans<'a> {
     config: &'a ServerConfig,
+    secure_address: Option<std::net::SocketAddr>,
     view: &'a ServerView<'a>,
     metrics: BTreeMap<String, f64>,
     /// The bean that attributes are added to.
@@ -273,7 +275,7 @@ impl Beans<'_> {
         self.add("Version", "String", view.version);
         self.add("StartTime", "String", since);
         self.add("ClientPort", "String", view.configuration.client_port);
-        let secured = self.config.security.secure_client_address;
+        let secured = self.secure_address;
         let port = secured.map(|_| view.configuration.secure_client_port.to_string());
         self.add("SecureClientPort", "String", port.unwrap_or_default());
         self.add(

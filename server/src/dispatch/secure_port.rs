@@ -1,0 +1,64 @@
+//! The current state of the secure client port, which a reconfiguration can open, move or close.
+
+use crate::system::locks::unpoisoned;
+use log::{info, warn};
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Mutex;
+
+/// Written at startup, and then only by the reactor that owns the listener.
+#[derive(Default)]
+pub struct SecurePort {
+    address: Mutex<Option<SocketAddr>>,
+    failure: Mutex<Option<SecurePortFailure>>,
+}
+
+/// Why the TLS port of this server's `server.N` line is not served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecurePortFailure {
+    /// The port in the line.
+    pub port: u16,
+    /// The cause, which names the option, file or address.
+    pub reason: String,
+}
+
+impl SecurePort {
+    /// Returns the address that accepts connections. After a failed move, that is the old one.
+    pub fn address(&self) -> Option<SocketAddr> {
+        *unpoisoned(self.address.lock())
+    }
+
+    pub fn number(&self) -> Option<u16> {
+        self.address().map(|address| address.port())
+    }
+
+    pub fn set_address(&self, address: Option<SocketAddr>) {
+        *unpoisoned(self.address.lock()) = address;
+    }
+
+    /// Returns `None` if the line's port is served, or if there is none to serve.
+    pub fn failure(&self) -> Option<SecurePortFailure> {
+        unpoisoned(self.failure.lock()).clone()
+    }
+
+    /// Records the outcome of an attempt. Only a change is logged, because attempts are repeated.
+    pub fn set_failure(&self, failure: Option<SecurePortFailure>) {
+        let previous = std::mem::replace(&mut *unpoisoned(self.failure.lock()), failure.clone());
+        if previous == failure {
+            return;
+        }
+
+        match (failure, self.address()) {
+            (Some(failure), _) => warn!("{failure}"),
+            (None, Some(address)) => info!("Accepting TLS clients on {address}"),
+            (None, None) => {}
+        }
+    }
+}
+
+impl fmt::Display for SecurePortFailure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { port, reason } = self;
+        write!(formatter, "TLS port {port} of this server's server.N line is not served: {reason}")
+    }
+}
