@@ -59,9 +59,22 @@ pub fn send_command(
     command: &str,
     timeout: Duration,
 ) -> Result<String, Failure> {
+    send_command_with(&Security::of_process(), host, port, command, timeout)
+}
+
+/// Like [`send_command`], with other TLS settings.
+///
+/// # Errors
+/// As [`send_command`].
+pub fn send_command_with(
+    security: &Security,
+    host: &str,
+    port: u16,
+    command: &str,
+    timeout: Duration,
+) -> Result<String, Failure> {
     let display_address = format_address(host, port);
-    let security = Security::of_process();
-    let reason = match oxkeeper_driver::ask_host(&security, host, port, command, timeout) {
+    let reason = match oxkeeper_driver::ask_host(security, host, port, command, timeout) {
         // Java's TLS ports close plain connections without an answer.
         Ok(response) if response.is_empty() && !security.has_tls() => format!(
             "{display_address}: connection closed without a response. Either the server does not \
@@ -74,7 +87,8 @@ pub fn send_command(
             ErrorKind::NotFound => format!("{host}: unknown host"),
             ErrorKind::ConnectionRefused => format!(
                 "{display_address}: connection refused. Check that the server is running, and that \
-                 this is its clientPort"
+                 this is its {}",
+                if security.has_tls() { "TLS port" } else { "clientPort" }
             ),
             ErrorKind::TimedOut => {
                 format!("{display_address}: timed out after {} ms", timeout.as_millis())
@@ -83,13 +97,6 @@ pub fn send_command(
         },
     };
     Err(Failure::unexpected(reason))
-}
-
-/// Returns the answer to a command, unless the server is unreachable or its whitelist refuses it.
-pub fn try_send_command(host: &str, port: u16, command: &str, timeout: Duration) -> Option<String> {
-    send_command(host, port, command, timeout)
-        .ok()
-        .filter(|text| !text.contains("is not executed because"))
 }
 
 /// Returns `host:port`, with an IPv6 address in brackets.

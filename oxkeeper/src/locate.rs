@@ -32,7 +32,7 @@ impl StatusTarget {
         Some(Self {
             host: found.host.clone().unwrap_or_else(|| "localhost".to_owned()),
             port: found.port,
-            is_secure: found.source == PortSource::SecureClientPort,
+            is_secure: found.is_secure,
         })
     }
 }

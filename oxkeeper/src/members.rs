@@ -3,17 +3,19 @@
 //! queries the running servers.
 
 mod comparison;
+mod endpoints;
 pub mod probe;
 
-use crate::four_letter;
 use crate::preflight::Report;
 use crate::preflight::release::{Build, Release};
+use crate::security;
 use comparison::Difference;
+use endpoints::Endpoint;
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_datadir::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_driver::Security;
-use oxkeeper_zab::{Config, Member, Sid};
+use oxkeeper_zab::Sid;
 use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
 
@@ -46,13 +48,14 @@ pub fn check(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) -> ServerReports {
-    let own_port = (ensemble.has_client_port && config.clients.client_port > 0)
-        .then_some((ensemble.my_id, config.clients.client_port));
-    let port = |sid: Sid| client_port(&ensemble.config, sid, own_port);
+    let members = &ensemble.config.members;
+    let tls = tls_settings(report, config, ensemble);
+    let ports = |sid: Sid| endpoints::find(config, ensemble, sid, tls.as_ref());
     let answers: Answers = std::thread::scope(|scope| {
-        let probes: Vec<_> = (ensemble.config.members.iter())
+        let probes: Vec<_> = members
+            .iter()
             .map(|(sid, member)| {
-                (*sid, scope.spawn(move || probe::query_member(member, port(*sid))))
+                (*sid, scope.spawn(move || probe::query_member(member, &ports(*sid))))
             })
             .collect();
         probes
@@ -101,11 +104,14 @@ pub fn check(
     // Starting a member never costs the quorum, and neither does stopping one without a vote.
     if is_running && !ensemble.is_observer && mode_of(&answers, ensemble.my_id) != "standalone" {
         let unknown: Vec<Sid> =
-            answers.keys().copied().filter(|sid| port(*sid).is_none()).collect();
+            answers.keys().copied().filter(|sid| ports(*sid).is_empty()).collect();
         if unknown.is_empty() {
             check_safe_to_stop(report, &answers, &leaders, ensemble);
         } else {
-            let remedy = remedy_for_ports(&names(&unknown), Security::of_process().has_tls());
+            let is_secured = Security::of_process().has_tls()
+                || config.security.is_secure_only
+                || unknown.iter().any(|sid| endpoints::is_tls_only(&members[sid]));
+            let remedy = remedy_for_ports(&names(&unknown), is_secured);
             report.warn(&format!("cannot tell whether it is safe to stop this server: {remedy}"));
         }
     }
@@ -132,9 +138,9 @@ pub fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
     }
     let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
     let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
-    let port = config.clients.client_port;
-    let srvr = four_letter::send_command(&host, port, "srvr", probe::TIMEOUT).ok()?;
-    let conf = four_letter::try_send_command(&host, port, "conf", probe::TIMEOUT);
+    let endpoint = Endpoint::new(&host, config.clients.client_port);
+    let srvr = endpoint.send("srvr", probe::TIMEOUT).ok()?;
+    let conf = endpoint.try_send("conf", probe::TIMEOUT);
     Some(ServerReports {
         oldest: probe::parse_build(&srvr),
         replaced: probe::parse_build(&srvr),
@@ -146,9 +152,9 @@ pub fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
 /// Says how to learn of members whose client ports are not known.
 fn remedy_for_ports(members: &str, is_secured: bool) -> String {
     if is_secured {
-        // A port on a server.N line is a plain one.
+        // ZooKeeper 3.9 cannot parse a TLS port in a server.N line.
         format!(
-            "the TLS client ports of {members} are not in this configuration; check each with \
+            "the TLS client ports of {members} could not be queried; check each with \
              oxkeeper status -Dzookeeper.client.secure=true HOST:PORT"
         )
     } else {
@@ -159,20 +165,26 @@ fn remedy_for_ports(members: &str, is_secured: bool) -> String {
     }
 }
 
-/// Returns the port of a member for clients. Without one on its line, it probably has the port
-/// `own` of this member's zoo.cfg, unless it shares its machine with another member.
-fn client_port(members: &Config, sid: Sid, own: Option<(Sid, u16)>) -> Option<u16> {
-    let member = &members.members[&sid];
-    if let Some(client) = &member.client {
-        return Some(client.port);
+/// Returns the settings for the TLS ports in `server.N` lines: those of this process, or else the
+/// server's own certificate if a member has no other port.
+fn tls_settings(
+    report: &mut Report,
+    config: &ServerConfig,
+    ensemble: &EnsembleConfig,
+) -> Option<Security> {
+    let process = Security::of_process();
+    if process.has_tls() {
+        return Some(process);
     }
-    let host = |member: &Member| member.addresses.first().map(|address| address.host.clone());
-    let (me, port) = own?;
-    let shares_machine = members
-        .members
-        .iter()
-        .any(|(other, neighbour)| *other != sid && host(neighbour) == host(member));
-    (sid == me || !shares_machine).then_some(port)
+    if !ensemble.config.members.values().any(endpoints::is_tls_only) {
+        return None;
+    }
+
+    let own = security::with_own_certificate(config);
+    if let Err(reason) = &own {
+        report.warn(&format!("cannot query the servers that accept only TLS clients: {reason}"));
+    }
+    own.ok()
 }
 
 fn check_standalone(report: &mut Report, name: &str, info: &ServerInfo, is_own: bool) {
@@ -353,20 +365,7 @@ fn check_safe_to_stop(
 
 #[cfg(test)]
 mod tests {
-    use super::probe::parse_membership;
     use super::*;
-
-    #[test]
-    fn client_port_is_not_guessed_for_members_on_the_same_host() {
-        let members = parse_membership(
-            "server.1=a:2888:3888\nserver.2=a:2889:3889\nserver.3=b:2888:3888\nserver.4=a:1:2;\
-             2184\n",
-        )
-        .expect("a configuration");
-        let ports = [1, 2, 3, 4].map(|sid| client_port(&members, Sid(sid), Some((Sid(1), 2181))));
-        assert_eq!(ports, [Some(2181), None, Some(2181), Some(2184)]);
-        assert_eq!(client_port(&members, Sid(3), None), None);
-    }
 
     #[test]
     fn advice_never_suggests_a_tls_port_in_a_server_line() {

@@ -137,23 +137,31 @@ pub fn with_reachable_ports(
         return Ok((config, ensemble));
     };
     if !ensemble.has_client_port && !Security::of_process().has_tls() {
-        let mut properties = Properties::default();
-        config
-            .security
-            .tls
-            .0
-            .iter()
-            .for_each(|(name, text)| properties.define(&format!("zookeeper.{name}={text}")));
-        properties.define("zookeeper.client.secure=true");
-        Security::from_properties(&properties)
-            .map_err(|error| error.to_string())?
-            .set_for_process();
+        with_own_certificate(&config)?.set_for_process();
     }
     if Security::of_process().has_tls() {
         ensemble.has_client_port = true;
         config.clients.client_port = secured.port();
-        // The client ports in `server.N` lines are plaintext ports.
+        // The first client port of a `server.N` line is a plaintext port.
         ensemble.config.members.values_mut().for_each(|member| member.client = None);
     }
+
+    // `secureClientPort` overrides the own line.
+    if let Some(own) = ensemble.config.members.get_mut(&ensemble.my_id) {
+        own.secure_client = None;
+    }
     Ok((config, ensemble))
+}
+
+/// Returns the settings of a TLS client that uses a server's key store and trust store.
+///
+/// # Errors
+/// One of them is unusable.
+pub fn with_own_certificate(config: &ServerConfig) -> Result<Security, String> {
+    let mut properties = Properties::default();
+    for (name, text) in &config.security.tls.0 {
+        properties.define(&format!("zookeeper.{name}={text}"));
+    }
+    properties.define("zookeeper.client.secure=true");
+    Security::from_properties(&properties).map_err(|error| error.to_string())
 }

@@ -63,6 +63,9 @@ pub struct Member {
     pub address: String,
     /// Its client address; empty if the configuration has none.
     pub client: String,
+    /// The TLS address in its `server.N` line; omitted if the line has none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub secure_client: String,
 }
 
 /// The security settings of a port.

@@ -1,7 +1,9 @@
 //! Lets the tools in a container connect to a secure client port with the server's own certificate.
 
+use crate::four_letter::format_address;
 use oxkeeper_config::{PartialConfig, PortSource};
 use oxkeeper_driver::Properties;
+use std::net::IpAddr;
 use std::path::Path;
 
 const SECURE: &str = "zookeeper.client.secure";
@@ -42,11 +44,14 @@ pub fn options(
         return None;
     }
     let partial_config = PartialConfig::read(zoo_cfg).ok()?;
-    let mut file = Properties::default();
-    file.load_file(zoo_cfg).ok()?;
-    let port = format!(":{}", file.get("secureClientPort")?);
-    let is_tls_only = partial_config.client_port.as_ref()?.source == PortSource::SecureClientPort;
-    let local = format!("localhost{port}");
+    let secure = partial_config.secure_client_port.as_ref()?;
+    let port = format!(":{}", secure.port);
+    let is_tls_only = partial_config.client_port.as_ref()?.is_secure;
+
+    // A line with a host is served only there.
+    let host = secure.host.as_deref().filter(|_| secure.source != PortSource::SecureClientPort);
+    let host = host.filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
+    let local = format_address(host.unwrap_or("localhost"), secure.port);
     let (server, mut options) = match (subcommand.as_str(), cli_server(rest)) {
         ("cli", Some(server)) => (server, vec![]),
         ("cli", None) if is_tls_only => (&*local, vec!["-server".to_owned(), local.clone()]),
@@ -63,7 +68,7 @@ pub fn options(
     let mut definitions = store_properties(&partial_config);
     definitions.push(format!("{SECURE}=true"));
     // The certificate names the pod and its Service, but rarely localhost.
-    if hosts == local {
+    if hosts.strip_suffix(&port) == Some("localhost") {
         definitions.push("zookeeper.ssl.hostnameVerification=false".to_owned());
     }
     definitions.retain(|it| it.split('=').next().and_then(|name| environment.get(name)).is_none());
@@ -105,6 +110,28 @@ mod tests {
             let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
             let found = options(&words, &zoo_cfg, &Properties::default());
             assert_eq!(found.map(|words| words.join(" ")), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn tls_port_of_the_server_line_is_used() {
+        let directory = tempfile::tempdir().unwrap();
+        let zoo_cfg = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        let tls = "-Dzookeeper.client.secure=true";
+        let local = format!("localhost:2281 {tls} -Dzookeeper.ssl.hostnameVerification=false");
+        for (ports, line, expected) in [
+            (";;2281", "status", Some(local.clone())),
+            (";;0.0.0.0:2281", "status", Some(local)),
+            (";;zk1:2281", "status", Some(format!("zk1:2281 {tls}"))),
+            (";2181;2281", "status", None),
+            (";2181;2281", "4lw srvr zk2:2281", Some(tls.to_owned())),
+        ] {
+            let text = format!("dataDir={}\nserver.1=zk1:1:2{ports}", directory.path().display());
+            std::fs::write(&zoo_cfg, text).unwrap();
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let found = options(&words, &zoo_cfg, &Properties::default());
+            assert_eq!(found.map(|words| words.join(" ")), expected, "{ports} {line}");
         }
     }
 }

@@ -4,10 +4,10 @@
 //! ZooKeeper 3.5, is asked for `/zookeeper/config` in a short session. ZooKeeper 3.4 allows `conf`,
 //! but lists its members neither there nor in a znode.
 
-use crate::four_letter;
+use super::endpoints::Endpoint;
 use crate::preflight::release::Build;
 use oxkeeper_cli::srvr::Srvr;
-use oxkeeper_driver::ZooKeeper;
+use oxkeeper_driver::Builder;
 use oxkeeper_zab::{Config, Member, MemberAddress};
 use std::collections::BTreeMap;
 use std::net::TcpStream;
@@ -45,19 +45,19 @@ pub struct ProbeFailure {
     pub may_be_running: bool,
 }
 
-/// Asks a member on its client port, if that is known.
-pub fn query_member(member: &Member, client_port: Option<u16>) -> Result<ServerInfo, ProbeFailure> {
+/// Asks a member on the first of these client ports that responds.
+pub(super) fn query_member(
+    member: &Member,
+    endpoints: &[Endpoint],
+) -> Result<ServerInfo, ProbeFailure> {
     let Some(own) = member.addresses.first() else {
         return Err(ProbeFailure { reason: "it has no address".to_owned(), may_be_running: true });
     };
-    let client = member.client.as_ref().filter(|client| !client.is_wildcard());
-    let host = client.map_or(&own.host, |client| &client.host);
-    let port = client_port.ok_or_else(|| probe_failure(own, "its client port is not known"))?;
-    let srvr = four_letter::send_command(host, port, "srvr", TIMEOUT)
-        .map_err(|failure| probe_failure(own, &failure.message))?;
+    let (endpoint, srvr) =
+        first_response(endpoints).map_err(|reason| probe_failure(own, &reason))?;
     let field = |name: &str| Srvr(&srvr).field(name).unwrap_or_default().to_owned();
     let mut info = ServerInfo {
-        address: four_letter::format_address(host, port),
+        address: endpoint.address(),
         version: parse_version(&srvr).to_owned(),
         build: parse_build(&srvr),
         mode: field("Mode"),
@@ -67,11 +67,23 @@ pub fn query_member(member: &Member, client_port: Option<u16>) -> Result<ServerI
         metrics: BTreeMap::new(),
     };
     if !info.mode.is_empty() {
-        let mntr = four_letter::try_send_command(host, port, "mntr", TIMEOUT);
+        let mntr = endpoint.try_send("mntr", TIMEOUT);
         info.metrics = pairs(&mntr.unwrap_or_default(), '\t');
-        (info.options, info.config) = fetch_configuration(host, port, TIMEOUT);
+        (info.options, info.config) = configuration_at(endpoint, TIMEOUT);
     }
     Ok(info)
+}
+
+/// Returns the first answer to `srvr`, or else the error of the first endpoint.
+fn first_response(endpoints: &[Endpoint]) -> Result<(&Endpoint, String), String> {
+    let mut first_error = None;
+    for endpoint in endpoints {
+        match endpoint.send("srvr", TIMEOUT) {
+            Ok(srvr) => return Ok((endpoint, srvr)),
+            Err(failure) => first_error = first_error.or(Some(failure.message)),
+        }
+    }
+    Err(first_error.unwrap_or_else(|| "its client port is not known".to_owned()))
 }
 
 fn probe_failure(member: &MemberAddress, failure: &str) -> ProbeFailure {
@@ -106,11 +118,16 @@ pub fn fetch_configuration(
     port: u16,
     timeout: Duration,
 ) -> (BTreeMap<String, String>, Result<Config, String>) {
-    match four_letter::try_send_command(host, port, "conf", timeout) {
+    configuration_at(&Endpoint::new(host, port), timeout)
+}
+
+fn configuration_at(
+    endpoint: &Endpoint,
+    timeout: Duration,
+) -> (BTreeMap<String, String>, Result<Config, String>) {
+    match endpoint.try_send("conf", timeout) {
         Some(text) => (pairs(&text, '='), parse_membership(&text)),
-        None => {
-            (BTreeMap::new(), read_config_znode(&four_letter::format_address(host, port), timeout))
-        }
+        None => (BTreeMap::new(), read_config_znode(endpoint, timeout)),
     }
 }
 
@@ -135,11 +152,12 @@ pub fn parse_membership(text: &str) -> Result<Config, String> {
     Config::from_entries(entries).map_err(|error| error.to_string())
 }
 
-fn read_config_znode(address: &str, timeout: Duration) -> Result<Config, String> {
+fn read_config_znode(endpoint: &Endpoint, timeout: Duration) -> Result<Config, String> {
     let failed = |error: oxkeeper_driver::Error| {
         format!("conf is not in its whitelist, and /zookeeper/config cannot be read ({error})")
     };
-    let session = ZooKeeper::connect(address, SESSION_TIMEOUT_MS).map_err(failed)?;
+    let builder = Builder::new(&endpoint.address(), SESSION_TIMEOUT_MS).map_err(failed)?;
+    let session = builder.security(endpoint.security.clone()).start().map_err(failed)?;
     if !session.wait_connected(timeout).is_connected() {
         return Err(format!("cannot open a session within {} ms", timeout.as_millis()));
     }

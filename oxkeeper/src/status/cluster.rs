@@ -102,8 +102,8 @@ fn addresses(
     for (&id, line) in members {
         let mut not_found = |cause: String| {
             let remedy = match line.client {
-                Some(_) => "List",
-                None => "Append ;PORT to its server.N line, or list",
+                None if !line.needs_tls => "Append ;PORT to its server.N line, or list",
+                _ => "List",
             };
             problems.push(format!(
                 "server.{id} was not found: {cause}. {remedy} all servers without --cluster"
@@ -123,9 +123,10 @@ fn addresses(
             // Members on machines of their own nearly always have the same client port.
             None if !shares_host(line) => (reachable(&line.host), queried.1),
             None => {
+                let kind = if line.needs_tls { " for this command's TLS setting" } else { "" };
                 not_found(format!(
                     "it shares the host {} with another server, and its server.N line has no \
-                     client port",
+                     client port{kind}",
                     line.host
                 ));
                 continue;
@@ -158,6 +159,7 @@ mod tests {
                 host: host.into(),
                 quorum_port: 1,
                 client: parse_address(client).ok(),
+                needs_tls: false,
                 is_up: true,
             }
         };

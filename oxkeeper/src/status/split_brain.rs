@@ -257,7 +257,10 @@ mod tests {
             let parts: Vec<&str> = text.split(['=', ':', ';']).collect();
             let client = parts.get(3).map(|port| ("0.0.0.0".to_owned(), port.parse().unwrap()));
             let (host, quorum_port) = (parts[1].to_owned(), parts[2].parse().unwrap());
-            (parts[0].parse().unwrap(), ServerLine { host, quorum_port, client, is_up: false })
+            (
+                parts[0].parse().unwrap(),
+                ServerLine { host, quorum_port, client, needs_tls: false, is_up: false },
+            )
         };
         let (host, port) = crate::four_letter::parse_address(address).unwrap();
         let members = lines.split_whitespace().map(line).collect();

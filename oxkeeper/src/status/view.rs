@@ -27,8 +27,10 @@ pub enum Role {
 pub struct ServerLine {
     pub host: String,
     pub quorum_port: u16,
-    /// The client address, if the line has one.
+    /// The line's plaintext address, or its TLS address if this process uses TLS.
     pub client: Option<(String, u16)>,
+    /// Whether the member has to be asked with TLS, so that adding a plaintext port is no remedy.
+    pub needs_tls: bool,
     /// Whether the server that has this line is in contact with the member.
     pub is_up: bool,
 }
@@ -113,23 +115,26 @@ pub fn query_members(host: &str, port: u16, timeout: Duration) -> Membership {
 
 fn listed_in_health(member: &health::Member) -> Option<(i64, ServerLine)> {
     let (host, quorum_port) = four_letter::parse_address(&member.address).ok()?;
-    let client = four_letter::parse_address(&member.client).ok().filter(|_| is_plain());
+    let client = if is_plain() { &member.client } else { &member.secure_client };
+    let client = four_letter::parse_address(client).ok();
+    let needs_tls = !is_plain() || client.is_none() && !member.secure_client.is_empty();
     let is_up = member.state == "up";
-    Some((member.sid, ServerLine { host, quorum_port, client, is_up }))
+    Some((member.sid, ServerLine { host, quorum_port, client, needs_tls, is_up }))
 }
 
 fn listed_in_config(member: &Member) -> Option<ServerLine> {
     let address = member.addresses.first()?;
-    let client = member.client.as_ref().filter(|_| is_plain());
+    let client = if is_plain() { member.client.as_ref() } else { member.secure_client.as_ref() };
     Some(ServerLine {
         host: address.host.clone(),
         quorum_port: address.quorum_port,
         client: client.map(|client| (client.host.clone(), client.port)),
+        needs_tls: !is_plain() || client.is_none() && member.secure_client.is_some(),
         is_up: false,
     })
 }
 
-/// Whether servers are asked on the plain client ports, which are those in `server.N` lines.
+/// Whether servers are asked on their plaintext ports.
 fn is_plain() -> bool {
     !Security::of_process().has_tls()
 }

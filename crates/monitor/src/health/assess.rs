@@ -327,6 +327,7 @@ fn describe(
             .first()
             .map_or_else(String::new, |address| address.quorum().to_string()),
         client: member.client.as_ref().map_or_else(String::new, ToString::to_string),
+        secure_client: member.secure_client.as_ref().map_or_else(String::new, ToString::to_string),
     }
 }
 

@@ -222,6 +222,8 @@ pub struct MemberHealth {
     pub address: String,
     /// Where clients reach it; empty if the configuration does not say.
     pub client: String,
+    /// The same for clients with TLS.
+    pub secure_client: String,
 }
 
 /// The result of all health checks.

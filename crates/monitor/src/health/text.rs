@@ -176,5 +176,6 @@ fn member(member: &MemberHealth) -> api::Member {
         agrees: member.has_same_voters,
         address: member.address.clone(),
         client: member.client.clone(),
+        secure_client: member.secure_client.clone(),
     }
 }
