@@ -9,6 +9,7 @@ mod file_formats;
 mod generated_certificates;
 mod kerberos_servers;
 mod kerberos_tokens;
+mod line_ports;
 mod secure_clients;
 mod secure_http;
 mod secure_quorum;
