@@ -227,12 +227,15 @@ fn server_runs_without_its_tls_port_until_that_can_be_served() {
     wait_until_served(&server, &Security::default(), plain);
     let warning = format!("TLS port {secure} of this server's server.N line is not served");
     server.wait_for_log(&format!("{warning}: ssl.keyStore.location"));
+    let health = || ask(&Security::default(), plain, "hlth");
+    assert!(health().contains(&format!("TLS client port {secure} is not served")), "{}", health());
     reload::reload(&server);
 
     fs::copy(store("server.pem"), &key_store).expect("a key store");
     server.wait_for_log(&format!("{warning}: cannot bind"));
     drop(occupant);
     wait_until_served(&server, &tls(), secure);
+    assert!(!health().contains("port-unserved"), "{}", health());
 
     // A reload keeps a port that is served.
     reload::reload(&server);
@@ -240,4 +243,24 @@ fn server_runs_without_its_tls_port_until_that_can_be_served() {
     fs::remove_file(&key_store).expect("the key store");
     let (code, text) = tool(&["reload", "--pid", &server.process_id().to_string()], &[]);
     assert!(code != 0 && text.contains(&format!("cannot serve the TLS port {secure}")), "{text}");
+}
+
+#[test]
+fn plaintext_port_that_cannot_move_is_reported_until_it_has() {
+    let site = Site::new();
+    let [before, after] = [(); 2].map(|()| free_port());
+    let lines = [site.line(1, Some(before), None), "standaloneEnabled=false".to_owned()];
+    let server = site.spawn(Subject::Oxkeeper, 1, &lines);
+    let plain = Security::default();
+    wait_until_served(&server, &plain, before);
+
+    let occupant = TcpListener::bind((HOST, after)).expect("a free port");
+    let moved = site.line(1, Some(after), None);
+    connect(&plain, before).reconfig(Some(&moved), None, None, -1).expect("a valid line");
+    let warning = format!("the client port {after} is not served: cannot bind");
+    server.wait_until(&warning, || ask(&plain, before, "hlth").contains(&warning));
+
+    drop(occupant);
+    wait_until_served(&server, &plain, after);
+    assert!(!ask(&plain, after, "hlth").contains("port-unserved"));
 }

@@ -10,6 +10,7 @@ use log::{debug, error, info, warn};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::sockets::{limit_unsent, round_trip_time};
 use oxkeeper_monitor::four_letter::JavaAddress;
+use oxkeeper_monitor::health::UnservedPort;
 use oxkeeper_monitor::metrics::{Counter, Recorder};
 use oxkeeper_net::mio::event::Source;
 use oxkeeper_net::mio::{Interest, Registry, Token};
@@ -31,6 +32,8 @@ const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(2);
 const ACCEPT_PAUSE_MS: u64 = 100;
 /// Pause between attempts to bind a new address.
 const MOVE_PAUSE_MS: u64 = 1000;
+/// Names the plaintext port in the health check `port-unserved`.
+const PLAIN_PURPOSE: &str = "client";
 
 pub struct ClientPort {
     /// `None` if the server does not have this port, or while it rebinds the same port number.
@@ -75,7 +78,7 @@ pub fn record_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     recorder.add(Counter::ConnectionRejected, 1);
 }
 
-/// Describes why the TLS port of the own `server.N` line cannot be bound.
+/// Describes why a port of the own `server.N` line cannot be bound.
 pub fn bind_failure(address: SocketAddr, error: &io::Error) -> SecurePortFailure {
     let remedy = match error.kind() {
         ErrorKind::AddrInUse => "; stop the process that listens on this port, or change the line",
@@ -225,6 +228,12 @@ impl ClientPort {
         self.listener = None;
         self.cancel_rebind();
         self.publish_address(services);
+
+        if self.is_secure() {
+            services.secure_port.set_failure(None);
+        } else {
+            services.health.ports.clear_unserved(PLAIN_PURPOSE);
+        }
     }
 
     /// Rebinds to the pending address. Unlike in ZooKeeper, the old port stays open until that
@@ -254,6 +263,14 @@ impl ClientPort {
             services.secure_port.set_failure(failure);
         } else if let Err(error) = outcome {
             error!("Error reconfiguring client port to {address}: {error}");
+            services.health.ports.record_unserved(UnservedPort {
+                port: address.port(),
+                purpose: PLAIN_PURPOSE,
+                reason: bind_failure(address, &error).reason,
+                remedy: "the server retries every second",
+            });
+        } else {
+            services.health.ports.clear_unserved(PLAIN_PURPOSE);
         }
     }
 

@@ -80,7 +80,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
             .reached_limits(now.mono_ms, sees_clients),
         oversized_requests: observations.refused_clients.oversized_requests(sees_clients),
         sessions_ahead: observations.refused_clients.sessions_ahead(last_zxid, sees_clients),
-        unserved_ports: observations.ports.unserved(),
+        unserved_ports: super::ports::unserved(services),
         is_log_blocked: dispatcher.services.log_gate.is_blocked(),
         write_pending_since_ms,
         usages: limits::usages(dispatcher, audience, now.mono_ms),

@@ -74,6 +74,21 @@ pub fn record_http_ports(
     }
 }
 
+/// Returns the configured ports that the server runs without.
+pub fn unserved(services: &Services) -> Vec<UnservedPort> {
+    let mut ports = services.health.ports.unserved();
+    if let Some(failure) = services.secure_port.failure() {
+        ports.push(UnservedPort {
+            port: failure.port,
+            purpose: "TLS client",
+            reason: failure.reason,
+            remedy: "correct the cause, or the server.N line. The server retries by itself, but a \
+                     changed option needs a reload",
+        });
+    }
+    ports
+}
+
 pub fn list(services: &Services) -> Vec<Port> {
     let config = &services.config;
     let needs_certificate = |family| {

@@ -26,9 +26,6 @@ impl Reactor {
                 if let Some(port) = self.port_mut(kind) {
                     port.close(&services);
                 }
-                if kind == PortKind::Secure {
-                    services.secure_port.set_failure(None);
-                }
 
                 // Sent from here, so that it follows every connection that this port has accepted.
                 for queue in self.queues.iter() {

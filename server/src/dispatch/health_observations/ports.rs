@@ -28,6 +28,10 @@ impl PortObservations {
         unpoisoned(self.unserved.lock()).insert(port.purpose, port);
     }
 
+    pub fn clear_unserved(&self, purpose: &str) {
+        unpoisoned(self.unserved.lock()).remove(purpose);
+    }
+
     pub fn unserved(&self) -> Vec<UnservedPort> {
         unpoisoned(self.unserved.lock()).values().cloned().collect()
     }
