@@ -80,6 +80,20 @@ fn find_hole(logged: &LogSummary, record: &EpochRecord) -> Option<Zxid> {
     logged.lacks(committed).then_some(committed)
 }
 
+/// Returns the record's `utf8_epoch`, unless the logs are another ensemble's, in which a JVM may have
+/// led an epoch with the same number. `accepted` is the content of `acceptedEpoch`, and `mark` that
+/// of the record's last committed zxid in the logs.
+fn valid_utf8_epoch(record: &EpochRecord, accepted: Option<i64>, mark: Mark) -> Option<u32> {
+    let recorded_mark = record.last_committed.map_or(Mark::UNKNOWN, |committed| committed.mark);
+    let is_replaced = if mark == Mark::UNKNOWN || recorded_mark == Mark::UNKNOWN {
+        // A missing file says nothing about the logs: operators delete it after epoch errors.
+        accepted.is_some_and(|accepted| accepted < record.accepted)
+    } else {
+        mark != recorded_mark
+    };
+    record.utf8_epoch.filter(|_| !is_replaced)
+}
+
 /// Records the restore point if a new server's history is only a snapshot. Recognising a restore by
 /// its result also covers those by earlier releases, and a snapshot that was copied by hand.
 fn note_restore(record: &mut EpochRecord, logged: &LogSummary) {
@@ -159,10 +173,14 @@ impl EpochFiles {
             "epoch-promised-once: a start forgets no promise"
         );
 
-        // If the files do not match the record, its epochs may be those of another history.
-        let matching = record.as_ref().filter(|_| evidence.is_none());
-        let epoch_starts = matching.map(|record| record.epoch_starts.clone()).unwrap_or_default();
-        let utf8_epoch = matching.and_then(|record| record.utf8_epoch);
+        // If the files do not match the record, its list of epochs may describe another history.
+        let epoch_starts = match &record {
+            Some(record) if evidence.is_none() => record.epoch_starts.clone(),
+            _ => EpochStarts::default(),
+        };
+        let utf8_epoch = record.as_ref().and_then(|record| {
+            valid_utf8_epoch(record, files.accepted, found.mark_at_last_committed)
+        });
 
         // An announcement is left by a catch-up that did not finish. The record must still explain
         // the epoch that `currentEpoch` was about to become.
@@ -500,13 +518,9 @@ impl EpochFiles {
     /// Returns the epoch of [`EpochFiles::record_utf8_epoch`], unless the files beside the record
     /// were replaced. `mark_at` looks up a transaction in the logs.
     pub fn utf8_epoch(&self, mark_at: impl FnOnce(Zxid) -> Mark) -> Option<u32> {
-        let record = self.read_record()?;
-        let epoch = record.utf8_epoch?;
-
-        // In another ensemble's files, a JVM may have led an epoch with the same number.
-        let is_replaced = self.record_of_files().accepted < record.accepted
-            || record.last_committed.is_some_and(|at| at.mark.differs(mark_at(at.zxid)));
-        (!is_replaced).then_some(epoch)
+        let record = self.read_record().filter(|record| record.utf8_epoch.is_some())?;
+        let mark = record.last_committed.map_or(Mark::UNKNOWN, |at| mark_at(at.zxid));
+        valid_utf8_epoch(&record, self.read(ACCEPTED).ok().flatten(), mark)
     }
 
     /// Records that the history is about to be replaced, by a restore for instance. The member

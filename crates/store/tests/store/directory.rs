@@ -482,10 +482,24 @@ fn the_utf8_epoch_is_kept_until_the_files_leave_their_ensemble() {
     let accepted = Path::new("/data/version-2/acceptedEpoch");
 
     assert_eq!(after(&|_, store| start_as(1, store)), Some(3));
-    assert_eq!(after(&|_, store| start_as(2, store)), None);
+    assert_eq!(after(&|_, store| start_as(2, store)), Some(3), "a copy has the same history");
     assert_eq!(after(&|_, store| start_standalone(store)), None);
     assert_eq!(after(&|_, store| store.epochs().reset().unwrap()), None);
-    assert_eq!(after(&|disk, _| disk.put(accepted, b"2")), None);
+
+    // The log has the last committed transaction, so the epoch files do not matter.
+    let start_without_epoch_file = |disk: &SimDisk, store: &Store| {
+        shared(disk).remove(accepted).unwrap();
+        start_as(1, store);
+    };
+    assert_eq!(after(&start_without_epoch_file), Some(3));
+    assert_eq!(after(&|disk, _| disk.put(accepted, b"2")), Some(3));
+
+    // Otherwise only a lower promise shows that they were replaced.
+    let epochs = open(&disk).unwrap().store.epochs();
+    disk.put(accepted, b"2");
+    assert_eq!(epochs.utf8_epoch(|_| Mark::UNKNOWN), None);
+    shared(&disk).remove(accepted).unwrap();
+    assert_eq!(epochs.utf8_epoch(|_| Mark::UNKNOWN), Some(3));
 }
 
 /// Otherwise its vote could count for a leader that lacks what it has acknowledged.
