@@ -6,10 +6,14 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 use oxkeeper_compat_tests::c_library::output_within;
+use oxkeeper_compat_tests::client::Client;
+use oxkeeper_compat_tests::ensemble::{Ensemble, Plan};
+use oxkeeper_compat_tests::network::Network;
 use oxkeeper_compat_tests::subject::{
     Options, Server, Subject, TemporaryDirectory, free_port, oxkeeper_binary, workspace,
 };
-use oxkeeper_compat_tests::{cases, reload};
+use oxkeeper_compat_tests::wire::request;
+use oxkeeper_compat_tests::{cases, http, reload};
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_driver::{Acl, Builder, Properties, Security, ZooKeeper};
 use oxkeeper_testkit::TIMEOUT;
@@ -263,4 +267,29 @@ fn plaintext_port_that_cannot_move_is_reported_until_it_has() {
     drop(occupant);
     wait_until_served(&server, &plain, after);
     assert!(!ask(&plain, after, "hlth").contains("port-unserved"));
+}
+
+/// The AdminServer shows znodes only to those who could reach a client port.
+#[test]
+fn admin_server_follows_the_client_port_to_loopback() {
+    let network = Network::new(1);
+    let host = network.site().hosts[0];
+    let line = |client: &str| format!("{host}:2888:3888:participant;{client}:2181");
+    let plan = Plan::new(&[Subject::Oxkeeper], &[])
+        .line("reconfigEnabled", "true")
+        .line("standaloneEnabled", "false")
+        .line("skipACL", "yes")
+        .line("admin.enableServer", "true")
+        .line("admin.serverAddress", &host.to_string())
+        .line("admin.serverPort", "8080")
+        .member_line(0, "server.1", &line(&host.to_string()));
+    let mut ensemble = Ensemble::at("client port on loopback", &plan, network.site());
+    ensemble.start_all();
+    let status = || http::get_at((host, 8080).into(), "/api/node?path=/").expect("a reply").status;
+    assert_eq!(status(), 200);
+
+    let moved = format!("server.1={}", line("127.0.0.1"));
+    let request = request::reconfig(Some(&moved), None, None, -1);
+    Client::connect(ensemble.address(0)).call_ok(&request);
+    ensemble.wait_until("the AdminServer to deny access", || status() == 403);
 }

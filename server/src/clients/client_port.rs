@@ -18,7 +18,6 @@ use oxkeeper_net::{ConnectionLimits, Listener, Refusal};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Limit on the unsent bytes in a socket's kernel buffer. The rest of a large reply stays in user
@@ -302,8 +301,7 @@ impl ClientPort {
         if self.is_secure() {
             services.secure_port.set_address(address);
         } else {
-            let port = address.map_or(0, |address| address.port());
-            services.client_port.store(port, Ordering::Relaxed);
+            services.set_client_address(address);
         }
     }
 

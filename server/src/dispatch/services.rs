@@ -6,6 +6,7 @@ use crate::dispatch::log_work::LogGate;
 use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::status::{SharedStatus, Status};
 use crate::system::clock;
+use crate::system::locks::unpoisoned;
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_monitor::audit::AuditLog;
@@ -18,7 +19,8 @@ use oxkeeper_replica::sessions::SessionReportCounter;
 use oxkeeper_store::Store;
 use oxkeeper_store::disk::DataDirectories;
 use oxkeeper_zab::membership::Membership;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 pub struct Services {
@@ -49,8 +51,8 @@ pub struct Services {
     pub extensions: Arc<KeeperExtensions>,
     /// Set by `stmk` and printed by `gtmk`, without another effect.
     pub trace_mask: AtomicI64,
-    /// The client port, also when the system has chosen it.
-    pub client_port: AtomicU16,
+    /// The address of the plaintext client port, which a reconfiguration can move or close.
+    client_address: Mutex<Option<SocketAddr>>,
     /// The client port that takes TLS alone.
     pub secure_port: SecurePort,
     /// The state of `oxkeeper.autoReconfig`, if that is set.
@@ -73,7 +75,7 @@ impl Services {
         store: Arc<Mutex<Store>>,
     ) -> Self {
         let now_ms = clock::now_ms();
-        let data = crate::system::locks::unpoisoned(store.lock()).data_directories().clone();
+        let data = unpoisoned(store.lock()).data_directories().clone();
         Self {
             status: SharedStatus::new(if config.ensemble.is_some() {
                 Status::Joining
@@ -92,7 +94,7 @@ impl Services {
             reports: Arc::default(),
             extensions: Arc::new(KeeperExtensions::new(config.clients.clickhouse_enabled)),
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
-            client_port: AtomicU16::new(0),
+            client_address: Mutex::default(),
             secure_port: SecurePort::default(),
             membership: config.ensemble.as_ref().and_then(|own| {
                 Some(Arc::new(Mutex::new(Membership::new(own.my_id, own.static_config.clone()?))))
@@ -157,8 +159,17 @@ impl Services {
         }
     }
 
+    pub fn client_address(&self) -> Option<SocketAddr> {
+        *unpoisoned(self.client_address.lock())
+    }
+
+    pub fn set_client_address(&self, address: Option<SocketAddr>) {
+        *unpoisoned(self.client_address.lock()) = address;
+    }
+
+    /// Returns the plaintext port, also when the system has chosen it; 0 if there is none.
     pub fn client_port(&self) -> u16 {
-        self.client_port.load(Ordering::Relaxed)
+        self.client_address().map_or(0, |address| address.port())
     }
 }
 

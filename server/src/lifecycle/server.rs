@@ -61,7 +61,7 @@ use oxkeeper_tree::Tree;
 use oxkeeper_zab::{DurableState, Member, Peer, Tail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
 
@@ -315,8 +315,7 @@ impl Opened {
             services.health.replacements.record_mismatch(tree.last_zxid());
         }
         services.earlier_connections_end_ms = earlier_connections_end_ms;
-        let plain = address_of(listeners.plain.as_ref());
-        services.client_port = AtomicU16::new(plain.map_or(0, |address| address.port()));
+        services.set_client_address(address_of(listeners.plain.as_ref()));
         services.secure_port.set_address(address_of(listeners.secure.as_ref()));
         services.secure_port.set_failure(listeners.secure_failure.clone());
         Ok(Self {

@@ -121,7 +121,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("security::generated_certificates", &[&JAVA], &[Background]),
     ("security::kerberos_servers", &[&KDC], &[Background]),
     ("security::kerberos_tokens", &[&JAVA, &KDC], &[Threads(4), Background]),
-    ("security::line_ports", &[], &[Background]),
+    ("security::line_ports", &[&NETWORK], &[Background]),
     (
         "security::secure_clients",
         &[&JAVA_CLIENTS, &KAZOO, &GO, &SECURE_C_CLIENT, &KDC, &TLS_TOOLS],

@@ -14,7 +14,7 @@ use oxkeeper_config::AdminConfig;
 use oxkeeper_monitor::admin::http::Request;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::perms;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The status and the text of a refusal.
 pub type Refusal = (u16, &'static str);
@@ -90,10 +90,10 @@ pub fn caller_identities(
         .and_then(|shown| https::identities(config, shown));
     let needs_certificate = rules.is_none_or(|rules| rules.client_auth() == ClientAuth::Need);
 
-    let reaches = |bound: IpAddr| !bound.is_loopback() || peer.is_loopback();
-    let by_plain_port = services.client_port() != 0 && reaches(config.client_address().ip());
-    let by_secure_port =
-        services.secure_port.address().is_some_and(|address| reaches(address.ip()));
+    // A reconfiguration may have moved either port since the start.
+    let reaches = |bound: SocketAddr| !bound.ip().is_loopback() || peer.is_loopback();
+    let by_plain_port = services.client_address().is_some_and(reaches);
+    let by_secure_port = services.secure_port.address().is_some_and(reaches);
     if !by_plain_port && !by_secure_port {
         return Err((403, "Access denied: no client port is reachable from your address."));
     }
