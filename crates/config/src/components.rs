@@ -260,6 +260,7 @@ impl ServerConfig {
             self.snap_dir(),
             ensemble.my_id,
             ensemble.known_configs(),
+            ensemble.has_client_port,
         );
         Some(if ensemble.static_config.is_some() { files.data_dir_only() } else { files })
     }

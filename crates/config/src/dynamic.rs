@@ -38,7 +38,7 @@ pub struct DynamicFiles {
 impl DynamicFiles {
     /// Opens the files of this member beside zoo.cfg, and the copy in the directory of its
     /// snapshots. Deletes outdated files of an earlier run, and writes what that run could not
-    /// write.
+    /// write. `has_plain_port` says whether the server starts with a plaintext client port.
     #[must_use]
     pub fn new(
         config_file: PathBuf,
@@ -46,6 +46,7 @@ impl DynamicFiles {
         snap_dir: PathBuf,
         me: Sid,
         known: KnownConfigs,
+        has_plain_port: bool,
     ) -> Self {
         let KnownConfigs { active, last_seen, copy, is_from_record, .. } = known;
         let (config_dir_files, initial_steps) =
@@ -64,8 +65,9 @@ impl DynamicFiles {
             files.set_next_aside();
         }
         if is_from_record && files.copy.was_active(&active) {
-            // A warning with the reason was logged when the configuration was read.
-            let _ = files.activate_in_config_dir(&active);
+            // A warning with the reason was logged when the configuration was read. If the record
+            // has closed the plaintext port, `clientPort` must not open it at the next start.
+            let _ = files.activate_in_config_dir(&active, !has_plain_port);
         }
         files
     }
@@ -99,7 +101,7 @@ impl DynamicFiles {
         if self.is_data_dir_only {
             return copied;
         }
-        let written = self.activate_in_config_dir(config);
+        let written = self.activate_in_config_dir(config, false);
         self.require_either(copied, written)
     }
 
@@ -153,11 +155,14 @@ impl DynamicFiles {
         }
     }
 
-    fn activate_in_config_dir(&mut self, config: &Config) -> io::Result<()> {
-        self.config_dir_files
-            .activate(config)
-            .into_iter()
-            .try_for_each(|step| self.execute(step))?;
+    fn activate_in_config_dir(&mut self, config: &Config, removes_port: bool) -> io::Result<()> {
+        for mut step in self.config_dir_files.activate(config) {
+            if let ConfigFileStep::Point { has_client_port, .. } = &mut step {
+                *has_client_port |= removes_port;
+            }
+            self.execute(step)?;
+        }
+
         info!(
             "Saved dynamic configuration {:x} next to {}",
             config.version,
@@ -446,6 +451,7 @@ mod tests {
                 data.clone(),
                 Sid(1),
                 MembershipRecord::begin(Sid(1), files.clone(), next.cloned(), copy),
+                true,
             )
         };
         let mut files = begin(&first, None);
@@ -508,6 +514,7 @@ mod tests {
                 data,
                 Sid(1),
                 MembershipRecord::begin(Sid(1), first.clone(), None, None),
+                true,
             );
             assert_eq!(
                 (files.propose(&second).is_ok(), files.activate(&second).is_ok()),

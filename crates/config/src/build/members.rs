@@ -84,6 +84,7 @@ impl Loader {
             ));
             None
         });
+        let had_client_port = files.members.get(&me).is_some_and(|own| own.client.is_some());
         let known = MembershipRecord::begin(me, files, self.last_seen.take(), copy);
         if known.is_from_record {
             self.warn(format!(
@@ -109,9 +110,11 @@ impl Loader {
             ));
         }
         let active = known.active.clone();
-        if known.is_from_record && active.members.get(&me).is_some_and(|own| own.client.is_some()) {
+        let is_port_replaced =
+            |own: &Member| own.client.is_some() || (had_client_port && own.secure_client.is_some());
+        if known.is_from_record && active.members.get(&me).is_some_and(is_port_replaced) {
             // A reconfiguration has moved them to the server's own line, as in a zoo.cfg that could
-            // be written.
+            // be written. They must not reopen a port that a later line has closed.
             for name in [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name] {
                 self.settings.remove(name);
                 self.values.remove(name);

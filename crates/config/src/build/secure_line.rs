@@ -21,6 +21,15 @@ impl Loader {
                  server.N line, and ZooKeeper 3.10 does not start with both: remove one of them",
                 address.port
             ));
+        } else if !address.is_wildcard()
+            && !self.is_set_explicitly(rows::SECURE_CLIENT_PORT_ADDRESS)
+        {
+            let origin = self.origin(rows::SECURE_CLIENT_PORT);
+            self.warn(format!(
+                "{origin}: secureClientPort={port} listens on all addresses, but ZooKeeper 3.10 only \
+                 on {address} from this server's server.N line: remove the option, or set \
+                 secureClientPortAddress"
+            ));
         }
         None
     }

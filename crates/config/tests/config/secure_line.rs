@@ -3,6 +3,7 @@
 use log::Level;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{PartialConfig, SecurityOptions};
+use oxkeeper_zab::{Config, MembershipRecord};
 
 const KEY: &str = "ssl.keyStore.location=/k";
 
@@ -66,6 +67,44 @@ fn secure_client_port_overrides_the_line() {
         assert_eq!(loaded.partial.client_port.unwrap().port, port);
         assert_eq!(loaded.warnings.contains("overrides the TLS port 2281"), is_reported);
     }
+}
+
+#[test]
+fn secure_client_port_warns_if_it_widens_the_address_of_the_line() {
+    for (ports, options, is_reported) in [
+        (";;127.0.0.1:2281", "", true),
+        (";;127.0.0.1:2281", "secureClientPortAddress=127.0.0.1", false),
+        (";;2281", "", false),
+    ] {
+        let warnings = load(ports, &format!("{KEY} secureClientPort=2281 {options}")).warnings;
+        assert_eq!(warnings.contains("listens on all addresses"), is_reported, "{ports} {options}");
+    }
+}
+
+#[test]
+fn outdated_zoo_cfg_does_not_reopen_a_plaintext_port() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("zoo.cfg");
+    let lines = |ports: &str| format!("server.1=a:1:2{ports}\nserver.2=b:1:2\n");
+    let options = "initLimit=5\nsyncLimit=5\nreconfigEnabled=true\nclientPort=2181";
+    let text = format!("dataDir={}\n{options}\n{}", directory.path().display(), lines(";2181"));
+    std::fs::write(&file, text).unwrap();
+    std::fs::write(directory.path().join("myid"), "1").unwrap();
+
+    let mut record = MembershipRecord::new(Config::parse(&lines(";2181")).unwrap());
+    record.activate(&Config::parse(&format!("{}version=7", lines(";;2281"))).unwrap());
+    let snapshots = directory.path().join("version-2");
+    std::fs::create_dir(&snapshots).unwrap();
+    std::fs::write(snapshots.join(MembershipRecord::NAME), record.to_text()).unwrap();
+
+    let arguments = [file.display().to_string()];
+    let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else { panic!() };
+    for start in ["with the outdated file", "with the file that the first start has rewritten"] {
+        let config = oxkeeper_config::load(&request).unwrap().config;
+        assert!(config.security.is_secure_only, "{start}");
+        config.dynamic_files(oxkeeper_store::RealDisk::shared()).unwrap();
+    }
+    assert!(std::fs::read_to_string(&file).unwrap().contains("dynamicConfigFile"));
 }
 
 #[test]
