@@ -2,11 +2,11 @@
 //! message, or are synchronised, and acknowledged writes stay. `docs/internals/consensus.md` has
 //! the rules.
 
-use oxkeeper_compat_tests::cases;
 use oxkeeper_compat_tests::ensemble::{Ensemble, Plan, server_under_test};
 use oxkeeper_compat_tests::subject::{Subject, four_letter};
 use oxkeeper_compat_tests::wire::request;
 use oxkeeper_compat_tests::writer::{SequentialWriter, assert_present};
+use oxkeeper_compat_tests::{cases, reload};
 use oxkeeper_store::format::log::{FILE_HEADER, decode_log, write_record};
 use std::collections::BTreeSet;
 use std::fs;
@@ -318,6 +318,7 @@ fn lose_log_with_non_ascii_paths(name: &str, force_sync: &str) {
         assert_eq!(reader.client.get_data(&path), b"new", "server {}", index + 1);
     }
 
+    reload::reload(&ensemble.members[2].server);
     let health = |index| four_letter(ensemble.address(index), b"hlth").expect("a response");
     let directory = ensemble.members[2].server.data_directory().join("version-2");
     let newest_log = fs::read_dir(directory)

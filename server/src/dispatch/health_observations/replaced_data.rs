@@ -27,6 +27,11 @@ impl Replacements {
         }
     }
 
+    /// Takes over the replacement from before a reload, unless there has been another since.
+    pub fn inherit(&self, replaced: ReplacedData) {
+        unpoisoned(self.last.lock()).get_or_insert(replaced);
+    }
+
     pub fn last(&self) -> Option<ReplacedData> {
         unpoisoned(self.last.lock()).clone()
     }

@@ -4,7 +4,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use oxkeeper_proto::SessionId;
+use oxkeeper_monitor::health::ReplacedData;
+use oxkeeper_proto::{SessionId, Zxid};
 use oxkeeper_store::LogHandoff;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -45,6 +46,8 @@ pub struct HandoffState {
     pub members: Option<String>,
     /// The corruption of the files that was repaired last, and when.
     pub last_repair: Option<(String, u64)>,
+    /// The evidence of the health check `data-replaced`.
+    pub replaced_data: Option<ReplacedData>,
     /// Empty from releases up to 0.3.0.
     pub logs: LogHandoff,
 }
@@ -67,6 +70,8 @@ impl HandoffState {
     pub fn encode(&self) -> Vec<u8> {
         let dropped =
             self.dropped.iter().map(|it| json!([it.fd, it.session.0, it.peer.to_string()]));
+        let replaced =
+            self.replaced_data.as_ref().map(|it| (it.replaced_ms, it.mismatch.0, &it.set_aside));
         let handoff_state = json!({
             "version": VERSION,
             "content": self.zoo_cfg.as_deref().map(to_base64),
@@ -84,6 +89,7 @@ impl HandoffState {
             "remarks": self.warnings,
             "members": self.members,
             "repaired": self.last_repair,
+            "replaced": replaced,
             "logs": self.logs.to_text(),
         });
         handoff_state.to_string().into_bytes()
@@ -107,6 +113,12 @@ impl HandoffState {
             peer,
         });
         let logs: Option<String> = field!("logs");
+        let replaced: Option<(u64, i64, Vec<String>)> = field!("replaced");
+        let replaced_data = replaced.map(|(replaced_ms, mismatch, set_aside)| ReplacedData {
+            replaced_ms,
+            mismatch: Zxid(mismatch),
+            set_aside,
+        });
         Some(Self {
             zoo_cfg: from_base64(&field!("content")),
             started_ms: field!("started_ms"),
@@ -123,6 +135,7 @@ impl HandoffState {
             warnings: field!("remarks"),
             members: field!("members"),
             last_repair: field!("repaired"),
+            replaced_data,
             logs: LogHandoff::parse(&logs.unwrap_or_default()),
         })
     }

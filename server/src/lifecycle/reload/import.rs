@@ -392,6 +392,9 @@ impl PendingReload {
         );
         let level = if failure.is_some() { Level::Error } else { Level::Info };
         outcome.text.lines().for_each(|line| log!(level, "{line}"));
+        if let Some(replaced) = handoff_state.replaced_data {
+            health.replacements.inherit(replaced);
+        }
         if let Some((message, since_ms)) = handoff_state.last_repair {
             let corruption = FileCorruption { message, since_ms, repair: Repair::Done };
             if corruption.is_reported(clock::now_ms()) && health.file_corruption().is_none() {

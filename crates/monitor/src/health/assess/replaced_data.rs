@@ -9,8 +9,8 @@ const RETENTION_MS: u64 = 24 * 3_600_000;
 /// Without purging, a directory can have thousands of files.
 const MAX_NAMED_FILES: usize = 4;
 
-const REMEDY: &str = "copy these files before a purge deletes them. If several members report \
-                      this, the leader may lack writes: see docs/runbooks/corrupt-data.md";
+const REMEDY: &str = "copy these files before a purge deletes them, because the leader may have \
+                      lacked writes: see docs/runbooks/corrupt-data.md";
 
 /// A replacement of this server's data by the leader's snapshot, after a digest mismatch.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -208,6 +208,7 @@ impl Exec<'_> {
             closed_count: 0,
             members: None,
             last_repair: corruption.map(|it| (it.message, it.since_ms)),
+            replaced_data: services.health.replacements.last(),
             auth_settings: revalidation::auth_settings(
                 &services.config,
                 &services.schemes,
