@@ -80,6 +80,24 @@ fn a_dynamic_file_with_a_date_in_its_name_takes_effect() {
 }
 
 #[test]
+fn reconfig_fails_while_the_file_name_gives_a_version_above_the_data() {
+    let mut ensemble = grown_ensemble();
+    let line = ensemble.server_lines(1);
+    use_dynamic_file(&ensemble, "zoo.cfg.dynamic.202701011200", &line);
+    let is_accepted = |ensemble: &mut Ensemble| {
+        ensemble.spawn(1);
+        let outcome = ensemble.connect(1).reconfig(None, None, Some(line.trim()), -1);
+        ensemble.kill_all();
+        outcome.is_ok()
+    };
+    assert!(!is_accepted(&mut ensemble));
+
+    assert!(run_step(&ensemble, WRITE_LIST));
+    assert!(run_step(&ensemble, MOVE_RECORD));
+    assert!(is_accepted(&mut ensemble));
+}
+
+#[test]
 fn health_names_a_pending_configuration_and_the_runbook_discards_it() {
     let mut ensemble = grown_ensemble();
     use_dynamic_file(&ensemble, "zoo.cfg.dynamic.20270101", &ensemble.server_lines(1));

@@ -175,7 +175,7 @@ fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn refuse<T>(reason: &str) -> Result<T, Refusal> {
+pub(crate) fn refuse<T>(reason: &str) -> Result<T, Refusal> {
     warn!("Reconfiguration rejected: {reason}");
     Err(Refusal::BadArguments)
 }

@@ -220,6 +220,17 @@ impl Peer {
             version: zxid.0.cast_unsigned(),
             ..reconfig::apply_change(last_seen, change, rules)?
         };
+
+        // Every member would ignore it as outdated, after the client had been told of its success.
+        if config.version <= last_seen.version {
+            return reconfig::refuse(&format!(
+                "the active configuration has the version {:x}, which is later than the data. It \
+                 comes from the name of dynamicConfigFile; write the server list into zoo.cfg as \
+                 described in docs/runbooks/no-quorum.md",
+                last_seen.version
+            ));
+        }
+
         if self.has_synced_quorum(&config) { Ok(config) } else { Err(Refusal::NoQuorum) }
     }
 
