@@ -203,7 +203,7 @@ impl ServerConfig {
             .threshold_bytes
             .map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
         let mut limits = Limits::new(throttle, large);
-        let by_container = || Budget::default_bytes(resources::memory().map(|memory| memory.max));
+        let by_container = || Budget::default_bytes(resources::cgroup_limit_bytes());
         limits.unsent = Budget::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
         limits.rates.replace(&self.clients.rate_limits);
         limits

@@ -5,6 +5,7 @@
 //! not know. No code here is for macOS alone, so the feature `portable` runs on Linux all that a
 //! Mac would run. `docs/reference/platforms.md` lists what the fallbacks lack.
 
+mod cgroup;
 pub mod exec;
 pub mod files;
 pub mod huge_pages;

@@ -1,5 +1,6 @@
 //! Reads the usage and limits of disk space, file descriptors and memory, for health checks.
 
+use crate::cgroup::Cgroups;
 use crate::linux_file;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
@@ -7,8 +8,6 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// Version 1 of the control groups writes a number near 2^63 for no limit.
-const NO_LIMIT_BYTES: u64 = 1 << 60;
 /// The constant of macOS: a limit of open files that every Mac honours.
 const OPEN_MAX: u64 = 10_240;
 
@@ -91,7 +90,7 @@ pub fn max_open_file_limit() -> Option<u64> {
     limit.current.map(|current| current.max(OPEN_MAX.min(limit.maximum.unwrap_or(u64::MAX))))
 }
 
-/// Returns the memory of the machine, or the limit of the container if that is less.
+/// Returns the memory of the machine, or the lowest cgroup limit if that is less.
 pub fn allowed_memory_bytes() -> Option<u64> {
     // A container may show a `meminfo` of its own, which `sysconf` does not read.
     let shown = linux_file("/proc/meminfo").and_then(|text| bytes_of(&text, "MemTotal:"));
@@ -100,10 +99,12 @@ pub fn allowed_memory_bytes() -> Option<u64> {
         let pages = unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) };
         Some(u64::try_from(pages).ok()? * rustix::param::page_size() as u64)
     })?;
-    let container = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
-        .into_iter()
-        .find_map(|path| linux_file(path)?.trim().parse::<u64>().ok());
-    Some(container.map_or(machine, |container| container.min(machine)))
+    Some(cgroup_limit_bytes().map_or(machine, |limit| limit.min(machine)))
+}
+
+/// Returns the lowest memory limit of this process's cgroup and its ancestors, if any has one.
+pub fn cgroup_limit_bytes() -> Option<u64> {
+    Cgroups::of_this_process().limit_bytes()
 }
 
 /// Returns the amount behind a key in the format of `/proc/meminfo`.
@@ -112,45 +113,10 @@ fn bytes_of(text: &str, key: &str) -> Option<u64> {
     value.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// Returns the memory of the control group of this process, or of the one above it that is nearest
-/// to its limit; `None` if none has a limit. Cached files do not count, since the kernel drops them
-/// before it kills a process.
+/// Returns the memory usage, without cached files, of this process's cgroup or of the ancestor that
+/// is nearest to its limit; `None` if none has a limit. That limit need not be the lowest.
 pub fn memory() -> Option<ResourceUsage> {
-    memory_in(Path::new("/sys/fs/cgroup"), &linux_file("/proc/self/cgroup")?)
-}
-
-/// `groups` has a line `NUMBER:CONTROLLERS:PATH` for each hierarchy; that of version 2 names no
-/// controllers.
-fn memory_in(root: &Path, groups: &str) -> Option<ResourceUsage> {
-    let mut shares = Vec::new();
-    for line in groups.lines() {
-        let [_, controllers, path] = line.splitn(3, ':').collect::<Vec<_>>()[..] else { continue };
-        let (mount, names) = match controllers {
-            "" => (root.to_owned(), ["memory.max", "memory.current", ""]),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                (root.join("memory"), ["memory.limit_in_bytes", "memory.usage_in_bytes", "total_"])
-            }
-            _ => continue,
-        };
-        // A container may see its own group at the mount point, although the path is the host's.
-        let groups = Path::new(path.trim_start_matches('/')).ancestors();
-        shares.extend(groups.filter_map(|group| memory_of(&mount.join(group), names)));
-    }
-    let part = |share: &ResourceUsage| share.used as f64 / share.max as f64;
-    shares.into_iter().max_by(|one, other| part(one).total_cmp(&part(other)))
-}
-
-fn memory_of(group: &Path, [limit, usage, prefix]: [&str; 3]) -> Option<ResourceUsage> {
-    let number = |name| fs::read_to_string(group.join(name)).ok()?.trim().parse::<u64>().ok();
-    let max = number(limit).filter(|max| *max < NO_LIMIT_BYTES)?;
-    let used = number(usage)?;
-    let stat = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
-    let cached = stat.lines().filter_map(|line| {
-        let (key, value) = line.strip_prefix(prefix)?.split_once(' ')?;
-        let is_cache = matches!(key, "active_file" | "inactive_file" | "slab_reclaimable");
-        value.parse::<u64>().ok().filter(|_| is_cache)
-    });
-    ResourceUsage::new(cached.fold(used, u64::saturating_sub), max)
+    Cgroups::of_this_process().fullest()
 }
 
 #[cfg(test)]
@@ -183,48 +149,5 @@ mod tests {
         assert_eq!(bytes_of("MemTotal:  16303812 kB\nMemFree: 5 kB\n", "MemFree:"), Some(5120));
         assert_eq!(bytes_of("", "MemTotal:"), None);
         assert!(disk(&std::env::temp_dir()).is_some_and(|disk| disk.bytes.is_some()));
-    }
-
-    #[test]
-    fn memory_usage_comes_from_the_fullest_cgroup_and_excludes_the_page_cache() {
-        type Files = &'static [(&'static str, &'static str)];
-        const HOST: Files = &[
-            ("pod/memory.max", "1000\n"),
-            ("pod/memory.current", "990\n"),
-            ("pod/memory.stat", "anon 500\nfile 400\ninactive_file 300\nactive_file 90\n"),
-            ("pod/a/memory.max", "max\n"),
-            ("pod/a/memory.current", "400\n"),
-            ("pod/b/memory.max", "100\n"),
-            ("pod/b/memory.current", "90\n"),
-        ];
-        const OLD_CONTAINER: Files = &[
-            ("memory/memory.limit_in_bytes", "1000\n"),
-            ("memory/memory.usage_in_bytes", "900\n"),
-            ("memory/memory.stat", "inactive_file 1\ntotal_inactive_file 50\n"),
-        ];
-        const UNLIMITED: Files = &[
-            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
-            ("memory/memory.usage_in_bytes", "900\n"),
-        ];
-        for (files, groups, expected) in [
-            (HOST, "0::/pod/a\n", ResourceUsage::new(600, 1000)),
-            (HOST, "0::/pod/b\n", ResourceUsage::new(90, 100)),
-            (HOST, "0::/\n", None),
-            (
-                OLD_CONTAINER,
-                "5:cpu:/x\n4:memory:/docker/a:b\n0::/\n",
-                ResourceUsage::new(850, 1000),
-            ),
-            (UNLIMITED, "4:memory:/\n", None),
-            (HOST, "nonsense\n", None),
-        ] {
-            let root = tempfile::tempdir().expect("a directory");
-            for (name, text) in files {
-                let path = root.path().join(name);
-                fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
-                fs::write(path, text).expect("a file");
-            }
-            assert_eq!(memory_in(root.path(), groups), expected, "{groups}");
-        }
     }
 }

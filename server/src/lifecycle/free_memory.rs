@@ -40,11 +40,10 @@ pub fn tree_bytes(tree: &Tree) -> u64 {
         + tree.session_count() as u64 * SESSION_BYTES
 }
 
-/// Returns the lowest memory limit of the machine, the control group and the process.
+/// Returns the lowest memory limit of the machine, the cgroups and the process.
 fn limit_bytes() -> Option<u64> {
     let limits = [
         resources::allowed_memory_bytes(),
-        resources::memory().map(|memory| memory.max),
         getrlimit(Resource::Data).current,
         getrlimit(Resource::As).current,
     ];
