@@ -140,7 +140,13 @@ pub fn check_disk_space(config: &ServerConfig) -> Vec<Finding> {
 /// is no error: the server to be replaced may have it.
 #[must_use]
 pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
-    let mut ports = Ports::default();
+    check_ports_replacing(config, &[])
+}
+
+/// As [`check_ports`], but the server to be replaced is known to hold the `released` ports.
+#[must_use]
+pub fn check_ports_replacing(config: &ServerConfig, released: &[u16]) -> Vec<Finding> {
+    let mut ports = Ports { released: released.to_vec(), ..Ports::default() };
     let clients =
         |address: SocketAddr| Listener::bind(address, config.clients.client_port_listen_backlog);
     if let MetricsProvider::Prometheus { address, port, .. } = config.operator.metrics {
@@ -236,6 +242,8 @@ struct Ports {
     findings: Vec<Finding>,
     /// Those that are bound, with their options.
     bound: Vec<(&'static str, u16, Box<dyn Any>)>,
+    /// Those that the server to be replaced holds.
+    released: Vec<u16>,
 }
 
 impl Ports {
@@ -267,8 +275,14 @@ impl Ports {
             (_, Some((other, ..))) => {
                 (format!("{option} {port} conflicts with {other}: change one of them"), exit_code)
             }
+            (io::ErrorKind::AddrInUse, None) if self.released.contains(&port) => {
+                // A second option with this port would conflict, so it gets the warning.
+                self.released.retain(|other| *other != port);
+                let text = format!("{option} {port} is in use by the server to be replaced");
+                return self.findings.push(Finding::Passed(text));
+            }
             (io::ErrorKind::AddrInUse, None) => {
-                (format!("{text}: the server that you are replacing may still be running"), None)
+                (format!("{text}: unless the server to be replaced has it, choose another"), None)
             }
             (io::ErrorKind::PermissionDenied, None) => {
                 (format!("{text}: run this as the server's user"), None)
