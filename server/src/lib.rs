@@ -99,6 +99,10 @@ fn run(
     oxkeeper_kernel::limit_arenas();
     oxkeeper_net::reserve_descriptors();
     let (reloader, mut inherited_state) = Reloader::begin(launch_context)?;
+    // A reload must not stop a server that is already running.
+    if request.source == args::Source::Defaults && inherited_state.is_none() {
+        config::check_no_installed_member().map_err(failed)?;
+    }
     request.content = inherited_state.as_mut().and_then(InheritedState::take_zoo_cfg);
     let config::LoadedConfig { config, notices } = config::load(&request).map_err(failed)?;
     config.apply_address_preference();

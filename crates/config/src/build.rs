@@ -8,6 +8,7 @@
 mod addresses;
 mod certificate_ids;
 mod compatibility;
+mod installed;
 mod limits;
 mod members;
 mod operator;
@@ -38,6 +39,7 @@ use crate::{
     EnsembleConfig, LoadedConfig, Notice, Secret, ServerConfig, message_text, rows,
 };
 
+pub use installed::check_no_installed_member;
 pub use partial_config::{ClientPort, PartialConfig, PortSource};
 pub(crate) use sources::is_quorum_key;
 

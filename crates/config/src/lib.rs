@@ -49,7 +49,7 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-pub use build::{ClientPort, PartialConfig, PortSource, load};
+pub use build::{ClientPort, PartialConfig, PortSource, check_no_installed_member, load};
 pub use ensemble::{EnsembleConfig, MemberOptions};
 pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
 pub use oxkeeper_proto::ZooKeeperVersion;
