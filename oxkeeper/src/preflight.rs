@@ -6,6 +6,7 @@ mod clickhouse;
 mod hbase_site;
 mod java_only;
 mod limits;
+mod own_ports;
 pub mod release;
 mod replacement;
 mod running;
@@ -18,6 +19,8 @@ use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
 use oxkeeper_config::{self as config, EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
 use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure, snapshot, txnlog};
+use oxkeeper_kernel::listeners;
+use oxkeeper_kernel::process::Process;
 use oxkeeper_monitor::health::{FORMER_MEMBER_REMEDY, former_member_message};
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::preflight::{self as start, Finding};
@@ -180,11 +183,14 @@ pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result
         report.fail(code_of(error.exit_code), &error.message);
     }
     let data_dirs = data_dirs.filter(|_| refusal.is_none());
-    let usable = data_dirs.as_ref().filter(|data_dirs| check_directories(&mut report, data_dirs));
+    let replaced = running.as_ref().and_then(RunningServer::replaced_process);
+    let usable = data_dirs.as_ref().filter(|it| check_directories(&mut report, it, replaced));
     if let Some(loaded) = &loaded {
         start::prepare(&request, &loaded.config);
         check_security(&mut report, &loaded.config);
-        report.add(start::check_ports(&loaded.config));
+        let listeners = replaced.map(listeners::list).unwrap_or_default();
+        let released = own_ports::released(&loaded.config, &listeners);
+        report.add(start::check_ports_replacing(&loaded.config, &released));
         report.add(start::check_own_address(&loaded.config));
         report.add(start::check_disk_space(&loaded.config));
         if let Some(id) = loaded.config.former_member_id() {
@@ -264,7 +270,11 @@ fn custom_appenders(text: &str) -> Vec<String> {
 }
 
 /// Returns whether both directories are there and can be read.
-fn check_directories(report: &mut Report, data_dirs: &Directories) -> bool {
+fn check_directories(
+    report: &mut Report,
+    data_dirs: &Directories,
+    replaced: Option<&Process>,
+) -> bool {
     let unusable = u8::try_from(EXIT_UNABLE_TO_ACCESS_DATADIR).unwrap_or(EXIT_UNEXPECTED_ERROR);
     let (snapshots, logs) = (data_dirs.snapshots(), data_dirs.logs());
     let mut directories = vec![&snapshots];
@@ -305,7 +315,11 @@ fn check_directories(report: &mut Report, data_dirs: &Directories) -> bool {
             }
             Ok(_) => match lock.exists().then(|| RealDisk.lock(&lock)) {
                 Some(Ok(None)) => {
-                    report.warn(&format!("{} is in use by a running server", directory.display()));
+                    let text = format!("{} is in use by a running server", directory.display());
+                    match replaced.filter(|process| process.has_open(&lock)) {
+                        Some(_) => report.ok(&format!("{text}: the one to be replaced")),
+                        None => report.warn(&text),
+                    }
                 }
                 Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.warn(&warning),
                 _ => report.ok(&format!("{} can be read", directory.display())),

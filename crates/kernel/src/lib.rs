@@ -9,6 +9,7 @@ mod cgroup;
 pub mod exec;
 pub mod files;
 pub mod huge_pages;
+pub mod listeners;
 mod memory;
 pub mod process;
 pub mod resources;
@@ -28,8 +29,8 @@ fn linux_file(path: impl AsRef<Path>) -> Option<String> {
     cfg!(linux_calls).then(|| fs::read_to_string(path).ok())?
 }
 
-/// Returns the ids of processes or threads in a directory of `/proc`, in ascending order. There
-/// are none for the fallbacks.
+/// Returns the ids of processes, threads or descriptors in a directory of `/proc`, in ascending
+/// order. There are none for the fallbacks.
 fn linux_ids(directory: &str) -> Vec<u32> {
     let entries = cfg!(linux_calls).then(|| fs::read_dir(directory).ok()).flatten();
     let names = entries.into_iter().flatten().flatten().map(|entry| entry.file_name());

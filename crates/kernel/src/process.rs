@@ -76,9 +76,28 @@ pub struct Process {
 }
 
 impl Process {
-    /// Returns when it began, as the time since 1970. The value may be up to a second early.
+    /// Returns when a multi-threaded program began to run in it, as the time since 1970. The value
+    /// may be up to a second early.
     pub fn start_time(&self) -> Option<Duration> {
-        start_time_of(&self.id.to_string())
+        // An `exec`, such as that of a reload, keeps the start time of the main thread only.
+        let threads = linux_ids(&format!("/proc/{}/task", self.id));
+        let others = threads.into_iter().filter(|thread| *thread != self.id);
+        let times =
+            others.filter_map(|thread| start_time_of(&format!("{}/task/{thread}", self.id)));
+        times.min().or_else(|| start_time_of(&self.id.to_string()))
+    }
+
+    /// Returns whether it is known to have this file open.
+    pub fn has_open(&self, file: &Path) -> bool {
+        let identity = |path: &Path| std::fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let wanted = identity(file);
+        wanted.is_some() && self.descriptors().any(|descriptor| identity(&descriptor) == wanted)
+    }
+
+    /// Returns the links to its open files; none if it belongs to another user.
+    pub(crate) fn descriptors(&self) -> impl Iterator<Item = PathBuf> {
+        let directory = format!("/proc/{}/fd", self.id);
+        linux_ids(&directory).into_iter().map(move |fd| format!("{directory}/{fd}").into())
     }
 
     /// Returns the environment with which it was started.

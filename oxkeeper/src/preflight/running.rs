@@ -32,6 +32,9 @@ pub struct RunningServer {
     pub options: Option<Entries>,
     /// What could not be read, and why.
     pub gaps: Vec<String>,
+    /// Whether it has the same zoo.cfg or data. One that only has the same client port may be
+    /// another server, with which the new one would collide.
+    is_identified: bool,
 }
 
 /// The evidence that a process is the server to be replaced, strongest first.
@@ -56,7 +59,13 @@ impl RunningServer {
         let servers = processes.filter_map(|process| Self::inspect(process, zoo_cfg));
         let matches =
             servers.filter_map(|server| Some((server.compare(zoo_cfg, config.as_ref())?, server)));
-        matches.min_by(|one, other| one.0.cmp(&other.0)).map(|(_, server)| server)
+        let (evidence, server) = matches.min_by(|one, other| one.0.cmp(&other.0))?;
+        Some(Self { is_identified: evidence <= Match::DataDirectory, ..server })
+    }
+
+    /// Returns its process, if that is certain to be stopped before the new server starts.
+    pub fn replaced_process(&self) -> Option<&Process> {
+        self.is_identified.then_some(&self.process)
     }
 
     /// Returns its `-D` properties.
@@ -99,6 +108,7 @@ impl RunningServer {
             file: None,
             options: None,
             gaps: Vec::new(),
+            is_identified: false,
         };
         let (flags, mut operands) = split_operands(server.expand(arguments));
         let first = operands.first()?.clone();

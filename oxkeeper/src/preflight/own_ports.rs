@@ -1,0 +1,81 @@
+//! Tells the ports that the replaced server will release from those that another process holds.
+
+use oxkeeper_config::{MetricsProvider, ServerConfig};
+use oxkeeper_kernel::listeners::Listener;
+use std::net::{IpAddr, Ipv6Addr, ToSocketAddrs as _};
+
+const ALL_ADDRESSES: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+
+/// Returns the ports of this configuration that only the replaced server keeps it from binding.
+pub fn released(config: &ServerConfig, listeners: &[Listener]) -> Vec<u16> {
+    let wanted = listen_addresses(config);
+    let is_in_the_way = |listener: &&Listener| {
+        let bound = listener.address;
+        wanted.iter().any(|(ip, port)| {
+            let overlaps = *ip == bound.ip() || ip.is_unspecified() || bound.ip().is_unspecified();
+            *port == bound.port() && overlaps
+        })
+    };
+
+    let (own, foreign): (Vec<&Listener>, Vec<_>) =
+        listeners.iter().filter(is_in_the_way).partition(|listener| listener.is_held);
+    let ports = own.iter().map(|listener| listener.address.port());
+    ports.filter(|port| foreign.iter().all(|other| other.address.port() != *port)).collect()
+}
+
+fn listen_addresses(config: &ServerConfig) -> Vec<(IpAddr, u16)> {
+    let mut addresses = Vec::new();
+    for address in
+        config.security.secure_client_address.into_iter().chain([config.client_address()])
+    {
+        addresses.push((address.ip(), address.port()));
+    }
+
+    let operator = &config.operator;
+    if let Some(admin) = &operator.admin {
+        addresses.push((admin.address.unwrap_or(ALL_ADDRESSES), admin.port));
+    }
+    if let MetricsProvider::Prometheus { address, port, .. } = operator.metrics {
+        let ip = address.unwrap_or(ALL_ADDRESSES);
+        addresses.push((ip, port));
+        addresses.extend(operator.metrics_tls.as_ref().map(|tls| (ip, tls.port)));
+    }
+
+    if let Some(ensemble) = &config.ensemble {
+        for own in ensemble.own_addresses() {
+            let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
+            let resolved = (host, own.election_port).to_socket_addrs().into_iter().flatten();
+            addresses.extend(resolved.map(|address| (address.ip(), address.port())));
+        }
+    }
+    addresses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::preflight::settings::tests::load;
+
+    #[test]
+    fn port_is_released_only_if_no_other_process_is_in_the_way() {
+        let listeners = [
+            ("127.0.0.1:2181", true),
+            ("127.0.0.2:2181", false),
+            ("127.0.0.1:3888", true),
+            ("127.0.0.2:3888", false),
+            ("[::]:8080", false),
+            ("[::]:9393", true),
+        ];
+        let listeners = listeners
+            .map(|(address, is_held)| Listener { address: address.parse().unwrap(), is_held });
+        for (lines, expected) in [
+            ("clientPortAddress=127.0.0.1", &[2181, 3888][..]),
+            ("clientPortAddress=127.0.0.2", &[3888]),
+            ("admin.serverPort=9393", &[3888, 9393]),
+            ("quorumListenOnAllIPs=true", &[]),
+        ] {
+            let config = load(&format!("server.1=127.0.0.1:2888:3888\n{lines}"));
+            assert_eq!(released(&config, &listeners), expected, "{lines}");
+        }
+    }
+}
