@@ -21,12 +21,14 @@ const CORRUPT: StoreError = StoreError::Damaged(StoreType::Pem);
 const BEGIN: &str = "-BEGIN";
 
 /// What stands between `BEGIN` and `END`.
-struct Block {
+pub(crate) struct Block {
     /// In upper case, with one blank between words.
     label: String,
     is_encrypted: bool,
     /// `None` if the end is missing, or there is something else than Base64.
-    bytes: Option<Vec<u8>>,
+    pub bytes: Option<Vec<u8>>,
+    /// Whether there are spaces or tabs within or after its Base64.
+    pub has_blanks: bool,
 }
 
 impl Block {
@@ -34,7 +36,7 @@ impl Block {
         self.label.ends_with("CERTIFICATE")
     }
 
-    fn is_key(&self) -> bool {
+    pub fn is_key(&self) -> bool {
         self.label.ends_with("PRIVATE KEY")
     }
 }
@@ -112,7 +114,7 @@ fn read_key(
     })
 }
 
-fn blocks(bytes: &[u8]) -> Vec<Block> {
+pub(crate) fn blocks(bytes: &[u8]) -> Vec<Block> {
     // Without its zeros, ASCII in UTF-16 is ASCII. PowerShell's `>>` mixes both in one file.
     let text = encoding::decode(bytes).replace(['\0', encoding::BYTE_ORDER_MARK], "");
     let upper = text.to_ascii_uppercase();
@@ -127,10 +129,13 @@ fn blocks(bytes: &[u8]) -> Vec<Block> {
             let lines = body.split(['\n', '\r']).filter(|line| !line.contains(':'));
             lines.flat_map(str::split_whitespace).collect::<String>()
         };
+        let bytes = body.and_then(|body| BASE64.decode(digits(body)).ok());
+        let has_blanks = body.is_some_and(|body| body.trim_start().contains([' ', '\t']));
         Some(Block {
             label: label.split_whitespace().collect::<Vec<_>>().join(" "),
             is_encrypted: body.is_some_and(|body| body.contains("4,ENCRYPTED")),
-            bytes: body.and_then(|body| BASE64.decode(digits(body)).ok()),
+            has_blanks: has_blanks && bytes.is_some(),
+            bytes,
         })
     };
     starts.iter().zip(ends).filter_map(block).collect()
