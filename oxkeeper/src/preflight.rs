@@ -9,6 +9,7 @@ mod limits;
 mod own_ports;
 pub mod release;
 mod replacement;
+mod rollback;
 mod running;
 pub mod settings;
 
@@ -214,6 +215,9 @@ pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result
         let replaced = reports.as_ref().and_then(|it| it.replaced).map(|build| build.release);
         if let Some(warning) = admin_server::warning(&loaded.config, replaced) {
             report.warn(warning);
+        }
+        for warning in rollback::warnings(&request, &loaded.config, replaced) {
+            report.warn(&warning);
         }
         replacement::check(&report, &loaded.config, running.as_ref(), reports.unwrap_or_default());
         if queries_members {

@@ -7,5 +7,6 @@ mod old_versions;
 mod packages;
 mod process;
 mod reload;
+mod rollback_check;
 mod rolling_migration;
 mod upgrade;

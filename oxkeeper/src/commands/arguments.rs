@@ -61,7 +61,8 @@ pub(super) fn server(command: Command) -> Command {
                 .help("zoo.cfg, or port and data directory"),
         )
         .after_help(
-            "Without arguments, runs a standalone server on port 2181 with its data in ./data. \
+            "Without arguments, runs a standalone server on port 2181 with its data in ./data, \
+             unless the installed zoo.cfg makes this host an ensemble member on that port. \
              -Dkey=value sets an option that is not in zoo.cfg; SERVER_JVMFLAGS and JVMFLAGS may \
              contain such flags too. For all options, see man zoo.cfg or \
              docs/reference/configuration.md. To check a configuration, run `oxkeeper preflight`.",
@@ -506,7 +507,8 @@ pub(super) fn preflight(command: Command) -> Command {
              versions, roles and configuration. If the server would fail to start, the exit code \
              is the server's. It is 1 if the server would miss options that only the scripts read \
              (java.env), if stopping this member now is unsafe, or if the ensemble needs \
-             oxkeeper.compatibleWith.",
+             oxkeeper.compatibleWith. If that option is set, settings that would keep this \
+             ZooKeeper version from working are warnings.",
         )
 }
 

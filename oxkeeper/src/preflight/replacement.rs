@@ -128,7 +128,7 @@ fn report_gaps(report: &Report, running: &RunningServer, has_conf: bool) {
 }
 
 /// Merges the properties and the zoo.cfg entries that take effect, by the names of the options.
-fn settings(properties: &Entries, mut options: Entries) -> Entries {
+pub fn settings(properties: &Entries, mut options: Entries) -> Entries {
     let scope = |name: &str| table::find(name).map(|row| row.scope);
     options.retain(|name, _| scope(name) != Some(Scope::BareProperty));
     let mut merged = Entries::new();

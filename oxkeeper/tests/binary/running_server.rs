@@ -4,6 +4,7 @@
 use oxkeeper_testkit::ports::free_port;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
@@ -11,6 +12,8 @@ use tempfile::TempDir;
 const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const QUORUM_PEER_MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 const HQUORUM_PEER: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer start";
+/// The variables of the container image, in which the log goes to standard output.
+const LOG_TO_STDOUT: [(&str, &str); 2] = [("ZOO_CONF_DIR", "."), ("ZOO_DATA_DIR", "data")];
 
 struct Host {
     directory: TempDir,
@@ -155,7 +158,7 @@ fn image_logs_to_stdout_and_conf_overrides_an_edited_file() {
     let mut host = Host::new();
     host.write_config("new.cfg", "maxSessionTimeout=90000\n4lw.commands.whitelist=conf");
     let mut command = host.command(BINARY);
-    command.arg("new.cfg").envs([("ZOO_CONF_DIR", "."), ("ZOO_DATA_DIR", "data")]);
+    command.arg("new.cfg").envs(LOG_TO_STDOUT);
     let pid = host.process.insert(command.spawn().unwrap()).id();
     let log = host.read_until("Serving on");
     let file = host.directory.path().canonicalize().unwrap().join("new.cfg");
@@ -164,6 +167,85 @@ fn image_logs_to_stdout_and_conf_overrides_an_edited_file() {
     assert!(log.lines().next().unwrap().ends_with(&expected), "{log}");
     let report = host.preflight("", "");
     assert!(report.contains("warning  set maxSessionTimeout=90000: "), "{report}");
+}
+
+#[test]
+fn only_the_replaced_servers_ports_and_directories_are_ok() {
+    let mut host = Host::new();
+    host.write_config("old.cfg", "");
+    host.process = Some(host.command(BINARY).arg("old.cfg").envs(LOG_TO_STDOUT).spawn().unwrap());
+    host.read_until("Serving on");
+    let report = host.preflight("", "");
+    let own_port = format!("ok       clientPort {} is in use by the server", host.port);
+    assert!(report.contains(&own_port) && !report.contains("warning"), "{report}");
+
+    let foreign = TcpListener::bind(("127.0.0.1", free_port().unwrap())).unwrap();
+    let port = foreign.local_addr().unwrap().port();
+    let admin = "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort";
+    let report = host.preflight(&format!("{admin}={port}"), "");
+    let warning = format!("warning  admin.serverPort {port} cannot be bound");
+    assert!(report.contains(&own_port) && report.contains(&warning), "{report}");
+
+    // With other data, this may be a second server whose port was not changed.
+    let report = host.preflight("dataDir=other", "");
+    assert!(report.contains("warning  clientPort"), "{report}");
+
+    // A process with the same configuration that holds nothing.
+    let mut other = Host::new();
+    other.port = host.port;
+    let data = host.directory.path().join("data");
+    other.start_jvm(&format!("{QUORUM_PEER_MAIN} new.cfg"), ("CLASSPATH", "."));
+    let report = other.preflight(&format!("dataDir={}", data.display()), "");
+    let warnings: Vec<&str> = report.lines().filter(|line| line.starts_with("warning")).collect();
+    for expected in ["is in use by a running server", "cannot be bound"] {
+        assert!(warnings.iter().any(|line| line.contains(expected)), "{report}");
+    }
+}
+
+#[test]
+fn rollback_check_covers_quorum_stores_and_needs_compatible_with() {
+    let host = Host::new();
+    assert!(host.command(BINARY).arg("certs").output().unwrap().status.success());
+    let certs = host.directory.path().join("certs");
+    fs::rename(certs.join("ca.pem"), certs.join("ca.crt")).unwrap();
+    fs::create_dir(host.directory.path().join("data")).unwrap();
+    host.write("data/myid", "1");
+    let lines = format!(
+        "initLimit=5\nsyncLimit=2\nstandaloneEnabled=false\nserver.1=127.0.0.1:{}:{}\n\
+         sslQuorum=true\nssl.quorum.keyStore.location=certs/member-localhost.pem\n\
+         ssl.quorum.trustStore.location=certs/ca.crt\ndataLogDir=data # the same",
+        free_port().unwrap(),
+        free_port().unwrap()
+    );
+
+    assert!(!host.preflight(&lines, "").contains("cannot roll back"));
+    let report = host.preflight(&lines, "-Dzookeeper.oxkeeper.compatibleWith=3.9");
+    assert_eq!(report.matches("warning  cannot roll back: ZooKeeper 3.9").count(), 2, "{report}");
+    assert!(report.contains("set ssl.quorum.trustStore.type=PEM"), "{report}");
+    assert!(report.contains("another path in dataLogDir"), "{report}");
+}
+
+#[test]
+fn server_without_a_configuration_does_not_impersonate_the_tarballs_member() {
+    let host = Host::new();
+    for directory in ["bin", "conf", "data"] {
+        fs::create_dir(host.directory.path().join(directory)).unwrap();
+    }
+    let link = host.directory.path().join("bin/oxkeeper");
+    std::os::unix::fs::symlink(BINARY, &link).unwrap();
+    host.write("bin/zkServer.sh", "");
+    host.write("data/myid", "1");
+    host.write("conf/zoo.cfg", "dataDir=data\nserver.1=a:2888:3888;2181\nserver.2=b:2888:3888");
+
+    // If the refusal were missing, this value would stop the server before it opens port 2181.
+    let invalid = "-Djute.maxbuffer=x";
+    for arguments in [&[][..], &["server"], &["-Dzookeeper.forceSync=no"], &[QUORUM_PEER_MAIN]] {
+        let mut command = host.command(link.to_str().unwrap());
+        let output = command.args(arguments).env("JVMFLAGS", invalid).output().unwrap();
+        let message = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(2), "{message}");
+        assert!(message.contains("/bin/zkServer.sh start"), "{arguments:?}: {message}");
+    }
 }
 
 #[test]

@@ -83,6 +83,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
         &[&JAVA, &JAVA_CLIENTS, &KAZOO, &C_CLIENT, &STRACE, &TLS_TOOLS],
         &[CLibrary, Alone],
     ),
+    ("deployment::rollback_check", &[&JAVA_3_4, &TLS_TOOLS], &[]),
     ("deployment::rolling_migration", &[&JAVA_CLIENTS, &KAZOO, &PORCUPINE], &[Sequential]),
     ("deployment::upgrade", &[&COMPILERS, &PORCUPINE], &[Sequential]),
     ("ensemble::elections", &[&JAVA], &[]),

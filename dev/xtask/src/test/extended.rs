@@ -59,6 +59,7 @@ const MODULES: &[(&str, u8, u64, usize)] = &[
     (PACKAGES, 3, 4, 2),
     // One case compiles 0.2.0, which would starve the servers of the others.
     ("deployment::reload", 2, 6, 1),
+    ("deployment::rollback_check", 2, 5, 2),
     ("deployment::rolling_migration", 2, 1, 2),
     ("deployment::upgrade", 2, 2, 1),
     ("ensemble::local_sessions", 1, 1, 2),
@@ -214,6 +215,7 @@ pub fn prerequisites(module: &str) -> Vec<&'static Prerequisite> {
         // The sources of the C client include Apache's scripts.
         "deployment::migration_guide" => vec![&OLD_JAVA, &JAVA_3_10, &KDC, &SECURE_C_CLIENT],
         "deployment::old_versions" => vec![&OLD_JAVA, &KDC],
+        "deployment::rollback_check" => vec![&OLD_JAVA, &JAVA_3_10],
         CONTAINERS => vec![&HELM],
         _ => Vec::new(),
     }

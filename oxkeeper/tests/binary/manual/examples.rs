@@ -43,6 +43,8 @@ fn diagnostics(example: &str) -> Vec<String> {
         Err(error) => vec![error.message],
         Ok(loaded) => (loaded.notices.into_iter())
             .filter(|it| it.level <= log::Level::Warn || it.message.contains("no effect"))
+            // The TLS guide sets it for a rollback to ZooKeeper.
+            .filter(|it| it.level <= log::Level::Warn || !it.message.contains("serverCnxnFactory="))
             .map(|it| it.message)
             .collect(),
     }
