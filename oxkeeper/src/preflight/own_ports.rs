@@ -31,6 +31,10 @@ fn listen_addresses(config: &ServerConfig) -> Vec<(IpAddr, u16)> {
         addresses.push((address.ip(), address.port()));
     }
 
+    if let Some(line) = &config.security.secure_line_address {
+        addresses.extend(resolve(&line.host, line.port));
+    }
+
     let operator = &config.operator;
     if let Some(admin) = &operator.admin {
         addresses.push((admin.address.unwrap_or(ALL_ADDRESSES), admin.port));
@@ -44,11 +48,15 @@ fn listen_addresses(config: &ServerConfig) -> Vec<(IpAddr, u16)> {
     if let Some(ensemble) = &config.ensemble {
         for own in ensemble.own_addresses() {
             let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
-            let resolved = (host, own.election_port).to_socket_addrs().into_iter().flatten();
-            addresses.extend(resolved.map(|address| (address.ip(), address.port())));
+            addresses.extend(resolve(host, own.election_port));
         }
     }
     addresses
+}
+
+fn resolve(host: &str, port: u16) -> impl Iterator<Item = (IpAddr, u16)> {
+    let resolved = (host, port).to_socket_addrs().into_iter().flatten();
+    resolved.map(|address| (address.ip(), address.port()))
 }
 
 #[cfg(test)]
@@ -73,6 +81,7 @@ mod tests {
             ("clientPortAddress=127.0.0.2", &[3888]),
             ("admin.serverPort=9393", &[3888, 9393]),
             ("quorumListenOnAllIPs=true", &[]),
+            ("server.1=127.0.0.1:2888:3888;;9393", &[3888, 9393]),
         ] {
             let config = load(&format!("server.1=127.0.0.1:2888:3888\n{lines}"));
             assert_eq!(released(&config, &listeners), expected, "{lines}");
