@@ -67,6 +67,9 @@ impl JavaLoader<'_> {
         let Ok(contents) = read(bytes, self.password, Some(actual)) else {
             return Some(JavaObstacle::Password);
         };
+        if actual == StoreType::Pkcs12 && !self.password.is_ascii() {
+            return Some(JavaObstacle::Content("give it an ASCII password"));
+        }
         if actual != StoreType::Pem {
             return None;
         }

@@ -17,6 +17,7 @@ openssl req -x509 -key ed25519.key -subj /CN=localhost -addext subjectAltName=IP
   -addext basicConstraints=CA:FALSE -CA ca.pem -CAkey certs/ca.key | cat ed25519.key - >ed25519.pem
 
 openssl pkcs12 -export -in member.pem -passout pass:secret -out member.p12
+openssl pkcs12 -export -in member.pem -passout "pass:$(printf 'geheim\303\244')" -out umlaut.p12
 cp member.p12 member.pfx
 cp member.p12 p12.jks
 printf 'secret\n' >password

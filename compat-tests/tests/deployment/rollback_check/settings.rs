@@ -426,6 +426,50 @@ pub const CASES: &[Case] = &[
         ..TLS
     },
     Case {
+        name: "TLS 1.3 without a suite",
+        lines: &[SECURE_PORT, STORES, NETTY, "ssl.enabledProtocols=TLSv1.3"],
+        fails_on: "3.5 3.7 3.8",
+        works_on: "3.9",
+        warning: "no cipher suite",
+        ..TLS
+    },
+    Case {
+        name: "TLS 1.3 as the protocol",
+        lines: &[SECURE_PORT, STORES, NETTY, "ssl.protocol=TLSv1.3"],
+        fails_on: "3.5 3.7",
+        works_on: "3.9",
+        warning: "no cipher suite",
+        ..TLS
+    },
+    Case {
+        name: "TLS 1.3 suite alone",
+        lines: &[SECURE_PORT, STORES, NETTY, "ssl.ciphersuites=TLS_AES_128_GCM_SHA256"],
+        fails_on: "3.5 3.7 3.8",
+        works_on: "3.9",
+        warning: "no cipher suite",
+        ..TLS
+    },
+    Case {
+        name: "TLS 1.3 with its suite",
+        lines: &[
+            SECURE_PORT,
+            STORES,
+            NETTY,
+            "ssl.enabledProtocols=TLSv1.3",
+            "ssl.ciphersuites=TLS_AES_128_GCM_SHA256",
+        ],
+        works_on: "3.5 3.7 3.8",
+        ..TLS
+    },
+    Case {
+        name: "TLS of any version",
+        lines: &[SECURE_PORT, STORES, NETTY, "ssl.protocol=TLS"],
+        fails_on: "3.5 3.7 3.8",
+        works_on: "3.9",
+        warning: "no cipher suite",
+        ..TLS
+    },
+    Case {
         name: "provider in lower case",
         lines: &[SECURE_PORT, STORES, NETTY, "ssl.sslProvider=jdk"],
         fails_on: "3.9 3.10",
@@ -525,6 +569,19 @@ pub const CASES: &[Case] = &[
         name: "PKCS12 named like JKS",
         lines: &[SECURE_PORT, STORES, NETTY, "ssl.keyStore.location=$FILES/p12.jks", PASSWORD],
         works_on: "3.5 3.10",
+        ..TLS
+    },
+    Case {
+        name: "non-ASCII password",
+        lines: &[
+            SECURE_PORT,
+            STORES,
+            NETTY,
+            "ssl.keyStore.location=$FILES/umlaut.p12",
+            "ssl.keyStore.password=geheim\\u00e4",
+        ],
+        fails_on: "3.5 3.9",
+        warning: "ASCII password",
         ..TLS
     },
     Case {

@@ -93,7 +93,35 @@ fn check_lists(rollback: &Rollback<'_>, prefix: &str) -> Vec<String> {
     let suites = check("ciphersuites", |name| {
         (name.starts_with("TLS_") || name.starts_with("SSL_")) && name == name.trim()
     });
-    protocols.into_iter().chain(suites).collect()
+    let reasons: Vec<String> = protocols.into_iter().chain(suites).collect();
+    if reasons.is_empty() { Vec::from_iter(check_tls_1_3(rollback, prefix)) } else { reasons }
+}
+
+/// Before 3.9, the default protocol and all default suites are those of TLS 1.2. Setting only one
+/// of the two to TLS 1.3 leaves no usable suite.
+fn check_tls_1_3(rollback: &Rollback<'_>, prefix: &str) -> Option<String> {
+    if rollback.version >= V3_9 {
+        return None;
+    }
+
+    let option = |name: &str| rollback.get_non_empty(&format!("{prefix}{name}"));
+    let protocols = option("enabledProtocols").or(option("protocol")).unwrap_or("TLSv1.2");
+    let is_enabled = |protocol: &str| protocols.split(',').any(|name| name == protocol);
+    let is_usable = |suite: &str| {
+        let is_for_1_3 = suite.starts_with("TLS_AES_") || suite.starts_with("TLS_CHACHA20_");
+        is_enabled(if is_for_1_3 { "TLSv1.3" } else { "TLSv1.2" })
+    };
+    let has_suite = match option("ciphersuites") {
+        Some(suites) => suites.split_terminator(',').any(is_usable),
+        None => is_enabled("TLSv1.2"),
+    };
+
+    (!has_suite).then(|| {
+        format!(
+            "has no cipher suite for the protocols {protocols}: for TLS 1.3, set both \
+             {prefix}enabledProtocols=TLSv1.3 and {prefix}ciphersuites=TLS_AES_128_GCM_SHA256"
+        )
+    })
 }
 
 /// `role_stores` are the stores for one role that these connections use if they are set.
