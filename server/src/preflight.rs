@@ -271,13 +271,16 @@ impl Ports {
             .bound
             .iter()
             .find(|(_, bound, _)| *bound == port && error.kind() == io::ErrorKind::AddrInUse);
+
+        // Each socket of the replaced server frees one address. A second option with the same port
+        // would conflict, so it gets the warning.
+        let released = self.released.iter().position(|other| *other == port);
+        let released = released.map(|index| self.released.swap_remove(index));
         let (text, exit_code) = match (error.kind(), own) {
             (_, Some((other, ..))) => {
                 (format!("{option} {port} conflicts with {other}: change one of them"), exit_code)
             }
-            (io::ErrorKind::AddrInUse, None) if self.released.contains(&port) => {
-                // A second option with this port would conflict, so it gets the warning.
-                self.released.retain(|other| *other != port);
+            (io::ErrorKind::AddrInUse, None) if released.is_some() => {
                 let text = format!("{option} {port} is in use by the server to be replaced");
                 return self.findings.push(Finding::Passed(text));
             }
