@@ -87,8 +87,9 @@ impl Installation {
     }
 }
 
-/// Errors in other options do not matter, since they may be why the member is stopped. If zoo.cfg
-/// describes an ensemble but a file that it names cannot be read, the answer is yes in doubt.
+/// Errors that concern neither the client port nor `dataDir` do not matter, since they may be why
+/// the member is stopped. If zoo.cfg describes an ensemble but a file that it names cannot be read,
+/// the answer is yes in doubt.
 fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
     let Some(config) = PartialConfig::read(zoo_cfg).ok().filter(|it| it.is_member) else {
         return false;

@@ -120,6 +120,16 @@ impl Loader {
                 self.values.remove(name);
             }
         }
+
+        // The record does not say whether an earlier line had taken over `clientPort`.
+        let is_tls_only = active.members.get(&me).is_some_and(|own| own.secure_client.is_some());
+        if known.is_from_record && is_tls_only && self.is_set_explicitly(rows::CLIENT_PORT) {
+            let origin = self.origin(rows::CLIENT_PORT);
+            self.warn(format!(
+                "{origin}: clientPort opens a plaintext port, although this server's server.N line \
+                 has only a TLS port; remove the option if that is not intended"
+            ));
+        }
         self.known = Some(known);
         active
     }

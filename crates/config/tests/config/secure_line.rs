@@ -81,17 +81,16 @@ fn secure_client_port_warns_if_it_widens_the_address_of_the_line() {
     }
 }
 
-#[test]
-fn outdated_zoo_cfg_does_not_reopen_a_plaintext_port() {
-    let directory = tempfile::tempdir().unwrap();
+/// Writes a zoo.cfg with `clientPort` and these ports in its line, and a later TLS-only record.
+fn outdated_zoo_cfg(directory: &tempfile::TempDir, ports: &str) -> args::Request {
     let file = directory.path().join("zoo.cfg");
     let lines = |ports: &str| format!("server.1=a:1:2{ports}\nserver.2=b:1:2\n");
     let options = "initLimit=5\nsyncLimit=5\nreconfigEnabled=true\nclientPort=2181";
-    let text = format!("dataDir={}\n{options}\n{}", directory.path().display(), lines(";2181"));
+    let text = format!("dataDir={}\n{options}\n{}", directory.path().display(), lines(ports));
     std::fs::write(&file, text).unwrap();
     std::fs::write(directory.path().join("myid"), "1").unwrap();
 
-    let mut record = MembershipRecord::new(Config::parse(&lines(";2181")).unwrap());
+    let mut record = MembershipRecord::new(Config::parse(&lines(ports)).unwrap());
     record.activate(&Config::parse(&format!("{}version=7", lines(";;2281"))).unwrap());
     let snapshots = directory.path().join("version-2");
     std::fs::create_dir(&snapshots).unwrap();
@@ -99,12 +98,33 @@ fn outdated_zoo_cfg_does_not_reopen_a_plaintext_port() {
 
     let arguments = [file.display().to_string()];
     let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else { panic!() };
+    request
+}
+
+#[test]
+fn client_port_beside_a_recorded_tls_only_line_gets_a_warning() {
+    for (ports, is_reported) in [("", true), (";2181", false)] {
+        let directory = tempfile::tempdir().unwrap();
+        let notices = oxkeeper_config::load(&outdated_zoo_cfg(&directory, ports)).unwrap().notices;
+        let found = notices.iter().any(|notice| notice.message.contains("opens a plaintext port"));
+        assert_eq!(found, is_reported, "{ports:?}");
+    }
+}
+
+#[test]
+fn outdated_zoo_cfg_does_not_reopen_a_plaintext_port() {
+    let directory = tempfile::tempdir().unwrap();
+    let request = outdated_zoo_cfg(&directory, ";2181");
     for start in ["with the outdated file", "with the file that the first start has rewritten"] {
         let config = oxkeeper_config::load(&request).unwrap().config;
         assert!(config.security.is_secure_only, "{start}");
         config.dynamic_files(oxkeeper_store::RealDisk::shared()).unwrap();
     }
-    assert!(std::fs::read_to_string(&file).unwrap().contains("dynamicConfigFile"));
+    assert!(
+        std::fs::read_to_string(directory.path().join("zoo.cfg"))
+            .unwrap()
+            .contains("dynamicConfigFile")
+    );
 }
 
 #[test]
