@@ -164,8 +164,8 @@ fn remedy(limit: Limit) -> &'static str {
              that disk"
         }
         Limit::Memory => {
-            "raise the memory limit before the kernel kills the server, or delete znodes; the \
-             console shows the largest subtrees"
+            "raise the memory limit before the kernel throttles or kills the server, or delete \
+             znodes; the console shows the largest subtrees"
         }
         Limit::Descriptors => {
             "raise the open file limit (LimitNOFILE, ulimit -n), or find the client with many \
