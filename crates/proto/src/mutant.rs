@@ -84,6 +84,28 @@ pub enum Mutant {
     FedUncommitted,
     /// A leader answers a sync without having a quorum confirm that it leads.
     SyncNotConfirmed,
+    /// A sync waits for a PING of the voter that has forwarded it.
+    ForwarderNotCounted,
+    /// A forwarded sync counts as confirmed, whatever the quorum is.
+    ForwarderIsQuorum,
+    /// A voter that has forwarded one sync also confirms the leader for others.
+    ForwarderConfirmsOthers,
+    /// The voters of a proposed configuration need not confirm a sync.
+    SyncIgnoresProposedConfig,
+    /// A sync does not wait for earlier proposals.
+    SyncSkipsProposals,
+    /// The newest sync is answered when the oldest is due.
+    SyncsReordered,
+    /// A sync waits behind those of other servers.
+    SyncsShareOneQueue,
+    /// No PING is sent for a sync while another one waits.
+    SyncRoundsDoNotOverlap,
+    /// The reply to an earlier PING is taken for that to the last one.
+    EarlierPingConfirms,
+    /// Each sync gets PINGs of its own.
+    SyncsShareNoRound,
+    /// A leader answers syncs without a confirmation until its next PINGs are due.
+    SyncTrustsClock,
     /// A TTL node or container that was found due is reaped though it was set or made again since.
     DueNotAskedAgain,
     /// A new member's promise counts whoever is missing (`newcomer-waits`).
@@ -288,6 +310,22 @@ impl Mutant {
         (Self::AbandonedLeaderWaits, "nobody-waits-in-vain, the leader"),
         (Self::ResignedLeaderAwaited, "nobody-waits-in-vain, a learner"),
         (Self::OutageDeposesLeader, "outage-elects-nobody"),
+    ];
+
+    /// Those that need syncs and replies in one certain order, or only cost a round trip:
+    /// `tests/zab/protocol/syncs.rs` of `zab` finds them.
+    pub const SYNC_MUTANTS: &[(Self, &str)] = &[
+        (Self::ForwarderNotCounted, "sync-confirmed, the forwarder's vote"),
+        (Self::ForwarderIsQuorum, "sync-confirmed, one vote"),
+        (Self::ForwarderConfirmsOthers, "sync-confirmed, for that sync only"),
+        (Self::SyncIgnoresProposedConfig, "sync-confirmed, a proposed configuration"),
+        (Self::SyncSkipsProposals, "sync-confirmed, earlier proposals"),
+        (Self::SyncsReordered, "sync-confirmed, answers in order"),
+        (Self::SyncsShareOneQueue, "sync-confirmed, independent links"),
+        (Self::SyncRoundsDoNotOverlap, "sync-confirmed, overlapping rounds"),
+        (Self::EarlierPingConfirms, "sync-confirmed, a later PING"),
+        (Self::SyncsShareNoRound, "sync-confirmed, a shared round"),
+        (Self::SyncTrustsClock, "sync-confirmed, no clock"),
     ];
 
     /// Those that need an operator who restores servers or resizes the ensemble:

@@ -1,8 +1,9 @@
 //! The Zab state machine of one server: election, discovery, synchronisation and broadcast.
 //!
 //! Pass an [`Input`] to [`Peer::handle`], then execute each [`Output`] of [`Peer::poll`] in order
-//! before the next input. The peer does no I/O and reads no clock. When it needs a write to be
-//! durable, it waits for an input that confirms this.
+//! before the next input, and those of [`Peer::poll_sync_ping`] after a batch of inputs. The peer
+//! does no I/O and reads no clock. When it needs a write to be durable, it waits for an input that
+//! confirms this.
 
 mod bootstrap;
 mod clients;
@@ -307,6 +308,15 @@ impl Peer {
     #[inline]
     pub fn poll(&mut self) -> Option<Output> {
         self.shared.outputs.pop_front()
+    }
+
+    /// Takes the next PING that asks a follower to confirm this leader for a `sync`. Call it when
+    /// [`Peer::poll`] is empty and no further input is ready, so that syncs which arrive together
+    /// share one round of PINGs. A round does not wait for the previous one.
+    #[inline]
+    pub fn poll_sync_ping(&mut self) -> Option<PeerStep> {
+        let State::Leading(leading) = &mut self.state else { return None };
+        leading.poll_sync_ping(&self.shared)
     }
 
     /// When [`Input::Tick`] is due, milliseconds on the clock of [`Peer::handle`].

@@ -334,7 +334,12 @@ impl Core {
             requester,
             is_alive,
         });
-        self.zab.handle(now.mono_ms, Zab::Sync { origin: SyncOrigin::Local(EXPIRED_REPLY_SYNC) });
+
+        let origin = match requester {
+            Owner::Link(link) => SyncOrigin::Revalidation { link, ticket: EXPIRED_REPLY_SYNC },
+            Owner::Connection(_) => SyncOrigin::Local(EXPIRED_REPLY_SYNC),
+        };
+        self.zab.handle(now.mono_ms, Zab::Sync { origin });
     }
 
     /// Sends the oldest "session expired" reply: a quorum has confirmed this leader.

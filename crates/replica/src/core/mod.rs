@@ -298,10 +298,11 @@ impl Core {
         self.work + self.role.leader().map_or(0, |leader| leader.preparer.work())
     }
 
-    /// Returns the next action for the caller.
+    /// Returns the next action for the caller. Syncs that were handled since the last call share
+    /// their PINGs.
     #[inline]
     pub fn poll(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.outputs.pop_front().or_else(|| self.zab.poll_sync_ping().map(Output::Peer))
     }
 
     /// Takes back the vector of an [`Output::Apply`] to reuse its allocation.

@@ -31,6 +31,14 @@ pub enum SyncOrigin {
     Link(LinkId),
     /// A client of this server; answered by [`crate::ClientEvent::SyncDone`] with this ticket.
     Local(u64),
+    /// This server, before it tells a learner that a session has expired. It is answered like
+    /// [`SyncOrigin::Local`], and in one order with those.
+    Revalidation {
+        /// The link of the learner, whose request confirms the leader like a forwarded sync.
+        link: LinkId,
+        /// The ticket of the answer.
+        ticket: u64,
+    },
 }
 
 /// What a leader does after it has transferred leadership.
@@ -135,7 +143,8 @@ pub enum Input {
         by: u64,
     },
     /// Asks an established leader to answer when everything that was proposed so far is committed
-    /// and a quorum has confirmed it since (`sync-confirmed`).
+    /// and a quorum has confirmed it since the client's call (`sync-confirmed`). Any PINGs for that
+    /// come from [`crate::Peer::poll_sync_ping`].
     Sync {
         /// Who asks.
         origin: SyncOrigin,

@@ -9,6 +9,7 @@ mod broadcast;
 mod epoch;
 mod leadership_transfer;
 mod lease;
+mod pings;
 mod progress;
 mod reachability;
 mod syncs;
@@ -169,7 +170,7 @@ impl Leading {
     /// Returns whether nothing but commits can follow when the log of this server is durable.
     #[inline]
     pub fn can_commit_directly(&self) -> bool {
-        self.is_running_standalone() && self.syncs.len() == 0
+        self.is_running_standalone() && self.syncs.is_empty()
     }
 
     pub fn next_leader(&self) -> NextLeader {
@@ -303,7 +304,7 @@ impl Leading {
                 shared.handle_barrier_done(step);
                 self.handle_barrier_done(now_ms, shared, step);
             }
-            Input::Sync { origin } => self.sync(shared, origin),
+            Input::Sync { origin } => self.sync(now_ms, shared, origin),
             Input::TransferLeadership { departure, to } => {
                 self.begin_transfer(now_ms, shared, departure, to)
             }

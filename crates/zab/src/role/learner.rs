@@ -5,6 +5,7 @@
 //! ([`Stage::Registered`]) and tracks its ACKs.
 
 pub(crate) mod catch_up;
+pub(crate) mod pings;
 pub(crate) mod stall;
 
 use crate::config::quorum::Sid;
@@ -13,6 +14,7 @@ use crate::interface::output::{ClientEvent, Output, PeerStep};
 use crate::interface::sync_job::OldReader;
 use crate::interface::views::LearnerView;
 use crate::role::learner::catch_up::Source;
+use crate::role::learner::pings::PingTracker;
 use crate::role::learner::stall::StallCounter;
 use crate::role::old_learners::SyncFailures;
 use crate::role::shared::Shared;
@@ -22,7 +24,7 @@ use crate::wire::packet::{
 };
 use bytes::Bytes;
 use log::warn;
-use oxkeeper_proto::{ZooKeeperVersion, Zxid, mutant};
+use oxkeeper_proto::{ZooKeeperVersion, Zxid};
 use std::ops::{Deref, DerefMut};
 
 const DUPLICATE_ID: &str = "another live server with the same id is connected. If two servers \
@@ -234,56 +236,6 @@ impl AckTimer {
     /// When the oldest one was sent, milliseconds.
     pub fn since_ms(&self) -> Option<u64> {
         self.oldest.map(|(_, sent_ms)| sent_ms)
-    }
-}
-
-/// Counts the PINGs since UPTODATE, which a learner answers in order.
-#[derive(Default)]
-pub(crate) struct PingTracker {
-    sent: u64,
-    answered: u64,
-    /// The PING whose answer confirms the leader in the current round (`sync-confirmed`).
-    confirming: Option<u64>,
-    /// A PING without an answer, and when it was sent.
-    timed: Option<(u64, u64)>,
-    /// When the last of these that was answered had been sent, milliseconds.
-    pub confirmed_ms: u64,
-    /// When the last reply or SESSIONS packet arrived.
-    pub replied_ms: Option<u64>,
-}
-
-impl PingTracker {
-    pub fn record_sent(&mut self) {
-        self.sent += 1;
-    }
-
-    /// Remembers when the last PING was sent, unless an earlier one is without an answer.
-    pub fn time_last_ping(&mut self, now_ms: u64) {
-        self.timed.get_or_insert((self.sent, now_ms));
-    }
-
-    pub fn record_reply(&mut self) {
-        self.answered += u64::from(self.answered < self.sent);
-        let answered = self.answered;
-        if let Some((_, sent_ms)) = self.timed.take_if(|(number, _)| *number <= answered) {
-            self.confirmed_ms = sent_ms;
-        }
-    }
-
-    /// Lets the last PING confirm the leader, unless an earlier one does already.
-    pub fn confirm_with_last_ping(&mut self) {
-        self.confirming.get_or_insert(self.sent);
-    }
-
-    /// Forgets the last round.
-    pub fn begin_round(&mut self) {
-        self.confirming = None;
-    }
-
-    /// Returns whether the learner has answered the PING of this round, or a later one. An earlier
-    /// answer proves nothing: the learner may have elected another leader since (`sync-confirmed`).
-    pub fn has_confirmed(&self) -> bool {
-        self.confirming.is_some_and(|ping| self.answered >= ping) || mutant!(SyncNotConfirmed)
     }
 }
 

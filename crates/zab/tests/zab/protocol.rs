@@ -6,6 +6,7 @@
 mod batches;
 mod cumulative;
 mod observer_lease;
+mod syncs;
 
 use bytes::Bytes;
 use oxkeeper_proto::clickhouse::Features;
@@ -75,10 +76,14 @@ impl Server {
         Self::new(Peer::member(options, config.clone(), durable, now_ms), now_ms)
     }
 
+    fn poll(&mut self) -> Option<Output> {
+        self.peer.poll().or_else(|| self.peer.poll_sync_ping().map(Output::Peer))
+    }
+
     /// Returns its outputs as lines, without notifications.
     fn take_outputs(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
-        while let Some(output) = self.peer.poll() {
+        while let Some(output) = self.poll() {
             lines.push(match output {
                 Output::Peer(PeerStep::Notify { .. }) => continue,
                 Output::Disk(DiskStep::Barrier(step)) => {
@@ -1890,54 +1895,6 @@ fn a_follower_that_answers_pings_but_acknowledges_nothing_is_dropped() {
     }
     // The time counts from the next round of PINGs.
     assert_eq!(server.now_ms, proposed_ms + u64::from(SYNC_LIMIT) * TICK_MS + TICK_MS / 2);
-}
-
-#[test]
-fn a_sync_is_answered_when_a_quorum_has_confirmed_the_leader() {
-    let mut server = established(500);
-    // Without pending proposals a PING confirms the leader.
-    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Local(1) }), ["1> PING 3:0"]);
-    assert_eq!(
-        server.handle(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }),
-        NOTHING,
-        "it joins the next round"
-    );
-    assert_eq!(
-        server.learner_sends_plain(1, PacketKind::PING, z(3, 0)),
-        ["sync 1 done", "1> PING 3:0"]
-    );
-    assert_eq!(server.learner_sends_plain(1, PacketKind::PING, z(3, 0)), ["1> SYNC 0:0"]);
-    // Everything that was proposed before must be committed, too.
-    server.propose();
-    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
-    assert_eq!(server.learner_sends_plain(1, PacketKind::PING, z(3, 1)), NOTHING);
-    server.handle(Input::LogSynced { through: z(3, 1) });
-    assert_eq!(
-        server.learner_sends_plain(1, PacketKind::ACK, z(3, 1)),
-        ["commit 3:1", "1> COMMIT 3:1", "1> SYNC 0:0"]
-    );
-}
-
-#[test]
-fn a_sync_confirmed_by_a_later_proposal_is_answered_before_that_commit() {
-    let mut server = established(500);
-    server.propose();
-    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Link(LinkId(1)) }), ["1> PING 3:1"]);
-    server.propose();
-    server.handle(Input::LogSynced { through: z(3, 2) });
-    assert_eq!(
-        server.learner_sends_plain(1, PacketKind::ACK, z(3, 2)),
-        ["commit 3:1", "1> COMMIT 3:1", "1> SYNC 0:0", "commit 3:2", "1> COMMIT 3:2"]
-    );
-    // Later followers may answer the PING when the first ones have gone.
-    assert_eq!(server.handle(Input::Sync { origin: SyncOrigin::Local(5) }), NOTHING);
-    assert_eq!(server.learner_sends_plain(1, PacketKind::PING, z(3, 1)), ["1> PING 3:2"]);
-    joins(&mut server, 2, 2, 2);
-    server.learner_sends(2, ack_epoch(z(3, 2), -1));
-    server.learner_sends_plain(2, PacketKind::ACK, z(3, 0));
-    server.handle(Input::LinkDown { link: LinkId(1) });
-    assert_eq!(server.sleep(), ["2> PING 3:2"]);
-    assert_eq!(server.learner_sends_plain(2, PacketKind::PING, z(3, 2)), ["sync 5 done"]);
 }
 
 #[test]

@@ -125,14 +125,14 @@ impl Leading {
         }
 
         // SYNC and COMMITANDACTIVATE must follow the COMMIT of everything before them.
-        let may_accumulate = self.syncs.len() == 0 && self.reconfiguration.is_none();
+        let has_syncs = !self.syncs.is_empty();
+        let may_accumulate = !has_syncs && self.reconfiguration.is_none();
         let mut committable = self.next_committable(shared);
         while let Some(first) = committable {
-            // The acknowledgements of a later proposal confirm the leader for earlier syncs. Their
-            // answers precede the COMMIT, so that a client does not read later writes than it has
-            // asked for.
-            while let Some(origin) = self.syncs.next_before(first) {
-                self.answer_sync(shared, origin);
+            // The answers to earlier syncs precede the COMMIT, so that a client does not read later
+            // writes than it has asked for.
+            if has_syncs {
+                self.answer_syncs_before(shared, first);
             }
 
             shared.history.commit_first(&mut shared.outputs);
@@ -146,7 +146,9 @@ impl Leading {
                 && committable.is_some()
                 && !first.counter().is_multiple_of(MAX_CUMULATIVE_TXNS);
             self.send_commit(shared, first, is_covered_by_next);
-            self.answer_confirmed_syncs(shared, first);
+            if has_syncs {
+                self.answer_confirmed_syncs(shared);
+            }
         }
     }
 
@@ -219,7 +221,7 @@ impl Leading {
 
         self.is_deposed = !self.activate(shared, next.config, next.zxid);
         self.next_leader.designated = self.is_deposed.then_some(designated);
-        self.answer_confirmed_syncs(shared, next.zxid);
+        self.answer_confirmed_syncs(shared);
         self.commit(shared);
     }
 

@@ -381,6 +381,7 @@ impl Leading {
             self.finish_discovery(now_ms, shared);
             self.establish(now_ms, shared);
             self.commit(shared);
+            self.answer_confirmed_syncs(shared);
         }
         Ok(())
     }

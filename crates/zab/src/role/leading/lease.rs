@@ -8,6 +8,7 @@
 
 use super::Leading;
 use crate::failover::pauses::PauseTracker;
+use crate::interface::output::Output;
 use crate::interface::role_end::RoleEnd;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
@@ -169,7 +170,8 @@ impl Leading {
         self.learners[index].record_activity(now_ms);
         self.learners.send_up_to_date(shared, index, leader_flags);
         if leader_flags.grants_leases {
-            self.ping_one(now_ms, shared, index, true);
+            let step = self.next_ping(now_ms, shared, index, true);
+            shared.outputs.push_back(Output::Peer(step));
         }
     }
 

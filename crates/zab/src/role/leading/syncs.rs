@@ -1,195 +1,198 @@
-//! Answers `sync` requests. A round of PINGs first confirms that a quorum still follows this
-//! leader, so that a deposed leader cannot allow stale reads (`sync-confirmed`).
+//! Answers `sync` requests, once a quorum has confirmed this leader after the client's call. A
+//! deposed leader could otherwise allow stale reads (`sync-confirmed`).
+//!
+//! A voter confirms the leader for a sync by forwarding it, or by answering a PING that was sent
+//! after it arrived. Either shows that the voter had not accepted a later epoch at the time of the
+//! call. The leader and one forwarder are a quorum of three voters, which then needs no PING.
 
 use super::Leading;
-use crate::interface::input::{AfterTransfer, SyncOrigin};
-use crate::interface::output::{ClientEvent, Output};
+use crate::config::quorum::Sid;
+use crate::interface::input::{LinkId, SyncOrigin};
+use crate::interface::output::{ClientEvent, Output, PeerStep};
 use crate::role::learner::Stage;
+use crate::role::learner::pings::SyncNumber;
 use crate::role::shared::Shared;
-use crate::wire::packet::{Packet, PacketKind, WANTS_TO_LEAD, epoch_zxid};
-use oxkeeper_proto::Zxid;
-use std::collections::VecDeque;
+use crate::wire::packet::{PacketKind, epoch_zxid};
+use oxkeeper_proto::{Zxid, mutant};
+use std::collections::{BTreeMap, VecDeque};
 
 struct PendingSync {
     origin: SyncOrigin,
+    number: SyncNumber,
     /// The last proposal when the sync arrived.
     after: Zxid,
-    /// The round of PINGs that confirms the leader for this sync.
-    round: u64,
+    /// The follower that has forwarded or relayed it.
+    forwarder: Option<Sid>,
 }
 
-/// Syncs without an answer, oldest first. Each waits until everything that was proposed before it
-/// is committed, and until a quorum has confirmed the leader since (`sync-confirmed`).
+/// The link that gets a sync's answer; `None` for this server.
+type Recipient = Option<LinkId>;
+
+/// Syncs without an answer. Bounded by the credit of the ensemble's connections.
 #[derive(Default)]
 pub(super) struct PendingSyncs {
-    /// Bounded by the credit of the ensemble's connections.
-    queue: VecDeque<PendingSync>,
-    /// The current or last round of PINGs.
-    round: u64,
-    is_round_on: bool,
+    /// An answer does not name its sync, so each recipient gets its answers in order. It need not
+    /// wait for the syncs of others. No queue is empty.
+    queues: BTreeMap<Recipient, VecDeque<PendingSync>>,
+    /// The last sync that has arrived.
+    pub last: SyncNumber,
+    /// The last sync that needs PINGs.
+    last_unconfirmed: SyncNumber,
+    /// When it arrived, milliseconds.
+    unconfirmed_ms: u64,
 }
 
 impl PendingSyncs {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
     pub fn len(&self) -> usize {
-        self.queue.len()
+        self.queues.values().map(VecDeque::len).sum()
     }
 
-    fn next_if(&mut self, is_due: impl Fn(&PendingSync) -> bool) -> Option<SyncOrigin> {
-        self.queue.front().filter(|sync| is_due(sync))?;
-        self.queue.pop_front().map(|sync| sync.origin)
+    fn push(&mut self, sync: PendingSync) {
+        let recipient = match sync.origin {
+            _ if mutant!(SyncsShareOneQueue) => None,
+            SyncOrigin::Link(link) => Some(link),
+            SyncOrigin::Local(_) | SyncOrigin::Revalidation { .. } => None,
+        };
+        self.queues.entry(recipient).or_default().push_back(sync);
     }
 
-    /// Takes the oldest sync if it precedes the proposal of this zxid.
-    pub fn next_before(&mut self, zxid: Zxid) -> Option<SyncOrigin> {
-        self.next_if(|sync| sync.after < zxid)
+    /// Returns a recipient whose oldest sync is due.
+    fn find(&self, is_due: impl Fn(&PendingSync) -> bool) -> Option<Recipient> {
+        let (recipient, _) = self.queues.iter().find(|(_, queue)| is_due(&queue[0]))?;
+        Some(*recipient)
     }
 
-    /// Takes the oldest sync if the leader is confirmed for it and nothing behind `committed`
-    /// precedes it.
-    fn next_confirmed(&mut self, committed: Zxid) -> Option<SyncOrigin> {
-        let round = self.round;
-        let is_round_on = self.is_round_on;
-        let is_confirmed =
-            |sync: &PendingSync| sync.round < round || (sync.round == round && !is_round_on);
-        self.next_if(|sync| sync.after <= committed && is_confirmed(sync))
+    fn pop(&mut self, recipient: Recipient) -> Option<SyncOrigin> {
+        let queue = self.queues.get_mut(&recipient)?;
+        let sync = if mutant!(SyncsReordered) { queue.pop_back()? } else { queue.pop_front()? };
+        if queue.is_empty() {
+            self.queues.remove(&recipient);
+        }
+        Some(sync.origin)
     }
 }
 
 impl Leading {
-    pub(super) fn sync(&mut self, shared: &mut Shared, origin: SyncOrigin) {
+    pub(super) fn sync(&mut self, now_ms: u64, shared: &mut Shared, origin: SyncOrigin) {
         if !self.is_established() {
             return;
         }
 
-        // A round that is in progress may have been answered before the sync arrived.
-        self.syncs.queue.push_back(PendingSync {
+        self.syncs.last.0 += 1;
+        let is_recently_confirmed = mutant!(SyncTrustsClock) && now_ms < self.ping_ms;
+        let sync = PendingSync {
             origin,
-            after: self.last_proposed,
-            round: self.syncs.round + 1,
-        });
-        if !self.syncs.is_round_on {
-            self.begin_round(shared);
+            number: if is_recently_confirmed { SyncNumber(0) } else { self.syncs.last },
+            after: if mutant!(SyncSkipsProposals) { Zxid::ZERO } else { self.last_proposed },
+            forwarder: self.forwarder(origin).filter(|_| !mutant!(ForwarderNotCounted)),
+        };
+
+        let waits_for_round = mutant!(SyncRoundsDoNotOverlap) && !self.syncs.is_empty();
+        if !self.is_confirmed(shared, &sync) && !waits_for_round {
+            self.syncs.last_unconfirmed = sync.number;
+            self.syncs.unconfirmed_ms = now_ms;
         }
+
+        if mutant!(SyncsShareNoRound) {
+            self.ping(now_ms, shared, true);
+        }
+
+        self.syncs.push(sync);
+        self.answer_confirmed_syncs(shared);
     }
 
-    fn begin_round(&mut self, shared: &mut Shared) {
-        self.syncs.round += 1;
-        self.syncs.is_round_on = true;
-
-        for learner in self.learners.iter_mut() {
-            learner.pings.begin_round();
-            if learner.stage == Stage::Serving && shared.quorum.is_voter(learner.sid) {
-                learner.pings.record_sent();
-                learner.pings.confirm_with_last_ping();
-                shared.send_without_data(learner.link, PacketKind::PING, self.last_proposed);
-            }
-        }
-        self.end_round(shared);
+    /// An observer proves nothing, even if the configuration lists it as a voter: it may follow a
+    /// leader below the epoch that it has accepted.
+    fn forwarder(&self, origin: SyncOrigin) -> Option<Sid> {
+        let (SyncOrigin::Link(link) | SyncOrigin::Revalidation { link, .. }) = origin else {
+            return None;
+        };
+        let learner = &self.learners[self.learners.find(link)?];
+        (!learner.is_observer).then_some(learner.sid)
     }
 
-    /// Ends the round if a quorum has confirmed the leader.
-    fn end_round(&mut self, shared: &mut Shared) {
-        if !self.syncs.is_round_on
-            || !self.is_quorum(shared, |learner| learner.pings.has_confirmed())
-        {
-            return;
+    fn is_confirmed(&self, shared: &Shared, sync: &PendingSync) -> bool {
+        let has_answered = |sid| {
+            self.learners.iter().any(|learner| {
+                learner.sid == sid && !learner.is_observer && learner.pings.confirms(sync.number)
+            })
+        };
+
+        // A forwarder counts for its own sync only. It may have sent that one before another
+        // client's call, and have elected a new leader since.
+        let has_forwarded = |sid| {
+            let has_forwarded_other = || self.syncs.find(|it| it.forwarder == Some(sid)).is_some();
+            sync.forwarder == Some(sid)
+                || (mutant!(ForwarderConfirmsOthers) && has_forwarded_other())
+        };
+
+        let has_confirmed = |sid| sid == shared.me() || has_forwarded(sid) || has_answered(sid);
+        self.is_granted(shared)
+            || shared.is_quorum(has_confirmed)
+            || (mutant!(ForwarderIsQuorum) && matches!(sync.origin, SyncOrigin::Link(_)))
+            || (mutant!(SyncIgnoresProposedConfig) && shared.quorum.is_reached(has_confirmed))
+    }
+
+    /// See [`crate::Peer::poll_sync_ping`].
+    #[inline]
+    pub fn poll_sync_ping(&mut self, shared: &Shared) -> Option<PeerStep> {
+        // Replies are matched to PINGs by their order, so this one must not overtake an earlier one.
+        if self.syncs.is_empty() || !shared.outputs.is_empty() {
+            return None;
         }
 
-        self.syncs.is_round_on = false;
-        let committed = shared.history.last_committed().max(epoch_zxid(self.epoch));
-        self.answer_confirmed_syncs(shared, committed);
+        let index = self.learners.iter().position(|learner| {
+            learner.stage == Stage::Serving
+                && !learner.is_observer
+                && !learner.pings.was_sent_after(self.syncs.last_unconfirmed)
+        })?;
 
-        if self.syncs.queue.iter().any(|sync| sync.round > self.syncs.round) {
-            self.begin_round(shared);
-        }
+        // A session report is work for all of the follower's reactors. Without a lease, though, the
+        // leader takes every reply for one.
+        let asks_for_sessions = !(self.is_leased() && self.learners[index].supports_leases);
+        Some(self.next_ping(self.syncs.unconfirmed_ms, shared, index, asks_for_sessions))
     }
 
     /// Stops syncs from waiting for withdrawn proposals, whose zxids will be reused.
     pub(super) fn forget_withdrawn(&mut self, shared: &mut Shared) {
-        let last = self.last_proposed;
-        for sync in &mut self.syncs.queue {
-            sync.after = sync.after.min(last);
+        for sync in self.syncs.queues.values_mut().flatten() {
+            sync.after = sync.after.min(self.last_proposed);
         }
-        self.answer_confirmed_syncs(shared, shared.history.last_committed());
+        self.answer_confirmed_syncs(shared);
     }
 
-    pub(super) fn answer_confirmed_syncs(&mut self, shared: &mut Shared, committed: Zxid) {
-        while let Some(origin) = self.syncs.next_confirmed(committed) {
-            self.answer_sync(shared, origin);
+    /// Answers the syncs that precede a proposal which a quorum has acknowledged. Those ACKs confirm
+    /// the leader, too.
+    pub(super) fn answer_syncs_before(&mut self, shared: &mut Shared, proposal: Zxid) {
+        while let Some(recipient) = self.syncs.find(|sync| sync.after < proposal) {
+            self.answer_oldest_sync(shared, recipient);
         }
     }
 
-    pub(super) fn answer_sync(&self, shared: &mut Shared, origin: SyncOrigin) {
-        match origin {
-            SyncOrigin::Local(ticket) => {
+    /// Answers the syncs that are confirmed, and whose earlier proposals are committed.
+    pub(super) fn answer_confirmed_syncs(&mut self, shared: &mut Shared) {
+        let committed = shared.history.last_committed().max(epoch_zxid(self.epoch));
+        while let Some(recipient) =
+            self.syncs.find(|sync| sync.after <= committed && self.is_confirmed(shared, sync))
+        {
+            self.answer_oldest_sync(shared, recipient);
+        }
+    }
+
+    fn answer_oldest_sync(&mut self, shared: &mut Shared, recipient: Recipient) {
+        match self.syncs.pop(recipient) {
+            Some(SyncOrigin::Local(ticket) | SyncOrigin::Revalidation { ticket, .. }) => {
                 shared.outputs.push_back(Output::Client(ClientEvent::SyncDone { ticket }))
             }
-            SyncOrigin::Link(link) if self.learners.find(link).is_some() => {
+            Some(SyncOrigin::Link(link)) if self.learners.find(link).is_some() => {
                 shared.send_without_data(link, PacketKind::SYNC, Zxid::ZERO)
             }
-            SyncOrigin::Link(_) => {}
+            Some(SyncOrigin::Link(_)) | None => {}
         }
-    }
-
-    /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise
-    /// they only tell the learners that support leases whether there are any.
-    pub(super) fn ping(&mut self, now_ms: u64, shared: &mut Shared, asks_for_sessions: bool) {
-        for index in 0..self.learners.len() {
-            let learner = &self.learners[index];
-            let is_wanted = if asks_for_sessions {
-                learner.gets_broadcasts()
-            } else {
-                learner.stage == Stage::Serving && learner.supports_leases
-            };
-            if is_wanted {
-                self.ping_one(now_ms, shared, index, asks_for_sessions);
-            }
-        }
-    }
-
-    pub(super) fn ping_one(
-        &mut self,
-        now_ms: u64,
-        shared: &mut Shared,
-        index: usize,
-        asks_for_sessions: bool,
-    ) {
-        let ping = self.ping_for(shared, &self.learners[index], asks_for_sessions);
-        shared.send(self.learners[index].link, ping);
-
-        let learner = &mut self.learners[index];
-        if learner.stage == Stage::Serving {
-            learner.pings.record_sent();
-            learner.pings.time_last_ping(now_ms);
-            if self.syncs.is_round_on && shared.quorum.is_voter(learner.sid) {
-                // The learners that the round began with may have gone.
-                learner.pings.confirm_with_last_ping();
-            }
-        }
-    }
-
-    /// Handles a learner's PING reply, or its request for a leadership transfer.
-    pub(super) fn handle_ping(
-        &mut self,
-        now_ms: u64,
-        shared: &mut Shared,
-        index: usize,
-        packet: &Packet,
-    ) {
-        if packet.data.as_deref() == Some(WANTS_TO_LEAD) {
-            let successor = self.learners[index].sid;
-            return self.begin_transfer(now_ms, shared, AfterTransfer::Follow, Some(successor));
-        }
-
-        self.learners[index].pings.record_reply();
-        let confirmed_ms = self.learners[index].pings.confirmed_ms;
-        if confirmed_ms > self.confirmed_ms
-            && self.is_quorum(shared, |learner| learner.pings.confirmed_ms >= confirmed_ms)
-        {
-            self.confirmed_ms = confirmed_ms;
-        }
-
-        self.learners[index].handle_session_report(now_ms, shared, packet);
-        self.end_round(shared);
     }
 }
