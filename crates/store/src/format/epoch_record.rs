@@ -14,7 +14,8 @@ pub struct EpochRecord {
     pub accepted: i64,
     /// The epoch of its history.
     pub current: i64,
-    /// The epoch that was about to be written to `currentEpoch`; otherwise the same as `current`.
+    /// The epoch that may be written to `currentEpoch` next, usually the promised one; otherwise the
+    /// same as `current`.
     pub next: i64,
     /// These files have neither caught up with a leader nor led, or a standalone server has used
     /// them since.

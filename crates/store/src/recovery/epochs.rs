@@ -395,9 +395,14 @@ impl EpochFiles {
         // start takes the higher number. In the other order it would leave the file behind the
         // record, which looks like a restored backup, and the member would count as new.
         self.write_accepted(epoch)?;
+
+        // The promised epoch usually becomes the current one. Listing it now saves `set_current`
+        // two fsyncs, for which the election would wait. It claims nothing until `currentEpoch`
+        // has that number.
         self.change_record(|record| {
             debug_assert!(epoch >= record.accepted, "epochs-in-order: a promise only grows");
             record.accepted = epoch;
+            record.next = epoch;
         })
     }
 
@@ -449,8 +454,9 @@ impl EpochFiles {
 
         // The record first lists the new epoch beside the old one. A start drops a `currentEpoch`
         // that the record does not explain (`epoch-claimed-as-proven`), and a crash during the next
-        // write can leave either number.
-        self.change_record(|record| record.next = epoch)?;
+        // write can leave either number. `set_accepted` has listed it, unless this server has
+        // restarted since or follows a leader below its promise.
+        self.update_record(&EpochRecord { next: epoch, ..before.clone() })?;
         self.write_current(epoch)?;
 
         // An election waits for this function, so the record is not written again if that can be

@@ -395,14 +395,14 @@ fn a_current_epoch_that_was_never_accepted_is_ignored() {
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.set_accepted(3).unwrap();
+    epochs.set_accepted(4).unwrap();
     let (last, current) = (Zxid::new(1, 5), Path::new("/data/version-2/currentEpoch"));
     disk.corrupt_byte(current, 0, |byte| byte ^ 2);
     assert_eq!(shared(&disk).read(current).unwrap(), b"3");
     for seed in 0..20 {
         let disk = disk.fork();
         let epochs = open(&disk).unwrap().store.epochs();
-        assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole), "the record knows better");
+        assert_eq!(load_epochs(&epochs, last), (4, 1, Standing::Whole), "the record knows better");
         disk.power_cut(seed);
         assert_eq!(shared(&disk).read(current).unwrap(), b"1", "nor does Java claim it");
     }
@@ -429,27 +429,100 @@ fn the_epoch_record_written_at_startup_detects_later_corruption() {
     assert_eq!(load_epochs(&epochs, last), (3, 1, Standing::Whole));
 }
 
+/// The limit that `docs/internals/lost-data.md` states.
 #[test]
-fn a_crash_while_updating_current_epoch_leaves_the_old_or_new_epoch() {
+fn a_current_epoch_that_changes_to_the_pending_promise_is_detected_only_after_a_start() {
+    let last = Zxid::new(1, 5);
+    for (has_restarted, expected) in [(false, 3), (true, 1)] {
+        let disk = SimDisk::new();
+        let epochs = open(&disk).unwrap().store.epochs();
+        epochs.set_accepted(1).unwrap();
+        epochs.set_current(1).unwrap();
+        epochs.set_accepted(3).unwrap();
+        if has_restarted {
+            load_epochs(&epochs, last);
+        }
+
+        disk.put(Path::new("/data/version-2/currentEpoch"), b"3");
+        assert_eq!(load_epochs(&epochs, last), (3, expected, Standing::Whole));
+    }
+}
+
+#[test]
+fn an_election_takes_six_fsyncs() {
+    let disk = SimDisk::new();
+    let epochs = open(&disk).unwrap().store.epochs();
+    load_epochs(&epochs, Zxid(0));
+
+    for epoch in 1..=3 {
+        let before = disk.counts().syncs;
+        epochs.set_accepted(epoch).unwrap();
+        assert_eq!(disk.counts().syncs - before, 4);
+        epochs.set_current(epoch).unwrap();
+        assert_eq!(disk.counts().syncs - before, 6);
+    }
+}
+
+#[test]
+fn a_crash_during_an_election_leaves_the_old_or_new_epochs() {
+    let last = Zxid::new(1, 5);
+    for restarts_after_promise in [false, true] {
+        let disk = SimDisk::new();
+        let epochs = open(&disk).unwrap().store.epochs();
+        epochs.set_accepted(1).unwrap();
+        epochs.set_current(1).unwrap();
+
+        let mut found = BTreeSet::new();
+        for (operation, seed) in (0..60).flat_map(|operation| [(operation, 0), (operation, 1)]) {
+            let disk = disk.fork();
+            let epochs = open(&disk).unwrap().store.epochs();
+            if restarts_after_promise {
+                epochs.set_accepted(2).unwrap();
+                load_epochs(&epochs, last);
+            }
+
+            disk.cut_power_before(operation);
+            let has_promised = restarts_after_promise || epochs.set_accepted(2).is_ok();
+            let has_acknowledged = has_promised && epochs.set_current(2).is_ok();
+            disk.crash();
+            disk.power_cut(2 * operation + seed);
+
+            let epochs = open(&disk).unwrap().store.epochs();
+            assert!(epochs.can_zookeeper_start(last), "before operation {operation}");
+            let (accepted, current, standing) = load_epochs(&epochs, last);
+            assert_eq!(standing, Standing::Whole, "before operation {operation}");
+            assert!(accepted == 2 || !has_promised, "before operation {operation}");
+            assert!(current == 2 || !has_acknowledged, "before operation {operation}");
+            found.insert((accepted, current));
+        }
+
+        found.extend(restarts_after_promise.then_some((1, 1)));
+        assert_eq!(found, BTreeSet::from([(1, 1), (2, 1), (2, 2)]));
+    }
+}
+
+#[test]
+fn a_promise_alone_does_not_make_a_new_member_whole() {
+    let disk = SimDisk::new();
+    let epochs = open(&disk).unwrap().store.epochs();
+    load_epochs(&epochs, Zxid(0));
+    epochs.set_accepted(3).unwrap();
+    epochs.record_committed(Some(1), Milestone::default(), &EpochStarts::default(), None).unwrap();
+
+    assert_eq!(load_epochs(&epochs, Zxid(0)), (3, 0, Standing::New));
+}
+
+/// An observer is not bound by its promise.
+#[test]
+fn a_current_epoch_below_the_promise_is_recorded() {
     let disk = SimDisk::new();
     let epochs = open(&disk).unwrap().store.epochs();
     epochs.set_accepted(1).unwrap();
     epochs.set_current(1).unwrap();
-    epochs.set_accepted(2).unwrap();
-    let mut found = BTreeSet::new();
-    for operation in 0..40 {
-        let disk = disk.fork();
-        let epochs = open(&disk).unwrap().store.epochs();
-        disk.cut_power_before(operation);
-        let _ = epochs.set_current(2);
-        disk.crash();
-        disk.power_cut(operation);
-        let (accepted, current, standing) =
-            load_epochs(&open(&disk).unwrap().store.epochs(), Zxid::new(1, 5));
-        assert_eq!((accepted, standing), (2, Standing::Whole), "before operation {operation}");
-        found.insert(current);
-    }
-    assert_eq!(found, BTreeSet::from([1, 2]));
+    epochs.set_accepted(5).unwrap();
+    epochs.set_current(3).unwrap();
+
+    assert_eq!(load_epochs(&epochs, Zxid::new(1, 5)), (5, 3, Standing::Whole));
 }
 
 #[test]

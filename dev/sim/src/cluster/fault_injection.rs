@@ -303,6 +303,19 @@ impl Cluster {
             .map_or(0, |(bytes, _)| bytes.len());
         let bit = 1 << random.below(8);
         let offset = random.below(used.max(1) as u64);
+
+        // The record lists a promise as the next current epoch, so this change looks like the end
+        // of a synchronisation (`docs/internals/lost-data.md`).
+        if name == "currentEpoch" {
+            let mut corrupted = disk.read(path).unwrap_or_default();
+            if let Some(byte) = corrupted.get_mut(offset as usize) {
+                *byte ^= bit;
+            }
+            if corrupted == file_faults::promised_epoch(disk).to_string().as_bytes() {
+                return;
+            }
+        }
+
         trace!("{host}: byte {offset} of {name} rots");
         disk.corrupt_byte(path, offset, |byte| byte ^ bit);
         self.hosts[host].is_corrupt = true;

@@ -78,7 +78,7 @@ pub(super) fn put_files(
 }
 
 /// The highest epoch that a member has promised to a leader.
-fn promised_epoch(disk: &SimDisk) -> i64 {
+pub(super) fn promised_epoch(disk: &SimDisk) -> i64 {
     let bytes = disk.read(&layout::path_of(disk, "acceptedEpoch")).unwrap_or_default();
     String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(0)
 }
