@@ -4,5 +4,6 @@
 //! epochs, and sessions by the [lease](crate::lease).
 
 pub(crate) mod failure_detection;
+pub(crate) mod fsyncs;
 pub(crate) mod isolation;
 pub(crate) mod pauses;

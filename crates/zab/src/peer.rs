@@ -24,6 +24,7 @@ use crate::config::quorum::Sid;
 use crate::config::{Config, Member};
 use crate::election::{Election, ElectionOptions};
 use crate::failover::failure_detection::FailureDetector;
+use crate::failover::fsyncs::RecentFsyncs;
 use crate::failover::isolation::Isolation;
 use crate::history::epochs::Epochs;
 use crate::history::{History, HistoryEnd};
@@ -81,6 +82,7 @@ pub struct Peer {
     /// it takes a later one.
     epoch_floor: i64,
     detector: FailureDetector,
+    fsyncs: RecentFsyncs,
     isolation: Isolation,
     lease_lapse: LeaseLapse,
     masters: ObserverMasterSelector,
@@ -165,6 +167,7 @@ impl Peer {
     fn new(shared: Shared, election: Option<Election>, state: State) -> Self {
         Self {
             detector: FailureDetector::new(shared.me()),
+            fsyncs: RecentFsyncs::default(),
             isolation: Isolation::new(shared.options.sync_limit_ms()),
             shared,
             election,

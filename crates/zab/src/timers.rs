@@ -63,6 +63,14 @@ pub(crate) const MAX_HARMLESS_PAUSE_MS: u64 = 3700;
 /// default `maxSessionTimeout`, so the sessions of dead clients expire between two elections.
 pub(crate) const LEADER_PAUSE_TTL_MS: u64 = 60_000;
 
+/// The sequential fsyncs of an election: the file and its directory for each of `acceptedEpoch`,
+/// `oxkeeper.epochs` and `currentEpoch`.
+pub(crate) const ELECTION_FSYNCS: u64 = 6;
+
+/// The longest silence that slow fsyncs make a follower tolerate. If the leader is dead, the wait
+/// adds to an election that is slow already, and the leases of short sessions run out.
+pub(crate) const MAX_SLOW_DISK_SILENCE_MS: u64 = 2000;
+
 // --- Isolation ---
 
 /// How long clients wait at a server without the prospect of a leader. It exceeds the default

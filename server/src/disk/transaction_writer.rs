@@ -230,7 +230,12 @@ impl TransactionWriter {
         // On a member other threads apply, too, when a quorum has acknowledged.
         let reports = is_member || through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64;
         let applied = reports.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
-        dispatcher.handle(now, applied.into_iter().chain([Input::LogSynced { through }]));
+        let duration_ms = synced_us.saturating_sub(written_us) / 1000;
+        let timed = is_member.then_some(Input::FsyncTimed { duration_ms });
+        dispatcher.handle(
+            now,
+            [applied, timed, Some(Input::LogSynced { through })].into_iter().flatten(),
+        );
         pace.txns += entries.len() as u64;
         pace.rollback.record_written(entries[0].zxid);
         entries.clear();

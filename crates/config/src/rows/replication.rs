@@ -8,8 +8,8 @@ options! {
         an observer.",
 
     /// The leader heartbeat timeout, after which an election starts. Round-trip times are added to
-    /// it, and it grows temporarily after leader pauses. With 0, `syncLimit` applies, as in
-    /// ZooKeeper, and session leases are disabled. (Oxkeeper only.)
+    /// it, and it grows with slow fsyncs and after leader pauses. With 0, `syncLimit` applies, as
+    /// in ZooKeeper, and session leases are disabled. (Oxkeeper only.)
     "oxkeeper.leaderSilenceMs" => {
         scope: FileOrProperty, kind: ZeroOrInt { min: 300, max: i32::MAX as i64 }, default: "700",
         unit: "ms",

@@ -104,6 +104,11 @@ pub enum Input {
         /// Last durable zxid.
         through: Zxid,
     },
+    /// An fsync of the log took so long. Only for a member.
+    FsyncTimed {
+        /// Its duration.
+        duration_ms: u64,
+    },
     /// The log has no space: nothing from this zxid on was written, and nothing will be before
     /// [`Input::DiskSpaceAvailable`]. Only for a standalone server.
     LogRefused {

@@ -38,6 +38,8 @@ pub(crate) struct LeaderContact {
     pub renewed_ms: u64,
     /// The heartbeat timeout, before any increase for pauses.
     pub timeout_ms: u64,
+    /// The silence that is cheaper than an election on this server's disk.
+    pub slow_disk_ms: u64,
     /// Its election connection is broken.
     pub is_offline: bool,
 }
@@ -249,11 +251,15 @@ impl FailureDetector {
     }
 
     /// Returns whether the leader's silence is explained by a network outage, or is shorter than
-    /// recent pauses.
+    /// recent pauses or than an election.
     fn is_tolerated(&self, now_ms: u64, contact: LeaderContact) -> bool {
         let is_excused = now_ms < self.excused_until_ms && !mutant!(OutageDeposesLeader);
-        let tolerated_ms = self.leader_pauses.min_timeout_ms(now_ms, contact.is_offline);
-        is_excused || self.silence_ms(now_ms, contact) < tolerated_ms
+        let learned_ms = self.leader_pauses.min_timeout_ms(now_ms, contact.is_offline);
+
+        // The kernel of a paused process keeps the election connection open. Without it, the
+        // election is coming anyway.
+        let slow_disk_ms = if contact.is_offline { 0 } else { contact.slow_disk_ms };
+        is_excused || self.silence_ms(now_ms, contact) < learned_ms.max(slow_disk_ms)
     }
 
     fn suspects(&self, now_ms: u64, voter: Sid) -> bool {
@@ -294,6 +300,7 @@ mod tests {
             heard_ms,
             renewed_ms: 0,
             timeout_ms: 700,
+            slow_disk_ms: 700,
             is_offline: false,
         })
     }

@@ -9,6 +9,11 @@ use crate::wire::notification::Suspicion;
 use log::info;
 
 impl Peer {
+    /// Records how long an fsync of the log took, to estimate the cost of an election.
+    pub fn record_fsync(&mut self, duration_ms: u64) {
+        self.fsyncs.record(duration_ms);
+    }
+
     /// Call on every tick.
     pub(super) fn check_leader_liveness(&mut self, now_ms: u64) {
         let Some(leader) = self.leader() else { return };
@@ -81,11 +86,20 @@ impl Peer {
             State::Following(following) if following.is_leased() => {
                 let leader = following.leader();
                 let renewed_ms = self.shared.leases.lock().renewed_ms();
+
+                // An observer only follows the voters' decision, which its own disk does not delay.
+                let slow_disk_ms = if following.is_observer() {
+                    0
+                } else {
+                    self.fsyncs.tolerated_silence_ms(self.shared.options.silence_ms)
+                };
+
                 Contact::Leader(LeaderContact {
                     leader,
                     heard_ms: following.last_heard_ms(&self.shared),
                     renewed_ms,
                     timeout_ms: self.shared.heartbeat_timeout_ms(),
+                    slow_disk_ms,
                     is_offline: self.election.as_ref().is_some_and(|it| it.is_disconnected(leader)),
                 })
             }

@@ -57,6 +57,35 @@ fn one_bad_link_or_a_short_pause_causes_no_election() {
 }
 
 #[test]
+fn slow_fsyncs_extend_the_wait_for_a_paused_leader() {
+    for (case, fsyncs, fsync_ms, is_offline, pause_ms, elections) in [
+        ("fast disks", 15, 0, false, 1000, 1),
+        ("too few samples", 7, 400, false, 1000, 1),
+        ("shorter than an election", 15, 100, false, 1100, 0),
+        ("longer than an election", 15, 100, false, 1600, 1),
+        ("below the limit", 15, 1000, false, 1800, 0),
+        ("above the limit", 15, 1000, false, 2300, 1),
+        ("no election connection", 15, 1000, true, 1000, 1),
+    ] {
+        let mut cluster = Cluster::new(None);
+        for peer in &mut cluster.peers[..2] {
+            for _ in 0..fsyncs {
+                peer.record_fsync(fsync_ms);
+            }
+            peer.handle(cluster.now_ms, Input::ElectionLink { peer: Sid(3), is_up: !is_offline });
+        }
+
+        cluster.paused.insert(2);
+        cluster.run(pause_ms);
+        assert!(!cluster.peers[..2].iter().any(Peer::is_isolated), "{case}");
+        cluster.paused.clear();
+        cluster.run(2000);
+
+        assert_eq!(cluster.leaders_found_by_cause(ElectionCause::Silence)[0], elections, "{case}");
+    }
+}
+
+#[test]
 fn a_pause_of_all_members_causes_no_election() {
     let mut cluster = Cluster::new(None);
     cluster.now_ms += 10_000;
