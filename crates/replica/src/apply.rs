@@ -3,8 +3,8 @@
 //! connections.
 //!
 //! The caller holds the tree's write lock. A read that a client pipelined between two writes must
-//! see the first and not the second, so it runs here too. Fronts submit only reads with short
-//! replies (`flow/pipeline.rs`).
+//! see the first and not the second, so it runs here too. Fronts limit the size of their replies
+//! (`flow/allowance.rs`).
 
 mod clickhouse;
 mod watch_locks;

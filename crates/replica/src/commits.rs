@@ -8,6 +8,8 @@ use std::collections::VecDeque;
 
 /// Applying this many bytes costs about as much as changing one znode.
 pub(crate) const BYTES_PER_ZNODE: usize = 2048;
+/// So does building this many bytes of a reply, at worst: a list of short names.
+const REPLY_BYTES_PER_ZNODE: usize = 512;
 
 /// Commits in their order.
 #[derive(Debug, Default)]
@@ -55,7 +57,13 @@ impl Commits {
 /// Estimates the work of a commit in znodes, without decoding it.
 #[inline]
 fn weight(tree: &Tree, commit: &Commit) -> usize {
-    let own = 1 + commit.origin.as_ref().map_or(0, |origin| origin.before.len());
+    let mut own = 1;
+    if let Some(origin) = &commit.origin {
+        for read in &origin.before {
+            own += 1 + read.reply_bytes / REPLY_BYTES_PER_ZNODE;
+        }
+    }
+
     let Outcome::Txn { payload, .. } = &commit.outcome else { return own };
     // The header begins with the session and ends with the type. A multi continues with its length.
     let Some(head) = payload.first_chunk::<{ txn::HEADER_LENGTH + 4 }>() else {

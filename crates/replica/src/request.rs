@@ -57,6 +57,8 @@ pub struct QueuedRead {
     pub identities: Identities,
     /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
+    /// The expected size of the reply, if the read waits for a write; otherwise 0.
+    pub reply_bytes: usize,
 }
 
 /// A request for the core: a write, a `sync`, or the closing of a session.

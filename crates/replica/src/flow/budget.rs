@@ -54,6 +54,8 @@ pub struct Budget {
     /// Size of all requests that rate limits delay, and the number of their connections.
     pub(super) delayed_bytes: AtomicUsize,
     pub(super) delay_queues: AtomicUsize,
+    /// What reads between writes have reserved, as of each front's last report.
+    pub(super) reserved_bytes: AtomicUsize,
     pub(super) evictions: AtomicU64,
     /// The first and the last time of the latest overrun.
     overrun_ms: Mutex<Option<(u64, u64)>>,
@@ -78,6 +80,7 @@ impl Budget {
             stalled: 0.into(),
             delayed_bytes: 0.into(),
             delay_queues: 0.into(),
+            reserved_bytes: 0.into(),
             evictions: 0.into(),
             overrun_ms: Mutex::default(),
         }
@@ -155,6 +158,11 @@ impl Budget {
     pub(super) fn record_exceeded(&self, now_ms: u64) {
         let first_ms = self.exceeded_since_ms(now_ms).unwrap_or(now_ms);
         *unpoisoned(self.overrun_ms.lock()) = Some((first_ms, now_ms));
+    }
+
+    /// Returns the size of the budget before [`Self::scaled_down`].
+    pub(super) fn unscaled_bytes(&self) -> usize {
+        self.max_bytes << self.shift
     }
 
     pub(super) fn scaled(&self, bytes: usize) -> usize {

@@ -1,16 +1,22 @@
 //! Estimates the cost of a request before it runs: the paths that it touches, and the size of its
 //! reply given the current tree. Rate limits and the output memory budget use these estimates.
 
+use super::growth::Forecast;
 use crate::read::decode_multi_read;
 use crate::request::KeeperWrite;
-use crate::request::{MultiRequest, ReadRequest, read_multi};
+use crate::request::{MultiRequest, QueuedRead, ReadRequest, read_multi};
+use oxkeeper_auth::Identity;
 use oxkeeper_proto::{OpCode, OpKind, ReadKind, Reader, SessionId};
 use oxkeeper_tree::Tree;
 
 /// The assumed size of a reply that is too expensive to estimate.
 const UNKNOWN_BYTES: usize = 1 << 30;
 /// A longer multiRead is not decoded for a forecast.
-const MAX_DECODED_BYTES: usize = 16 << 10;
+const MAX_DECODED_BYTES: usize = 256 << 10;
+/// A longer SetWatches must be registered in parts, which only a front can do.
+const MAX_WATCHES_BYTES: usize = 64 << 10;
+/// Upper bound for what a reply, or a part of one, has besides its payload: a header and a Stat.
+const REPLY_OVERHEAD_BYTES: usize = 96;
 
 /// Calls `each` with the operations of a request and their paths: those of a multi, or else the
 /// request itself. What has no path, or cannot be decoded, is one operation with an empty path.
@@ -114,7 +120,7 @@ pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
         ReplyPayload::Data => tree.get(path).and_then(|node| node.data()).map(<[u8]>::len),
         ReplyPayload::Children => tree.get(path).map(|node| tree.child_list_bytes_of(node.id())),
         ReplyPayload::Acl => tree.get(path).map(|node| {
-            node.acl().iter().map(|entry| 12 + entry.scheme.len() + entry.id.len()).sum()
+            node.acl().iter().map(|entry| acl_entry_bytes(&entry.scheme, &entry.id)).sum()
         }),
         ReplyPayload::None
         | ReplyPayload::Ephemerals
@@ -124,14 +130,47 @@ pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
     bytes.unwrap_or(0)
 }
 
-/// Returns about how long the reply to a read is.
-pub(crate) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
-    let is_costly = body.len() > MAX_DECODED_BYTES && ReplyPayload::of(op) == ReplyPayload::Parts;
-    if is_costly { UNKNOWN_BYTES } else { exact_reply_bytes(tree, session, op, body) }
+pub(super) fn acl_entry_bytes(scheme: &str, id: &str) -> usize {
+    12 + scheme.len() + id.len()
 }
 
-/// Like [`reply_bytes`], and also decodes a long multiRead.
-pub(super) fn exact_reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
+/// Returns about how long the reply to a read is after the writes before it.
+#[inline]
+pub(super) fn queued_reply_bytes(
+    tree: &Tree,
+    session: SessionId,
+    read: &QueuedRead,
+    forecast: &mut Forecast<'_>,
+) -> usize {
+    let op = OpCode::from(read.op);
+    let payload = ReplyPayload::of(op);
+    let body = &read.body[..];
+
+    match payload {
+        ReplyPayload::None if read.op == ReadKind::WhoAmI => {
+            REPLY_OVERHEAD_BYTES + read.identities.iter().map(Identity::length).sum::<usize>()
+        }
+        ReplyPayload::None => REPLY_OVERHEAD_BYTES,
+        ReplyPayload::Events if body.len() > MAX_WATCHES_BYTES => UNKNOWN_BYTES,
+        ReplyPayload::Parts if body.len() > MAX_DECODED_BYTES => UNKNOWN_BYTES,
+        ReplyPayload::Events | ReplyPayload::Ephemerals => {
+            let bytes = reply_bytes(tree, session, op, body);
+            REPLY_OVERHEAD_BYTES + forecast.payload_bytes(payload, "", bytes)
+        }
+        ReplyPayload::Data | ReplyPayload::Children | ReplyPayload::Acl | ReplyPayload::Parts => {
+            let mut total_bytes = 0;
+            for_each_operation(op, body, |op, path| {
+                let bytes = payload_bytes(tree, op, path);
+                total_bytes += forecast.payload_bytes(ReplyPayload::of(op), path, bytes);
+                total_bytes += REPLY_OVERHEAD_BYTES;
+            });
+            total_bytes
+        }
+    }
+}
+
+/// Returns about how long the payload of the reply to a read is now.
+pub(super) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) -> usize {
     match ReplyPayload::of(op) {
         ReplyPayload::None => 0,
         ReplyPayload::Ephemerals => {

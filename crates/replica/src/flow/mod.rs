@@ -5,6 +5,8 @@
 //! | module | content |
 //! |---|---|
 //! | `pipeline` | the unanswered requests of a connection, and their limits |
+//! | `allowance` | the memory for replies to reads between writes |
+//! | `growth` | how much unanswered writes enlarge those replies |
 //! | `throttle` | requests that a rate limit delays |
 //! | `liveness` | whether a throttled client is still alive |
 //! | `large_requests` | the memory of large ClickHouse requests |
@@ -15,9 +17,11 @@
 //! | `time_slice` | time slices |
 //! | `cost` | the cost of a request before it runs |
 
+mod allowance;
 mod budget;
 pub(crate) mod cost;
 mod eviction;
+mod growth;
 mod large_requests;
 mod liveness;
 mod output;
@@ -37,6 +41,7 @@ pub use time_slice::SLICE_US;
 
 use crate::limits::{Limits, Load};
 use crate::request::QueuedRead;
+use allowance::Allowance;
 use budget::{ORDINARY_REPLY_BYTES, ReplyPacer};
 use eviction::Stall;
 use large_requests::LargeRequest;
@@ -49,8 +54,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use throttle::{DelayQueue, Throttle};
 
-/// Limit on the expected replies to the queued reads of a front.
-const MAX_RESERVED_BYTES: usize = 2 << 20;
+/// Above the budget, a read of this size together with its reply gets no reservation.
+const MIN_DRAINED_BYTES: usize = 1 << 10;
 /// How often a read that waits for memory is retried.
 const MEMORY_RETRY_MS: u64 = 50;
 
@@ -113,7 +118,7 @@ pub struct FlowControl {
     /// Time, slot and generation of the connections that wait for a rate limit or for memory.
     timers: BinaryHeap<Reverse<(u64, u32, u32)>>,
     /// The sum of [`Pipeline::reserved_bytes`].
-    reserved_bytes: usize,
+    allowance: Allowance,
     pressure: Pressure,
     pause_threshold_bytes: usize,
     pacer: ReplyPacer,
@@ -137,6 +142,7 @@ impl FlowControl {
             pause_threshold_bytes: limits.unsent.pause_threshold_bytes(Pressure::Low),
             throttle: Throttle::new(limits.clone()),
             reviews: ReviewSchedule::new(min_timeout_ms),
+            allowance: Allowance::new(&limits.unsent),
             limits,
             in_flight,
             max_in_flight,
@@ -144,7 +150,6 @@ impl FlowControl {
             paused: Vec::new(),
             runnable: Vec::new(),
             timers: BinaryHeap::new(),
-            reserved_bytes: 0,
             pressure: Pressure::Low,
             pacer: ReplyPacer::default(),
             is_quiescing: false,
@@ -167,7 +172,7 @@ impl FlowControl {
             ..ConnectionFlow::default()
         };
         let ConnectionFlow { pipeline, delayed, .. } = std::mem::replace(flow, next);
-        self.reserved_bytes -= pipeline.reserved_bytes();
+        self.allowance.release(&self.limits.unsent, pipeline.reserved_bytes());
         pipeline.into_loads().for_each(|load| self.limits.release(load));
         if let Some(queue) = delayed {
             self.throttle.discard(*queue);
@@ -285,7 +290,8 @@ impl FlowControl {
         assert_eq!(self.paused.iter().filter(is_paused).count(), paused, "each is listed once");
         let pipelines = self.connections.iter().map(|flow| &flow.pipeline);
         pipelines.clone().for_each(Pipeline::assert_invariants);
-        assert_eq!(pipelines.map(Pipeline::reserved_bytes).sum::<usize>(), self.reserved_bytes);
+        let reserved_bytes: usize = pipelines.map(Pipeline::reserved_bytes).sum();
+        assert_eq!(reserved_bytes, self.allowance.reserved_bytes());
         self.throttle
             .assert_invariants(self.connections.iter().filter_map(|flow| flow.delayed.as_deref()));
         let is_sleeping = |flow: &&ConnectionFlow| {
@@ -358,9 +364,15 @@ impl FlowControl {
 
     /// Counts a write for the core. Returns the queued reads, which go with it.
     #[inline(always)]
-    pub(crate) fn submit(&mut self, slot: u32, load: Load) -> Vec<QueuedRead> {
+    pub(crate) fn submit(
+        &mut self,
+        slot: u32,
+        op: OpCode,
+        body: &[u8],
+        load: Load,
+    ) -> Vec<QueuedRead> {
         self.in_flight.fetch_add(1, Relaxed);
-        self.connections[slot as usize].pipeline.submit(load)
+        self.connections[slot as usize].pipeline.submit(op, body, load)
     }
 
     /// Counts writes that the core has answered or dropped, even if their connections are closed.
@@ -375,9 +387,22 @@ impl FlowControl {
     pub(crate) fn answered(&mut self, slot: u32, is_write: bool) {
         let pipeline = &mut self.connections[slot as usize].pipeline;
         if !is_write {
-            self.reserved_bytes -= pipeline.read_answered();
+            self.allowance.release(&self.limits.unsent, pipeline.read_answered());
         } else if let Some(load) = pipeline.write_answered() {
             self.limits.release(load);
+        }
+        if !pipeline.has_writes() {
+            self.finish_writes(slot);
+        }
+    }
+
+    /// Lets the queued reads run, since no write or barrier is left before them.
+    #[inline]
+    fn finish_writes(&mut self, slot: u32) {
+        let pipeline = &mut self.connections[slot as usize].pipeline;
+        let released_bytes = pipeline.finish_writes();
+        if released_bytes > 0 {
+            self.allowance.release(&self.limits.unsent, released_bytes);
         }
         if pipeline.has_runnable_reads() {
             self.runnable.push(slot);
@@ -393,8 +418,8 @@ impl FlowControl {
     pub(crate) fn remove_barrier(&mut self, slot: u32) {
         let pipeline = &mut self.connections[slot as usize].pipeline;
         pipeline.remove_barrier();
-        if pipeline.has_runnable_reads() {
-            self.runnable.push(slot);
+        if !pipeline.has_writes() {
+            self.finish_writes(slot);
         }
     }
 
@@ -405,19 +430,26 @@ impl FlowControl {
     }
 
     /// Queues a read. `waited` is the reason for its delay so far.
+    #[inline]
     pub(crate) fn queue_read(
         &mut self,
+        tree: &Tree,
+        session: SessionId,
         slot: u32,
-        read: QueuedRead,
-        reply_bytes: usize,
+        mut read: QueuedRead,
         waited: Wait,
     ) {
         let pipeline = &mut self.connections[slot as usize].pipeline;
-        let Some(bytes) = pipeline.queue_read(read, reply_bytes, waited) else { return };
-        self.reserved_bytes += bytes;
-        if self.reserved_bytes > MAX_RESERVED_BYTES || self.pressure >= Pressure::Over {
-            pipeline.require_drain();
+        if !pipeline.has_writes() {
+            // With no write before it, a read is queued only because it is costly.
+            return pipeline.queue_read(read, None, waited);
         }
+
+        read.reply_bytes = pipeline.estimate(tree, session, &read);
+        let bytes = read.body.len() + read.reply_bytes;
+        let is_reserved = (self.pressure < Pressure::Over || bytes < MIN_DRAINED_BYTES)
+            && self.allowance.reserve(&self.limits.unsent, pipeline.reserved_bytes(), bytes);
+        pipeline.queue_read(read, is_reserved.then_some(bytes), waited);
     }
 
     /// Counts what a connection has received of an incomplete ClickHouse multi-read; 0 if there is
@@ -463,7 +495,7 @@ impl FlowControl {
         if matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2) {
             return None;
         }
-        Some(cost::exact_reply_bytes(tree, session, op, body)).filter(|it| *it > max_bytes)
+        Some(cost::reply_bytes(tree, session, op, body)).filter(|it| *it > max_bytes)
     }
 
     /// Takes the first queued read and what it has waited for, unless it has to wait for memory.
@@ -509,10 +541,9 @@ impl FlowControl {
     /// Ends a series of [`Self::next_queued_read`]. Returns whether no read is left.
     pub(crate) fn finish_queued_reads(&mut self, slot: u32) -> bool {
         let flow = &mut self.connections[slot as usize];
-        let released = flow.pipeline.finish_queued_reads();
-        flow.large_request.take_if(|request| released.is_some() && request.is_complete());
-        self.reserved_bytes -= released.unwrap_or(0);
-        released.is_some()
+        let is_finished = flow.pipeline.finish_queued_reads();
+        flow.large_request.take_if(|request| is_finished && request.is_complete());
+        is_finished
     }
 }
 
@@ -640,7 +671,9 @@ impl FlowControl {
     /// Queues the reads of the previous process. A timer has them answered in the first turn.
     pub(crate) fn adopt(&mut self, now_ms: u64, slot: u32, reads: Vec<QueuedRead>) {
         if !reads.is_empty() {
-            reads.into_iter().for_each(|read| self.queue_read(slot, read, 0, Wait::Turn));
+            for read in reads {
+                self.connections[slot as usize].pipeline.queue_read(read, None, Wait::Turn);
+            }
             self.pause(slot);
             self.runnable.push(slot);
             self.set_timer(slot, now_ms);

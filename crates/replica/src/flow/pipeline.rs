@@ -2,22 +2,21 @@
 //!
 //! A read behind an unanswered write is *queued*. If another write follows, the core answers the
 //! reads between the two under the tree's write lock, whether or not the client takes the replies.
-//! That suits short replies only. After a read with a long reply the pipeline therefore has to
-//! *drain*: the connection is paused, and the front answers the read in a slice of its own.
+//! Such reads therefore need a reservation (`allowance.rs`). After a read without one, the pipeline
+//! has to *drain*: the connection is paused, and the front answers the read in a slice of its own.
 
-use super::Wait;
-use super::cost::ReplyPayload;
+use super::allowance::Reservations;
+use super::growth::{Growth, SubmittedWrite};
+use super::{Wait, cost};
 use crate::limits::Load;
 use crate::request::QueuedRead;
+use oxkeeper_proto::{OpCode, SessionId};
+use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
 /// Limits on the number and size of the reads that wait for writes.
 const MAX_READS: usize = 128;
 const MAX_QUEUED_READ_BYTES: usize = 1 << 20;
-/// A queued read reserves memory if it has this size together with its reply.
-const MIN_RESERVED_BYTES: usize = 1 << 10;
-/// Limit on what the reads between writes reserve.
-const MAX_RESERVED_BYTES: usize = 256 << 10;
 
 #[derive(Default)]
 pub(crate) struct Pipeline {
@@ -34,10 +33,8 @@ pub(crate) struct Pipeline {
     last_answered: u64,
     /// What unanswered writes count in the server's limits, with their numbers.
     loads: VecDeque<(u64, Load)>,
-    /// Size of the heavy ones among these writes.
-    heavy_bytes: usize,
-    /// What reads have reserved. It is reset when none is left.
-    reserved_bytes: usize,
+    growth: Growth,
+    reservations: Reservations,
     must_drain: bool,
     /// Whether the first queued read waits for memory, with a timer.
     is_sleeping: bool,
@@ -104,18 +101,23 @@ impl Pipeline {
     }
 
     #[inline(always)]
-    pub(super) fn submit(&mut self, load: Load) -> Vec<QueuedRead> {
+    pub(super) fn submit(&mut self, op: OpCode, body: &[u8], load: Load) -> Vec<QueuedRead> {
         self.writes += 1;
         self.last_submitted += 1;
         if !load.is_zero() {
             self.loads.push_back((self.last_submitted, load));
-            self.heavy_bytes += load.heavy_bytes();
         }
+
+        let heavy_bytes = load.heavy_bytes();
+        let write = SubmittedWrite { number: self.last_submitted, op, body, heavy_bytes };
+        self.growth.add(write, self.last_answered);
+
         if self.queued_reads.is_empty() {
             return Vec::new();
         }
         (self.queued_read_bytes, self.must_drain, self.is_sleeping) = (0, false, false);
         self.submitted_reads += self.queued_reads.len();
+        self.reservations.submit(self.last_submitted);
         std::mem::take(&mut self.queued_reads).into()
     }
 
@@ -126,18 +128,21 @@ impl Pipeline {
         self.last_answered += 1;
         let &(_, load) = self.loads.front().filter(|(number, _)| *number == self.last_answered)?;
         self.loads.pop_front();
-        self.heavy_bytes -= load.heavy_bytes();
         Some(load)
     }
 
-    /// Returns the reserved bytes that are released.
+    /// Returns the reserved bytes that are released. The core answers all reads before a write at
+    /// once, and their replies now count as output.
     pub(super) fn read_answered(&mut self) -> usize {
         self.submitted_reads -= 1;
-        self.release()
+        self.reservations.take_submitted(self.last_answered + 1)
     }
 
-    fn release(&mut self) -> usize {
-        if self.reads() == 0 { std::mem::take(&mut self.reserved_bytes) } else { 0 }
+    /// Called when no write is left. Returns the reserved bytes that are released: the front
+    /// answers the queued reads itself, and only when there is room for their replies.
+    pub(super) fn finish_writes(&mut self) -> usize {
+        self.growth.clear();
+        self.reservations.take_queued()
     }
 
     pub(super) fn add_barrier(&mut self, replies: usize) {
@@ -149,38 +154,32 @@ impl Pipeline {
         self.writes -= 1;
     }
 
-    /// Returns the bytes that the read reserves, unless it is too small for that.
+    /// Returns about how long the reply to a read is, if it is queued now.
+    #[inline]
+    pub(super) fn estimate(&mut self, tree: &Tree, session: SessionId, read: &QueuedRead) -> usize {
+        let mut forecast = self.growth.forecast(self.last_answered);
+        let bytes = cost::queued_reply_bytes(tree, session, read, &mut forecast);
+        self.growth.record_read(self.last_submitted, forecast.untracked_bytes);
+        bytes
+    }
+
+    /// Queues a read with its reservation. Without one the pipeline has to drain.
+    #[inline]
     pub(super) fn queue_read(
         &mut self,
         read: QueuedRead,
-        mut reply_bytes: usize,
+        reserved_bytes: Option<usize>,
         waited: Wait,
-    ) -> Option<usize> {
-        let body_bytes = read.body.len();
-        if matches!(ReplyPayload::of(read.op.into()), ReplyPayload::Children | ReplyPayload::Parts)
-        {
-            // Earlier writes may make the list longer than it is now.
-            reply_bytes += self.heavy_bytes;
+    ) {
+        match reserved_bytes {
+            Some(bytes) => self.reservations.add(bytes),
+            None => self.must_drain = true,
         }
-        // A read with nothing before it is queued only because it is costly.
-        self.must_drain |= self.len() == 0;
+
         self.waited =
             if self.writes > 0 && waited != Wait::RateLimit { Wait::Commit } else { waited };
-        self.queued_read_bytes += body_bytes;
+        self.queued_read_bytes += read.body.len();
         self.queued_reads.push_back(read);
-        if body_bytes + reply_bytes < MIN_RESERVED_BYTES {
-            return None;
-        }
-        // A long reply needs no reservation, since it is not made before there is room for it.
-        let is_long = reply_bytes > MAX_RESERVED_BYTES;
-        let bytes = body_bytes + if is_long { 0 } else { reply_bytes };
-        self.reserved_bytes += bytes;
-        self.must_drain |= is_long || self.reserved_bytes > MAX_RESERVED_BYTES;
-        Some(bytes)
-    }
-
-    pub(super) fn require_drain(&mut self) {
-        self.must_drain = true;
     }
 
     pub(super) fn charge(&mut self, bytes: usize) {
@@ -197,12 +196,14 @@ impl Pipeline {
         self.queued_reads.push_front(read);
     }
 
-    /// Returns the reserved bytes that are released, if no read is queued.
-    pub(super) fn finish_queued_reads(&mut self) -> Option<usize> {
-        self.queued_reads.is_empty().then(|| {
-            (self.queued_read_bytes, self.must_drain) = (0, false);
-            self.release()
-        })
+    /// Returns whether no read is queued.
+    pub(super) fn finish_queued_reads(&mut self) -> bool {
+        let is_finished = self.queued_reads.is_empty();
+        if is_finished {
+            self.queued_read_bytes = 0;
+            self.must_drain = false;
+        }
+        is_finished
     }
 
     /// Makes the first read wait for memory. Returns whether it did already.
@@ -220,7 +221,7 @@ impl Pipeline {
     }
 
     pub(super) fn reserved_bytes(&self) -> usize {
-        self.reserved_bytes
+        self.reservations.total_bytes()
     }
 
     pub(super) fn into_loads(self) -> impl Iterator<Item = Load> {
@@ -231,10 +232,6 @@ impl Pipeline {
         let unanswered = self.last_answered + 1..=self.last_submitted;
         assert!(self.last_submitted - self.last_answered <= self.writes as u64);
         assert!(self.loads.iter().all(|(number, _)| unanswered.contains(number)));
-        assert_eq!(
-            self.heavy_bytes,
-            self.loads.iter().map(|(_, load)| load.heavy_bytes()).sum::<usize>()
-        );
         assert!(
             self.queued_read_bytes >= self.queued_reads.iter().map(|read| read.body.len()).sum()
         );
@@ -242,6 +239,7 @@ impl Pipeline {
             !self.queued_reads.is_empty()
                 || (self.queued_read_bytes == 0 && !self.must_drain && !self.is_sleeping)
         );
-        assert!(self.reads() > 0 || self.reserved_bytes == 0, "a reservation has leaked");
+        let may_reserve = self.writes > 0 && self.reads() > 0;
+        assert!(may_reserve || self.reserved_bytes() == 0, "a reservation has leaked");
     }
 }

@@ -215,7 +215,14 @@ impl Front {
         let queue_read = |read: &ExportedRead| {
             let Some(OpKind::Read(op)) = read.op.kind() else { return None };
             let (body, identities) = (read.body.clone(), identities.clone());
-            Some(QueuedRead { xid: read.xid, op, body, identities, received_ms: read.received_ms })
+            Some(QueuedRead {
+                xid: read.xid,
+                op,
+                body,
+                identities,
+                received_ms: read.received_ms,
+                reply_bytes: 0,
+            })
         };
         let queued_reads = exported.queued_reads.iter().map(queue_read).collect::<Option<_>>()?;
         let slot = self.accept(now, exported.peer);

@@ -6,8 +6,8 @@
 
 use super::{ConnectionOutputs, Context, Flow, Front, HEADER_BYTES, Stage};
 use crate::core::Input;
+use crate::flow::Pressure;
 use crate::flow::time_slice::{BYTES_PER_COST_UNIT, CLOCK_CHECK_COST};
-use crate::flow::{Pressure, cost};
 use crate::frame;
 use crate::inbox::{AnsweredRequest, Service};
 use crate::java_address::JavaAddress;
@@ -133,11 +133,11 @@ impl Front {
     fn queue_read(&mut self, context: &Context<'_>, request: ReadRequest<'_>) -> Flow {
         let (slot, ReadRequest { xid, op, body }) = (context.slot, request);
         let connection = &self.connections[slot as usize];
-        let reply_bytes = cost::reply_bytes(context.tree, connection.session, op.into(), body);
         self.time_slice.spend(body.len() / BYTES_PER_COST_UNIT);
         let (identities, received_ms) = (connection.identities.clone(), context.arrived_ms);
-        let read = QueuedRead { xid, op, body: body.to_vec(), identities, received_ms };
-        self.flow.queue_read(slot, read, reply_bytes, context.wait);
+        let read =
+            QueuedRead { xid, op, body: body.to_vec(), identities, received_ms, reply_bytes: 0 };
+        self.flow.queue_read(context.tree, connection.session, slot, read, context.wait);
         self.pause_if_full(slot)
     }
 
@@ -278,7 +278,7 @@ impl Front {
             return Flow::Drop;
         };
         self.options.limits.add_identities(&mut load, op, body, &connection.identities);
-        let before = self.flow.submit(context.slot, load);
+        let before = self.flow.submit(context.slot, op, body, load);
         let copy = self.scratch.bodies.copy(body);
         if logs_slow_requests {
             let reads = before.iter().map(|read| Bytes::copy_from_slice(&read.body));

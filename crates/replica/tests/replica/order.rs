@@ -2,6 +2,7 @@
 //! proposals are durable.
 
 mod flow_control;
+mod shared_commits;
 
 use oxkeeper_auth::{SchemeOptions, Schemes};
 use oxkeeper_proto::acl::{open, to_records};
@@ -85,12 +86,16 @@ impl Meter for RecordingMeter {
 
 impl World {
     fn new() -> Self {
+        Self::with_limits(Limits::default())
+    }
+
+    fn with_limits(limits: Limits) -> Self {
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).unwrap());
         let tree = Tree::new(TreeOptions { extended_types: true, ..TreeOptions::default() });
         let now = Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 };
         let core = Core::standalone(options(), schemes.clone(), &tree, now);
         let shared = Arc::new(FrontShared::default());
-        let limits = Arc::<Limits>::default();
+        let limits = Arc::new(limits);
         let front_options = FrontOptions {
             tick_ms: 1000,
             min_session_timeout_ms: 2000,

@@ -1,0 +1,165 @@
+//! Limits the memory for replies to reads between writes. The core builds these replies whether or
+//! not their client takes them, so each read reserves its size first. A read that gets no
+//! reservation makes its pipeline drain.
+
+use super::Budget;
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Limit on the reservations of a connection.
+const MAX_CONNECTION_BYTES: usize = 2 << 20;
+/// Limit on those of a front, whose inbox holds the replies at once.
+const MAX_FRONT_BYTES: usize = 4 * MAX_CONNECTION_BYTES;
+/// All fronts together may reserve this fraction of the budget. No large reservation is granted
+/// above the budget, so the replies stay below the usage at which lagging clients are closed.
+const SERVER_FRACTION: usize = 2;
+/// A front reports changes of this fraction of the server's limit. Each report writes to a cache
+/// line that all reactors read.
+const REPORT_FRACTION: usize = 512;
+
+/// The reservations of one front.
+pub(super) struct Allowance {
+    reserved_bytes: usize,
+    /// This front's part of [`Budget::reserved_bytes`].
+    reported_bytes: usize,
+    max_server_bytes: usize,
+}
+
+impl Allowance {
+    pub fn new(budget: &Budget) -> Self {
+        let max_server_bytes = budget.unscaled_bytes() / SERVER_FRACTION;
+        Self { reserved_bytes: 0, reported_bytes: 0, max_server_bytes }
+    }
+
+    pub fn reserved_bytes(&self) -> usize {
+        self.reserved_bytes
+    }
+
+    /// Reserves `bytes` more for a connection that holds `held_bytes`. Returns whether it could.
+    ///
+    /// A connection may hold only as much as it leaves free. So each further connection with large
+    /// replies gets a smaller share, and those with small replies still find room.
+    #[inline]
+    pub fn reserve(&mut self, budget: &Budget, held_bytes: usize, bytes: usize) -> bool {
+        let connection_bytes = held_bytes + bytes;
+        let front_bytes = self.reserved_bytes + bytes;
+        let server_bytes = budget.reserved_bytes.load(Relaxed) - self.reported_bytes + front_bytes;
+
+        let is_granted = connection_bytes <= MAX_CONNECTION_BYTES
+            && front_bytes + connection_bytes <= MAX_FRONT_BYTES
+            && server_bytes + connection_bytes <= self.max_server_bytes;
+        if is_granted {
+            self.update(budget, front_bytes);
+        }
+        is_granted
+    }
+
+    #[inline]
+    pub fn release(&mut self, budget: &Budget, bytes: usize) {
+        self.update(budget, self.reserved_bytes - bytes);
+    }
+
+    #[inline]
+    fn update(&mut self, budget: &Budget, bytes: usize) {
+        self.reserved_bytes = bytes;
+
+        if bytes.abs_diff(self.reported_bytes) > self.max_server_bytes / REPORT_FRACTION {
+            budget.reserved_bytes.fetch_add(bytes.wrapping_sub(self.reported_bytes), Relaxed);
+            self.reported_bytes = bytes;
+        }
+    }
+}
+
+/// The reservations of one connection.
+#[derive(Default)]
+pub(super) struct Reservations {
+    total_bytes: usize,
+    /// Those of the reads behind the last write.
+    queued_bytes: usize,
+    /// Those of the reads that went to the core, by the number of the write that they went with.
+    submitted: VecDeque<(u64, usize)>,
+}
+
+impl Reservations {
+    pub fn total_bytes(&self) -> usize {
+        self.total_bytes
+    }
+
+    pub fn add(&mut self, bytes: usize) {
+        self.total_bytes += bytes;
+        self.queued_bytes += bytes;
+    }
+
+    /// Records that the queued reads go to the core with this write.
+    pub fn submit(&mut self, write: u64) {
+        self.submitted.push_back((write, std::mem::take(&mut self.queued_bytes)));
+    }
+
+    /// Removes and returns the reservation of the reads that went with this write.
+    pub fn take_submitted(&mut self, write: u64) -> usize {
+        let Some(&(_, bytes)) = self.submitted.front().filter(|(first, _)| *first == write) else {
+            return 0;
+        };
+        self.submitted.pop_front();
+        self.total_bytes -= bytes;
+        bytes
+    }
+
+    /// Removes and returns the reservation of the reads behind the last write.
+    pub fn take_queued(&mut self) -> usize {
+        self.total_bytes -= self.queued_bytes;
+        std::mem::take(&mut self.queued_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REPLY_BYTES: usize = 64 << 10;
+
+    /// Returns how much a new connection can reserve.
+    fn fill(allowance: &mut Allowance, budget: &Budget) -> usize {
+        let mut held_bytes = 0;
+        while allowance.reserve(budget, held_bytes, REPLY_BYTES) {
+            held_bytes += REPLY_BYTES;
+        }
+        held_bytes
+    }
+
+    #[test]
+    fn a_connection_reserves_2_mib_or_a_quarter_of_the_budget() {
+        for (budget_mib, expected_kib) in [(1, 256), (4, 1024), (8, 2048), (4096, 2048)] {
+            let budget = Budget::new(budget_mib << 20);
+            assert_eq!(fill(&mut Allowance::new(&budget), &budget), expected_kib << 10);
+        }
+    }
+
+    #[test]
+    fn connections_with_large_replies_leave_room_for_small_ones() {
+        let budget = Budget::default();
+        let mut allowance = Allowance::new(&budget);
+        let shares: Vec<_> = (0..100).map(|_| fill(&mut allowance, &budget) >> 10).collect();
+
+        assert_eq!(shares[..5], [2048, 2048, 2048, 1024, 512]);
+        assert!(allowance.reserved_bytes() < MAX_FRONT_BYTES);
+        assert!(allowance.reserve(&budget, 0, REPLY_BYTES / 2));
+    }
+
+    #[test]
+    fn all_fronts_together_reserve_at_most_half_of_the_budget() {
+        let budget = Budget::default();
+        let mut fronts: Vec<_> = (0..64).map(|_| Allowance::new(&budget)).collect();
+
+        for _ in 0..2 {
+            let shares: Vec<_> = fronts.iter_mut().map(|front| fill(front, &budget)).collect();
+            assert_eq!(shares[..15], [MAX_CONNECTION_BYTES; 15]);
+            // Each front may have one reply that it has not reported.
+            assert!(shares.iter().sum::<usize>() <= budget.max_bytes() / 2 + 64 * REPLY_BYTES);
+
+            for (front, bytes) in fronts.iter_mut().zip(shares) {
+                front.release(&budget, bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Estimates how much a connection's unanswered writes enlarge the replies to the reads behind
+//! them. The tree does not show these writes yet.
+//!
+//! Most writes are only counted, as if each changed every znode by its whole size. That costs
+//! almost nothing, but would make a pipeline drain needlessly where the writes are large or many.
+//! Such writes are *tracked*: decoded, and recorded by path.
+
+use super::cost::{ReplyPayload, acl_entry_bytes};
+use crate::request::{MultiRequest, Part, WriteRequest, read_multi};
+use oxkeeper_proto::collections::{HashMap, SeededState};
+use oxkeeper_proto::records::Acl;
+use oxkeeper_proto::{OpCode, OpKind, Reader};
+use std::hash::BuildHasher as _;
+
+/// All writes are tracked once the untracked ones add this much to an estimate.
+const MAX_UNTRACKED_BYTES: usize = 4 << 10;
+/// That ends after this many writes without a read between them.
+const TRACKED_WRITES: u64 = 4096;
+/// What a list has for a znode besides its name: the length, and a sequence number.
+const NAME_OVERHEAD_BYTES: usize = 4 + 10;
+/// The key of the session's ephemerals. No znode has this path.
+const EPHEMERALS: &str = "";
+
+/// A write that goes to the core.
+#[derive(Clone, Copy)]
+pub(super) struct SubmittedWrite<'a> {
+    /// Its position among the writes of its connection.
+    pub number: u64,
+    pub op: OpCode,
+    pub body: &'a [u8],
+    /// Its size with the identities that may replace `auth` in its ACLs, if it is heavy.
+    pub heavy_bytes: usize,
+}
+
+/// What the unanswered writes of one connection may add to the tree.
+#[derive(Default)]
+pub(super) struct Growth {
+    /// Number of the last untracked write, and the size of the largest that may be unanswered.
+    last_untracked: u64,
+    max_untracked_bytes: usize,
+    /// All writes up to this number are tracked.
+    tracked_until: u64,
+    /// Boxed, because few connections have any.
+    tracked: Option<Box<TrackedWrites>>,
+}
+
+impl Growth {
+    #[inline(always)]
+    pub fn add(&mut self, write: SubmittedWrite<'_>, last_answered: u64) {
+        // Decoding a multi takes time for each of its operations.
+        let is_large = write.heavy_bytes > 0 && !is_multi(write.op);
+        if is_large || write.number <= self.tracked_until {
+            return self.track(write, last_answered);
+        }
+
+        let earlier_bytes =
+            if self.last_untracked > last_answered { self.max_untracked_bytes } else { 0 };
+        self.max_untracked_bytes = earlier_bytes.max(write.body.len()).max(write.heavy_bytes);
+        self.last_untracked = write.number;
+    }
+
+    #[inline(never)]
+    fn track(&mut self, write: SubmittedWrite<'_>, last_answered: u64) {
+        let tracked = self.tracked.get_or_insert_default();
+        tracked.remove_answered(last_answered);
+        tracked.add(write);
+    }
+
+    /// Frees the memory, when all writes are answered.
+    #[inline]
+    pub fn clear(&mut self) {
+        self.tracked = None;
+    }
+
+    /// Begins the estimate for a read behind the unanswered writes.
+    #[inline]
+    pub fn forecast(&self, last_answered: u64) -> Forecast<'_> {
+        let untracked_writes = self.last_untracked.saturating_sub(last_answered) as usize;
+        Forecast { growth: self, last_answered, untracked_writes, untracked_bytes: 0 }
+    }
+
+    /// Decides whether to track the next writes, given [`Forecast::untracked_bytes`] of a read.
+    #[inline]
+    pub fn record_read(&mut self, last_submitted: u64, untracked_bytes: usize) {
+        if untracked_bytes >= MAX_UNTRACKED_BYTES || last_submitted < self.tracked_until {
+            self.tracked_until = last_submitted + TRACKED_WRITES;
+        }
+    }
+}
+
+fn is_multi(op: OpCode) -> bool {
+    matches!(op, OpCode::MULTI | OpCode::KEEPER_MULTI)
+}
+
+/// The estimate for one read.
+pub(super) struct Forecast<'a> {
+    growth: &'a Growth,
+    last_answered: u64,
+    untracked_writes: usize,
+    /// What has been added for untracked writes.
+    pub untracked_bytes: usize,
+}
+
+impl Forecast<'_> {
+    /// Returns the size that a payload can have after the writes, given its size in the tree.
+    #[inline]
+    pub fn payload_bytes(&mut self, payload: ReplyPayload, path: &str, bytes: usize) -> usize {
+        let tracked = self.growth.tracked.as_ref();
+        let find = |path| {
+            let znode = tracked.and_then(|tracked| tracked.get(path));
+            znode.filter(|znode| znode.last_write > self.last_answered).unwrap_or_default()
+        };
+        let write_bytes = self.growth.max_untracked_bytes;
+
+        // Data and ACLs are replaced, and lists are extended.
+        let replace = |new_bytes: usize| {
+            let known_bytes = bytes.max(new_bytes);
+            let other_bytes = if self.untracked_writes > 0 { write_bytes } else { 0 };
+            (known_bytes, other_bytes.saturating_sub(known_bytes))
+        };
+        let extend = |new_bytes: usize| (bytes + new_bytes, self.untracked_writes * write_bytes);
+        let (known_bytes, untracked_bytes) = match payload {
+            ReplyPayload::Data => replace(find(path).data_bytes),
+            ReplyPayload::Acl => replace(find(path).acl_bytes),
+            ReplyPayload::Children => extend(find(path).list_bytes),
+            ReplyPayload::Ephemerals => extend(find(EPHEMERALS).list_bytes),
+            ReplyPayload::None | ReplyPayload::Events | ReplyPayload::Parts => (bytes, 0),
+        };
+
+        self.untracked_bytes += untracked_bytes;
+        known_bytes + untracked_bytes
+    }
+}
+
+/// What tracked writes do to one znode.
+#[derive(Clone, Copy, Default)]
+struct ZnodeGrowth {
+    /// The sizes hold until this write is answered, so they may include answered ones.
+    last_write: u64,
+    data_bytes: usize,
+    acl_bytes: usize,
+    /// The names of new children.
+    list_bytes: usize,
+}
+
+#[derive(Default)]
+struct TrackedWrites {
+    hasher: SeededState,
+    /// By the hash of the path. A collision only makes an estimate too large.
+    znodes: HashMap<u64, ZnodeGrowth>,
+    last_answered: u64,
+}
+
+impl TrackedWrites {
+    fn get(&self, path: &str) -> Option<ZnodeGrowth> {
+        self.znodes.get(&self.hasher.hash_one(path)).copied()
+    }
+
+    fn remove_answered(&mut self, last_answered: u64) {
+        self.last_answered = last_answered;
+
+        if self.znodes.len() >= self.znodes.capacity() / 4 * 3 && !self.znodes.is_empty() {
+            self.znodes.retain(|_, znode| znode.last_write > last_answered);
+            // Room for as many again, so that sweeping takes constant time per write.
+            self.znodes.reserve(self.znodes.len());
+        }
+    }
+
+    /// A write that cannot be decoded changes nothing.
+    fn add(&mut self, write: SubmittedWrite<'_>) {
+        let mut reader = Reader::with_max_length(write.body, i32::MAX);
+        if write.op == OpCode::MULTI {
+            if let Ok(MultiRequest::Writes(parts)) = read_multi(&mut reader) {
+                self.add_operation(write, &WriteRequest::Multi(parts));
+            }
+        } else if matches!(write.op.kind(), Some(OpKind::Write(_)))
+            && let Ok(request) = WriteRequest::read(write.op, &mut reader)
+        {
+            self.add_operation(write, &request);
+        }
+    }
+
+    fn add_operation(&mut self, write: SubmittedWrite<'_>, operation: &WriteRequest<'_>) {
+        let path = operation.path().unwrap_or_default();
+        match operation {
+            WriteRequest::Create { request, .. } => {
+                self.set_data(write, path, request.data);
+                self.set_acl(write, path, request.acl.as_deref());
+
+                let (parent, name) = path.rsplit_once('/').unwrap_or_default();
+                let parent = if parent.is_empty() { "/" } else { parent };
+                self.znode(write, parent).list_bytes += name.len() + NAME_OVERHEAD_BYTES;
+                if operation.is_ephemeral_create() {
+                    self.znode(write, EPHEMERALS).list_bytes += path.len() + NAME_OVERHEAD_BYTES;
+                }
+            }
+            WriteRequest::SetData(request) => self.set_data(write, path, request.data),
+            WriteRequest::SetAcl(request) => self.set_acl(write, path, request.acl.as_deref()),
+            WriteRequest::Multi(parts) => {
+                for part in parts {
+                    self.add_operation(write, part);
+                }
+            }
+            WriteRequest::Keeper(request) => {
+                for part in &request.parts {
+                    if let Part::Plain(part) | Part::CreateIfNotExists(part) = part {
+                        self.add_operation(write, part);
+                    }
+                }
+            }
+            // A configuration has one line per server.
+            WriteRequest::Delete(_) | WriteRequest::Check(_) | WriteRequest::Reconfig(_) => {}
+        }
+    }
+
+    fn set_data(&mut self, write: SubmittedWrite<'_>, path: &str, data: Option<&[u8]>) {
+        let znode = self.znode(write, path);
+        znode.data_bytes = znode.data_bytes.max(data.map_or(0, <[u8]>::len));
+    }
+
+    fn set_acl(&mut self, write: SubmittedWrite<'_>, path: &str, acl: Option<&[Acl<'_>]>) {
+        let mut bytes = write.heavy_bytes.saturating_sub(write.body.len());
+        for entry in acl.unwrap_or_default() {
+            let scheme = entry.id.scheme.as_deref().unwrap_or_default();
+            bytes += acl_entry_bytes(scheme, entry.id.id.as_deref().unwrap_or_default());
+        }
+
+        let znode = self.znode(write, path);
+        znode.acl_bytes = znode.acl_bytes.max(bytes);
+    }
+
+    fn znode(&mut self, write: SubmittedWrite<'_>, path: &str) -> &mut ZnodeGrowth {
+        let znode = self.znodes.entry(self.hasher.hash_one(path)).or_default();
+        if znode.last_write <= self.last_answered {
+            *znode = ZnodeGrowth::default();
+        }
+        znode.last_write = write.number;
+        znode
+    }
+}
