@@ -45,6 +45,7 @@ pub mod small_disk;
 pub mod strace;
 pub mod subject;
 pub mod tools;
+pub mod waits;
 mod waking_main;
 pub mod wire;
 pub mod writer;

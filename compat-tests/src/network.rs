@@ -303,6 +303,21 @@ impl Network {
         }
     }
 
+    /// Lets the members' new connections send megabytes in their first round trip, and keeps a sudden
+    /// delay from causing retransmissions. Only the servers then decide how many round trips pass.
+    pub fn disable_slow_start(&self) {
+        for index in 0..self.members {
+            let space = self.namespace(index);
+            let gateway = format!("10.{}.{}.1", self.net, index + 1);
+            ip(&format!(
+                "-n {space} route replace default via {gateway} congctl cubic initcwnd 4000 \
+                 initrwnd 4000 rto_min 900ms"
+            ));
+            let buffers = "echo 4096 8388608 8388608 | tee /proc/sys/net/ipv4/tcp_[rw]mem";
+            run(&["ip", "netns", "exec", &space, "sh", "-c", buffers]);
+        }
+    }
+
     /// Limits the rate at which each member sends, for the life of the network.
     pub fn set_bandwidth(&self, megabits_per_second: u32) {
         for space in (0..self.members).map(|index| self.namespace(index)) {

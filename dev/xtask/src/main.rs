@@ -25,6 +25,7 @@ mod secure_c;
 mod stage;
 mod sysroot;
 mod test;
+mod waits;
 
 type Command = fn(&Path, &[String]) -> Result<(), String>;
 
@@ -115,6 +116,12 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         "[NAME...] [--list] [--jobs N] [--part I/N] [--only SUBJECT]: compares what \
          clients notice of faults on ZooKeeper and on Oxkeeper",
         faults::run,
+    ),
+    (
+        "waits",
+        "[FILTER...] [--list]: counts the round trips and fsyncs that operations wait for, on \
+         ZooKeeper and on Oxkeeper",
+        waits::run,
     ),
     (
         "real",

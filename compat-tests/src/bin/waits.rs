@@ -1,0 +1,117 @@
+//! The command behind `cargo xtask waits`: measures the chosen rows on ZooKeeper and on Oxkeeper,
+//! and prints the comparison. `docs/reference/benchmarks.md` has the options.
+
+#![forbid(unsafe_code)]
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::mpsc::{Sender, channel};
+use std::{panic, thread};
+
+use oxkeeper_compat_tests::subject::oxkeeper_binary;
+use oxkeeper_compat_tests::waits::count::Waits;
+use oxkeeper_compat_tests::waits::report;
+use oxkeeper_compat_tests::waits::rows::{self, Row};
+use oxkeeper_compat_tests::waits::testbed::Testbed;
+use oxkeeper_compat_tests::waits::verdict::Comparison;
+
+const ZOOKEEPER: &str = "ZooKeeper";
+const OXKEEPER: &str = "Oxkeeper";
+
+/// The names of a server and a row.
+type Key = (&'static str, String);
+
+fn main() -> ExitCode {
+    match execute(std::env::args().skip(1).collect()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(reason) => {
+            eprintln!("{reason}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn execute(mut arguments: Vec<String>) -> Result<(), String> {
+    let is_list = take_flag(&mut arguments, "--list");
+    let rows = select(&arguments)?;
+    if is_list {
+        for row in rows {
+            println!("{row}");
+        }
+        return Ok(());
+    }
+
+    // Servers run in their own directories.
+    let binary = oxkeeper_binary();
+    let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
+    let comparisons = compare(&rows, &binary);
+    println!("{}", report::table(&comparisons));
+
+    match comparisons.iter().filter(|it| it.verdict().is_failure()).count() {
+        0 => Ok(()),
+        failures => Err(format!("{failures} of {} rows are worse or not measured", rows.len())),
+    }
+}
+
+fn take_flag(arguments: &mut Vec<String>, flag: &str) -> bool {
+    let count = arguments.len();
+    arguments.retain(|argument| argument != flag);
+    arguments.len() < count
+}
+
+/// Returns the rows whose names contain any of the filters, or all rows.
+fn select(filters: &[String]) -> Result<Vec<Row>, String> {
+    let mut rows = rows::all();
+    for filter in filters {
+        if !rows.iter().any(|row| row.to_string().contains(filter)) {
+            return Err(format!("unknown option or row {filter:?}; see --list"));
+        }
+    }
+    if !filters.is_empty() {
+        rows.retain(|row| filters.iter().any(|filter| row.to_string().contains(filter)));
+    }
+    Ok(rows)
+}
+
+/// The ensembles mostly sleep, so they run concurrently. They start in turn, because a JVM's start
+/// takes seconds of CPU time. After a panic, the remaining rows of that ensemble have no result.
+fn compare(rows: &[Row], binary: &Path) -> Vec<Comparison> {
+    let (sender, receiver) = channel();
+    thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for rows in rows.chunk_by(|one, other| one.setup == other.setup) {
+            for (server, binary) in [(OXKEEPER, Some(binary)), (ZOOKEEPER, None)] {
+                if let Ok(testbed) = panic::catch_unwind(|| Testbed::start(&rows[0].setup, binary))
+                {
+                    let sender = &sender;
+                    threads.push(scope.spawn(move || measure(testbed, server, rows, sender)));
+                }
+            }
+        }
+        for thread in threads {
+            let _ = thread.join();
+        }
+    });
+
+    let results: BTreeMap<Key, Waits> = receiver.try_iter().collect();
+    let result = |server, row: &Row| results.get(&(server, row.to_string())).copied();
+    let compare_row = |row: &Row| Comparison {
+        row: *row,
+        zookeeper: result(ZOOKEEPER, row),
+        ours: result(OXKEEPER, row),
+    };
+    rows.iter().map(compare_row).collect()
+}
+
+fn measure(
+    mut testbed: Testbed,
+    server: &'static str,
+    rows: &[Row],
+    results: &Sender<(Key, Waits)>,
+) {
+    for row in rows {
+        let waits = Waits::measure(&mut testbed, row, server);
+        results.send(((server, row.to_string()), waits)).expect("the receiver outlasts the run");
+    }
+}

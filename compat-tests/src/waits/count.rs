@@ -1,0 +1,162 @@
+//! Turns the times of an operation with and without a delay into a number of waits.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::rows::Row;
+use super::testbed::Testbed;
+
+/// Noise only adds time, so a minimum that a second sample confirms is trusted.
+const MIN_SAMPLES: usize = 2;
+/// The baseline is cheap, and its first sample also warms up the JVM.
+const MIN_BASELINE_SAMPLES: usize = 3;
+const MAX_SAMPLES: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    RoundTrips,
+    Fsyncs,
+}
+
+impl Unit {
+    pub const ALL: [Unit; 2] = [Unit::RoundTrips, Unit::Fsyncs];
+}
+
+impl fmt::Display for Unit {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Unit::RoundTrips => "round trips",
+            Unit::Fsyncs => "fsyncs",
+        })
+    }
+}
+
+/// What one operation waits for on one server.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Waits {
+    pub round_trips: f64,
+    pub fsyncs: f64,
+}
+
+impl Waits {
+    /// Prints the samples to standard error, after `label`.
+    ///
+    /// # Panics
+    /// If the operation fails.
+    pub fn measure(testbed: &mut Testbed, row: &Row, label: &str) -> Waits {
+        let delay = row.setup.delay;
+        let mut shortest = |slow: Option<(Unit, Duration)>| {
+            testbed.slow = slow;
+            let min_samples = if slow.is_some() { MIN_SAMPLES } else { MIN_BASELINE_SAMPLES };
+            let times = sample(min_samples, delay, || (row.operation.time)(testbed, row.role));
+            let slow = slow.map_or("baseline".to_owned(), |(unit, it)| format!("{unit} of {it:?}"));
+            eprintln!("{label}: {row}: {slow}: {times:.0?}");
+            times[0]
+        };
+
+        let baseline = shortest(None);
+        let [round_trips, fsyncs] = Unit::ALL.map(|unit| {
+            count(baseline, delay, row.setup.long_delay, |delay| shortest(Some((unit, delay))))
+        });
+        Waits { round_trips, fsyncs }
+    }
+
+    pub fn get(&self, unit: Unit) -> f64 {
+        match unit {
+            Unit::RoundTrips => self.round_trips,
+            Unit::Fsyncs => self.fsyncs,
+        }
+    }
+}
+
+/// Takes samples until the two shortest agree within a fifth of the delay. Returns them in
+/// ascending order.
+fn sample(
+    min_samples: usize,
+    delay: Duration,
+    mut time: impl FnMut() -> Duration,
+) -> Vec<Duration> {
+    let mut times = Vec::new();
+    while times.len() < MAX_SAMPLES {
+        times.push(time());
+        times.sort();
+        if times.len() >= min_samples && times[1] - times[0] <= delay / 5 {
+            break;
+        }
+    }
+    times
+}
+
+/// Returns how many delays an operation takes. `time` measures it with a given delay.
+///
+/// The baseline is CPU time and timers. It either adds to the waits or overlaps with them, which
+/// gives two bounds. If they are far apart, the growth with a longer delay decides.
+fn count(
+    baseline: Duration,
+    delay: Duration,
+    long_delay: Option<Duration>,
+    mut time: impl FnMut(Duration) -> Duration,
+) -> f64 {
+    let delayed = time(delay);
+    let min = delayed.saturating_sub(baseline).div_duration_f64(delay);
+    let max = delayed.div_duration_f64(delay);
+
+    let is_uncertain = baseline > delay / 5 && baseline > delayed / 20;
+    match long_delay {
+        Some(long_delay) if is_uncertain => {
+            let growth = time(long_delay).saturating_sub(delayed);
+            growth.div_duration_f64(long_delay - delay).clamp(min, max)
+        }
+        _ => min,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DELAY: Duration = Duration::from_millis(200);
+
+    fn sample_ms(min_samples: usize, times_ms: &[u64]) -> Vec<u128> {
+        let mut times = times_ms.iter().copied().map(Duration::from_millis);
+        let taken = sample(min_samples, DELAY, || times.next().unwrap());
+        taken.iter().map(Duration::as_millis).collect()
+    }
+
+    #[test]
+    fn sampling_stops_when_a_second_sample_confirms_the_minimum() {
+        assert_eq!(sample_ms(2, &[440, 400, 1]), [400, 440]);
+        assert_eq!(sample_ms(2, &[441, 400, 900, 410, 1]), [400, 410, 441, 900]);
+        assert_eq!(sample_ms(3, &[400, 400, 390, 1]), [390, 400, 400]);
+    }
+
+    #[test]
+    fn sampling_gives_up_after_five_samples() {
+        assert_eq!(sample_ms(2, &[900, 800, 700, 600, 500, 1]), [500, 600, 700, 800, 900]);
+    }
+
+    /// `times_ms` are for delays of 200 and 500 ms, as far as they may be measured.
+    fn count_ms(baseline_ms: u64, times_ms: &[u64]) -> f64 {
+        let ms = Duration::from_millis;
+        count(ms(baseline_ms), DELAY, Some(ms(500)), |it| ms(times_ms[usize::from(it > DELAY)]))
+    }
+
+    #[test]
+    fn a_short_baseline_is_subtracted() {
+        assert_eq!(count_ms(30, &[530]), 2.5);
+        assert_eq!(count_ms(3, &[2]), 0.0);
+        assert_eq!(count_ms(100, &[4100]), 20.0);
+    }
+
+    #[test]
+    fn cpu_time_is_not_counted_whether_or_not_it_overlaps_with_the_waits() {
+        assert_eq!(count_ms(150, &[550, 1150]), 2.0);
+        assert_eq!(count_ms(150, &[400, 1000]), 2.0);
+    }
+
+    #[test]
+    fn an_outlier_at_the_long_delay_stays_within_the_bounds() {
+        assert_eq!(count_ms(100, &[500, 5000]), 2.5);
+        assert_eq!(count_ms(100, &[500, 400]), 2.0);
+    }
+}
