@@ -303,18 +303,29 @@ impl Network {
         }
     }
 
-    /// Lets the members' new connections send megabytes in their first round trip, and keeps a sudden
-    /// delay from causing retransmissions. Only the servers then decide how many round trips pass.
-    pub fn disable_slow_start(&self) {
+    /// Starts the emulator, and keeps TCP from adding round trips to new connections: they have no
+    /// slow start, and do not take a sudden delay for loss. Large packets save the emulator's CPU
+    /// time.
+    pub fn disable_slow_start(&mut self) {
+        const MTU: usize = 60_000;
+        const SETTINGS: &str = "cd /proc/sys/net/ipv4 && echo 0 > tcp_early_retrans && \
+                                echo 4096 8388608 8388608 | tee tcp_rmem tcp_wmem";
+
+        self.emulate(|_, _, _| {});
+        let router = self.router();
+        ip(&format!("-n {router} link set {} mtu {MTU}", self.emulator_device()));
+
         for index in 0..self.members {
             let space = self.namespace(index);
-            let gateway = format!("10.{}.{}.1", self.net, index + 1);
+            let port = index + 1;
+            ip(&format!("-n {router} link set to{port} mtu {MTU}"));
+            ip(&format!("-n {space} link set eth0 mtu {MTU}"));
             ip(&format!(
-                "-n {space} route replace default via {gateway} congctl cubic initcwnd 4000 \
-                 initrwnd 4000 rto_min 900ms"
+                "-n {space} route replace default via 10.{}.{port}.1 congctl cubic initcwnd 4000 \
+                 initrwnd 4000 rto_min 900ms",
+                self.net
             ));
-            let buffers = "echo 4096 8388608 8388608 | tee /proc/sys/net/ipv4/tcp_[rw]mem";
-            run(&["ip", "netns", "exec", &space, "sh", "-c", buffers]);
+            run(&["ip", "netns", "exec", &space, "sh", "-c", SETTINGS]);
         }
     }
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::mpsc::{Sender, channel};
-use std::{panic, thread};
+use std::{fs, panic, thread};
 
-use oxkeeper_compat_tests::subject::oxkeeper_binary;
+use oxkeeper_compat_tests::subject::{oxkeeper_binary, workspace};
 use oxkeeper_compat_tests::waits::count::Waits;
 use oxkeeper_compat_tests::waits::report;
 use oxkeeper_compat_tests::waits::rows::{self, Row};
@@ -34,6 +34,10 @@ fn main() -> ExitCode {
 
 fn execute(mut arguments: Vec<String>) -> Result<(), String> {
     let is_list = take_flag(&mut arguments, "--list");
+    let is_publishing = take_flag(&mut arguments, "--publish");
+    if is_publishing && !arguments.is_empty() {
+        return Err("--publish takes no filter or other option".to_owned());
+    }
     let rows = select(&arguments)?;
     if is_list {
         for row in rows {
@@ -45,13 +49,30 @@ fn execute(mut arguments: Vec<String>) -> Result<(), String> {
     // Servers run in their own directories.
     let binary = oxkeeper_binary();
     let binary = binary.canonicalize().map_err(|error| format!("{}: {error}", binary.display()))?;
-    let comparisons = compare(&rows, &binary);
+
+    // Restarting JVMs would take CPU time from the other rows.
+    let mut comparisons = Vec::new();
+    for rows in
+        rows.chunk_by(|one, other| one.setup.is_for_recovery() == other.setup.is_for_recovery())
+    {
+        comparisons.extend(compare(rows, &binary));
+    }
     println!("{}", report::table(&comparisons));
+    if is_publishing {
+        publish(&comparisons)?;
+    }
 
     match comparisons.iter().filter(|it| it.verdict().is_failure()).count() {
         0 => Ok(()),
         failures => Err(format!("{failures} of {} rows are worse or not measured", rows.len())),
     }
+}
+
+fn publish(comparisons: &[Comparison]) -> Result<(), String> {
+    let path = workspace().join("docs/performance.md");
+    let at_path = |error| format!("{}: {error}", path.display());
+    let page = fs::read_to_string(&path).map_err(at_path)?;
+    fs::write(&path, report::update_page(&page, comparisons)?).map_err(at_path)
 }
 
 fn take_flag(arguments: &mut Vec<String>, flag: &str) -> bool {

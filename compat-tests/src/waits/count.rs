@@ -50,7 +50,8 @@ impl Waits {
             let min_samples = if slow.is_some() { MIN_SAMPLES } else { MIN_BASELINE_SAMPLES };
             let times = sample(min_samples, delay, || (row.operation.time)(testbed, row.role));
             let slow = slow.map_or("baseline".to_owned(), |(unit, it)| format!("{unit} of {it:?}"));
-            eprintln!("{label}: {row}: {slow}: {times:.0?}");
+            let times_ms: Vec<u128> = times.iter().map(Duration::as_millis).collect();
+            eprintln!("{label}: {row}: {slow}: {times_ms:?} ms");
             times[0]
         };
 

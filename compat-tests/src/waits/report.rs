@@ -3,6 +3,45 @@
 use super::count::{Unit, Waits};
 use super::verdict::{Comparison, Verdict};
 
+const BEGIN_MARKER: &str = "<!--waits-->";
+const END_MARKER: &str = "<!--/waits-->";
+
+/// The rows of the performance page, with their titles.
+const PUBLISHED: &[(&str, &str)] = &[
+    ("3 voters/write/leader", "Write on the leader"),
+    ("3 voters/write/follower", "Write"),
+    ("3 voters/sync/leader", "`sync` on the leader"),
+    ("3 voters/sync/follower", "`sync`"),
+    ("5 voters/sync/follower", "`sync`, five voters"),
+    ("3 voters/open a session/follower", "Open a session"),
+    ("3 voters/pass a lock/follower", "Pass a lock"),
+    ("3 voters/200 writes/follower", "200 pipelined writes"),
+    ("3 voters/40 x (write, 100 kB read)/follower", "40 pipelined writes and 100 kB reads"),
+    ("3 voters/leader killed/follower", "Write while the leader crashes"),
+    ("3 voters/leader stopped/follower", "Write while the leader stops"),
+    ("3 voters/rejoin/follower", "Rejoin after a crash"),
+];
+
+/// Replaces the marked table of the performance page.
+///
+/// # Errors
+/// If the markers are missing, or one of the table's rows was not measured.
+pub fn update_page(page: &str, comparisons: &[Comparison]) -> Result<String, String> {
+    let (before, rest) = page.split_once(BEGIN_MARKER).ok_or(format!("no {BEGIN_MARKER}"))?;
+    let (_, after) = rest.split_once(END_MARKER).ok_or(format!("no {END_MARKER}"))?;
+
+    let mut table = "| ZooKeeper / Oxkeeper | Round trips | Fsyncs |\n|---|--:|--:|\n".to_owned();
+    for (name, title) in PUBLISHED {
+        let comparison = comparisons
+            .iter()
+            .find(|it| it.row.to_string() == *name && it.verdict() != Verdict::NotMeasured)
+            .ok_or(format!("cannot publish: {name} was not measured"))?;
+        let [round_trips, fsyncs] = Unit::ALL.map(|unit| cells(comparison, unit).join(" / "));
+        table += &format!("| {title} | {round_trips} | {fsyncs} |\n");
+    }
+    Ok(format!("{before}{BEGIN_MARKER}\n\n{table}\n{END_MARKER}{after}"))
+}
+
 /// Returns a table of all rows.
 pub fn table(comparisons: &[Comparison]) -> String {
     let mut table = "| Row | Round trips: ZooKeeper | Oxkeeper | Fsyncs: ZooKeeper | Oxkeeper | \

@@ -36,15 +36,15 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation::new("close a session", close_session),
     Operation::new("watch event", watch_event),
     Operation::new("pass a lock", pass_lock),
-    Operation::new("500 writes", |testbed, role| pipeline(testbed, role, 500, &[set(100)])),
-    Operation::new("20 writes of 100 kB", |testbed, role| {
-        pipeline(testbed, role, 20, &[set(100_000)])
+    Operation::new("200 writes", |testbed, role| pipeline(testbed, role, 200, &[set(100)])),
+    Operation::new("10 writes of 100 kB", |testbed, role| {
+        pipeline(testbed, role, 10, &[set(100_000)])
     }),
-    Operation::new("100 x (write, read with a watch)", |testbed, role| {
-        pipeline(testbed, role, 100, &[set(1), request::read(op::DATA, "/written", true)])
+    Operation::new("50 x (write, read with a watch)", |testbed, role| {
+        pipeline(testbed, role, 50, &[set(1), request::read(op::DATA, "/written", true)])
     }),
-    Operation::new("400 x (write, read)", |testbed, role| {
-        pipeline(testbed, role, 400, &[set(1), get("/small")])
+    Operation::new("200 x (write, read)", |testbed, role| {
+        pipeline(testbed, role, 200, &[set(1), get("/small")])
     }),
     Operation::new("40 x (write, 100 kB read)", |testbed, role| {
         pipeline(testbed, role, 40, &[set(1), get("/100kB")])

@@ -57,6 +57,13 @@ pub struct Setup {
     pub(super) long_delay: Option<Duration>,
 }
 
+impl Setup {
+    /// Whether its operations restart servers.
+    pub fn is_for_recovery(&self) -> bool {
+        self.delay == RECOVERY_DELAY
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -113,7 +120,7 @@ pub fn all() -> Vec<Row> {
 
     let relayed =
         Setup { name: "observer master", feature: Some(Feature::ObserverMaster), ..three };
-    add(relayed, &containing(&["sync", "session", "watch", "500 writes"]), &[Role::Observer]);
+    add(relayed, &containing(&["sync", "session", "watch", "200 writes"]), &[Role::Observer]);
 
     let local = Setup { name: "local sessions", feature: Some(Feature::LocalSessions), ..three };
     add(local, &containing(&["open a session", "close a session"]), Role::ALL);

@@ -43,7 +43,6 @@ impl Testbed {
 
         let mut network = Network::new(setup.voters + 1);
         network.disable_slow_start();
-        network.set_round_trip(0);
 
         let mut secrets = None;
         let mut ensemble = if setup.feature == Some(Feature::QuorumSecurity) {
@@ -57,6 +56,7 @@ impl Testbed {
         };
         for member in &mut ensemble.members {
             member.server.binary = binary.map(Path::to_owned);
+            member.server.options.logs_info = false;
         }
         ensemble.start_all();
 

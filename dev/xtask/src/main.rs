@@ -119,7 +119,7 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ),
     (
         "waits",
-        "[FILTER...] [--list]: counts the round trips and fsyncs that operations wait for, on \
+        "[FILTER... | --publish] [--list]: counts the round trips and fsyncs that operations wait for, on \
          ZooKeeper and on Oxkeeper",
         waits::run,
     ),
