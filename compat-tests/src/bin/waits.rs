@@ -132,7 +132,9 @@ fn measure(
     results: &Sender<(Key, Waits)>,
 ) {
     for row in rows {
-        let waits = Waits::measure(&mut testbed, row, server);
-        results.send(((server, row.to_string()), waits)).expect("the receiver outlasts the run");
+        if let Some(waits) = Waits::measure(&mut testbed, row, server) {
+            let key = (server, row.to_string());
+            results.send((key, waits)).expect("the receiver outlasts the run");
+        }
     }
 }

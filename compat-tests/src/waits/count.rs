@@ -31,6 +31,26 @@ impl fmt::Display for Unit {
     }
 }
 
+/// How slow the emulated links and disks are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Delays {
+    pub(super) round_trip: Duration,
+    pub(super) fsync: Duration,
+    /// A second length of both, for operations that take much CPU time.
+    pub(super) long: Option<Duration>,
+    /// An operation that takes longer without a delay hides its waits.
+    pub(super) max_baseline: Duration,
+}
+
+impl Delays {
+    pub(super) fn get(&self, unit: Unit) -> Duration {
+        match unit {
+            Unit::RoundTrips => self.round_trip,
+            Unit::Fsyncs => self.fsync,
+        }
+    }
+}
+
 /// What one operation waits for on one server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Waits {
@@ -39,15 +59,17 @@ pub struct Waits {
 }
 
 impl Waits {
-    /// Prints the samples to standard error, after `label`.
+    /// Prints the samples to standard error, after `label`. Returns `None` if the machine is too
+    /// busy.
     ///
     /// # Panics
     /// If the operation fails.
-    pub fn measure(testbed: &mut Testbed, row: &Row, label: &str) -> Waits {
-        let delay = row.setup.delay;
+    pub fn measure(testbed: &mut Testbed, row: &Row, label: &str) -> Option<Waits> {
+        let delays = row.setup.delays;
         let mut shortest = |slow: Option<(Unit, Duration)>| {
             testbed.slow = slow;
             let min_samples = if slow.is_some() { MIN_SAMPLES } else { MIN_BASELINE_SAMPLES };
+            let delay = slow.map_or(delays.round_trip, |(_, delay)| delay);
             let times = sample(min_samples, delay, || (row.operation.time)(testbed, row.role));
             let slow = slow.map_or("baseline".to_owned(), |(unit, it)| format!("{unit} of {it:?}"));
             let times_ms: Vec<u128> = times.iter().map(Duration::as_millis).collect();
@@ -56,10 +78,16 @@ impl Waits {
         };
 
         let baseline = shortest(None);
+        if baseline > delays.max_baseline {
+            eprintln!("{label}: {row}: the baseline is too long; repeat on a less busy machine");
+            return None;
+        }
+
         let [round_trips, fsyncs] = Unit::ALL.map(|unit| {
-            count(baseline, delay, row.setup.long_delay, |delay| shortest(Some((unit, delay))))
+            count(baseline, delays.get(unit), delays.long, |delay| shortest(Some((unit, delay))))
         });
-        Waits { round_trips, fsyncs }
+        testbed.assert_same_leader();
+        Some(Waits { round_trips, fsyncs })
     }
 
     pub fn get(&self, unit: Unit) -> f64 {

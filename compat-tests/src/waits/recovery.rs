@@ -13,8 +13,9 @@ use crate::client::Client;
 use crate::ensemble::Ensemble;
 use crate::subject::Subject;
 
-/// Covers a few heartbeats, and the fsync with which an observer follows a commit.
-const SETTLING_TIME: Duration = Duration::from_millis(600);
+/// Oxkeeper derives timeouts from the round trips of its last heartbeats, and an observer fsyncs
+/// after the commit.
+const SETTLING_TIME: Duration = Duration::from_millis(700);
 /// The first write must not overtake the signal.
 const SIGNAL_TIME: Duration = Duration::from_millis(10);
 
@@ -34,7 +35,6 @@ fn replace_leader(testbed: &mut Testbed, role: Role, stop: fn(&mut Ensemble, usi
     let address = testbed.ensemble.address(testbed.member(role));
     let mut client = testbed.connect(role);
 
-    // Oxkeeper derives timeouts from the round trips that it has seen.
     testbed.slow_down();
     let old_epoch = write(&mut client, address) >> 32;
     thread::sleep(SETTLING_TIME);
@@ -54,6 +54,7 @@ fn replace_leader(testbed: &mut Testbed, role: Role, stop: fn(&mut Ensemble, usi
     testbed.speed_up();
     client.close();
     testbed.ensemble.start(leader);
+    testbed.find_roles();
     longest
 }
 
@@ -62,14 +63,26 @@ fn rejoin(testbed: &mut Testbed, role: Role) -> Duration {
     let member = testbed.member(role);
     let address = testbed.ensemble.address(member);
     let mut client = testbed.connect(Role::Leader);
+    let is_oxkeeper = testbed.ensemble.members[member].server.subject == Subject::Oxkeeper;
+
+    // Each start begins a log, and Oxkeeper fsyncs the logs that it replays. A snapshot from the
+    // leader keeps earlier samples from adding to this one.
+    if is_oxkeeper {
+        testbed.ensemble.kill(member);
+        testbed.ensemble.remove_data(member);
+        testbed.ensemble.start(member);
+        testbed.connect(role).close();
+    }
+
+    testbed.slow_down();
+    thread::sleep(SETTLING_TIME);
     testbed.ensemble.kill(member);
     client.call_all_ok(&vec![set(100); 10]);
 
-    testbed.slow_down();
     testbed.ensemble.spawn(member);
     // The JVM's start varies by more than the delay. ZooKeeper binds its client port before it
     // touches its files or its peers.
-    if testbed.ensemble.members[member].server.subject != Subject::Oxkeeper {
+    if !is_oxkeeper {
         wait_for("the client port", || TcpStream::connect(address).ok());
     }
     let time = testbed.time(|| {

@@ -72,3 +72,38 @@ fn cells(comparison: &Comparison, unit: Unit) -> [String; 2] {
     };
     [cell(comparison.zookeeper), ours]
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::waits::rows;
+
+    fn comparisons() -> Vec<Comparison> {
+        let zookeeper = Some(Waits { round_trips: 2.0, fsyncs: 1.04 });
+        let ours = Some(Waits { round_trips: 3.0, fsyncs: 0.96 });
+        rows::all().into_iter().map(|row| Comparison { row, zookeeper, ours }).collect()
+    }
+
+    #[test]
+    fn a_worse_row_is_marked() {
+        let expected = "| 3 voters/read/leader | 2.0 | **3.0** | 1.0 | 1.0 | WORSE |\n";
+        assert!(table(&comparisons()).contains(expected));
+    }
+
+    #[test]
+    fn publishing_replaces_only_the_marked_table() {
+        let page = update_page("a\n<!--waits-->old<!--/waits-->\nb", &comparisons()).unwrap();
+        assert!(page.starts_with("a\n<!--waits-->\n\n| ZooKeeper"), "{page}");
+        assert!(page.contains("\n| Write | 2.0 / **3.0** | 1.0 / 1.0 |\n"), "{page}");
+        assert!(page.ends_with("|\n\n<!--/waits-->\nb"), "{page}");
+    }
+
+    #[test]
+    fn a_failed_measurement_is_not_published() {
+        let mut comparisons = comparisons();
+        for comparison in &mut comparisons {
+            comparison.zookeeper = None;
+        }
+        assert!(update_page("<!--waits--><!--/waits-->", &comparisons).is_err());
+    }
+}

@@ -3,16 +3,27 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::count::Delays;
 use super::recovery::{FAILOVER, REJOIN, TRANSFER};
 use super::requests::OPERATIONS;
 use super::testbed::Testbed;
 
-/// Far above the scheduling noise of a busy machine. All delays are below Oxkeeper's heartbeat
-/// timeout.
-const REQUEST_DELAY: Duration = Duration::from_millis(200);
-const LONG_REQUEST_DELAY: Duration = Duration::from_millis(500);
-/// Elections run code that the JVM has not compiled yet, so they vary more.
-const RECOVERY_DELAY: Duration = Duration::from_millis(300);
+/// Far above the scheduling noise of a busy machine, and below Oxkeeper's heartbeat timeout.
+const REQUEST_DELAYS: Delays = Delays {
+    round_trip: Duration::from_millis(200),
+    fsync: Duration::from_millis(200),
+    long: Some(Duration::from_millis(500)),
+    max_baseline: Duration::from_millis(600),
+};
+
+/// A restarted JVM is slow and varies more. Longer round trips would change the election, because
+/// votes would arrive after its wait of 200 ms.
+const RECOVERY_DELAYS: Delays = Delays {
+    round_trip: Duration::from_millis(300),
+    fsync: Duration::from_millis(600),
+    long: None,
+    max_baseline: Duration::from_millis(1500),
+};
 
 /// The role of the client's server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,17 +61,13 @@ pub struct Setup {
     pub name: &'static str,
     pub(super) voters: usize,
     pub(super) feature: Option<Feature>,
-    /// The length of a slow round trip or fsync.
-    pub(super) delay: Duration,
-    /// A second length, for operations that take much CPU time. Recovery has none, because other
-    /// timers would expire.
-    pub(super) long_delay: Option<Duration>,
+    pub(super) delays: Delays,
 }
 
 impl Setup {
     /// Whether its operations restart servers.
     pub fn is_for_recovery(&self) -> bool {
-        self.delay == RECOVERY_DELAY
+        self.delays == RECOVERY_DELAYS
     }
 }
 
@@ -107,13 +114,7 @@ pub fn all() -> Vec<Row> {
         OPERATIONS.iter().copied().filter(is_wanted).collect()
     };
 
-    let three = Setup {
-        name: "3 voters",
-        voters: 3,
-        feature: None,
-        delay: REQUEST_DELAY,
-        long_delay: Some(LONG_REQUEST_DELAY),
-    };
+    let three = Setup { name: "3 voters", voters: 3, feature: None, delays: REQUEST_DELAYS };
     let five = Setup { name: "5 voters", voters: 5, ..three };
     add(three, OPERATIONS, Role::ALL);
     add(five, OPERATIONS, Role::ALL);
@@ -125,7 +126,7 @@ pub fn all() -> Vec<Row> {
     let local = Setup { name: "local sessions", feature: Some(Feature::LocalSessions), ..three };
     add(local, &containing(&["open a session", "close a session"]), Role::ALL);
 
-    let three = Setup { delay: RECOVERY_DELAY, long_delay: None, ..three };
+    let three = Setup { delays: RECOVERY_DELAYS, ..three };
     add(three, &[FAILOVER], &[Role::Follower, Role::Observer]);
     add(three, &[TRANSFER, REJOIN], &[Role::Follower]);
 
@@ -135,4 +136,30 @@ pub fn all() -> Vec<Row> {
     let secure = Setup { name: "TLS and SASL", feature: Some(Feature::QuorumSecurity), ..three };
     add(secure, &[FAILOVER, TRANSFER], &[Role::Follower]);
     rows
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::subject::oxkeeper_binary;
+    use crate::waits::count::Unit;
+
+    /// Results are stored by name.
+    #[test]
+    fn names_are_unique() {
+        let names: BTreeSet<String> = all().iter().map(Row::to_string).collect();
+        assert_eq!(names.len(), all().len());
+    }
+
+    /// Operations assert their replies, and the testbed that its emulators work.
+    #[test]
+    fn each_operation_succeeds_on_oxkeeper() {
+        let mut testbed = Testbed::start(&all()[0].setup, Some(&oxkeeper_binary()));
+        testbed.slow = Some((Unit::RoundTrips, Duration::from_millis(2)));
+        for operation in OPERATIONS.iter().chain(&[FAILOVER, TRANSFER, REJOIN]) {
+            (operation.time)(&mut testbed, Role::Follower);
+        }
+    }
 }

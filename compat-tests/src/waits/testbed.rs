@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use super::count::Unit;
+use super::count::{Delays, Unit};
 use super::requests;
 use super::rows::{Feature, Role, Setup};
 use crate::client::Client;
@@ -23,6 +23,7 @@ pub struct Testbed {
     pub(super) ensemble: Ensemble,
     /// What [`Testbed::slow_down`] delays, and by how much.
     pub(super) slow: Option<(Unit, Duration)>,
+    modes: Vec<Mode>,
     network: Network,
     disks: SlowDisks,
     /// Keeps the certificates and JAAS files.
@@ -60,35 +61,49 @@ impl Testbed {
         }
         ensemble.start_all();
 
-        let mut testbed = Testbed { ensemble, slow: None, network, disks, _secrets: secrets };
+        let mut testbed =
+            Testbed { ensemble, slow: None, modes: Vec::new(), network, disks, _secrets: secrets };
+        testbed.find_roles();
         requests::populate(&testbed);
-        testbed.assert_delays_apply(setup.delay);
+        testbed.assert_delays_apply(setup.delays);
         testbed
     }
 
     /// A server that bypassed an emulator would seem never to wait.
-    fn assert_delays_apply(&mut self, delay: Duration) {
+    fn assert_delays_apply(&mut self, delays: Delays) {
         for unit in Unit::ALL {
+            let delay = delays.get(unit);
             self.slow = Some((unit, delay));
             let time = requests::write(self, Role::Leader);
             assert!(time >= delay, "a write took only {time:?} with slow {unit}");
         }
     }
 
-    /// Returns the indices of the members in this role, which is never empty.
-    pub(super) fn members(&self, role: Role) -> Vec<usize> {
+    /// Waits until all members serve, and records their roles. Asking before each sample would
+    /// cost more CPU time than most operations.
+    pub(super) fn find_roles(&mut self) {
+        let ensemble = &self.ensemble;
+        self.modes = ensemble.wait_for("all members to serve one leader", || {
+            let modes = ensemble.all_members().into_iter().map(|index| ensemble.mode(index));
+            let modes: Vec<Mode> = modes.collect::<Option<_>>()?;
+            let leaders = modes.iter().filter(|mode| **mode == Mode::Leader).count();
+            (leaders == 1).then_some(modes)
+        });
+    }
+
+    /// Panics if an unplanned election has changed the roles, which makes a row's name wrong.
+    pub(super) fn assert_same_leader(&self) {
+        let mode = self.ensemble.mode(self.member(Role::Leader));
+        assert_eq!(mode, Some(Mode::Leader), "the leader has changed");
+    }
+
+    fn members(&self, role: Role) -> Vec<usize> {
         let mode = match role {
             Role::Leader => Mode::Leader,
             Role::Follower => Mode::Follower,
             Role::Observer => Mode::Observer,
         };
-        let expected = if role == Role::Follower { self.ensemble.voters().len() - 1 } else { 1 };
-
-        self.ensemble.wait_for(format!("{expected} in the role {role}"), || {
-            let mut members = self.ensemble.all_members();
-            members.retain(|index| self.ensemble.mode(*index) == Some(mode));
-            (members.len() == expected).then_some(members)
-        })
+        (0..self.modes.len()).filter(|index| self.modes[*index] == mode).collect()
     }
 
     /// Of the followers, this is the one with the lowest id, which loses a tied election.

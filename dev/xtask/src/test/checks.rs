@@ -108,7 +108,7 @@ fn table() -> Vec<Step> {
         c_library(),
         debug_c_library(),
         Step::tests("harness", libtest::HARNESS)
-            .needs(&[&JAVA, &KILL, &NETWORK, &PORCUPINE])
+            .needs(&[&COMPILERS, &JAVA, &KILL, &NETWORK, &PORCUPINE])
             .after(&[RELEASE_BUILD]),
     ];
     steps.extend(black_box::ci_steps());
