@@ -107,9 +107,9 @@ fn write(client: &mut Client, address: SocketAddr) -> i64 {
     reply.zxid
 }
 
-/// Reconnects without the backoff of a client library.
+/// Reconnects without the backoff of a client library. Faster attempts would slow the JVM down.
 fn resume(client: &Client, address: SocketAddr) -> Client {
-    wait_for("a resumed session", || {
+    Wait::DEFAULT.every(Duration::from_millis(25)).for_some("a resumed session", || {
         Client::try_connect_with(address, Some(&client.session), SESSION_TIMEOUT_MS)
     })
 }
