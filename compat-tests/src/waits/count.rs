@@ -98,7 +98,7 @@ impl Waits {
     }
 }
 
-/// Takes samples until the two shortest agree within a fifth of the delay. Returns them in
+/// Takes samples until the two shortest agree within a fifth of the delay or 5 %. Returns them in
 /// ascending order.
 fn sample(
     min_samples: usize,
@@ -109,7 +109,7 @@ fn sample(
     while times.len() < MAX_SAMPLES {
         times.push(time());
         times.sort();
-        if times.len() >= min_samples && times[1] - times[0] <= delay / 5 {
+        if times.len() >= min_samples && times[1] - times[0] <= (delay / 5).max(times[0] / 20) {
             break;
         }
     }
@@ -156,6 +156,7 @@ mod tests {
     fn sampling_stops_when_a_second_sample_confirms_the_minimum() {
         assert_eq!(sample_ms(2, &[440, 400, 1]), [400, 440]);
         assert_eq!(sample_ms(2, &[441, 400, 900, 410, 1]), [400, 410, 441, 900]);
+        assert_eq!(sample_ms(2, &[4200, 4000, 1]), [4000, 4200]);
         assert_eq!(sample_ms(3, &[400, 400, 390, 1]), [390, 400, 400]);
     }
 
