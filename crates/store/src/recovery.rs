@@ -49,6 +49,9 @@ use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread;
+
+const MAX_CONCURRENT_FSYNCS: usize = 16;
 
 /// The reason why a directory was not opened.
 #[derive(Debug, thiserror::Error)]
@@ -161,6 +164,8 @@ pub(crate) struct DataLocation<'a> {
     pub(crate) disk: &'a DiskRef,
     pub(crate) snapshots: &'a Path,
     pub(crate) logs: &'a Path,
+    /// The disk must see its operations in a repeatable order.
+    pub(crate) is_simulated: bool,
 }
 
 /// The snapshots of a directory, as far as they were read.
@@ -274,6 +279,33 @@ fn check_without_snapshot(
     Ok(())
 }
 
+/// Makes logs durable and opens them. Each start begins a new log, so there can be many, and their
+/// fsyncs run concurrently.
+fn open_logs(location: &DataLocation<'_>, names: &[&str]) -> Result<Vec<LogFile>, OpenError> {
+    if names.len() == 1 || location.is_simulated {
+        return names.iter().map(|name| open_log(location, name)).collect();
+    }
+
+    let mut files = Vec::with_capacity(names.len());
+    for batch in names.chunks(MAX_CONCURRENT_FSYNCS) {
+        thread::scope(|scope| {
+            let spawn =
+                |name| thread::Builder::new().spawn_scoped(scope, move || open_log(location, name));
+            let threads: Vec<_> = batch.iter().copied().map(spawn).collect();
+
+            for (thread, name) in threads.into_iter().zip(batch) {
+                files.push(match thread {
+                    Ok(thread) => thread.join().expect("opening a log does not panic")?,
+                    // The process has reached its limit of threads.
+                    Err(_) => open_log(location, name)?,
+                });
+            }
+            Ok::<(), OpenError>(())
+        })?;
+    }
+    Ok(files)
+}
+
 /// Makes a log durable and opens it.
 fn open_log(location: &DataLocation<'_>, name: &str) -> Result<LogFile, OpenError> {
     let path = location.logs.join(name);
@@ -325,10 +357,9 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     let base = loaded.as_ref().map_or(Zxid::ZERO, |loaded| loaded.zxid);
     let first_needed = names::first_needed_log_index(logs.iter().map(|(zxid, _)| *zxid), base);
     let proof = SyncProof::read(location.disk, location.logs);
-    let mut files = logs[first_needed..]
-        .iter()
-        .map(|(_, name)| open_log(location, name).map(|file| file.with_proof(proof)))
-        .collect::<Result<Vec<_>, _>>()?;
+    let needed: Vec<_> = logs[first_needed..].iter().map(|(_, name)| *name).collect();
+    let mut files: Vec<_> =
+        open_logs(location, &needed)?.into_iter().map(|file| file.with_proof(proof)).collect();
     failed.retain(|zxid| !unfinished.contains(zxid));
     let covered_index = handoff.skip_covered(&mut files, base);
     let mut history = validate_logs(base, &files)?;
@@ -384,7 +415,8 @@ pub fn recover(
     }
     let disk: DiskRef = Arc::new(disk);
     let _ = disk.create_directories(directory);
-    let location = DataLocation { disk: &disk, snapshots: directory, logs: directory };
+    let location =
+        DataLocation { disk: &disk, snapshots: directory, logs: directory, is_simulated: true };
     let recovered = recover_in(&location, options, &[], &LogHandoff::default(), read_opaque_body)
         .map_err(|error| match error {
         OpenError::Corrupt(corrupt) => corrupt,

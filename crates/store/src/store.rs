@@ -139,6 +139,7 @@ impl Store {
         let (snapshots, logs) = (directories.snapshots(), directories.logs());
         make_directories(disk, directories, options)?;
         check_misplaced_files(disk, directories)?;
+        let is_simulated = !disk.is_real();
         let held = DataDirectories::hold(disk, directories);
         let held = Arc::new(held.map_err(|error| OpenError::Io(snapshots.clone(), error))?);
         let disk = &(held.clone() as DiskRef);
@@ -167,7 +168,7 @@ impl Store {
             Some(Mismatch::Missing { log, .. }) => Some(*log),
             _ => None,
         };
-        let location = DataLocation { disk, snapshots: &snapshots, logs: &logs };
+        let location = DataLocation { disk, snapshots: &snapshots, logs: &logs, is_simulated };
         let is_reload = *handoff != LogHandoff::default();
         let background_copy = if is_reload { None } else { BackgroundCopy::begin(disk, &logs) };
         let mut recovered = recovery::recover_in(&location, options, foreign, handoff, load)?;
@@ -642,7 +643,10 @@ fn make_directories(
     directories: &Directories,
     options: &OpenOptions,
 ) -> Result<(), OpenError> {
-    for (directory, kind) in [(directories.logs(), "data"), (directories.snapshots(), "snap")] {
+    let mut wanted = vec![(directories.logs(), "data"), (directories.snapshots(), "snap")];
+    wanted.dedup_by(|(first, _), (second, _)| first == second);
+
+    for (directory, kind) in wanted {
         let io_error = |error| OpenError::Io(directory.clone(), error);
         if !disk.exists(&directory).map_err(io_error)? {
             if !options.autocreate_directories {

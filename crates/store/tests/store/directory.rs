@@ -8,7 +8,7 @@ use oxkeeper_store::disk::sim::SimDisk;
 use oxkeeper_store::names::Compression;
 use oxkeeper_store::recovery::read_opaque_body;
 use oxkeeper_store::{
-    Directories, EpochFiles, LogSummary, OpenError, OpenOptions, StartupFindings, Store,
+    Directories, EpochFiles, LogSummary, OpenError, OpenOptions, RealDisk, StartupFindings, Store,
     mark_as_new_member,
 };
 use std::collections::BTreeSet;
@@ -42,6 +42,48 @@ fn filled_directory(snapshots: &[i64]) -> SimDisk {
         }
     }
     disk
+}
+
+#[test]
+fn a_start_fsyncs_the_directory_and_each_needed_file_once() {
+    let disk = filled_directory(&[15]);
+    drop(open(&disk).unwrap());
+    let mut log = open(&disk).unwrap().store.txn_log(options()).unwrap();
+    common::log_each(&mut log, 31..=31, 4);
+    log.close().unwrap();
+
+    let before = disk.counts().syncs;
+    open(&disk).unwrap();
+    assert_eq!(disk.counts().syncs - before, 5, "the directory, a snapshot and three logs");
+}
+
+/// Only on a real disk are the logs opened concurrently.
+#[test]
+fn many_logs_are_replayed_in_order() {
+    let root = tempfile::tempdir().unwrap();
+    let open = || {
+        let directories = Directories::single(root.path());
+        let options = OpenOptions::default();
+        Store::open_with_reader(&RealDisk::shared(), &directories, &options, read_opaque_body)
+    };
+
+    let mut store = open().unwrap().store;
+    common::write_snapshot(&mut store, Zxid(0), Compression::None, 40).unwrap();
+    let mut log = store.txn_log(options()).unwrap();
+    for zxid in 1..=40 {
+        common::log_each(&mut log, zxid..=zxid, 4);
+        log.roll().unwrap();
+    }
+    drop((log, store));
+
+    let zxids: Vec<_> = history(&open().unwrap()).iter().map(|(zxid, _)| zxid.0).collect();
+    assert_eq!(zxids, Vec::from_iter(1..=40));
+
+    // A directory in place of a log can be opened, but not read.
+    let unreadable = root.path().join("version-2/log.14");
+    std::fs::remove_file(&unreadable).unwrap();
+    std::fs::create_dir(&unreadable).unwrap();
+    assert!(open().is_err());
 }
 
 #[test]
