@@ -8,7 +8,7 @@ use crate::records::{
     deallocate_ClientInfo_vector, deallocate_String_vector,
 };
 use crate::vectors::{client_paths, put_acl, put_identities, put_strings};
-use oxkeeper_client::{Chroot, clear_or_free, reply};
+use oxkeeper_client::{Chroot, MIN_LARGE_FRAME_BYTES, clear_or_free, reply};
 use oxkeeper_proto::JuteError;
 use oxkeeper_proto::records as wire;
 use std::ffi::{c_char, c_int, c_void};
@@ -138,6 +138,20 @@ impl Scratch {
         self.bytes.push(0);
         self.bytes.as_ptr().cast()
     }
+}
+
+/// Returns the data of a reply for a completion function: aligned, and followed by a NUL.
+///
+/// A large reply usually has both in place, because the Stat behind the data begins with the
+/// highest byte of an epoch.
+#[inline]
+fn data_argument(body: &[u8], value: &[u8], scratch: &mut Scratch) -> *const c_char {
+    // The data follows its length.
+    let in_place = &body[size_of::<i32>()..];
+    let is_usable = value.len() >= MIN_LARGE_FRAME_BYTES
+        && in_place.as_ptr().cast::<libc::max_align_t>().is_aligned()
+        && in_place[value.len()] == 0;
+    if is_usable { in_place.as_ptr().cast() } else { scratch.string(value) }
 }
 
 /// Converts a length to a C count. Lengths within one frame always fit.
@@ -328,7 +342,7 @@ impl Pending {
                 Callback::Data(Some(function)) => match read(rc, body, reply::data) {
                     Ok((value, found)) => {
                         let (value, length) = value.map_or((ptr::null(), -1), |value| {
-                            (scratch.string(value), count(value.len()))
+                            (data_argument(body, value, scratch), count(value.len()))
                         });
                         function(ZOK, value, length, &stat(&found), data);
                     }

@@ -8,12 +8,12 @@ use crate::log::{self, Log};
 use crate::options::Settings;
 use crate::probe::{self, Probe};
 use crate::sasl::{SaslClient, SaslOutcome};
-use crate::socket::connect;
+use crate::socket::{connect, read_appending};
 use crate::tls::{self, TlsLayer};
 use crate::{log_format, resolve};
 use oxkeeper_client::{
-    Batch, Client, Completion, Delivery, HostPort, Input, Level, Operation, Output,
-    PendingRequests, RequestBatch, SubmitError, WatcherId, WatchesToRemove,
+    Batch, Client, Completion, Delivery, HostPort, Input, Level, MIN_LARGE_FRAME_BYTES, Operation,
+    Output, PartialFrame, PendingRequests, RequestBatch, SubmitError, WatcherId, WatchesToRemove,
 };
 use oxkeeper_proto::{ErrorCode, OpCode};
 use std::ffi::{CStr, c_int};
@@ -30,8 +30,8 @@ pub const READ: c_int = 2;
 /// The initial size of a [`ReadBuffer`].
 const FIRST_READ_BYTES: usize = 4 << 10;
 
-/// The maximum size of a [`ReadBuffer`], and so of one read. It keeps a fast server from delaying
-/// writes and timers.
+/// The maximum size of a [`ReadBuffer`]. It keeps a fast server from delaying writes and timers.
+/// Only the rest of a large frame is read in larger parts.
 const MAX_READ_BYTES: usize = 64 << 10;
 
 /// The buffer for reads from the socket. It grows when a read fills it.
@@ -274,6 +274,16 @@ impl Connection {
                 {
                     continue;
                 }
+                Some(Output::Completed(completion))
+                    if completion.body.len() >= MIN_LARGE_FRAME_BYTES =>
+                {
+                    let body_bytes = completion.body.len();
+                    let Completion { tag, op, xid, error, zxid, .. } = completion;
+                    let completion = Completion { tag, op, xid, error, zxid, body: &[] };
+                    let buffer = self.client.take_reply(body_bytes);
+                    self.deliveries.push_large(completion, buffer, body_bytes);
+                    continue;
+                }
                 Some(output) => output,
             };
             let Some(output) = self.deliveries.take_output(output) else { continue };
@@ -432,8 +442,12 @@ impl Connection {
         }
     }
 
-    /// Reads once.
+    /// Reads once, and once more if that begins a large frame.
     pub fn receive(&mut self, buffer: &mut ReadBuffer) {
+        if self.receive_large_frame() {
+            return;
+        }
+
         let Some(link) = &mut self.link else { return };
         match link.stream.read(&mut buffer.0) {
             Ok(0) => self.link_down(&closed_by_server()),
@@ -443,16 +457,40 @@ impl Connection {
                 } else {
                     self.handle(Input::Received(&buffer.0[..count]));
                 }
-                if count == buffer.0.len() && count < MAX_READ_BYTES {
+                if count < buffer.0.len() {
+                    return;
+                }
+
+                if self.receive_large_frame() {
+                    // The next frame may be large, too, and its beginning is copied.
+                    buffer.0.truncate(FIRST_READ_BYTES);
+                } else if count < MAX_READ_BYTES {
                     buffer.0.resize(count * 4, 0);
                 }
             }
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                ) => {}
-            Err(error) => self.link_down(&error),
+            Err(error) => self.read_failed(&error),
+        }
+    }
+
+    /// Reads directly into the buffer of a large frame. Returns false if there is none.
+    #[inline]
+    fn receive_large_frame(&mut self) -> bool {
+        let Some(Link { stream, tls: None, .. }) = &self.link else { return false };
+        let Some(PartialFrame { bytes, missing_bytes }) = self.client.partial_frame() else {
+            return false;
+        };
+
+        match read_appending(stream, bytes, missing_bytes) {
+            Ok(0) => self.link_down(&closed_by_server()),
+            Ok(_) => self.handle(Input::Received(&[])),
+            Err(error) => self.read_failed(&error),
+        }
+        true
+    }
+
+    fn read_failed(&mut self, error: &io::Error) {
+        if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
+            self.link_down(error);
         }
     }
 
@@ -471,11 +509,25 @@ impl Connection {
             self.handle(progress);
         }
         if !plain.is_empty() {
-            self.handle(Input::Received(&plain));
+            self.receive_decrypted(&plain);
         }
         self.flush();
         if has_ended && self.link.is_some() {
             self.link_down(&closed_by_server());
+        }
+    }
+
+    /// Completes a large frame before it passes on the next one, so that its buffer can be taken.
+    fn receive_decrypted(&mut self, mut plain: &[u8]) {
+        if let Some(PartialFrame { bytes, missing_bytes }) = self.client.partial_frame() {
+            let (part, rest) = plain.split_at(missing_bytes.min(plain.len()));
+            bytes.extend_from_slice(part);
+            self.handle(Input::Received(&[]));
+            plain = rest;
+        }
+        // The frame may have ended the connection.
+        if !plain.is_empty() && self.link.is_some() {
+            self.handle(Input::Received(plain));
         }
     }
 

@@ -1,4 +1,5 @@
-//! Creates TCP sockets. The standard library cannot connect without blocking.
+//! The socket calls that the standard library lacks: connecting without blocking, and reading into
+//! uninitialised memory.
 
 use crate::resolve;
 use std::io;
@@ -34,4 +35,22 @@ pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         }
     }
     Ok(stream)
+}
+
+/// Reads once, and appends up to `max_bytes` to `buffer`. Returns their number.
+pub fn read_appending(
+    stream: &TcpStream,
+    buffer: &mut Vec<u8>,
+    max_bytes: usize,
+) -> io::Result<usize> {
+    buffer.reserve(max_bytes);
+    let target = buffer.spare_capacity_mut().as_mut_ptr();
+
+    // SAFETY: the target has room for `max_bytes`.
+    let result = unsafe { libc::recv(stream.as_raw_fd(), target.cast(), max_bytes, 0) };
+    let count = usize::try_from(result).map_err(|_| io::Error::last_os_error())?;
+
+    // SAFETY: the kernel has initialised these bytes.
+    unsafe { buffer.set_len(buffer.len() + count) };
+    Ok(count)
 }

@@ -60,14 +60,15 @@ impl Queue {
         }
     }
 
-    /// Waits for batches and takes all of them. Returns `false` at the end of the queue.
+    /// Waits for batches and takes all of them, in exchange for the emptied ones in `taken`. Returns
+    /// `false` at the end of the queue.
+    ///
     /// Meanwhile it frees the buffers of the callback thread when that is due.
     pub fn take(&self, taken: &mut Vec<Batch>, scratch: &mut Scratch) -> bool {
         scratch.trim();
         let mut waiting = self.inner.lock();
-        for mut batch in taken.drain(..) {
+        for batch in taken.drain(..) {
             if waiting.spare.len() < SPARE_BATCHES {
-                batch.clear_or_free();
                 waiting.spare.push(batch);
             }
         }

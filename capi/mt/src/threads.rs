@@ -301,11 +301,13 @@ fn run_callbacks(handle: &Arc<Handle>, shared: &Shared) {
     let mut scratch = Scratch::default();
     let mut taken = Vec::new();
     while shared.queue.take(&mut taken, &mut scratch) {
-        for batch in &taken {
+        for batch in &mut taken {
             for delivery in batch.iter() {
                 // SAFETY: no lock is held, and only this thread runs callbacks.
                 unsafe { handle.deliver(delivery, &mut scratch) };
             }
+            // The I/O thread can reuse the memory of a large reply while the next callbacks run.
+            batch.clear_or_free();
         }
     }
     join_threads(shared.running.lock());

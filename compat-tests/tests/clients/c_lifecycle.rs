@@ -60,3 +60,8 @@ fn signal_handler_closes_handles_while_a_request_is_sent() {
 fn idle_handle_frees_its_buffers() {
     run_with_both_libraries("buffers.cc");
 }
+
+#[test]
+fn large_replies_are_intact_aligned_and_terminated() {
+    run_with_both_libraries("large_replies.cc");
+}

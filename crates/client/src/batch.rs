@@ -18,9 +18,18 @@ pub struct Batch {
 #[derive(Debug)]
 enum Entry {
     Completed { tag: u64, op: OpCode, xid: i32, error: ErrorCode, zxid: i64, body: Range<usize> },
+    Large(Box<LargeReply>),
     Watch { kind: i32, state: i32, path: Range<usize>, zxid: i64, watchers: Range<usize> },
     Session { state: State, watchers: Range<usize>, session: SessionId, password: Box<Password> },
     Closed,
+}
+
+/// A completion whose body stays in the buffer that received it.
+#[derive(Debug)]
+struct LargeReply {
+    completion: Completion<'static>,
+    buffer: Vec<u8>,
+    body_start: usize,
 }
 
 /// A completion or an event for the user of a client.
@@ -60,6 +69,10 @@ impl Batch {
                     body: &self.bytes[body.clone()],
                 })
             }
+            Entry::Large(reply) => {
+                let body = &reply.buffer[reply.body_start..];
+                Delivery::Completed(Completion { body, ..reply.completion })
+            }
             Entry::Watch { kind, state, path, zxid, watchers } => Delivery::Watch(WatchEvent {
                 kind: *kind,
                 state: *state,
@@ -89,7 +102,7 @@ impl Batch {
         self.entries.is_empty()
     }
 
-    /// Returns the number of bytes in bodies and paths.
+    /// Returns the number of bytes in the copied bodies and paths.
     pub fn byte_count(&self) -> usize {
         self.bytes.len()
     }
@@ -132,6 +145,18 @@ impl Batch {
             }
             Delivery::Closed => self.entries.push(Entry::Closed),
         }
+    }
+
+    /// Appends a completion whose body is the last `body_bytes` of `buffer`, see
+    /// [`Client::take_reply`](crate::Client::take_reply).
+    pub fn push_large(
+        &mut self,
+        completion: Completion<'static>,
+        buffer: Vec<u8>,
+        body_bytes: usize,
+    ) {
+        let body_start = buffer.len() - body_bytes;
+        self.entries.push(Entry::Large(Box::new(LargeReply { completion, buffer, body_start })));
     }
 
     /// Appends an output of the client if it is for the user, and returns all others.

@@ -26,7 +26,7 @@ mod watches;
 pub use batch::{Batch, Delivery};
 pub use buffers::clear_or_free;
 pub use chroot::Chroot;
-pub use client::Client;
+pub use client::{Client, MIN_LARGE_FRAME_BYTES, PartialFrame};
 pub use connect_string::{ConnectString, HostError, HostPort};
 pub use operation::{
     AclRef, AddWatchMode, CreateMode, MultiOp, Operation, RawWatch, ReadOp, RequestBatch,

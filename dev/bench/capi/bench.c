@@ -7,6 +7,7 @@
  */
 #include <poll.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +16,7 @@
 #include <unistd.h>
 #include <zookeeper.h>
 
-enum { WINDOW = 1000, SYNC_CALLS = 20000, HANDLES = 40 };
+enum { WINDOW = 1000, SYNC_CALLS = 20000, HANDLES = 40, LARGE_BYTES = 500000, LARGE_READS = 2000 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
@@ -71,6 +72,42 @@ static void on_data(int rc, const char *value, int length, const struct Stat *st
     }
 }
 
+static sem_t large_window;
+
+static void on_large(int rc, const char *value, int length, const struct Stat *stat, const void *data)
+{
+    (void)value;
+    (void)stat;
+    (void)data;
+    if (rc != ZOK || length != LARGE_BYTES)
+        exit(1);
+    sem_post(&large_window);
+}
+
+/* Returns the CPU time of a large read in microseconds, with this many outstanding; 0 for zoo_get. */
+static double read_large(zhandle_t *zh, char *buffer, int depth)
+{
+    double cpu = now(CLOCK_PROCESS_CPUTIME_ID);
+    int i;
+
+    sem_init(&large_window, 0, (unsigned)depth);
+    for (i = 0; i < LARGE_READS; i++) {
+        int rc, length = LARGE_BYTES;
+        if (depth == 0) {
+            rc = zoo_get(zh, name, 0, buffer, &length, NULL);
+        } else {
+            sem_wait(&large_window);
+            rc = zoo_aget(zh, name, 0, on_large, NULL);
+        }
+        if (rc != ZOK || length != LARGE_BYTES)
+            exit(1);
+    }
+    for (i = 0; i < depth; i++)
+        sem_wait(&large_window);
+    sem_destroy(&large_window);
+    return (now(CLOCK_PROCESS_CPUTIME_ID) - cpu) * 1e6 / LARGE_READS;
+}
+
 static int by_value(const void *a, const void *b)
 {
     double x = *(const double *)a, y = *(const double *)b;
@@ -92,6 +129,7 @@ static long resident_kb(void)
 int main(int argc, char **argv)
 {
     static double times[SYNC_CALLS];
+    static char large[LARGE_BYTES];
     zhandle_t *zh, *many[HANDLES];
     double wall, cpu;
     char data[100];
@@ -152,6 +190,13 @@ int main(int argc, char **argv)
     printf("memory_kb_per_handle %.1f\n", (double)(resident_kb() - before) / HANDLES);
     for (i = 0; i < HANDLES; i++)
         zookeeper_close(many[i]);
+
+    if (zoo_set(zh, name, large, sizeof large, -1) != ZOK)
+        return 1;
+    printf("large_sync_cpu_us_per_operation %.0f\n", read_large(zh, large, 0));
+    for (i = 1; i <= 64; i *= 8)
+        printf("large_async_depth_%d_cpu_us_per_operation %.0f\n", i, read_large(zh, large, i));
+
     zoo_delete(zh, name, -1);
     zookeeper_close(zh);
     return 0;

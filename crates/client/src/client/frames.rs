@@ -9,7 +9,7 @@ use oxkeeper_proto::{ErrorCode, JuteError, Reader};
 use std::ops::Range;
 
 /// Bytes of a frame's length, and of a reply's header.
-const PREFIX: usize = 4;
+pub(super) const PREFIX: usize = 4;
 const REPLY_HEADER: usize = 16;
 
 /// A frame that was read but not yet consumed, with positions counted from its first byte.

@@ -9,6 +9,7 @@
 //! | `deadlines` | timers that outlive a connection |
 //! | `link` | bytes in both directions |
 //! | `frames` | what the server sends |
+//! | `large_frames` | receiving large replies without a copy |
 //! | `session` | id, password, timeout, last zxid |
 //! | `requests` | requests in flight |
 //! | `credentials` | `addauth` |
@@ -19,11 +20,14 @@ mod connection;
 mod credentials;
 mod deadlines;
 mod frames;
+mod large_frames;
 mod link;
 mod lookup;
 mod outputs;
 mod requests;
 mod session;
+
+pub use large_frames::{MIN_LARGE_FRAME_BYTES, PartialFrame};
 
 use crate::operation::{RequestBatch, WatchEffect, server_path};
 use crate::servers::Servers;

@@ -3,6 +3,7 @@
 mod common;
 mod connect_strings;
 mod connect_timeouts;
+mod large_frames;
 mod outages;
 mod random;
 mod state_machine;

@@ -1,0 +1,67 @@
+//! Receives large replies without copying them. The caller reads such a frame directly into a
+//! buffer of its size, and then takes that buffer. Both steps are optional.
+
+use super::frames::PREFIX;
+use super::link::Buffer;
+use super::{Client, Phase};
+
+/// A frame of this length is large.
+pub const MIN_LARGE_FRAME_BYTES: usize = 64 << 10;
+
+/// Bytes in front of a large frame. They put the data of a `getData` reply, which begins at byte
+/// 24, at a multiple of 16, so that it has the alignment of the allocation.
+const PADDING_BYTES: usize = 8;
+
+/// The buffer of a large frame that is still incomplete.
+#[derive(Debug)]
+pub struct PartialFrame<'a> {
+    /// The bytes so far, with capacity for the rest. The caller may only append to them, and then
+    /// passes an empty [`Input::Received`](crate::Input::Received).
+    pub bytes: &'a mut Vec<u8>,
+    /// The length of the rest; never 0.
+    pub missing_bytes: usize,
+}
+
+impl Client {
+    /// Returns the next frame, if it is large and incomplete.
+    #[inline]
+    pub fn partial_frame(&mut self) -> Option<PartialFrame<'_>> {
+        let prefix = self.link.received.rest().first_chunk::<PREFIX>()?;
+        let length = u32::from_be_bytes(*prefix) as usize;
+        if length < MIN_LARGE_FRAME_BYTES { None } else { self.reserve_frame(length) }
+    }
+
+    #[inline(never)]
+    fn reserve_frame(&mut self, length: usize) -> Option<PartialFrame<'_>> {
+        // An invalid length is reported when the frame is decoded.
+        if self.phase != Phase::Open || length > self.options.max_frame_bytes {
+            return None;
+        }
+        let received = &mut self.link.received;
+        let missing_bytes = (PREFIX + length).saturating_sub(received.rest().len());
+        if missing_bytes == 0 {
+            return None;
+        }
+
+        let capacity = PADDING_BYTES + PREFIX + length;
+        if received.start != PADDING_BYTES || received.bytes.capacity() < capacity {
+            let mut bytes = Vec::new();
+            bytes.try_reserve_exact(capacity).ok()?;
+            bytes.resize(PADDING_BYTES, 0);
+            bytes.extend_from_slice(received.rest());
+            *received = Buffer { bytes, start: PADDING_BYTES };
+        }
+        Some(PartialFrame { bytes: &mut received.bytes, missing_bytes })
+    }
+
+    /// Returns a buffer that ends with the body of the reply that [`Self::poll`] has just returned.
+    /// The body is copied only if further bytes have been received.
+    pub fn take_reply(&mut self, body_bytes: usize) -> Vec<u8> {
+        let received = &mut self.link.received;
+        if received.is_empty() {
+            std::mem::take(received).bytes
+        } else {
+            received.bytes[received.start - body_bytes..received.start].to_vec()
+        }
+    }
+}
