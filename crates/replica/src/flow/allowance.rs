@@ -35,23 +35,24 @@ impl Allowance {
         self.reserved_bytes
     }
 
-    /// Reserves `bytes` more for a connection that holds `held_bytes`. Returns whether it could.
+    /// Returns whether a connection that holds `held_bytes` may reserve `bytes` more.
     ///
     /// A connection may hold only as much as it leaves free. So each further connection with large
-    /// replies gets a smaller share, and those with small replies still find room.
+    /// replies gets a smaller share, and those with smaller replies still find room.
     #[inline]
-    pub fn reserve(&mut self, budget: &Budget, held_bytes: usize, bytes: usize) -> bool {
+    pub fn has_room(&self, budget: &Budget, held_bytes: usize, bytes: usize) -> bool {
         let connection_bytes = held_bytes + bytes;
         let front_bytes = self.reserved_bytes + bytes;
         let server_bytes = budget.reserved_bytes.load(Relaxed) - self.reported_bytes + front_bytes;
 
-        let is_granted = connection_bytes <= MAX_CONNECTION_BYTES
+        connection_bytes <= MAX_CONNECTION_BYTES
             && front_bytes + connection_bytes <= MAX_FRONT_BYTES
-            && server_bytes + connection_bytes <= self.max_server_bytes;
-        if is_granted {
-            self.update(budget, front_bytes);
-        }
-        is_granted
+            && server_bytes + connection_bytes <= self.max_server_bytes
+    }
+
+    #[inline]
+    pub fn reserve(&mut self, budget: &Budget, bytes: usize) {
+        self.update(budget, self.reserved_bytes + bytes);
     }
 
     #[inline]
@@ -121,7 +122,8 @@ mod tests {
     /// Returns how much a new connection can reserve.
     fn fill(allowance: &mut Allowance, budget: &Budget) -> usize {
         let mut held_bytes = 0;
-        while allowance.reserve(budget, held_bytes, REPLY_BYTES) {
+        while allowance.has_room(budget, held_bytes, REPLY_BYTES) {
+            allowance.reserve(budget, REPLY_BYTES);
             held_bytes += REPLY_BYTES;
         }
         held_bytes
@@ -143,7 +145,7 @@ mod tests {
 
         assert_eq!(shares[..5], [2048, 2048, 2048, 1024, 512]);
         assert!(allowance.reserved_bytes() < MAX_FRONT_BYTES);
-        assert!(allowance.reserve(&budget, 0, REPLY_BYTES / 2));
+        assert!(allowance.has_room(&budget, 0, REPLY_BYTES / 2));
     }
 
     #[test]

@@ -14,7 +14,9 @@ use std::hash::BuildHasher as _;
 
 /// All writes are tracked once the untracked ones add this much to an estimate.
 const MAX_UNTRACKED_BYTES: usize = 4 << 10;
-/// That ends after this many writes without a read between them.
+/// A smaller multi is not tracked by itself, because decoding takes time for each of its operations.
+const MIN_TRACKED_MULTI_BYTES: usize = 8 << 10;
+/// Tracking all writes ends after this many writes without a read between them.
 const TRACKED_WRITES: u64 = 4096;
 /// What a list has for a znode besides its name: the length, and a sequence number.
 const NAME_OVERHEAD_BYTES: usize = 4 + 10;
@@ -38,6 +40,8 @@ pub(super) struct Growth {
     /// Number of the last untracked write, and the size of the largest that may be unanswered.
     last_untracked: u64,
     max_untracked_bytes: usize,
+    /// The most that one of these adds to a list.
+    max_name_bytes: usize,
     /// All writes up to this number are tracked.
     tracked_until: u64,
     /// Boxed, because few connections have any.
@@ -47,16 +51,31 @@ pub(super) struct Growth {
 impl Growth {
     #[inline(always)]
     pub fn add(&mut self, write: SubmittedWrite<'_>, last_answered: u64) {
-        // Decoding a multi takes time for each of its operations.
-        let is_large = write.heavy_bytes > 0 && !is_multi(write.op);
+        let is_multi = matches!(write.op, OpCode::MULTI | OpCode::KEEPER_MULTI);
+        let is_large = write.heavy_bytes >= if is_multi { MIN_TRACKED_MULTI_BYTES } else { 1 };
         if is_large || write.number <= self.tracked_until {
             return self.track(write, last_answered);
         }
 
-        let earlier_bytes =
-            if self.last_untracked > last_answered { self.max_untracked_bytes } else { 0 };
-        self.max_untracked_bytes = earlier_bytes.max(write.body.len()).max(write.heavy_bytes);
+        if self.last_untracked <= last_answered {
+            self.max_untracked_bytes = 0;
+            self.max_name_bytes = 0;
+        }
         self.last_untracked = write.number;
+
+        let bytes = write.body.len().max(write.heavy_bytes);
+        self.max_untracked_bytes = self.max_untracked_bytes.max(bytes);
+
+        let name_bytes = match write.op {
+            OpCode::SET_DATA | OpCode::DELETE | OpCode::SYNC => 0,
+            _ if is_multi => bytes,
+            // A create begins with the length of its path.
+            _ => {
+                let length = write.body.first_chunk().map_or(0, |it| u32::from_be_bytes(*it));
+                bytes.min(length as usize) + NAME_OVERHEAD_BYTES
+            }
+        };
+        self.max_name_bytes = self.max_name_bytes.max(name_bytes);
     }
 
     #[inline(never)]
@@ -88,10 +107,6 @@ impl Growth {
     }
 }
 
-fn is_multi(op: OpCode) -> bool {
-    matches!(op, OpCode::MULTI | OpCode::KEEPER_MULTI)
-}
-
 /// The estimate for one read.
 pub(super) struct Forecast<'a> {
     growth: &'a Growth,
@@ -111,6 +126,7 @@ impl Forecast<'_> {
             znode.filter(|znode| znode.last_write > self.last_answered).unwrap_or_default()
         };
         let write_bytes = self.growth.max_untracked_bytes;
+        let name_bytes = self.growth.max_name_bytes;
 
         // Data and ACLs are replaced, and lists are extended.
         let replace = |new_bytes: usize| {
@@ -118,7 +134,7 @@ impl Forecast<'_> {
             let other_bytes = if self.untracked_writes > 0 { write_bytes } else { 0 };
             (known_bytes, other_bytes.saturating_sub(known_bytes))
         };
-        let extend = |new_bytes: usize| (bytes + new_bytes, self.untracked_writes * write_bytes);
+        let extend = |new_bytes: usize| (bytes + new_bytes, self.untracked_writes * name_bytes);
         let (known_bytes, untracked_bytes) = match payload {
             ReplyPayload::Data => replace(find(path).data_bytes),
             ReplyPayload::Acl => replace(find(path).acl_bytes),

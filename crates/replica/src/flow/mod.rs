@@ -54,7 +54,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use throttle::{DelayQueue, Throttle};
 
-/// Above the budget, a read of this size together with its reply gets no reservation.
+/// A read below this size, together with its reply, always gets its reservation. The number of a
+/// connection's reads bounds these.
 const MIN_DRAINED_BYTES: usize = 1 << 10;
 /// How often a read that waits for memory is retried.
 const MEMORY_RETRY_MS: u64 = 50;
@@ -447,8 +448,14 @@ impl FlowControl {
 
         read.reply_bytes = pipeline.estimate(tree, session, &read);
         let bytes = read.body.len() + read.reply_bytes;
-        let is_reserved = (self.pressure < Pressure::Over || bytes < MIN_DRAINED_BYTES)
-            && self.allowance.reserve(&self.limits.unsent, pipeline.reserved_bytes(), bytes);
+        let budget = &self.limits.unsent;
+        let is_reserved = bytes < MIN_DRAINED_BYTES
+            || (self.pressure < Pressure::Over
+                && self.allowance.has_room(budget, pipeline.reserved_bytes(), bytes));
+
+        if is_reserved {
+            self.allowance.reserve(budget, bytes);
+        }
         pipeline.queue_read(read, is_reserved.then_some(bytes), waited);
     }
 

@@ -229,6 +229,44 @@ fn large_writes_do_not_count_in_the_replies_about_other_znodes() {
 }
 
 #[test]
+fn writes_before_the_first_read_do_not_inflate_small_replies() {
+    let large_multi = multi(OpCode::MULTI, &[set(1, "/large", &vec![0; 100_000], -1)]);
+    let create_with_data = request(1, OpCode::CREATE, |out| {
+        let acl = open();
+        let path = Some("/large/n".into());
+        CreateRequest { path, data: Some(&[0; 1000]), acl: Some(to_records(&acl)), flags: 2 }
+            .write(out)
+    });
+
+    for (mut requests, read) in [
+        (vec![large_multi], get(100, "/small", false)),
+        (vec![set(1, "/large", &[0; 1000], -1); 100], read(OpCode::GET_CHILDREN, "/queue")),
+        (vec![create_with_data; 100], read(OpCode::GET_CHILDREN, "/queue")),
+    ] {
+        let (mut world, slot) = World::with_znodes();
+        requests.extend(pairs(40, &small_write(), &read));
+        assert_eq!(world.run(slot, &requests).commits, 1);
+    }
+}
+
+#[test]
+fn small_reads_do_not_drain_when_others_have_used_up_the_allowance() {
+    let (mut world, slot) = World::with_znodes();
+    world.run(slot, &[set(1, "/large", &[0; 2000], -1)]);
+    let others: Vec<_> = (0..60).map(|_| world.client().0).collect();
+
+    let mut requests = vec![small_write()];
+    requests.extend(vec![get(100, "/large", false); 100]);
+    requests.push(small_write());
+    for other in others {
+        world.offer(other, &requests);
+    }
+
+    let requests = pairs(100, &small_write(), &get(100, "/small", false));
+    assert_eq!(world.offer(slot, &requests), requests.len());
+}
+
+#[test]
 fn a_steady_stream_below_the_limit_never_drains() {
     let (mut world, slot) = World::with_znodes();
     let batch = pairs(5, &small_write(), &get(100, "/large", false));
