@@ -21,7 +21,14 @@ pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &R
     let durable_end = unpoisoned(dispatcher.services.store.lock()).durable_end();
     let writes = &dispatcher.services.health.disk_writes;
     let mut last = None;
-    while requests.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
+    let mut is_deferred = false;
+    loop {
+        let is_periodic = match requests.recv_timeout(INTERVAL) {
+            Ok(()) => false,
+            Err(RecvTimeoutError::Timeout) => true,
+            Err(RecvTimeoutError::Disconnected) => return,
+        };
+
         // A reload holds the lock, and checks the files itself. Health reports a failure.
         if let Ok(files) = files.try_lock()
             && files.check_and_repair(CheckDepth::Quick).is_ok()
@@ -35,9 +42,22 @@ pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &R
         }
 
         writes.set_writing_since(Some(clock::now_ms()));
-        last = record(dispatcher, last);
+
+        // An election writes the same file, and would wait for two more fsyncs. The record follows
+        // when the server starts serving, or else after the next interval.
+        is_deferred = is_periodic && !is_deferred && is_joining(dispatcher);
+        if !is_deferred {
+            last = record(dispatcher, last);
+        }
+
         durable_end.record(MAX_UNRECORDED_BYTES);
         writes.record(DiskWrite::Probe, &write_probe::run(&dispatcher.services));
         writes.set_writing_since(None);
     }
+}
+
+/// Returns whether the server has found a leader, and does not serve yet.
+fn is_joining(dispatcher: &Dispatcher) -> bool {
+    let core = dispatcher.core();
+    core.peer().leader().is_some() && !core.peer().is_serving()
 }

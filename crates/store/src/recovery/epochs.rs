@@ -390,11 +390,13 @@ impl EpochFiles {
     /// # Errors
     /// When the disk fails. The promise must not be sent.
     pub fn set_accepted(&self, epoch: i64) -> io::Result<()> {
-        let _changing = self.lock();
         // The file comes before the record. A crash in between leaves the file ahead, and the next
         // start takes the higher number. In the other order it would leave the file behind the
         // record, which looks like a restored backup, and the member would count as new.
         self.write_accepted(epoch)?;
+
+        // Only the record needs the lock. A periodic update that holds it has run meanwhile.
+        let _changing = self.lock();
 
         // The promised epoch usually becomes the current one. Listing it now saves `set_current`
         // two fsyncs, for which the election would wait. It claims nothing until `currentEpoch`
