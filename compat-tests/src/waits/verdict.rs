@@ -90,6 +90,14 @@ const EXCEPTIONS: &[Exception] = &[
         limit: Limit::Fsyncs(8.0),
         guarantee: "epochs survive a power cut, and their corruption is detected",
     },
+    Exception {
+        operations: &["rejoin"],
+        applies_to: |_| true,
+        // One each for the directory, the snapshot, the logs and the write. Two each for the
+        // rewritten log, the new log and `currentEpoch`.
+        limit: Limit::Fsyncs(10.0),
+        guarantee: "a server votes and acknowledges only with durable files",
+    },
 ];
 
 /// From best to worst.
