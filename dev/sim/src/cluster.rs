@@ -532,15 +532,7 @@ impl Cluster {
                 member.run_log_thread(now)
             }
             68..78 => {
-                let was_transferring = member.peer().is_transferring_leadership();
-                member.tick(now);
-                if self.random.one_in(2) {
-                    member.reap(now);
-                }
-                self.process_outputs(host);
-                let running_ms = self.running_ms(host);
-                self.hosts[host].timeout_checker.note_transfer(running_ms, was_transferring);
-                self.check_silent_sessions(host);
+                self.tick_member(host, now);
                 Ok(())
             }
             78..86 => {
@@ -561,6 +553,24 @@ impl Cluster {
                 Ok(())
             }
         }
+    }
+
+    /// Runs a member's timers, and checks the session expiry that they drive.
+    fn tick_member(&mut self, host: usize, now: Now) {
+        // A tick first expires sessions. What held that up may end later in the same tick.
+        self.excuse_leased_sessions(host);
+        let member = self.hosts[host].member.as_mut().expect("the member runs");
+        let was_transferring = member.peer().is_transferring_leadership();
+
+        member.tick(now);
+        if self.random.one_in(2) {
+            member.reap(now);
+        }
+        self.process_outputs(host);
+
+        let running_ms = self.running_ms(host);
+        self.hosts[host].timeout_checker.note_transfer(running_ms, was_transferring);
+        self.check_silent_sessions(host);
     }
 
     /// Ends a member whose power has failed, or whose process has exited.

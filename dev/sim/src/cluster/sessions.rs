@@ -46,6 +46,21 @@ impl Cluster {
         }
     }
 
+    /// Notes the sessions that a leader may not expire yet, because a lease may still cover them.
+    pub(super) fn excuse_leased_sessions(&mut self, host: usize) {
+        let running_ms = self.running_ms(host);
+        let now = self.local_now(host);
+        let Host { member: Some(member), timeout_checker, .. } = &mut self.hosts[host] else {
+            return;
+        };
+
+        for (session, _) in member.live_sessions() {
+            if member.awaits_lease(now, session) {
+                timeout_checker.extend_deadline(session.0, running_ms, 0);
+            }
+        }
+    }
+
     /// Checks that a leader which has just looked at the clock has ended all silent sessions.
     pub(super) fn check_silent_sessions(&mut self, host: usize) {
         let (running_ms, now) = (self.running_ms(host), self.local_now(host));
