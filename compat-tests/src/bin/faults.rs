@@ -1,22 +1,27 @@
-//! The command behind `cargo xtask faults`: records the runs that are missing, and prints the
-//! comparison. `docs/internals/fault-matrix.md` has the options.
+//! The command behind `cargo xtask faults`: checks a binary, or records the reference values.
+//! `docs/internals/fault-matrix.md` has the options.
 
 #![forbid(unsafe_code)]
 
-use std::process::ExitCode;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, ExitCode};
 
-use oxkeeper_compat_tests::faults::comparison::Comparison;
-use oxkeeper_compat_tests::faults::results::Results;
-use oxkeeper_compat_tests::faults::sample::RUNS;
+use oxkeeper_compat_tests::faults::check::Check;
+use oxkeeper_compat_tests::faults::comparison::Verdict;
+use oxkeeper_compat_tests::faults::reference::{Reference, Values};
+use oxkeeper_compat_tests::faults::report;
+use oxkeeper_compat_tests::faults::results::{self, Results};
+use oxkeeper_compat_tests::faults::sample::Sample;
 use oxkeeper_compat_tests::faults::scenarios::{self, Scenario};
-use oxkeeper_compat_tests::faults::{known_worse, report};
+use oxkeeper_compat_tests::released::{PREVIOUS_VERSION, run_ok};
 use oxkeeper_compat_tests::subject::oxkeeper_binary;
 
 struct Options {
     scenarios: Vec<Scenario>,
+    references: Vec<Reference>,
     jobs: usize,
-    only: Option<String>,
+    runs_to_record: Option<usize>,
     is_list: bool,
 }
 
@@ -32,7 +37,13 @@ fn main() -> ExitCode {
 
 fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String> {
     let all = scenarios::all();
-    let mut options = Options { scenarios: Vec::new(), jobs: 5, only: None, is_list: false };
+    let mut options = Options {
+        scenarios: Vec::new(),
+        references: Reference::ALL.to_vec(),
+        jobs: 8,
+        runs_to_record: None,
+        is_list: false,
+    };
     let mut names = Vec::new();
     let mut part = 1;
     let mut parts = 1;
@@ -42,7 +53,16 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             |text: &str| text.parse().map_err(|_| format!("{argument}: {text:?} is not a number"));
         match argument.as_str() {
             "--jobs" => options.jobs = number(&value()?)?,
-            "--only" => options.only = Some(value()?),
+            "--record" => options.runs_to_record = Some(number(&value()?)?),
+            "--reference" => {
+                options.references = match value()?.as_str() {
+                    "zookeeper" => vec![Reference::ZooKeeper],
+                    "previous" => vec![Reference::Previous],
+                    other => {
+                        return Err(format!("--reference {other}: choose zookeeper or previous"));
+                    }
+                };
+            }
             "--list" => options.is_list = true,
             "--part" => {
                 let value = value()?;
@@ -73,95 +93,87 @@ fn execute(options: &Options) -> Result<(), String> {
         }
         return Ok(());
     }
-    let zookeeper = Results::zookeeper();
-    let previous = std::env::var_os("OXKEEPER_PREVIOUS_BIN");
-    let previous = previous.map(|binary| Results::oxkeeper(binary.as_ref())).transpose()?;
-    let ours = || Results::oxkeeper(&oxkeeper_binary());
 
-    let only = match options.only.as_deref() {
-        Some("zookeeper") => zookeeper,
-        Some("previous") => previous.ok_or("OXKEEPER_PREVIOUS_BIN is not set")?,
-        Some("oxkeeper") => ours()?,
-        Some(other) => {
-            return Err(format!("--only {other}: choose zookeeper, previous or oxkeeper"));
-        }
-        None => {
-            let ours = ours()?;
-            for results in [Some(&zookeeper), previous.as_ref(), Some(&ours)].into_iter().flatten()
-            {
-                record(results, options);
-            }
-            return compare(&options.scenarios, &zookeeper, previous.as_ref(), &ours);
-        }
-    };
-
-    record(&only, options);
-    let failures = options.scenarios.iter().filter_map(|scenario| only.sample(scenario).err());
-    outcome(&failures.collect::<Vec<_>>())
-}
-
-/// Makes the runs that are missing.
-fn record(results: &Results, options: &Options) {
-    let queue: Vec<_> = (1..=RUNS)
-        .flat_map(|number| options.scenarios.iter().map(move |scenario| (scenario, number)))
-        .collect();
-    let next = AtomicUsize::new(0);
-
-    std::thread::scope(|scope| {
-        for _ in 0..options.jobs {
-            scope.spawn(|| {
-                while let Some((scenario, number)) = queue.get(next.fetch_add(1, Ordering::Relaxed))
-                {
-                    // A run whose set-up panics stays missing, and the others continue.
-                    let _ = std::panic::catch_unwind(|| results.record(scenario, *number));
-                }
-            });
-        }
-    });
-}
-
-fn compare(
-    scenarios: &[Scenario],
-    zookeeper: &Results,
-    previous: Option<&Results>,
-    ours: &Results,
-) -> Result<(), String> {
-    let known_worse = known_worse::all();
-    let load = |scenario| -> Result<Comparison<'_>, String> {
-        Ok(Comparison {
-            scenario,
-            ours: ours.sample(scenario)?,
-            zookeeper: zookeeper.sample(scenario)?,
-            previous: previous.map(|results| results.sample(scenario)).transpose()?,
-            known_worse: &known_worse,
-        })
-    };
-
-    let mut comparisons = Vec::new();
-    let mut failures = Vec::new();
-    for scenario in scenarios {
-        match load(scenario) {
-            Ok(comparison) => comparisons.push(comparison),
-            Err(reason) => failures.push(reason),
-        }
-    }
-    for comparison in comparisons.iter().filter(|it| it.verdict().is_failure()) {
-        failures.push(format!("{}: {:?}", comparison.scenario.name, comparison.verdict()));
+    let mut subjects = Vec::new();
+    for &reference in &options.references {
+        let subject = match reference {
+            Reference::ZooKeeper => Results::zookeeper(),
+            Reference::Previous => previous_release()?,
+        };
+        subjects.push((reference, subject));
     }
 
-    let overview = [report::summary, report::changes, report::counts].map(|it| it(&comparisons));
-    let overview = overview.join("\n");
-    let all = report::details(&comparisons, |_, _| true);
-    let spreads = report::spreads(&comparisons);
-    let file = ours.directory.join("report.md");
-    std::fs::write(&file, format!("{overview}\n{spreads}\n{all}"))
-        .map_err(|error| format!("{}: {error}", file.display()))?;
-
-    let failed = report::details(&comparisons, |it, key| it.verdict_of(key).is_failure());
-    println!("{overview}\nFailed measures:\n\n{failed}\nAll values are in {}", file.display());
-    outcome(&failures)
-}
-
-fn outcome(failures: &[String]) -> Result<(), String> {
+    let failures = match options.runs_to_record {
+        Some(0) => return Err("--record needs at least one run".to_owned()),
+        Some(runs) => record(options, &subjects, runs)?,
+        None => check(options, &subjects)?,
+    };
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+}
+
+fn previous_release() -> Result<Results, String> {
+    let binary =
+        std::env::var_os("OXKEEPER_PREVIOUS_BIN").ok_or("OXKEEPER_PREVIOUS_BIN is not set")?;
+    let results = Results::oxkeeper(binary.as_ref())?;
+
+    let version = run_ok(Command::new(&binary).arg("--version"));
+    if !version.contains(PREVIOUS_VERSION) {
+        return Err(format!("OXKEEPER_PREVIOUS_BIN is not {PREVIOUS_VERSION}: {}", version.trim()));
+    }
+    Ok(results)
+}
+
+/// Replaces the checked-in values of the selected scenarios. Returns the runs that are unusable.
+fn record(
+    options: &Options,
+    subjects: &[(Reference, Results)],
+    runs: usize,
+) -> Result<Vec<String>, String> {
+    let series: Vec<Results> =
+        subjects.iter().map(|(_, it)| it.in_directory(it.directory.join("reference"))).collect();
+    let mut queue = Vec::new();
+    for number in 1..=runs {
+        for scenario in &options.scenarios {
+            queue.extend(series.iter().map(|results| (results, scenario, number)));
+        }
+    }
+    results::record(&queue, options.jobs);
+
+    let mut failures = Vec::new();
+    for ((reference, _), results) in subjects.iter().zip(&series) {
+        let mut values = Values::read(*reference);
+        for scenario in &options.scenarios {
+            match results.runs(scenario, runs) {
+                Ok(measures) => values.set(scenario, &Sample::new(scenario, &measures)),
+                Err(reason) => failures.push(reason),
+            }
+        }
+        write(&reference.file(), &values.0)?;
+    }
+    Ok(failures)
+}
+
+/// Applies the pass rule, and prints the report. Returns the reasons for which the check fails.
+fn check(options: &Options, subjects: &[(Reference, Results)]) -> Result<Vec<String>, String> {
+    let ours = Results::oxkeeper(&oxkeeper_binary())?;
+    let values: Vec<_> = options.references.iter().map(|&it| (it, Values::read(it))).collect();
+    let mut check = Check::new(&ours, options.jobs);
+    check.screen(&options.scenarios, &values);
+    check.confirm(subjects);
+
+    let counts = report::counts(&check.outcomes);
+    let all = report::measures(&check.outcomes, |_, _| true);
+    let file = ours.directory.join("report.md");
+    write(&file, &format!("{counts}\n{all}"))?;
+
+    let notable = report::measures(&check.outcomes, |comparison, key| {
+        comparison.is_flagged(key) || comparison.verdict_of(key) == Verdict::KnownWorse
+    });
+    println!("Flagged and known worse measures:\n\n{notable}\n{counts}");
+    println!("All values are in {}", file.display());
+    Ok(check.failures())
+}
+
+fn write(file: &Path, text: &str) -> Result<(), String> {
+    fs::write(file, text).map_err(|error| format!("{}: {error}", file.display()))
 }

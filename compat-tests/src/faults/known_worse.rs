@@ -1,6 +1,11 @@
 //! The results in which Oxkeeper is known to be worse than ZooKeeper, by cause.
 //! `docs/internals/fault-matrix.md` says what may be listed, and `docs/reference/failover.md`
 //! summarises the list for users.
+//!
+//! A result is listed only if the previous release shares it. Its ceiling is that release's worst
+//! run plus the tolerance. The list never excuses a difference from the previous release.
+
+use std::collections::BTreeMap;
 
 use super::measures::Measure::{self, Disconnects, Expiries, OutageMs, ReleaseMs};
 use super::sample::Key;
@@ -25,83 +30,85 @@ pub enum Cause {
     Transfers,
 }
 
+#[derive(Clone, Copy, Debug)]
 pub struct KnownWorse {
-    pub scenario: &'static str,
-    pub key: Key,
-    /// The highest value that does not fail: a sum of counts, or a mean in milliseconds.
-    pub ceiling: u64,
+    /// The highest rate that does not fail: events per run, or the mean in milliseconds.
+    pub ceiling: f64,
     pub cause: Cause,
 }
 
 /// The scenario, the measure, the session timeout in seconds, and the ceiling.
-type Row = (&'static str, Measure, Option<u64>, u64);
+type Row = (&'static str, Measure, Option<u64>, f64);
 
 const LIST: &[(Cause, &[Row])] = &[
     (
         Cause::EarlyElection,
         &[
-            ("early-death-pause-leader", ReleaseMs, Some(30), 59_203),
-            ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(4), 11_726),
-            ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(12), 19_736),
-            ("long-pauses-then-offline-leader", ReleaseMs, Some(12), 41_108),
-            ("recurring-pause-leader-5s", ReleaseMs, Some(12), 32_972),
+            ("early-death-pause-leader", ReleaseMs, Some(30), 59_203.0),
+            ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(4), 11_726.0),
+            ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(12), 19_736.0),
+            ("long-pauses-then-offline-leader", ReleaseMs, Some(12), 41_108.0),
+            ("recurring-pause-leader-5s", ReleaseMs, Some(12), 32_972.0),
         ],
     ),
     (
         Cause::LapsedLease,
         &[
-            ("idle-silence-all-3s", Disconnects, Some(4), 10),
-            ("idle-silence-all-5s", Disconnects, Some(4), 10),
+            ("election-port-then-silence-leader", Disconnects, Some(4), 1.33),
+            ("idle-silence-all-3s", Disconnects, Some(4), 3.33),
+            ("idle-silence-all-5s", Disconnects, Some(4), 3.33),
         ],
     ),
     (
         Cause::LostQuorum,
         &[
-            ("election-port-then-silence-leader", ReleaseMs, Some(4), 11_047),
-            ("idle-silence-all-5s", ReleaseMs, Some(4), 13_661),
-            ("one-down-silence-all-5s", ReleaseMs, Some(4), 13_667),
-            ("silence-all-2s", ReleaseMs, Some(4), 10_518),
-            ("silence-all-3s", ReleaseMs, Some(4), 11_478),
-            ("silence-all-5s", ReleaseMs, Some(4), 13_258),
-            ("silence-then-offline-leader", ReleaseMs, Some(4), 13_152),
-            ("wan-delay-all-20s", ReleaseMs, Some(4), 19_146),
-            ("wan-delay-all-2s", ReleaseMs, Some(4), 11_145),
+            ("election-port-then-silence-leader", ReleaseMs, Some(4), 11_047.0),
+            ("idle-silence-all-5s", ReleaseMs, Some(4), 13_661.0),
+            ("one-down-silence-all-5s", ReleaseMs, Some(4), 13_667.0),
+            ("silence-all-2s", ReleaseMs, Some(4), 10_518.0),
+            ("silence-all-3s", ReleaseMs, Some(4), 11_478.0),
+            ("silence-all-5s", ReleaseMs, Some(4), 13_258.0),
+            ("silence-then-offline-leader", ReleaseMs, Some(4), 13_152.0),
+            ("wan-delay-all-20s", ReleaseMs, Some(4), 19_146.0),
+            ("wan-delay-all-2s", ReleaseMs, Some(4), 11_145.0),
         ],
     ),
-    (Cause::ProcessPause, &[("pauses-then-kill-leader", ReleaseMs, Some(12), 18_746)]),
+    (Cause::ProcessPause, &[("pauses-then-kill-leader", ReleaseMs, Some(12), 18_746.0)]),
     (
         Cause::ResumedSession,
         &[
-            ("quorum-port-leader-15s", Disconnects, Some(4), 16),
-            ("quorum-port-leader-permanent", Disconnects, Some(4), 16),
+            ("quorum-port-leader-15s", Disconnects, Some(4), 5.33),
+            ("quorum-port-leader-permanent", Disconnects, Some(4), 5.33),
         ],
     ),
     (
         Cause::SuddenDelay,
         &[
-            ("wan-delay-all-20s", Disconnects, Some(10), 7),
-            ("wan-delay-all-20s", Expiries, Some(4), 10),
-            ("wan-delay-all-20s", OutageMs, Some(4), 23_235),
-            ("wan-delay-all-20s", OutageMs, Some(10), 10_139),
+            ("wan-delay-all-20s", Disconnects, Some(10), 2.33),
+            ("wan-delay-all-20s", Expiries, Some(4), 3.33),
+            ("wan-delay-all-20s", OutageMs, Some(4), 23_235.0),
+            ("wan-delay-all-20s", OutageMs, Some(10), 10_139.0),
         ],
     ),
     (
         Cause::Transfers,
         &[
-            ("one-down-transfers", ReleaseMs, Some(4), 47_848),
-            ("one-down-transfers", ReleaseMs, Some(12), 55_842),
+            ("one-down-transfers", ReleaseMs, Some(4), 47_848.0),
+            ("one-down-transfers", ReleaseMs, Some(12), 55_842.0),
         ],
     ),
 ];
 
-pub fn all() -> Vec<KnownWorse> {
-    let mut all = Vec::new();
+pub fn of_scenario(name: &str) -> BTreeMap<Key, KnownWorse> {
+    let mut known = BTreeMap::new();
     for &(cause, rows) in LIST {
         for &(scenario, measure, timeout_s, ceiling) in rows {
-            all.push(KnownWorse { scenario, key: Key { measure, timeout_s }, ceiling, cause });
+            if scenario == name {
+                known.insert(Key { measure, timeout_s }, KnownWorse { ceiling, cause });
+            }
         }
     }
-    all
+    known
 }
 
 #[cfg(test)]
@@ -112,9 +119,9 @@ mod tests {
     fn each_row_is_unique_and_names_a_scenario() {
         let scenarios = scenarios::all();
         let mut seen = std::collections::BTreeSet::new();
-        for row in super::all() {
-            assert!(scenarios.iter().any(|it| it.name == row.scenario), "{}", row.scenario);
-            assert!(seen.insert((row.scenario, row.key)), "{} {}", row.scenario, row.key);
+        for &(name, measure, timeout_s, _) in super::LIST.iter().flat_map(|(_, rows)| *rows) {
+            assert!(scenarios.iter().any(|it| it.name == name), "{name}");
+            assert!(seen.insert((name, measure, timeout_s)), "{name} {measure:?}");
         }
     }
 }

@@ -26,6 +26,16 @@ pub enum Measure {
 }
 
 impl Measure {
+    pub const ALL: [Measure; 7] = [
+        Measure::Disconnects,
+        Measure::Expiries,
+        Measure::Overlaps,
+        Measure::OutageMs,
+        Measure::StalledMs,
+        Measure::ReleaseMs,
+        Measure::Elections,
+    ];
+
     pub fn is_time(self) -> bool {
         matches!(self, Measure::OutageMs | Measure::StalledMs | Measure::ReleaseMs)
     }
@@ -51,13 +61,13 @@ impl Measures {
         let mut holders = BTreeMap::new();
         for line in events.lines() {
             let fields: Vec<&str> = line.split(' ').collect();
-            let [time, event, name, ref rest @ ..] = fields[..] else { continue };
+            let [_, event, name, ref rest @ ..] = fields[..] else { continue };
             let (measure, ms) = match (event, rest) {
                 ("SUSPENDED", _) => (Measure::Disconnects, None),
                 ("LOST", _) => (Measure::Expiries, None),
                 ("election", _) => (Measure::Elections, None),
                 ("outage", &[length]) => (Measure::OutageMs, Some(length)),
-                ("released" | "unreleased", _) => (Measure::ReleaseMs, Some(time)),
+                ("released" | "unreleased", &[wait]) => (Measure::ReleaseMs, Some(wait)),
                 ("acquired" | "told", &[lock]) => {
                     let count = holders.entry((name, lock)).or_insert(0);
                     *count += if event == "acquired" { 1 } else { -1 };

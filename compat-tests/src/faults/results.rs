@@ -1,14 +1,14 @@
-//! Stores runs in `target/faults/<subject>/<scenario>/<number>`, so that they can be reused. The
-//! events are stored instead of the measures: a changed rule needs no new runs.
+//! Stores runs in `target/faults/<subject>/<series>/<scenario>/<number>`, so that an interrupted
+//! command continues where it stopped.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::measures::Measures;
 use super::run::Run;
-use super::sample::{RUNS, Sample};
 use super::scenarios::Scenario;
 use crate::subject::{Subject, target_directory};
 
@@ -45,11 +45,16 @@ impl Results {
         Ok(Results { directory, binary: Some(binary) })
     }
 
-    /// Returns all runs of the scenario as it is defined now.
+    /// Returns the same subject, with its runs in another directory.
+    pub fn in_directory(&self, directory: PathBuf) -> Results {
+        Results { directory, binary: self.binary.clone() }
+    }
+
+    /// Returns the first `count` runs of the scenario as it is defined now.
     ///
     /// # Errors
     /// If a run is missing or has failed.
-    pub fn sample(&self, scenario: &Scenario) -> Result<Sample, String> {
+    pub fn runs(&self, scenario: &Scenario, count: usize) -> Result<Vec<Measures>, String> {
         let parse = if scenario.has_recurring_bursts() {
             Measures::parse_stalls
         } else if scenario.has_burst() {
@@ -59,7 +64,7 @@ impl Results {
         };
 
         let mut runs = Vec::new();
-        for number in 1..=RUNS {
+        for number in 1..=count {
             let directory = self.run_directory(scenario, number);
             match self.events(scenario, number).as_deref() {
                 None => return Err(format!("{}: not run", directory.display())),
@@ -67,7 +72,7 @@ impl Results {
                 Some(events) => runs.push(parse(events)),
             }
         }
-        Ok(Sample { runs, clients_per_timeout: scenario.clients_per_timeout() })
+        Ok(runs)
     }
 
     /// Runs the scenario and stores the result, unless this run already has one. A failure after
@@ -75,7 +80,7 @@ impl Results {
     ///
     /// # Panics
     /// If the set-up fails.
-    pub fn record(&self, scenario: &Scenario, number: usize) {
+    fn record(&self, scenario: &Scenario, number: usize) {
         if self.events(scenario, number).is_some() {
             return;
         }
@@ -86,26 +91,61 @@ impl Results {
         let events = catch_unwind(AssertUnwindSafe(|| run.execute()));
         let events = events.as_deref().unwrap_or(FAILED);
 
-        fs::write(directory.join(EVENTS), format!("{scenario:?}\n{events}\n")).expect(EVENTS);
+        let text = format!("{}\n{events}\n", scenario.fingerprint());
+        fs::write(directory.join(EVENTS), text).expect(EVENTS);
         eprintln!("recorded {}", directory.display());
     }
 
     /// Returns a stored run, if its file is complete and the scenario has not changed since.
     fn events(&self, scenario: &Scenario, number: usize) -> Option<String> {
         let text = fs::read_to_string(self.run_directory(scenario, number).join(EVENTS)).ok()?;
-        let events = text.strip_prefix(&format!("{scenario:?}\n"))?.trim_end();
+        let events = text.strip_prefix(&scenario.fingerprint())?.trim();
         let is_complete = events == FAILED || events.lines().any(|line| line == DONE);
         is_complete.then(|| events.to_owned())
     }
 
-    fn run_directory(&self, scenario: &Scenario, number: usize) -> PathBuf {
+    pub fn run_directory(&self, scenario: &Scenario, number: usize) -> PathBuf {
         self.directory.join(&scenario.name).join(number.to_string())
     }
+}
+
+/// Makes the missing runs in this order, `jobs` at a time. Each is given by its number.
+pub fn record(queue: &[(&Results, &Scenario, usize)], jobs: usize) {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        while let Some((results, scenario, number)) =
+            queue.get(next.fetch_add(1, Ordering::Relaxed))
+        {
+            // A run whose set-up panics stays missing, and the others continue.
+            let _ = catch_unwind(|| results.record(scenario, *number));
+        }
+    };
+
+    std::thread::scope(|scope| {
+        for _ in 0..jobs {
+            scope.spawn(work);
+        }
+    });
 }
 
 fn directory_of(subject: &str) -> PathBuf {
     let directory = target_directory().join("faults").join(subject);
     fs::create_dir_all(&directory).and_then(|()| directory.canonicalize()).expect("target/faults")
+}
+
+#[cfg(test)]
+impl Results {
+    /// Returns a subject that cannot run.
+    pub(super) fn without_binary(directory: PathBuf) -> Results {
+        Results { binary: Some(directory.join("missing")), directory }
+    }
+
+    pub(super) fn store(&self, scenario: &Scenario, number: usize, events: &str) {
+        let directory = self.run_directory(scenario, number);
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join(EVENTS), format!("{}\n{events}\n", scenario.fingerprint()))
+            .unwrap();
+    }
 }
 
 #[cfg(test)]
@@ -115,27 +155,24 @@ mod tests {
     use crate::subject::TemporaryDirectory;
 
     #[test]
-    fn a_sample_needs_three_complete_runs_and_a_failed_run_is_not_repeated() {
+    fn incomplete_and_stale_runs_are_missing_and_a_failed_run_is_not_repeated() {
         let temporary = TemporaryDirectory::new();
-        let binary = Some(temporary.path.join("missing"));
-        let results = Results { directory: temporary.path.clone(), binary };
+        let results = Results::without_binary(temporary.path.clone());
         let scenario = scenarios::all().pop().unwrap();
-        let store = |number, events: &str| {
-            let directory = results.run_directory(&scenario, number);
-            fs::create_dir_all(&directory).unwrap();
-            fs::write(directory.join(EVENTS), format!("{scenario:?}\n{events}\n")).unwrap();
-        };
 
-        for number in 1..=RUNS + 1 {
-            store(number, DONE);
+        for number in 1..=4 {
+            results.store(&scenario, number, DONE);
         }
-        assert_eq!(results.sample(&scenario).unwrap().runs.len(), RUNS);
+        assert_eq!(results.runs(&scenario, 3).unwrap().len(), 3);
 
-        store(2, "1 LOST 1/4");
-        assert!(results.sample(&scenario).is_err_and(|it| it.ends_with("2: not run")));
+        let changed = Scenario { fsync_ms: 1, ..scenario.clone() };
+        assert!(results.runs(&changed, 3).is_err_and(|it| it.ends_with("1: not run")));
 
-        store(2, FAILED);
+        results.store(&scenario, 2, "1 LOST 1/4");
+        assert!(results.runs(&scenario, 3).is_err_and(|it| it.ends_with("2: not run")));
+
+        results.store(&scenario, 2, FAILED);
         results.record(&scenario, 2);
-        assert!(results.sample(&scenario).is_err_and(|it| it.ends_with("2: the run failed")));
+        assert!(results.runs(&scenario, 3).is_err_and(|it| it.ends_with("2: the run failed")));
     }
 }

@@ -19,9 +19,9 @@ const WARM_UP: Duration = Duration::from_secs(2);
 const LINK_WARM_UP: Duration = Duration::from_secs(3);
 /// The session timeout of the holders that die early.
 const EARLY_HOLDER_TIMEOUT_S: u64 = 30;
-/// The time from their death to the first fault. A new leader restarts their timeouts, which costs
-/// most when they have almost expired.
-const EARLY_DEATH: Duration = Duration::from_secs(25);
+/// The servers derive a timeout from their last 15 log fsyncs. The clients keep the log busy, so
+/// this many fsync times replace all of those samples.
+const WARM_UP_FSYNCS: u64 = 24;
 
 /// An ensemble whose clients hold their locks, before the first fault.
 pub struct Run<'a> {
@@ -60,9 +60,6 @@ impl<'a> Run<'a> {
         if scenario.is_idle() {
             clients.send("idle");
         }
-        if scenario.has_early_death() {
-            clients.send(&format!("holders {EARLY_HOLDER_TIMEOUT_S}"));
-        }
         sleep(WARM_UP);
 
         Run { scenario, directory, clients, testbed }
@@ -74,11 +71,17 @@ impl<'a> Run<'a> {
     /// If a server exits by itself, or a fault finds no leader to target.
     pub fn execute(mut self) -> String {
         let Run { scenario, clients, testbed, .. } = &mut self;
+        if scenario.fsync_ms > 0 {
+            testbed.delay_fsyncs(scenario.fsync_ms);
+            sleep(Duration::from_millis(WARM_UP_FSYNCS * scenario.fsync_ms));
+        }
+        if let Some(early_ms) = scenario.early_death_ms() {
+            clients.send(&format!("holders {EARLY_HOLDER_TIMEOUT_S}"));
+            sleep(Duration::from_millis(early_ms));
+        }
+
         clients.send("start");
         clients.wait_until("started", |lines| lines.iter().any(|line| line.contains(" started ")));
-        if scenario.has_early_death() {
-            sleep(EARLY_DEATH);
-        }
 
         for step in &scenario.steps {
             for _ in 0..step.count {

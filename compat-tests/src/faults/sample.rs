@@ -1,12 +1,10 @@
 //! Reduces the runs of one subject in one scenario to the values that are compared.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::measures::{Measure, Measures};
-
-/// Runs of each scenario and subject. The tolerances and ceilings of counts assume this number.
-pub const RUNS: usize = 3;
+use super::measures::{ClientId, Measure, Measures};
+use super::scenarios::Scenario;
 
 /// A measure of all clients with one session timeout or, without a timeout, of the ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,54 +14,68 @@ pub struct Key {
 }
 
 /// The runs of one subject in one scenario.
-#[derive(Clone)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sample {
-    pub runs: Vec<Measures>,
-    pub clients_per_timeout: u64,
+    /// Each run's sum of a count, or mean of a time, over the key's clients. Zeros are omitted.
+    pub runs: Vec<BTreeMap<Key, u64>>,
 }
 
 impl Sample {
+    pub fn new(scenario: &Scenario, measured: &[Measures]) -> Sample {
+        let mut runs = Vec::new();
+        for measures in measured {
+            let mut values = BTreeMap::new();
+            for (&(measure, client), value) in &measures.0 {
+                let key = Key { measure, timeout_s: client.map(ClientId::timeout_s) };
+                *values.entry(key).or_insert(0) += value;
+            }
+
+            for (key, value) in &mut values {
+                if key.measure.is_time() && key.timeout_s.is_some() {
+                    *value /= scenario.clients_per_timeout();
+                }
+            }
+            runs.push(values);
+        }
+        Sample { runs }
+    }
+
     /// Returns the keys whose values are not zero.
     pub fn keys(&self) -> BTreeSet<Key> {
-        let cells = self.runs.iter().flat_map(|run| run.0.keys());
-        cells
-            .map(|&(measure, client)| Key { measure, timeout_s: client.map(|it| it.timeout_s()) })
-            .collect()
+        self.runs.iter().flat_map(BTreeMap::keys).copied().collect()
     }
 
-    /// Returns the sum of a count, or the mean of a time, over all runs.
-    pub fn value(&self, key: Key) -> u64 {
-        let sum: u64 = self.by_run(key).iter().sum();
-        if key.measure.is_time() { sum / self.runs.len() as u64 } else { sum }
-    }
-
-    /// Returns the difference between the highest and the lowest run.
-    pub fn spread(&self, key: Key) -> u64 {
-        let values = self.by_run(key);
-        values.iter().max().unwrap_or(&0) - values.iter().min().unwrap_or(&0)
-    }
-
-    /// Returns each run's sum of a count, or mean of a time, over the key's clients.
     pub fn by_run(&self, key: Key) -> Vec<u64> {
-        self.runs.iter().map(|run| self.value_in(run, key)).collect()
+        self.runs.iter().map(|run| run.get(&key).copied().unwrap_or(0)).collect()
     }
 
-    fn value_in(&self, run: &Measures, key: Key) -> u64 {
-        let Some(timeout_s) = key.timeout_s else {
-            return run.get((key.measure, None));
-        };
+    pub fn sum(&self, key: Key) -> u64 {
+        self.by_run(key).iter().sum()
+    }
 
-        let clients = run.of_clients(key.measure).filter(|(it, _)| it.timeout_s() == timeout_s);
-        let sum: u64 = clients.map(|(_, value)| value).sum();
-        if key.measure.is_time() { sum / self.clients_per_timeout } else { sum }
+    /// Returns the events per run, or the mean time.
+    pub fn rate(&self, key: Key) -> f64 {
+        self.sum(key) as f64 / self.runs.len() as f64
+    }
+}
+
+impl Key {
+    /// Parses what `Display` writes.
+    pub fn parse(text: &str) -> Option<Key> {
+        let (name, timeout_s) = match text.split_once('/') {
+            Some((name, timeout_s)) => (name, Some(timeout_s.parse().ok()?)),
+            None => (text, None),
+        };
+        let measure = Measure::ALL.into_iter().find(|it| format!("{it:?}") == name)?;
+        Some(Key { measure, timeout_s })
     }
 }
 
 impl fmt::Display for Key {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.timeout_s {
-            Some(timeout_s) => write!(formatter, "{:?} T={timeout_s}", self.measure),
-            None => write!(formatter, "{:?} ensemble", self.measure),
+            Some(timeout_s) => write!(formatter, "{:?}/{timeout_s}", self.measure),
+            None => write!(formatter, "{:?}", self.measure),
         }
     }
 }

@@ -1,11 +1,9 @@
 //! The scenarios of the fault matrix, as data; those on emulated links are in `wan`. `run` executes
 //! them.
 
-use std::fmt;
-
 use Fault::{
     Burst, DiskStall, ElectionPort, ForgottenElectionLink, Inbound, Kill, Offline, Outbound, Pause,
-    QuorumPort, Reset, Silence, Stop, Transfer,
+    QuorumPort, Reload, Reset, Silence, Stop, Transfer,
 };
 use Target::{All, CurrentLeader, Follower, Leader, LeaderSite};
 
@@ -20,6 +18,11 @@ pub const LEADER: usize = 2;
 
 /// The length of a fault that is never repaired.
 pub const PERMANENT: u64 = u64::MAX;
+
+/// Part of every fingerprint. Raise it when a change to `run`, `testbed` or `measures` can change
+/// the values of a run.
+const REVISION: u32 = 1;
+const CLIENTS: &str = include_str!("../../clients/curator/src/Faults.java");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -45,6 +48,8 @@ pub enum Fault {
     Kill,
     /// SIGTERM, and a restart when the fault ends.
     Stop,
+    /// `oxkeeper reload`. ZooKeeper is restarted instead.
+    Reload,
     /// A leadership transfer. ZooKeeper has none, so the reference is an undisturbed ensemble.
     Transfer,
     /// The target's links to other sites lose packets, in both directions.
@@ -102,29 +107,34 @@ pub struct Promise {
     pub max_outage_ms: Option<u64>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Scenario {
     pub name: String,
     pub is_one_down: bool,
+    /// The delay of every fsync on every server.
+    pub fsync_ms: u64,
     pub steps: Vec<Step>,
     pub topology: Topology,
     pub promise: Promise,
 }
 
-/// This text identifies stored runs. It omits the promise, which only affects their verdict.
-impl fmt::Debug for Scenario {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Scenario { name, is_one_down, steps, topology, promise: _ } = self;
-        let mut text = formatter.debug_struct("Scenario");
-        text.field("name", name).field("is_one_down", is_one_down).field("steps", steps);
-        if *topology != Topology::LAN {
-            text.field("topology", topology);
-        }
-        text.finish()
-    }
-}
-
 impl Scenario {
+    /// Returns a hash of the scenario and the clients. Stored runs and reference values with
+    /// another fingerprint are stale.
+    pub fn fingerprint(&self) -> String {
+        // A promise only affects the verdict.
+        let definition = Scenario { promise: Promise::default(), ..self.clone() };
+        let mut text = format!("{REVISION} {definition:?} {:?}", self.early_death_ms());
+        text.extend(CLIENTS.lines().map(str::trim).filter(|line| !line.starts_with('/')));
+
+        // FNV-1a, because the standard library's hash may change between Rust versions.
+        let mut hash = 0x811c_9dc5_u32;
+        for byte in text.bytes() {
+            hash = (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        }
+        format!("{hash:08x}")
+    }
+
     /// Whether most lock holders only ping. A client whose write hangs disconnects by itself, but
     /// an idle one stays as long as its server answers, so only idle ones test the lock guarantee.
     /// Behind a burst, writes hang on any server, so its scenarios are idle too.
@@ -132,9 +142,18 @@ impl Scenario {
         self.name.starts_with("idle") || self.has_burst()
     }
 
-    /// Whether further lock holders die long before the first fault.
-    pub fn has_early_death(&self) -> bool {
-        self.name.starts_with("early-death")
+    /// How long before the first fault further lock holders die, whose session timeout T is 30 s.
+    pub fn early_death_ms(&self) -> Option<u64> {
+        let is_follower_fault = self.steps.iter().all(|step| step.target == Follower);
+        if self.name.starts_with("early-death") {
+            // A new leader restarts their timeouts, which costs most just before they expire.
+            Some(25_000)
+        } else if is_follower_fault {
+            // After 2T/3 of silence, a follower's lease no longer covers the session.
+            Some(15_000)
+        } else {
+            None
+        }
     }
 
     pub fn has_burst(&self) -> bool {
@@ -143,11 +162,6 @@ impl Scenario {
 
     pub fn has_recurring_bursts(&self) -> bool {
         self.steps.iter().any(|step| matches!(step.fault, Burst { .. }) && step.count > 1)
-    }
-
-    /// Whether a fault targets whichever server leads at the time.
-    pub fn follows_leader(&self) -> bool {
-        self.steps.iter().any(|step| step.target == CurrentLeader)
     }
 
     /// Whether this server goes down with the initial leader, so that its clients must fail over.
@@ -196,6 +210,7 @@ const SINGLE: &[(&str, Fault, Target, &[u64])] = &[
     ("kill-leader", Kill, Leader, &[PERMANENT]),
     ("kill-follower", Kill, Follower, &[PERMANENT]),
     ("stop-leader", Stop, Leader, &[3]),
+    ("stop-follower", Stop, Follower, &[PERMANENT]),
     ("one-down-silence-all", Silence, All, &[1, 5]),
     ("one-down-reset-all", Reset, All, &[1]),
     ("one-down-pause-leader", Pause, Leader, &[3]),
@@ -235,25 +250,46 @@ const SEQUENCES: &[(&str, &[Step])] = &[
         &[latent(ElectionPort, All), once(Silence, Leader, 1500)],
     ),
     ("one-down-transfers", &[recurring(Transfer, CurrentLeader, 0, 200, 200)]),
+    ("reload-follower", &[once(Reload, Follower, 0)]),
+];
+
+/// Scenarios with one fault, in which every fsync takes this many milliseconds.
+const SLOW_FSYNCS: &[(u64, &str, Step)] = &[
+    (400, "pause-leader-1s", once(Pause, Leader, 1000)),
+    (400, "pause-leader-3s", once(Pause, Leader, 3000)),
+    (100, "kill-leader", once(Kill, Leader, PERMANENT)),
+    (450, "kill-leader", once(Kill, Leader, PERMANENT)),
+    (500, "offline-leader", once(Offline, Leader, PERMANENT)),
 ];
 
 /// Returns all scenarios. The long ones come first, so that concurrent jobs finish together.
 pub fn all() -> Vec<Scenario> {
-    let sequences = SEQUENCES.iter().map(|&(name, steps)| (name.to_owned(), steps.to_vec()));
-    let single = SINGLE.iter().flat_map(|&(name, fault, target, lengths)| {
-        lengths.iter().map(move |&seconds| {
+    let mut all = wan::all();
+    for &(name, steps) in SEQUENCES {
+        all.push(lan(name, steps));
+    }
+    for &(fsync_ms, name, step) in SLOW_FSYNCS {
+        all.push(Scenario { fsync_ms, ..lan(&format!("fsync-{fsync_ms}ms-{name}"), &[step]) });
+    }
+    for &(name, fault, target, lengths) in SINGLE {
+        for &seconds in lengths {
             let length = if seconds == PERMANENT { "permanent" } else { &format!("{seconds}s") };
-            (format!("{name}-{length}"), vec![once(fault, target, seconds.saturating_mul(1000))])
-        })
-    });
-    let lan = sequences.chain(single).map(|(name, steps)| Scenario {
+            let step = once(fault, target, seconds.saturating_mul(1000));
+            all.push(lan(&format!("{name}-{length}"), &[step]));
+        }
+    }
+    all
+}
+
+fn lan(name: &str, steps: &[Step]) -> Scenario {
+    Scenario {
+        name: name.to_owned(),
         is_one_down: name.starts_with("one-down"),
-        name,
-        steps,
+        fsync_ms: 0,
+        steps: steps.to_vec(),
         topology: Topology::LAN,
         promise: Promise::default(),
-    });
-    wan::all().into_iter().chain(lan).collect()
+    }
 }
 
 /// The calm outlasts `syncLimit`, after which ZooKeeper reacts to most faults.

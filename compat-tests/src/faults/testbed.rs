@@ -13,6 +13,7 @@ use crate::ensemble::{Ensemble, Plan};
 use crate::network::{Link, Network};
 use crate::quorum_security::{QuorumSecurity, Secrets};
 use crate::subject::{Subject, four_letter, workspace};
+use crate::tools;
 
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
@@ -75,6 +76,12 @@ impl Testbed {
         });
     }
 
+    pub(super) fn delay_fsyncs(&self, delay_ms: u64) {
+        for index in self.running() {
+            self.set_disk(index, &delay_ms.to_string());
+        }
+    }
+
     pub(super) fn running(&self) -> Vec<usize> {
         (0..self.topology.servers()).filter(|index| self.ensemble.is_running(*index)).collect()
     }
@@ -123,6 +130,7 @@ impl Testbed {
             Fault::DiskStall => each.for_each(|index| self.set_disk(index, "hang")),
             Fault::Kill => each.for_each(|index| ensemble.kill(index)),
             Fault::Stop => each.for_each(|index| _ = ensemble.terminate(index)),
+            Fault::Reload => each.for_each(|index| reload(ensemble, index)),
             // ZooKeeper does not know the command, and may reset the connection.
             Fault::Transfer => {
                 each.for_each(|index| _ = four_letter(ensemble.address(index), b"ydld"))
@@ -172,7 +180,7 @@ impl Testbed {
                 self.change_links(servers, |link| link.idle_timeout = None)
             }
             Fault::MtuBlackHole => self.set_mtu_to_leader(servers, None),
-            Fault::Transfer | Fault::Burst { .. } => {}
+            Fault::Reload | Fault::Transfer | Fault::Burst { .. } => {}
         }
     }
 
@@ -200,6 +208,20 @@ impl Testbed {
         let file = self.ensemble.members[index].server.directory.join("disk");
         fs::write(file, state).expect("the server's directory is writable");
     }
+}
+
+fn reload(ensemble: &mut Ensemble, index: usize) {
+    let server = &ensemble.members[index].server;
+    let Some(binary) = &server.binary else {
+        ensemble.terminate(index);
+        ensemble.start(index);
+        return;
+    };
+
+    let mut command = Command::new(binary);
+    command.args(["reload", "--pid", &server.process_id().to_string()]);
+    let outcome = tools::run(command, &server.directory, "");
+    assert_eq!(outcome.code, Some(0), "{outcome:?}");
 }
 
 fn compile_disk_shim(directory: &Path) -> PathBuf {

@@ -86,6 +86,7 @@ fn scenario(name: &str, topology: Topology, steps: &[Step]) -> Scenario {
     Scenario {
         name: format!("wan-{name}"),
         is_one_down: false,
+        fsync_ms: 0,
         steps: steps.to_vec(),
         topology,
         promise: KEEPS_CLIENTS,

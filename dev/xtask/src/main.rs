@@ -113,8 +113,8 @@ const COMMANDS: &[(&str, &str, Command)] = &[
     ),
     (
         "faults",
-        "[NAME...] [--list] [--jobs N] [--part I/N] [--only SUBJECT]: compares what \
-         clients notice of faults on ZooKeeper and on Oxkeeper",
+        "[NAME...] [--list] [--jobs N] [--part I/N] [--reference NAME] [--record RUNS]: compares \
+         what clients notice of faults on ZooKeeper and on Oxkeeper",
         faults::run,
     ),
     (

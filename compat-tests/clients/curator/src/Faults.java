@@ -4,8 +4,8 @@
 // where a client is named by its first server and its session timeout in seconds. Input: "start" kills the dead holders and
 // starts the clock, "idle" stops the writes of clients with timeouts below 120 s, "finish" waits for the recovery and prints
 // "done", "burst server count bytes" creates znodes through that server's contender, "distance host:port host:port ms"
-// sets the round trip from the clients of one server to another server, "holders timeout" adds a holder on each server that
-// "start" kills, and any other line is copied to the output.
+// sets the round trip from the clients of one server to another server, "holders timeout" adds a holder on each server and
+// kills it at once, and any other line is copied to the output.
 
 import java.io.IOException;
 import java.net.InetSocketAddress;
@@ -17,7 +17,6 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
-import java.util.Set;
 import java.util.TreeMap;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.curator.framework.CuratorFramework;
@@ -42,7 +41,7 @@ public class Faults {
 
     /** When each writing client last had a write acknowledged, and under "all" any of them. */
     static final Map<String, Long> lastWrites = new ConcurrentHashMap<>();
-    static final Set<String> unreleased = ConcurrentHashMap.newKeySet();
+    static final Map<String, DeadHolder> unreleased = new ConcurrentHashMap<>();
     static final Map<List<String>, Integer> roundTripsMs = new ConcurrentHashMap<>();
     static volatile long startMs;
     static volatile boolean isStarted;
@@ -94,6 +93,8 @@ public class Faults {
 
     /** Dies as a killed process does: its socket is closed, and its session is not. */
     static class DeadHolder extends ZooKeeper {
+        volatile long deathNanos;
+
         DeadHolder(String host, int timeoutS) throws IOException {
             super(host, timeoutS * 1000, event -> { });
         }
@@ -101,7 +102,12 @@ public class Faults {
         void die() throws Exception {
             // The session timeout then counts from now, not from the last ping.
             exists("/", false);
+            deathNanos = System.nanoTime();
             new Thread(cnxn::disconnect).start();
+        }
+
+        long deadForMs() {
+            return (System.nanoTime() - deathNanos) / 1_000_000;
         }
     }
 
@@ -202,14 +208,14 @@ public class Faults {
     }
 
     static void startDead(String name, DeadHolder holder, Map<Integer, CuratorFramework> contenders) throws Exception {
-        unreleased.add(name);
+        unreleased.put(name, holder);
         for (var contender : contenders.entrySet()) {
             String path = "/dead/" + name + "/" + contender.getKey();
             ZKPaths.mkdirs(holder, path);
             holder.create(path + "/latch-", new byte[0], ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL_SEQUENTIAL);
             join(contender.getValue(), path, () -> {
-                if (unreleased.remove(name)) {
-                    say("released " + name);
+                if (unreleased.remove(name) != null) {
+                    say("released " + name + " " + holder.deadForMs());
                 }
             }, () -> { });
         }
@@ -233,7 +239,7 @@ public class Faults {
             sleep(100);
         }
         lastWrites.keySet().forEach(Faults::endOutage);
-        unreleased.forEach(name -> say("unreleased " + name));
+        unreleased.forEach((name, holder) -> say("unreleased " + name + " " + holder.deadForMs()));
         System.out.println("done");
     }
 
@@ -271,7 +277,7 @@ public class Faults {
                 for (int server : contenders.keySet()) {
                     DeadHolder holder = new DeadHolder(hosts.get(server - 1), timeoutS);
                     startDead(server + "/" + timeoutS, holder, contenders);
-                    holders.add(holder);
+                    holder.die();
                 }
             } else if (line.equals("idle")) {
                 lastWrites.keySet().removeIf(name -> !name.equals("all") && !name.endsWith("/120"));

@@ -1,0 +1,92 @@
+//! The references, and their checked-in values in `compat-tests/fault-references`.
+//!
+//! A file has one line for each run: the scenario, its fingerprint, and the values that are not
+//! zero. Its name has the version, so the values of an older release are never used.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs;
+use std::path::PathBuf;
+
+use super::sample::{Key, Sample};
+use super::scenarios::Scenario;
+use crate::released::PREVIOUS_VERSION;
+use crate::subject::{Subject, workspace};
+
+const HEADER: &str = "# Written by `cargo xtask faults --record`. Each line is one run.\n";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reference {
+    ZooKeeper,
+    Previous,
+}
+
+impl Reference {
+    pub const ALL: [Reference; 2] = [Reference::ZooKeeper, Reference::Previous];
+
+    pub fn file(self) -> PathBuf {
+        workspace().join(format!("compat-tests/fault-references/{self}.txt"))
+    }
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reference::ZooKeeper => Subject::Java39.fmt(formatter),
+            Reference::Previous => write!(formatter, "oxkeeper-{PREVIOUS_VERSION}"),
+        }
+    }
+}
+
+/// The text of a reference's file.
+#[derive(Default)]
+pub struct Values(pub String);
+
+impl Values {
+    /// A file that cannot be read has no values, so every scenario reports that they are missing.
+    pub fn read(reference: Reference) -> Values {
+        Values(fs::read_to_string(reference.file()).unwrap_or_default())
+    }
+
+    /// # Errors
+    /// If the scenario's values are missing, stale or malformed.
+    pub fn sample(&self, scenario: &Scenario) -> Result<Sample, &'static str> {
+        let mut runs = Vec::new();
+        for line in self.0.lines().filter(|line| scenario_of(line) == scenario.name) {
+            let mut fields = line.split(' ').skip(1);
+            if fields.next() != Some(&scenario.fingerprint()) {
+                return Err("stale");
+            }
+
+            let run: Option<BTreeMap<Key, u64>> = fields.map(parse_value).collect();
+            runs.push(run.ok_or("malformed")?);
+        }
+
+        if runs.is_empty() { Err("missing") } else { Ok(Sample { runs }) }
+    }
+
+    /// Replaces the runs of one scenario.
+    pub fn set(&mut self, scenario: &Scenario, sample: &Sample) {
+        let is_kept = |line: &&str| !line.starts_with('#') && scenario_of(line) != scenario.name;
+        let mut lines: Vec<String> = self.0.lines().filter(is_kept).map(str::to_owned).collect();
+        for run in &sample.runs {
+            let mut line = format!("{} {}", scenario.name, scenario.fingerprint());
+            for (key, value) in run {
+                line += &format!(" {key}={value}");
+            }
+            lines.push(line);
+        }
+
+        lines.sort_by(|one, other| scenario_of(one).cmp(scenario_of(other)));
+        self.0 = format!("{HEADER}{}\n", lines.join("\n"));
+    }
+}
+
+fn scenario_of(line: &str) -> &str {
+    line.split(' ').next().unwrap_or_default()
+}
+
+fn parse_value(field: &str) -> Option<(Key, u64)> {
+    let (key, value) = field.split_once('=')?;
+    Some((Key::parse(key)?, value.parse().ok()?))
+}
