@@ -218,7 +218,10 @@ fn reload(ensemble: &mut Ensemble, index: usize) {
         return;
     };
 
-    let mut command = Command::new(binary);
+    // The control socket is in the server's network namespace.
+    let namespace = server.options.namespace.as_deref().expect("a namespace");
+    let mut command = Command::new("ip");
+    command.args(["netns", "exec", namespace]).arg(binary);
     command.args(["reload", "--pid", &server.process_id().to_string()]);
     let outcome = tools::run(command, &server.directory, "");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
