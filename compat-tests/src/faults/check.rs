@@ -147,3 +147,110 @@ fn our_sample(series: &Results, scenario: &Scenario, count: usize) -> Result<Sam
     }
     Ok(Sample::new(scenario, &runs))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::faults::measures::Measures;
+    use crate::faults::scenarios;
+    use crate::subject::TemporaryDirectory;
+
+    const CLEAN: &str = "done";
+    const EXPIRY: &str = "1 LOST 1/30\ndone";
+    const OVERLAP: &str = "0 acquired 2/4 1\n5 acquired 2/4 1\ndone";
+
+    /// The stored runs of one scenario. The reference's checked-in run is clean.
+    #[derive(Clone, Copy)]
+    struct Case<'a> {
+        scenario: &'a str,
+        reference: Reference,
+        has_values: bool,
+        screening: &'a [&'a str],
+        ours: &'a [&'a str],
+        theirs: &'a [&'a str],
+    }
+
+    const FLAGGED: Case<'_> = Case {
+        scenario: "silence-all-2s",
+        reference: Reference::Previous,
+        has_values: true,
+        screening: &[EXPIRY],
+        ours: &[CLEAN; 15],
+        theirs: &[CLEAN; 15],
+    };
+
+    fn failures(case: Case<'_>) -> String {
+        let mut scenarios = scenarios::all();
+        scenarios.retain(|it| it.name == case.scenario);
+        let temporary = TemporaryDirectory::new();
+        let results = Results::without_binary(temporary.path.clone());
+        let mut check = Check::new(&results, 0);
+
+        let theirs = format!("confirmation-{}", case.reference);
+        let stored =
+            [("screening", case.screening), ("confirmation", case.ours), (&theirs, case.theirs)];
+        for (name, runs) in stored {
+            for (number, events) in (1..).zip(runs) {
+                check.series(&results, name).store(&scenarios[0], number, events);
+            }
+        }
+        let mut values = Values::default();
+        if case.has_values {
+            values.set(&scenarios[0], &Sample::new(&scenarios[0], &[Measures::default()]));
+        }
+
+        check.screen(&scenarios, &[(case.reference, values)]);
+        check.confirm(&[(case.reference, Results::without_binary(temporary.path.clone()))]);
+        check.failures().join("\n")
+    }
+
+    #[track_caller]
+    fn assert_fails(case: Case<'_>, reason: &str) {
+        let failures = failures(case);
+        assert!(failures.contains(reason), "{failures}");
+    }
+
+    fn clean_except_last(events: &str) -> [&str; 15] {
+        let mut runs = [CLEAN; 15];
+        runs[14] = events;
+        runs
+    }
+
+    #[test]
+    fn only_a_flagged_scenario_needs_new_runs_and_they_decide() {
+        assert_eq!(failures(Case { screening: &[CLEAN], ours: &[], theirs: &[], ..FLAGGED }), "");
+        assert_eq!(failures(FLAGGED), "");
+        assert_eq!(failures(Case { ours: &[EXPIRY; 15], theirs: &[EXPIRY; 15], ..FLAGGED }), "");
+        assert_fails(Case { ours: &[EXPIRY; 15], ..FLAGGED }, "Worse against oxkeeper-");
+    }
+
+    #[test]
+    fn a_missing_run_or_missing_values_fail() {
+        assert_fails(Case { screening: &[], ..FLAGGED }, "1: not run");
+        assert_fails(Case { ours: &[CLEAN; 14], ..FLAGGED }, "15: not run");
+        assert_fails(Case { theirs: &[CLEAN; 14], ..FLAGGED }, "15: not run");
+        assert_fails(Case { screening: &[CLEAN], has_values: false, ..FLAGGED }, "are missing");
+
+        let idle = Case { scenario: "idle-silence-all-3s", screening: &[CLEAN; 2], ..FLAGGED };
+        assert_fails(idle, "3: not run");
+    }
+
+    #[test]
+    fn one_crash_or_overlap_fails_in_any_of_our_runs() {
+        for (events, reason) in [("failed", "the run failed"), (OVERLAP, "two holders")] {
+            assert_fails(Case { screening: &[events], ..FLAGGED }, reason);
+            assert_fails(Case { ours: &clean_except_last(events), ..FLAGGED }, reason);
+        }
+        assert_fails(Case { theirs: &clean_except_last("failed"), ..FLAGGED }, "the run failed");
+        assert_eq!(failures(Case { theirs: &clean_except_last(OVERLAP), ..FLAGGED }), "");
+    }
+
+    #[test]
+    fn the_list_excuses_no_difference_from_the_previous_release() {
+        let runs = ["1 SUSPENDED 1/4\ndone"; 15];
+        let listed =
+            Case { scenario: "idle-silence-all-3s", screening: &runs, ours: &runs, ..FLAGGED };
+        assert_fails(listed, "Worse against oxkeeper-");
+        assert_eq!(failures(Case { reference: Reference::ZooKeeper, ..listed }), "");
+    }
+}

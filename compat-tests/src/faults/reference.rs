@@ -90,3 +90,56 @@ fn parse_value(field: &str) -> Option<(Key, u64)> {
     let (key, value) = field.split_once('=')?;
     Some((Key::parse(key)?, value.parse().ok()?))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::faults::measures::Measures;
+    use crate::faults::scenarios;
+
+    fn sample(scenario: &Scenario, runs: &[&str]) -> Sample {
+        Sample::new(scenario, &runs.iter().map(|it| Measures::parse(it)).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn recording_a_scenario_replaces_its_runs_and_keeps_the_others() {
+        let all = scenarios::all();
+        let old = sample(&all[0], &["1 LOST 1/4", "", "9 outage all 700\n9 released 2/12 9000"]);
+        let new = sample(&all[0], &["1 SUSPENDED 1/30"]);
+
+        let mut values = Values::default();
+        values.set(&all[0], &old);
+        values.set(&all[1], &old);
+        values.set(&all[0], &new);
+
+        assert_eq!(values.sample(&all[0]), Ok(new));
+        assert_eq!(values.sample(&all[1]), Ok(old));
+    }
+
+    #[test]
+    fn missing_stale_and_malformed_values_are_refused() {
+        let all = scenarios::all();
+        let mut values = Values::default();
+        values.set(&all[0], &sample(&all[0], &["1 LOST 1/4"]));
+        assert_eq!(values.sample(&all[1]), Err("missing"));
+
+        let mut longer = all[0].clone();
+        longer.steps[0].calm_ms += 1;
+        assert_eq!(values.sample(&longer), Err("stale"));
+
+        let renamed = Values(values.0.replace("Expiries", "Losses"));
+        assert_eq!(renamed.sample(&all[0]), Err("malformed"));
+    }
+
+    #[test]
+    fn the_checked_in_files_have_current_values_for_all_scenarios() {
+        // The previous release's file may not exist yet, just after a release.
+        let is_required = |it: &Reference| *it == Reference::ZooKeeper || it.file().exists();
+        for reference in Reference::ALL.into_iter().filter(is_required) {
+            let values = Values::read(reference);
+            for scenario in scenarios::all() {
+                assert_eq!(values.sample(&scenario).err(), None, "{reference} {}", scenario.name);
+            }
+        }
+    }
+}
