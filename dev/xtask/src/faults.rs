@@ -1,8 +1,10 @@
 //! `cargo xtask faults`: installs and builds what the fault matrix needs, and starts it. The matrix
 //! itself is in `compat-tests`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use oxkeeper_testkit::released::{self, PREVIOUS_VERSION};
 
 use crate::clients::target;
 use crate::prerequisites::{self, COMPILERS, JAVA_CLIENTS, KILL, NETWORK, TLS_TOOLS};
@@ -11,16 +13,31 @@ use crate::process::{cargo, execute};
 /// # Errors
 /// If something cannot be installed or built, or a scenario fails.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+    let mut matrix = Command::new(target().join("debug/faults"));
     if !arguments.iter().any(|argument| argument == "--list") {
         prerequisites::install(&[&COMPILERS, &JAVA_CLIENTS, &KILL, &NETWORK, &TLS_TOOLS])?;
         if std::env::var_os("OXKEEPER_BIN").is_none() {
             execute(cargo(root).args(["build", "--release", "-p", "oxkeeper"]))?;
         }
+        if std::env::var_os("OXKEEPER_PREVIOUS_BIN").is_none() {
+            matrix.env("OXKEEPER_PREVIOUS_BIN", build_previous(root)?);
+        }
     }
+
     // With the workspace and a test selected, cargo reuses the crates that it built for the tests.
     execute(cargo(root).args(["build", "--workspace", "--test=guards", "--bin=faults"]))?;
-    let mut matrix = Command::new(target().join("debug/faults"));
     matrix.args(arguments).current_dir(root);
     // On a shared disk, the syncs of one scenario would stall the servers of the others.
     execute(matrix.env("TMPDIR", "/dev/shm"))
+}
+
+/// Builds the previous release with optimisation, because a slow reference would hide regressions.
+fn build_previous(root: &Path) -> Result<PathBuf, String> {
+    // The unoptimised build of the upgrade tests unpacks the sources.
+    released::previous(root, &target());
+
+    let sources = target().join("released").join(PREVIOUS_VERSION);
+    let build = ["build", "--release", "--locked", "-p", "oxkeeper", "--target-dir", "target"];
+    execute(cargo(&sources).args(build))?;
+    Ok(sources.join("target/release/oxkeeper"))
 }

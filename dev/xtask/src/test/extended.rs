@@ -135,8 +135,9 @@ const DRIVER_CRATES: [&str; 13] = [
     "x509",
 ];
 
-/// The scenarios of the fault matrix are divided among this many steps for each subject.
-const MATRIX_STEPS: usize = 3;
+/// The scenarios of the fault matrix are divided among this many steps. Each flagged scenario adds
+/// minutes, and a step must stay within its time limit even if half of its scenarios are flagged.
+const MATRIX_STEPS: usize = 10;
 
 /// Returns the steps of a suite by part, without their builds.
 pub fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
@@ -147,7 +148,7 @@ pub fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
         let step = with_needs(black_box::ignored(name, module, filter), module);
         steps.push(PlannedStep { part, minutes, step });
     }
-    steps.extend(fault_matrix(suite));
+    steps.extend(fault_matrix());
     steps.extend(with_assertions());
     steps.extend(under_qemu(root));
     let slow_links = Step::tests("slow links", "binary")
@@ -242,28 +243,14 @@ fn with_needs(step: Step, module: &str) -> Step {
 }
 
 /// A step reuses stored runs, so an interrupted one continues where it stopped.
-fn fault_matrix(suite: Suite) -> Vec<PlannedStep> {
-    let mut steps = Vec::new();
-    for number in 1..=MATRIX_STEPS {
-        let step = |name| {
-            Step::xtask(&format!("{name}::{number}"), &["faults", "--part"])
-                .args(&[format!("{number}/{MATRIX_STEPS}")])
-                .env("OXKEEPER_BIN", target().join("release/oxkeeper"))
-                .after(&[DEBUG_BUILD])
-        };
-
-        // The jobs of a soak share no files, so there the comparison makes the reference runs.
-        if suite == Suite::ReleaseCheck {
-            let reference = step("faults on ZooKeeper").args(&["--only", "zookeeper"]);
-            steps.push(PlannedStep { part: 4, minutes: 17, step: reference });
-        }
-
-        let mut comparison = step("faults").after(&[RELEASE_BUILD]);
-        // With this variable, the matrix would run on a third subject and exceed the time limit.
-        comparison.command.splice(0..0, ["env", "-u", "OXKEEPER_PREVIOUS_BIN"].map(Into::into));
-        steps.push(PlannedStep { part: 4, minutes: 12, step: comparison });
-    }
-    steps
+fn fault_matrix() -> impl Iterator<Item = PlannedStep> {
+    (1..=MATRIX_STEPS).map(|number| {
+        let step = Step::xtask(&format!("faults::{number}"), &["faults", "--part"])
+            .args(&[format!("{number}/{MATRIX_STEPS}")])
+            .env("OXKEEPER_BIN", target().join("release/oxkeeper"))
+            .after(&[DEBUG_BUILD, RELEASE_BUILD]);
+        PlannedStep { part: 4, minutes: 8, step }
+    })
 }
 
 /// Returns the steps that check the invariants in real processes. They include the tests of CI.
