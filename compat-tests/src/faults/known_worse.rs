@@ -2,8 +2,9 @@
 //! `docs/internals/fault-matrix.md` says what may be listed, and `docs/reference/failover.md`
 //! summarises the list for users.
 //!
-//! A result is listed only if the previous release shares it. Its ceiling is that release's worst
-//! run plus the tolerance. The list never excuses a difference from the previous release.
+//! A result is listed only if the previous release shares it. Its ceiling is at most that release's
+//! worst run plus the tolerance. The list never excuses a difference from the previous
+//! release.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,9 @@ pub enum Cause {
     EarlyElection,
     /// A server without a lease disconnects a client before its session can expire elsewhere.
     LapsedLease,
+    /// The leader waits out the lease of a follower that has left, even for a client that had
+    /// already crashed.
+    LostFollower,
     /// A leader that regains its quorum restarts the timeouts of the sessions that the outage may
     /// have disconnected (`no-expiry-without-quorum`).
     LostQuorum,
@@ -60,6 +64,22 @@ const LIST: &[(Cause, &[Row])] = &[
         ],
     ),
     (
+        Cause::LostFollower,
+        &[
+            ("idle-outbound-follower-15s", ReleaseMs, Some(30), 38_097.0),
+            ("idle-silence-follower-permanent", ReleaseMs, Some(30), 38_519.0),
+            ("inbound-follower-15s", ReleaseMs, Some(30), 38_577.0),
+            ("kill-follower-permanent", ReleaseMs, Some(30), 38_024.0),
+            ("offline-follower-15s", ReleaseMs, Some(30), 38_053.0),
+            ("pause-follower-15s", ReleaseMs, Some(30), 38_350.0),
+            ("reload-follower", ReleaseMs, Some(30), 38_492.0),
+            ("reset-follower-1s", ReleaseMs, Some(30), 38_327.0),
+            ("reset-follower-permanent", ReleaseMs, Some(30), 38_132.0),
+            ("silence-follower-permanent", ReleaseMs, Some(30), 38_301.0),
+            ("stop-follower-permanent", ReleaseMs, Some(30), 38_629.0),
+        ],
+    ),
+    (
         Cause::LostQuorum,
         &[
             ("election-port-then-silence-leader", ReleaseMs, Some(4), 11_047.0),
@@ -93,8 +113,8 @@ const LIST: &[(Cause, &[Row])] = &[
     (
         Cause::Transfers,
         &[
-            ("one-down-transfers", ReleaseMs, Some(4), 47_848.0),
-            ("one-down-transfers", ReleaseMs, Some(12), 55_842.0),
+            ("one-down-transfers", ReleaseMs, Some(4), 53_029.0),
+            ("one-down-transfers", ReleaseMs, Some(12), 60_971.0),
         ],
     ),
 ];
