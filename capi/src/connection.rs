@@ -517,7 +517,8 @@ impl Connection {
         }
     }
 
-    /// Completes a large frame before it passes on the next one, so that its buffer can be taken.
+    /// Completes a large frame before it passes on the next one. If the frame is decoded at once, its
+    /// buffer can then be taken.
     fn receive_decrypted(&mut self, mut plain: &[u8]) {
         if let Some(PartialFrame { bytes, missing_bytes }) = self.client.partial_frame() {
             let (part, rest) = plain.split_at(missing_bytes.min(plain.len()));

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const MAX_CONNECTION_BYTES: usize = 2 << 20;
 /// Limit on those of a front, whose inbox holds the replies at once.
 const MAX_FRONT_BYTES: usize = 4 * MAX_CONNECTION_BYTES;
-/// All fronts together may reserve this fraction of the budget. No large reservation is granted
+/// Large reservations end when all fronts together hold this fraction of the budget. None is granted
 /// above the budget, so the replies stay below the usage at which lagging clients are closed.
 const SERVER_FRACTION: usize = 2;
 /// A front reports changes of this fraction of the server's limit. Each report writes to a cache

@@ -14,8 +14,6 @@ use std::hash::BuildHasher as _;
 
 /// All writes are tracked once the untracked ones add this much to an estimate.
 const MAX_UNTRACKED_BYTES: usize = 4 << 10;
-/// A smaller multi is not tracked by itself, because decoding takes time for each of its operations.
-const MIN_TRACKED_MULTI_BYTES: usize = 8 << 10;
 /// Tracking all writes ends after this many writes without a read between them.
 const TRACKED_WRITES: u64 = 4096;
 /// What a list has for a znode besides its name: the length, and a sequence number.
@@ -51,8 +49,10 @@ pub(super) struct Growth {
 impl Growth {
     #[inline(always)]
     pub fn add(&mut self, write: SubmittedWrite<'_>, last_answered: u64) {
+        // Tracking a multi takes time and memory for each of its operations, which a connection
+        // that never reads should not pay.
         let is_multi = matches!(write.op, OpCode::MULTI | OpCode::KEEPER_MULTI);
-        let is_large = write.heavy_bytes >= if is_multi { MIN_TRACKED_MULTI_BYTES } else { 1 };
+        let is_large = write.heavy_bytes > 0 && !is_multi;
         if is_large || write.number <= self.tracked_until {
             return self.track(write, last_answered);
         }

@@ -230,7 +230,6 @@ fn large_writes_do_not_count_in_the_replies_about_other_znodes() {
 
 #[test]
 fn writes_before_the_first_read_do_not_inflate_small_replies() {
-    let large_multi = multi(OpCode::MULTI, &[set(1, "/large", &vec![0; 100_000], -1)]);
     let create_with_data = request(1, OpCode::CREATE, |out| {
         let acl = open();
         let path = Some("/large/n".into());
@@ -239,7 +238,7 @@ fn writes_before_the_first_read_do_not_inflate_small_replies() {
     });
 
     for (mut requests, read) in [
-        (vec![large_multi], get(100, "/small", false)),
+        (vec![set(1, "/large", &vec![0; 100_000], -1)], get(100, "/small", false)),
         (vec![set(1, "/large", &[0; 1000], -1); 100], read(OpCode::GET_CHILDREN, "/queue")),
         (vec![create_with_data; 100], read(OpCode::GET_CHILDREN, "/queue")),
     ] {
