@@ -26,6 +26,7 @@ const WARM_UP_FSYNCS: u64 = 24;
 /// An ensemble whose clients hold their locks, before the first fault.
 pub struct Run<'a> {
     scenario: &'a Scenario,
+    early_death_ms: Option<u64>,
     directory: &'a Path,
     clients: BackgroundClient,
     testbed: Testbed,
@@ -62,7 +63,14 @@ impl<'a> Run<'a> {
         }
         sleep(WARM_UP);
 
-        Run { scenario, directory, clients, testbed }
+        Run { scenario, early_death_ms: scenario.early_death_ms(), directory, clients, testbed }
+    }
+
+    /// Omits the holders that die early, whose long sessions prolong the run.
+    #[must_use]
+    pub fn without_early_death(mut self) -> Run<'a> {
+        self.early_death_ms = None;
+        self
     }
 
     /// Injects the faults. Returns the output of `Faults.java`.
@@ -70,12 +78,12 @@ impl<'a> Run<'a> {
     /// # Panics
     /// If a server exits by itself, or a fault finds no leader to target.
     pub fn execute(mut self) -> String {
-        let Run { scenario, clients, testbed, .. } = &mut self;
+        let Run { scenario, early_death_ms, clients, testbed, .. } = &mut self;
         if scenario.fsync_ms > 0 {
             testbed.delay_fsyncs(scenario.fsync_ms);
             sleep(Duration::from_millis(WARM_UP_FSYNCS * scenario.fsync_ms));
         }
-        if let Some(early_ms) = scenario.early_death_ms() {
+        if let Some(early_ms) = *early_death_ms {
             clients.send(&format!("holders {EARLY_HOLDER_TIMEOUT_S}"));
             sleep(Duration::from_millis(early_ms));
         }

@@ -24,7 +24,8 @@ cases!(
 fn run_scenario(_case: &str, name: &str, connected: &[usize]) {
     let scenario = scenarios::all().into_iter().find(|it| it.name == name).expect(name);
     let directory = TemporaryDirectory::new();
-    let events = Run::set_up(&scenario, Some(&oxkeeper_binary()), &directory.path).execute();
+    let run = Run::set_up(&scenario, Some(&oxkeeper_binary()), &directory.path);
+    let events = run.without_early_death().execute();
     let measures = Measures::parse(&events);
     let clients = |measure| measures.of_clients(measure).map(|(client, _)| client);
     let long_sessions =
