@@ -379,7 +379,7 @@ impl Core {
                 self.scheduler.begin_slice();
                 self.log_synced(now, through);
             }
-            Input::FsyncTimed { duration_ms } => self.zab.record_fsync(duration_ms),
+            Input::FsyncTimed { duration_ms } => self.zab.record_fsync_duration(duration_ms),
             Input::LogRefused { from } => self.withdraw(now, tree, from),
             Input::DiskSpaceAvailable => self.accept_writes_again(),
             Input::Applied { through } => {

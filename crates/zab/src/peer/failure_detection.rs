@@ -10,7 +10,7 @@ use log::info;
 
 impl Peer {
     /// Records how long an fsync of the log took, to estimate the cost of an election.
-    pub fn record_fsync(&mut self, duration_ms: u64) {
+    pub fn record_fsync_duration(&mut self, duration_ms: u64) {
         self.fsyncs.record(duration_ms);
     }
 

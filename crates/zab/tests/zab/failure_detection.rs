@@ -70,7 +70,7 @@ fn slow_fsyncs_extend_the_wait_for_a_paused_leader() {
         let mut cluster = Cluster::new(None);
         for peer in &mut cluster.peers[..2] {
             for _ in 0..fsyncs {
-                peer.record_fsync(fsync_ms);
+                peer.record_fsync_duration(fsync_ms);
             }
             peer.handle(cluster.now_ms, Input::ElectionLink { peer: Sid(3), is_up: !is_offline });
         }
