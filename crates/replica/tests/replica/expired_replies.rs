@@ -28,6 +28,12 @@ struct Leader {
 impl Leader {
     /// Creates server 3 of an ensemble of three as the leader of server 1.
     fn with_one_follower() -> Self {
+        Self::with_followers(&[Sid(1)])
+    }
+
+    /// Creates server 3 as the leader of the smallest possible majority. Each follower's link has
+    /// the number of its server.
+    fn with_followers(followers: &[Sid]) -> Self {
         let options = CoreOptions {
             tick_ms: 1000,
             sid: 3,
@@ -50,9 +56,10 @@ impl Leader {
             Tree::new(TreeOptions::default()),
             Now { mono_ms: 1_000_000, wall_ms: 1_700_000_000_000 },
         );
-        let config =
-            Config::parse("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6")
-                .expect("members");
+        let members: Vec<String> = (1..=2 * followers.len() + 1)
+            .map(|sid| format!("server.{sid}=127.0.0.{sid}:1:2"))
+            .collect();
+        let config = Config::parse(&members.join("\n")).expect("members");
         let durable = DurableState::default();
         let peer = Peer::member(PeerOptions::new(Sid(3)), config, durable, now.mono_ms);
         let schemes =
@@ -60,30 +67,40 @@ impl Leader {
         let core = Core::member(options, schemes, peer, &tree, now);
         let mut leader = Self { core, tree, now };
 
-        let message = encode_notification(PeerState::Looking, Sid(3), 0, 1, 0, "version=0");
-        leader.handle(Input::Notification { from: Sid(1), message });
+        for &from in followers {
+            let message = encode_notification(PeerState::Looking, Sid(3), 0, 1, 0, "version=0");
+            leader.handle(Input::Notification { from, message });
+        }
         leader.now.mono_ms += 5_000;
         leader.handle(Input::Tick);
-        leader.handle(Input::LinkUp { link: FOLLOWER });
-        let info = LearnerInfo {
-            sid: Some(Sid(1).0),
-            protocol_version: PROTOCOL_VERSION,
-            config_version: Some(0),
-            is_oxkeeper: false,
-            summary: None,
-            supports_leases: false,
-            supports_probes: false,
-            supports_cumulative_commits: false,
-        };
-        leader.receive(Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode()));
-        leader.receive(Packet::with_data(
-            PacketKind::ACKEPOCH,
-            Zxid::ZERO,
-            Bytes::from_static(&[0; 4]),
-        ));
-        let outputs = leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));
+
+        for &sid in followers {
+            leader.handle(Input::LinkUp { link: link_of(sid) });
+            let info = LearnerInfo {
+                sid: Some(sid.0),
+                protocol_version: PROTOCOL_VERSION,
+                config_version: Some(0),
+                is_oxkeeper: false,
+                summary: None,
+                supports_leases: false,
+                supports_probes: false,
+                supports_cumulative_commits: false,
+            };
+            let packet = Packet::with_data(PacketKind::FOLLOWERINFO, Zxid::ZERO, info.encode());
+            leader.handle(Input::Packet { link: link_of(sid), packet });
+        }
+
+        let epoch_ack =
+            Packet::with_data(PacketKind::ACKEPOCH, Zxid::ZERO, Bytes::from_static(&[0; 4]));
+        let ack = Packet::new(PacketKind::ACK, Zxid::new(1, 0));
+        let mut outputs = Vec::new();
+        for packet in [&epoch_ack, &ack, &ack] {
+            for &sid in followers {
+                let input = Input::Packet { link: link_of(sid), packet: packet.clone() };
+                outputs.extend(leader.handle(input));
+            }
+        }
         assert!(sent(&outputs).contains(&PacketKind::UPTODATE), "{outputs:?}");
-        leader.receive(Packet::new(PacketKind::ACK, Zxid::new(1, 0)));
         leader
     }
 
@@ -103,6 +120,10 @@ impl Leader {
     fn receive(&mut self, packet: Packet) -> Vec<Output> {
         self.handle(Input::Packet { link: FOLLOWER, packet })
     }
+}
+
+fn link_of(sid: Sid) -> LinkId {
+    LinkId(sid.0.cast_unsigned())
 }
 
 fn sent(outputs: &[Output]) -> Vec<PacketKind> {
@@ -140,13 +161,26 @@ fn session_expiry_is_reported_to_a_client_only_after_a_quorum_confirms_the_leade
 
 #[test]
 fn session_expiry_is_reported_to_a_follower_only_after_a_quorum_confirms_the_leader() {
-    let mut leader = Leader::with_one_follower();
+    let mut leader = Leader::with_followers(&[Sid(1), Sid(2)]);
     let data = packet::encode_revalidate(SessionId(0x77), 4000);
     let before_confirmation =
         leader.receive(Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));
-    assert_eq!(sent(&before_confirmation), [PacketKind::PING]);
-    let confirmed = leader.receive(Packet::new(PacketKind::PING, Zxid::new(1, 0)));
+    assert_eq!(sent(&before_confirmation), [PacketKind::PING, PacketKind::PING]);
+
+    // The follower that asks counts only once.
+    let ping = Packet::new(PacketKind::PING, Zxid::new(1, 0));
+    assert_eq!(sent(&leader.receive(ping.clone())), []);
+
+    let confirmed = leader.handle(Input::Packet { link: link_of(Sid(2)), packet: ping });
     assert_eq!(sent(&confirmed), [PacketKind::REVALIDATE]);
+}
+
+#[test]
+fn a_follower_that_revalidates_a_session_completes_the_quorum_of_three_voters() {
+    let mut leader = Leader::with_one_follower();
+    let data = packet::encode_revalidate(SessionId(0x77), 4000);
+    let outputs = leader.receive(Packet::with_data(PacketKind::REVALIDATE, Zxid(-1), data));
+    assert_eq!(sent(&outputs), [PacketKind::REVALIDATE]);
 }
 
 /// A Java follower with observers assigns the answers to its requests in order.
