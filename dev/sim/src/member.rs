@@ -37,6 +37,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 const RECORD_INTERVAL_MS: u64 = 10_000;
+/// A server stops reading from its leader once this many batches of a DIFF wait for its log.
+const MAX_QUEUED_BATCHES: usize = 8;
 
 /// The options that all members share.
 #[derive(Clone, Debug)]
@@ -601,11 +603,24 @@ impl Member {
         }
     }
 
-    /// Lets the log thread work: a batch of appends up to the next step, or a step.
+    /// Gives the log thread a turn. It also works off the batches of a DIFF that a server would not
+    /// have read yet. They would otherwise delay the ACK of NEWLEADER without bound.
     ///
     /// # Errors
     /// The reason why the process exits.
     pub fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
+        let is_barrier = |work: &&Work| matches!(work, Work::Step(DiskStep::Barrier(_)));
+        let batches = self.work.iter().filter(is_barrier).count();
+
+        // Each batch is a write and a barrier.
+        for _ in 0..=2 * batches.saturating_sub(MAX_QUEUED_BATCHES) {
+            self.run_log_work(now)?;
+        }
+        Ok(())
+    }
+
+    /// Executes a batch of appends up to the next step, or a step.
+    fn run_log_work(&mut self, now: Now) -> Result<(), ExitReason> {
         if let Some((step, tree)) = self.loading.take() {
             self.replace_tree(now, step, *tree);
             return Ok(());
