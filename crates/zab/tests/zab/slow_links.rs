@@ -200,3 +200,28 @@ fn a_leader_without_commits_stays_while_a_catch_up_advances() {
     }
     assert_eq!((cluster.roles()[2], later_elections(&cluster)[2]), (Role::Leading, 0));
 }
+
+#[test]
+fn a_follower_that_rejoins_reports_its_sessions_before_the_next_ping() {
+    const TIMEOUT_MS: u64 = 300;
+
+    // Most of these phases leave no regular PING between the rejoin and the check.
+    for phase_ms in [0, 100, 200, 300, 400] {
+        let mut cluster = Cluster::new(None);
+        let mut session = SessionLocation::default();
+        session.touch(cluster.now_ms, TIMEOUT_MS, Some(Sid(1)));
+        cluster.delay_ms = 10;
+        cluster.run(phase_ms);
+
+        // The old connection has reported the session's silence, the new one has yet to.
+        cluster.run(2000);
+        cluster.reset_links_of(0);
+        cluster.run(10);
+        while cluster.roles() != INITIAL_ROLES {
+            cluster.run(10);
+        }
+        cluster.run(60);
+
+        assert_eq!(cluster.peers[2].leases().earliest_expiry_ms(&session), 0, "{phase_ms}");
+    }
+}

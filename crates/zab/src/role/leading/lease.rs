@@ -13,7 +13,7 @@ use crate::interface::role_end::RoleEnd;
 use crate::role::learner::{Learner, Stage};
 use crate::role::shared::Shared;
 use crate::timers::{HEARTBEAT_MS, ping_interval_ms, session_report_timeout_ms};
-use crate::wire::heartbeat::LeaseMessage;
+use crate::wire::heartbeat::{LeaseMessage, LeaseMessageKind};
 use crate::wire::packet::{LeaderFlags, Packet, PacketKind};
 use oxkeeper_proto::mutant;
 
@@ -150,16 +150,25 @@ impl Leading {
 
     /// Answers a heartbeat that has come over a link.
     pub(super) fn handle_lease_message(
-        &self,
+        &mut self,
         now_ms: u64,
         shared: &mut Shared,
         index: usize,
         packet: &Packet,
     ) {
-        let answer = LeaseMessage::from_packet(packet)
-            .and_then(|heartbeat| shared.leases.lock().handle_heartbeat(now_ms, heartbeat, false));
-        if let Some(answer) = answer {
-            shared.send(self.learners[index].link, answer.to_packet());
+        let Some(heartbeat) = LeaseMessage::from_packet(packet) else { return };
+        let Some(answer) = shared.leases.lock().handle_heartbeat(now_ms, heartbeat, false) else {
+            return;
+        };
+        shared.send(self.learners[index].link, answer.to_packet());
+
+        // A report is dated by the learner's last grant, so one before the first grant covers no
+        // time. Ask again now: a learner that has rejoined is about to resubmit its writes, and a
+        // large one would hold up its next report, and with it the expiry of its sessions.
+        let is_first_grant = matches!(heartbeat.body, LeaseMessageKind::Renew { echo_ms: 0, .. });
+        if is_first_grant && heartbeat.from == self.learners[index].sid {
+            let step = self.next_ping(now_ms, shared, index, true);
+            shared.outputs.push_back(Output::Peer(step));
         }
     }
 
