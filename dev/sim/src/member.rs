@@ -37,8 +37,9 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 const RECORD_INTERVAL_MS: u64 = 10_000;
-/// A server stops reading from its leader once this many batches of a DIFF wait for its log.
-const MAX_QUEUED_BATCHES: usize = 8;
+/// The batches of a DIFF that can wait for a server's log before it stops reading from its leader.
+/// That takes 8 batches of large transactions, and about this many of the smallest.
+const MAX_QUEUED_BATCHES: usize = 32;
 
 /// The options that all members share.
 #[derive(Clone, Debug)]
@@ -615,6 +616,11 @@ impl Member {
         // Each batch is a write and a barrier.
         for _ in 0..=2 * batches.saturating_sub(MAX_QUEUED_BATCHES) {
             self.run_log_work(now)?;
+
+            // The other threads must get to see the placeholder tree.
+            if self.loading.is_some() {
+                break;
+            }
         }
         Ok(())
     }
