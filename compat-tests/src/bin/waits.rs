@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::mpsc::{Sender, channel};
 use std::{fs, panic, thread};
 
+use oxkeeper_compat_tests::released::run_ok;
 use oxkeeper_compat_tests::subject::{oxkeeper_binary, workspace};
 use oxkeeper_compat_tests::waits::count::Waits;
 use oxkeeper_compat_tests::waits::report;
@@ -59,7 +60,7 @@ fn execute(mut arguments: Vec<String>) -> Result<(), String> {
     }
     println!("{}", report::table(&comparisons));
     if is_publishing {
-        publish(&comparisons)?;
+        publish(&comparisons, &binary)?;
     }
 
     match comparisons.iter().filter(|it| it.verdict().is_failure()).count() {
@@ -68,11 +69,14 @@ fn execute(mut arguments: Vec<String>) -> Result<(), String> {
     }
 }
 
-fn publish(comparisons: &[Comparison]) -> Result<(), String> {
+fn publish(comparisons: &[Comparison], binary: &Path) -> Result<(), String> {
+    let output = run_ok(Command::new(binary).arg("--version"));
+    let version = output.split_whitespace().nth(1).ok_or("the binary prints no version")?;
+
     let path = workspace().join("docs/performance.md");
     let at_path = |error| format!("{}: {error}", path.display());
     let page = fs::read_to_string(&path).map_err(at_path)?;
-    fs::write(&path, report::update_page(&page, comparisons)?).map_err(at_path)
+    fs::write(&path, report::update_page(&page, comparisons, version)?).map_err(at_path)
 }
 
 fn take_flag(arguments: &mut Vec<String>, flag: &str) -> bool {

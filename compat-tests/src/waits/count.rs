@@ -10,7 +10,7 @@ use super::testbed::Testbed;
 const MIN_SAMPLES: usize = 2;
 /// The baseline is cheap, and its first sample also warms up the JVM.
 const MIN_BASELINE_SAMPLES: usize = 3;
-const MAX_SAMPLES: usize = 5;
+const MAX_SAMPLES: usize = 9;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
@@ -74,10 +74,16 @@ impl Waits {
             let slow = slow.map_or("baseline".to_owned(), |(unit, it)| format!("{unit} of {it:?}"));
             let times_ms: Vec<u128> = times.iter().map(Duration::as_millis).collect();
             eprintln!("{label}: {row}: {slow}: {times_ms:?} ms");
-            times[0]
+
+            // An inflated count of ZooKeeper would excuse one of ours.
+            let confirmed = shortest_confirmed(&times, delay);
+            if confirmed.is_none() {
+                eprintln!("{label}: {row}: the samples disagree; repeat on a less busy machine");
+            }
+            confirmed
         };
 
-        let baseline = shortest(None);
+        let baseline = shortest(None)?;
         if baseline > delays.max_baseline {
             eprintln!("{label}: {row}: the baseline is too long; repeat on a less busy machine");
             return None;
@@ -87,7 +93,7 @@ impl Waits {
             count(baseline, delays.get(unit), delays.long, |delay| shortest(Some((unit, delay))))
         });
         testbed.assert_same_leader();
-        Some(Waits { round_trips, fsyncs })
+        Some(Waits { round_trips: round_trips?, fsyncs: fsyncs? })
     }
 
     pub fn get(&self, unit: Unit) -> f64 {
@@ -98,8 +104,7 @@ impl Waits {
     }
 }
 
-/// Takes samples until the two shortest agree within a fifth of the delay or 5 %. Returns them in
-/// ascending order.
+/// Takes samples until the shortest is confirmed. Returns them in ascending order.
 fn sample(
     min_samples: usize,
     delay: Duration,
@@ -109,11 +114,18 @@ fn sample(
     while times.len() < MAX_SAMPLES {
         times.push(time());
         times.sort();
-        if times.len() >= min_samples && times[1] - times[0] <= (delay / 5).max(times[0] / 20) {
+        if times.len() >= min_samples && shortest_confirmed(&times, delay) == Some(times[0]) {
             break;
         }
     }
     times
+}
+
+/// Returns the first of the sorted times that the next one confirms, within a fifth of the delay or
+/// 5 %. A single shorter one is luck, such as a pipeline that for once fits into one fsync.
+fn shortest_confirmed(times: &[Duration], delay: Duration) -> Option<Duration> {
+    let agree = |pair: &&[Duration]| pair[1] - pair[0] <= (delay / 5).max(pair[0] / 20);
+    times.windows(2).find(agree).map(|pair| pair[0])
 }
 
 /// Returns how many delays an operation takes. `time` measures it with a given delay.
@@ -124,19 +136,22 @@ fn count(
     baseline: Duration,
     delay: Duration,
     long_delay: Option<Duration>,
-    mut time: impl FnMut(Duration) -> Duration,
-) -> f64 {
-    let delayed = time(delay);
+    mut time: impl FnMut(Duration) -> Option<Duration>,
+) -> Option<f64> {
+    let delayed = time(delay)?;
     let min = delayed.saturating_sub(baseline).div_duration_f64(delay);
     let max = delayed.div_duration_f64(delay);
 
     let is_uncertain = baseline > delay / 5 && baseline > delayed / 20;
     match long_delay {
         Some(long_delay) if is_uncertain => {
-            let growth = time(long_delay).saturating_sub(delayed);
-            growth.div_duration_f64(long_delay - delay).clamp(min, max)
+            let long = time(long_delay)?;
+            let growth = long.saturating_sub(delayed).div_duration_f64(long_delay - delay);
+
+            // Noise may have raised `min`, but no more delays fit into the long time.
+            Some(growth.clamp(min, max).min(long.div_duration_f64(long_delay)))
         }
-        _ => min,
+        _ => Some(min),
     }
 }
 
@@ -161,14 +176,24 @@ mod tests {
     }
 
     #[test]
-    fn sampling_gives_up_after_five_samples() {
-        assert_eq!(sample_ms(2, &[900, 800, 700, 600, 500, 1]), [500, 600, 700, 800, 900]);
+    fn sampling_gives_up_after_nine_samples() {
+        let mut times = (1..).map(|count| DELAY * count);
+        let taken = sample(2, DELAY, || times.next().unwrap());
+        assert_eq!(taken.len(), 9);
+        assert_eq!(shortest_confirmed(&taken, DELAY), None);
+    }
+
+    #[test]
+    fn a_single_short_sample_does_not_count() {
+        let times = [215, 413, 414].map(Duration::from_millis);
+        assert_eq!(shortest_confirmed(&times, DELAY), Some(times[1]));
     }
 
     /// `times_ms` are for delays of 200 and 500 ms, as far as they may be measured.
     fn count_ms(baseline_ms: u64, times_ms: &[u64]) -> f64 {
         let ms = Duration::from_millis;
-        count(ms(baseline_ms), DELAY, Some(ms(500)), |it| ms(times_ms[usize::from(it > DELAY)]))
+        let time = |delay| Some(ms(times_ms[usize::from(delay > DELAY)]));
+        count(ms(baseline_ms), DELAY, Some(ms(500)), time).unwrap()
     }
 
     #[test]
@@ -187,6 +212,10 @@ mod tests {
     #[test]
     fn an_outlier_at_the_long_delay_stays_within_the_bounds() {
         assert_eq!(count_ms(100, &[500, 5000]), 2.5);
-        assert_eq!(count_ms(100, &[500, 400]), 2.0);
+    }
+
+    #[test]
+    fn an_outlier_at_the_short_delay_is_limited_by_the_long_time() {
+        assert_eq!(count_ms(200, &[820, 700]), 1.4);
     }
 }

@@ -25,17 +25,23 @@ const PUBLISHED: &[(&str, &str)] = &[
 /// Replaces the marked table of the performance page.
 ///
 /// # Errors
-/// If the markers are missing, or one of the table's rows was not measured.
-pub fn update_page(page: &str, comparisons: &[Comparison]) -> Result<String, String> {
+/// If the markers are missing, or one of the table's rows was not measured, or is worse without
+/// a guarantee. The page explains every bold count with one.
+pub fn update_page(
+    page: &str,
+    comparisons: &[Comparison],
+    version: &str,
+) -> Result<String, String> {
     let (before, rest) = page.split_once(BEGIN_MARKER).ok_or(format!("no {BEGIN_MARKER}"))?;
     let (_, after) = rest.split_once(END_MARKER).ok_or(format!("no {END_MARKER}"))?;
 
-    let mut table = "| ZooKeeper / Oxkeeper | Round trips | Fsyncs |\n|---|--:|--:|\n".to_owned();
+    let mut table =
+        format!("| ZooKeeper / Oxkeeper {version} | Round trips | Fsyncs |\n|---|--:|--:|\n");
     for (name, title) in PUBLISHED {
         let comparison = comparisons
             .iter()
-            .find(|it| it.row.to_string() == *name && it.verdict() != Verdict::NotMeasured)
-            .ok_or(format!("cannot publish: {name} was not measured"))?;
+            .find(|it| it.row.to_string() == *name && !it.verdict().is_failure())
+            .ok_or(format!("cannot publish: {name} is worse or not measured"))?;
         let [round_trips, fsyncs] = Unit::ALL.map(|unit| cells(comparison, unit).join(" / "));
         table += &format!("| {title} | {round_trips} | {fsyncs} |\n");
     }
@@ -90,12 +96,25 @@ mod tests {
         assert!(table(&comparisons()).contains(expected));
     }
 
+    fn publish(comparisons: &[Comparison]) -> Result<String, String> {
+        update_page("a\n<!--waits-->old<!--/waits-->\nb", comparisons, "1.2.3")
+    }
+
     #[test]
     fn publishing_replaces_only_the_marked_table() {
-        let page = update_page("a\n<!--waits-->old<!--/waits-->\nb", &comparisons()).unwrap();
-        assert!(page.starts_with("a\n<!--waits-->\n\n| ZooKeeper"), "{page}");
-        assert!(page.contains("\n| Write | 2.0 / **3.0** | 1.0 / 1.0 |\n"), "{page}");
+        let mut comparisons = comparisons();
+        for comparison in &mut comparisons {
+            comparison.ours = Some(Waits { round_trips: 1.5, fsyncs: 0.96 });
+        }
+        let page = publish(&comparisons).unwrap();
+        assert!(page.starts_with("a\n<!--waits-->\n\n| ZooKeeper / Oxkeeper 1.2.3 |"), "{page}");
+        assert!(page.contains("\n| Write | 2.0 / 1.5 | 1.0 / 1.0 |\n"), "{page}");
         assert!(page.ends_with("|\n\n<!--/waits-->\nb"), "{page}");
+    }
+
+    #[test]
+    fn a_worse_row_is_not_published() {
+        assert!(publish(&comparisons()).is_err());
     }
 
     #[test]
@@ -104,6 +123,6 @@ mod tests {
         for comparison in &mut comparisons {
             comparison.zookeeper = None;
         }
-        assert!(update_page("<!--waits--><!--/waits-->", &comparisons).is_err());
+        assert!(publish(&comparisons).is_err());
     }
 }

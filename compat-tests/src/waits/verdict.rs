@@ -133,12 +133,13 @@ impl Comparison {
             return Verdict::NotMeasured;
         };
 
-        let is_within =
-            |limit: f64| ours.get(unit) <= limit + MIN_TOLERANCE.max(limit * RELATIVE_TOLERANCE);
-        if is_within(zookeeper.get(unit)) {
+        let reference = zookeeper.get(unit);
+        if ours.get(unit) <= reference + MIN_TOLERANCE.max(reference * RELATIVE_TOLERANCE) {
             return Verdict::NoWorse;
         }
 
+        // A limit is exact, and a relative tolerance would let one more fsync pass.
+        let is_within = |limit: f64| ours.get(unit) <= limit + MIN_TOLERANCE;
         let exception = EXCEPTIONS.iter().find(|it| {
             it.operations.contains(&self.row.operation.name)
                 && (it.applies_to)(&self.row)
@@ -186,6 +187,13 @@ mod tests {
         assert!(verdict("3 voters/sync/follower", [1.0, 0.0]).is_failure());
         assert!(verdict("5 voters/sync/leader", [1.0, 1.0]).is_failure());
         assert!(verdict("5 voters/sync/leader", [2.0, 0.0]).is_failure());
+    }
+
+    #[test]
+    fn one_more_fsync_in_an_election_is_worse() {
+        let name = "3 voters/leader stopped/follower";
+        assert!(!compare(name, [9.0, 5.0], [9.0, 8.2]).verdict().is_failure());
+        assert!(compare(name, [9.0, 5.0], [9.0, 9.0]).verdict().is_failure());
     }
 
     #[test]
