@@ -125,9 +125,10 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Returns the keys that are not zero in the screening.
+    /// Returns the keys that are not zero in some run.
     pub fn keys(&self) -> BTreeSet<Key> {
-        &self.screening.ours.keys() | &self.screening.reference.keys()
+        let series = std::iter::once(&self.screening).chain(&self.confirmation);
+        series.flat_map(|samples| &samples.ours.keys() | &samples.reference.keys()).collect()
     }
 
     pub fn is_flagged(&self, key: Key) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::check::Outcome;
-use super::comparison::Comparison;
+use super::comparison::{Comparison, Samples};
 use super::sample::{Key, Sample};
 
 /// The number of scenarios with each verdict, for each reference.
@@ -20,7 +20,8 @@ pub fn counts(outcomes: &[Outcome<'_>]) -> String {
     table
 }
 
-/// One row for each selected measure. A flagged measure shows the runs of its confirmation.
+/// One row for each selected measure. A flagged measure shows the runs of its confirmation. For
+/// the scenario's other measures, which those runs do not decide, they are in the note.
 pub fn measures(outcomes: &[Outcome<'_>], is_selected: fn(&Comparison, Key) -> bool) -> String {
     let mut table = "| scenario | measure | reference | its rate | our rate | verdict | note |\n\
         |---|---|---|---|---|---|---|\n"
@@ -34,6 +35,8 @@ pub fn measures(outcomes: &[Outcome<'_>], is_selected: fn(&Comparison, Key) -> b
             let mut notes = Vec::new();
             if let Some(confirmation) = confirmation {
                 notes.push(format!("p = {:.4}", confirmation.p_value(key)));
+            } else if let Some(Samples { ours, reference }) = &comparison.confirmation {
+                notes.push(format!("then {} / {}", rate(reference, key), rate(ours, key)));
             }
             if let Some(known) = comparison.known_worse.get(&key) {
                 notes.push(format!("{:?}, up to {}", known.cause, known.ceiling));

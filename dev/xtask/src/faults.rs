@@ -19,7 +19,8 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         if std::env::var_os("OXKEEPER_BIN").is_none() {
             execute(cargo(root).args(["build", "--release", "-p", "oxkeeper"]))?;
         }
-        if std::env::var_os("OXKEEPER_PREVIOUS_BIN").is_none() {
+        let needs_previous = !arguments.iter().any(|argument| argument == "zookeeper");
+        if needs_previous {
             matrix.env("OXKEEPER_PREVIOUS_BIN", build_previous(root)?);
         }
     }
@@ -32,7 +33,14 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
 }
 
 /// Builds the previous release with optimisation, because a slow reference would hide regressions.
-fn build_previous(root: &Path) -> Result<PathBuf, String> {
+///
+/// # Errors
+/// If the build fails.
+pub fn build_previous(root: &Path) -> Result<PathBuf, String> {
+    if let Some(binary) = std::env::var_os("OXKEEPER_PREVIOUS_BIN") {
+        return Ok(binary.into());
+    }
+
     // The unoptimised build of the upgrade tests unpacks the sources.
     released::previous(root, &target());
 

@@ -97,10 +97,19 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         dist::run,
     ),
     ("build", "[PART...] [option...]: compiles what `install` installs", install::build_only),
-    ("build-previous", "builds the previous release for the upgrade tests", |root, _| {
-        println!("{}", oxkeeper_testkit::released::previous(root, &clients::target()).display());
-        Ok(())
-    }),
+    (
+        "build-previous",
+        "[--optimised]: builds the previous release for the upgrade tests, or for the fault matrix",
+        |root, arguments| {
+            let binary = match arguments {
+                [] => oxkeeper_testkit::released::previous(root, &clients::target()),
+                [option] if option == "--optimised" => faults::build_previous(root)?,
+                _ => return Err("the only option is --optimised".to_owned()),
+            };
+            println!("{}", binary.display());
+            Ok(())
+        },
+    ),
     (
         "install",
         "[PART...] [option...]: installs the program, the service and the C library",

@@ -217,7 +217,9 @@ fn a_follower_that_rejoins_reports_its_sessions_before_the_next_ping() {
         cluster.run(2000);
         cluster.reset_links_of(0);
         cluster.run(10);
+        let deadline_ms = cluster.now_ms + 10_000;
         while cluster.roles() != INITIAL_ROLES {
+            assert!(cluster.now_ms < deadline_ms, "the follower does not rejoin");
             cluster.run(10);
         }
         cluster.run(60);

@@ -10,6 +10,7 @@ use crate::prerequisites::{ARM64, COMPILERS, MICROMAMBA, MUSL, PACKAGING};
 
 pub const ASSERTIONS_BUILD: &str = "assertions build";
 pub const PREVIOUS_BUILD: &str = "previous release build";
+pub const OPTIMISED_PREVIOUS_BUILD: &str = "optimised previous release build";
 pub const GLIBC_BUILD: &str = "glibc 2.17 build";
 pub const STATIC_BUILD: &str = "static build";
 pub const ARM64_BUILD: &str = "arm64 build";
@@ -29,6 +30,9 @@ pub fn all() -> Vec<Step> {
         Step::new(ASSERTIONS_BUILD, &["cargo", "build", "--profile=assertions", "-p", "oxkeeper"])
             .build(),
         Step::xtask(PREVIOUS_BUILD, &["build-previous"]).needs(&[&COMPILERS]).build(),
+        Step::xtask(OPTIMISED_PREVIOUS_BUILD, &["build-previous", "--optimised"])
+            .needs(&[&COMPILERS])
+            .build(),
         dist(GLIBC_BUILD, "deb").skip_without(&MICROMAMBA),
         dist(STATIC_BUILD, "static").needs(&[&MUSL]),
         for_arm64(dist(ARM64_BUILD, "deb")).skip_without(&MICROMAMBA),
@@ -41,7 +45,7 @@ pub fn minutes(name: &str) -> u64 {
     match name {
         checks::C_LIBRARY | checks::DEBUG_C_LIBRARY => 1,
         PREVIOUS_BUILD => 3,
-        GLIBC_BUILD | ARM64_BUILD => 6,
+        GLIBC_BUILD | ARM64_BUILD | OPTIMISED_PREVIOUS_BUILD => 6,
         _ => 5,
     }
 }

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use super::black_box;
 use super::builds::{
-    ARM64_BUILD, ARM64_STATIC_BUILD, ASSERTIONS_BUILD, GLIBC_BUILD, PREVIOUS_BUILD, STATIC_BUILD,
+    ARM64_BUILD, ARM64_STATIC_BUILD, ASSERTIONS_BUILD, GLIBC_BUILD, OPTIMISED_PREVIOUS_BUILD,
+    PREVIOUS_BUILD, STATIC_BUILD,
 };
 use super::checks::{DEBUG_BUILD, RELEASE_BUILD};
 use super::step::Step;
@@ -248,7 +249,7 @@ fn fault_matrix() -> impl Iterator<Item = PlannedStep> {
         let step = Step::xtask(&format!("faults::{number}"), &["faults", "--part"])
             .args(&[format!("{number}/{MATRIX_STEPS}")])
             .env("OXKEEPER_BIN", target().join("release/oxkeeper"))
-            .after(&[DEBUG_BUILD, RELEASE_BUILD]);
+            .after(&[DEBUG_BUILD, RELEASE_BUILD, OPTIMISED_PREVIOUS_BUILD]);
         PlannedStep { part: 4, minutes: 8, step }
     })
 }
