@@ -52,6 +52,7 @@ const LIST: &[(Cause, &[Row])] = &[
             ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(4), 11_726.0),
             ("forgotten-election-link-then-pause-leader", ReleaseMs, Some(12), 19_736.0),
             ("fsync-400ms-pause-leader-3s", Disconnects, Some(10), 1.33),
+            ("fsync-400ms-pause-leader-3s", Expiries, Some(4), 1.33),
             ("fsync-400ms-pause-leader-3s", OutageMs, None, 4_513.0),
             ("fsync-400ms-pause-leader-3s", OutageMs, Some(4), 6_421.0),
             ("fsync-400ms-pause-leader-3s", OutageMs, Some(10), 6_705.0),
