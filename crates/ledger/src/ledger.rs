@@ -195,7 +195,7 @@ impl Ledger {
 
         // The history comes before the epoch. Elections prefer the higher current epoch, so after a
         // crash in the other order this member could win with its old history, and committed
-        // transactions would be lost (`epoch-claimed-as-proven`).
+        // transactions would be lost (`vote-epoch-is-proven`).
         let Some(adopted) = self.adopt()? else {
             self.check_logs()?;
             return epoch_outcome("currentEpoch", self.store().epochs().set_current(epoch));

@@ -125,7 +125,7 @@ fn config_in(tree: &Tree) -> Option<Config> {
 }
 
 /// Returns whether a configuration from a tree belongs to our ensemble
-/// (`config-finds-me-here`).
+/// (`config-lists-own-address`).
 fn is_same_ensemble(me: Sid, active: &Config, in_tree: &Config) -> bool {
     match active.compare_address(me, in_tree) {
         AddressMatch::Here => true,

@@ -60,7 +60,7 @@ pub struct ReplayOutcome {
 }
 
 /// Does the same as [`replay`], but leaves the tree at `stop` if the files hold that transaction
-/// (`resumed-exactly`). Records behind it are reported, too.
+/// (`resume-needs-same-tree`). Records behind it are reported, too.
 ///
 /// A fuzzy snapshot needs no care here. A server serves only when it has applied everything that
 /// its snapshot may contain, so a stop never lies inside that range.

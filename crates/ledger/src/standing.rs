@@ -11,8 +11,8 @@ use oxkeeper_zab::{DurableState, Sid};
 /// from.
 ///
 /// `is_allowed_by_operator` says that the operator lets a new member vote although a voter is
-/// missing (`newcomer-waits`) or was not restored (`restored-yields`). The file `initialize` has
-/// the same effect.
+/// missing (`newcomer-waits`) or was not restored (`restored-votes-lowest`). The file `initialize`
+/// has the same effect.
 ///
 /// # Errors
 /// When an epoch file is corrupt or cannot be written.

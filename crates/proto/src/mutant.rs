@@ -116,7 +116,7 @@ pub enum Mutant {
     CommittedGivenUp,
     /// A zxid is taken for a transaction, whatever its mark (`one-history`).
     HistoriesMixed,
-    /// An established leader resigns for every later promise (`stranger-deposes-nobody`).
+    /// An established leader resigns for every later promise (`foreign-server-forces-no-election`).
     StrangerDeposes,
     /// A leader forgets through whom a session spoke when that connection ends.
     OwnerForgotten,
@@ -220,26 +220,26 @@ impl Mutant {
     pub const ALL: &[(Self, &str)] = &[
         (Self::TailNotCut, "common-prefix-decides (ZOOKEEPER-1154, 1156)"),
         (Self::CutNotSynced, "truncated-everywhere (ZOOKEEPER-1489)"),
-        (Self::EpochNotAnnounced, "epoch-claimed-as-proven (ZOOKEEPER-1653)"),
-        (Self::SnapshotNotSynced, "first-sync-counts (ZOOKEEPER-2872)"),
+        (Self::EpochNotAnnounced, "vote-epoch-is-proven (ZOOKEEPER-1653)"),
+        (Self::SnapshotNotSynced, "fsync-is-never-retried (ZOOKEEPER-2872)"),
         (Self::PromiseCountedTwice, "epoch-promised-once"),
         (Self::SnapKeptInMemory, "staged-until-complete (ZOOKEEPER-3642)"),
         (Self::LoggedAfterUpToDate, "durable-before-acknowledged (ZOOKEEPER-3911)"),
         (Self::NewLeaderNotAwaited, "durable-before-acknowledged (ZOOKEEPER-4646)"),
-        (Self::EpochBeforeHistory, "epoch-claimed-as-proven (ZOOKEEPER-4643)"),
+        (Self::EpochBeforeHistory, "vote-epoch-is-proven (ZOOKEEPER-4643)"),
         (Self::StaleReportCounts, "roles-do-not-overlap (ZOOKEEPER-4712, 4541)"),
-        (Self::HoleInMemory, "successor-is-next (ZOOKEEPER-4925)"),
+        (Self::HoleInMemory, "zxids-are-consecutive (ZOOKEEPER-4925)"),
         (Self::TreeNotCut, "truncated-everywhere (ZOOKEEPER-5094)"),
         (Self::SnapshotNotCut, "truncated-everywhere (ZOOKEEPER-4837)"),
         (Self::UncommittedServed, "only-committed-is-served (ZOOKEEPER-2846)"),
         (Self::EmptyGetsDiff, "common-prefix-decides (ZOOKEEPER-4352)"),
         (Self::FailedCutIgnored, "truncated-everywhere (ZOOKEEPER-3701)"),
         (Self::OldFilesStay, "staged-until-complete"),
-        (Self::SyncRetried, "first-sync-counts"),
+        (Self::SyncRetried, "fsync-is-never-retried"),
         (Self::PageCacheTrusted, "synced-before-read"),
         (Self::TailPartlyRewritten, "synced-before-read"),
-        (Self::RepairNotSynced, "first-sync-counts, repair"),
-        (Self::LogNotNamed, "first-sync-counts (ZOOKEEPER-2003)"),
+        (Self::RepairNotSynced, "fsync-is-never-retried, repair"),
+        (Self::LogNotNamed, "fsync-is-never-retried (ZOOKEEPER-2003)"),
         (Self::OwnLogNotAwaited, "durable-before-acknowledged, leader"),
         (Self::LogNotAwaited, "durable-before-acknowledged, follower"),
         (Self::CounterRunsOver, "an epoch ends with its last counter"),
@@ -253,24 +253,24 @@ impl Mutant {
         (Self::HeardOnceATick, "timeouts on learners"),
         (Self::OpeningCounts, "timeouts of slow openings"),
         (Self::PostponedByTicks, "timeouts on a starved leader"),
-        (Self::KeptOverSnapshot, "only-forward"),
-        (Self::HandedOnThoughCommitted, "done-once"),
+        (Self::KeptOverSnapshot, "clients-never-go-back"),
+        (Self::HandedOnThoughCommitted, "executed-at-most-once"),
         (Self::NewcomerCounts, "newcomer-waits"),
         (Self::GapVotes, "gap-has-no-vote"),
         (Self::LeftAlone, "one-link-elects-nobody"),
         (Self::SilenceTolerated, "silence-is-noticed"),
-        (Self::HandedOverEarly, "handed-over-complete"),
-        (Self::HeartbeatsQueue, "life-does-not-queue"),
-        (Self::GrantWithoutQuorum, "told-before-expiry, under a leader that is cut off"),
-        (Self::LeaseNotAwaited, "told-before-expiry, on the leader"),
-        (Self::ServedWithoutLease, "told-before-expiry, the close"),
-        (Self::AnsweredUntilClose, "told-before-expiry, the last answer"),
+        (Self::HandedOverEarly, "commit-before-transfer"),
+        (Self::HeartbeatsQueue, "heartbeats-bypass-data"),
+        (Self::GrantWithoutQuorum, "disconnect-before-expiry, under a leader that is cut off"),
+        (Self::LeaseNotAwaited, "disconnect-before-expiry, on the leader"),
+        (Self::ServedWithoutLease, "disconnect-before-expiry, the close"),
+        (Self::AnsweredUntilClose, "disconnect-before-expiry, the last answer"),
         (Self::LeadsWithoutLinks, "silence-is-noticed, closed links"),
-        (Self::WaitsWithoutProspect, "waiting-can-pay"),
-        (Self::HandedOnAgain, "handed-on-once"),
-        (Self::ReloadedInFlight, "stopped-quiet"),
-        (Self::WatchesNotCarried, "resumed-exactly"),
-        (Self::LeaseRestarted, "told-before-expiry, over a reload"),
+        (Self::WaitsWithoutProspect, "kept-only-if-election-possible"),
+        (Self::HandedOnAgain, "resubmitted-once"),
+        (Self::ReloadedInFlight, "no-requests-in-handoff"),
+        (Self::WatchesNotCarried, "resume-needs-same-tree"),
+        (Self::LeaseRestarted, "disconnect-before-expiry, over a reload"),
         (Self::SilenceDisconnects, "silence-keeps-clients"),
         (Self::KeptTooLongToFailOver, "silence-keeps-clients, the failover"),
         (Self::ResignsOnSilence, "silence-is-noticed, no election possible"),
@@ -280,7 +280,7 @@ impl Mutant {
         (Self::UnreachableReelected, "unreachable-is-avoided"),
         (Self::SuccessorUnreachable, "successor-is-fit, its port"),
         (Self::SuccessorStopping, "successor-is-fit, its process"),
-        (Self::TransferBlamesRequests, "handed-on-once, over a transfer"),
+        (Self::TransferBlamesRequests, "resubmitted-once, over a transfer"),
         (Self::TransferDropsClients, "a transfer keeps all clients"),
         (Self::WrongLeaderKept, "observer-gets-lease"),
     ];
@@ -290,25 +290,25 @@ impl Mutant {
     pub const DIVERGED_HISTORY_MUTANTS: &[(Self, &str)] = &[
         (Self::CommittedGivenUp, "committed-stays"),
         (Self::HistoriesMixed, "one-history"),
-        (Self::StrangerDeposes, "stranger-deposes-nobody"),
+        (Self::StrangerDeposes, "foreign-server-forces-no-election"),
     ];
 
     /// Those that need a client's request in one certain place at the moment of an election:
     /// `tests/replica/elections.rs` of `replica` finds them.
     pub const FAILOVER_MUTANTS: &[(Self, &str)] = &[
-        (Self::SettledEarly, "settled-first"),
-        (Self::StrayedClientWrites, "newest-home"),
-        (Self::XidsShared, "own-answer"),
-        (Self::MoveForgotten, "newest-home, a client that only reads"),
-        (Self::ProposedDuringTransfer, "handed-over-complete, kept clients"),
+        (Self::SettledEarly, "resubmit-after-uptodate"),
+        (Self::StrayedClientWrites, "newest-connection-writes"),
+        (Self::XidsShared, "txn-matches-request"),
+        (Self::MoveForgotten, "newest-connection-writes, a client that only reads"),
+        (Self::ProposedDuringTransfer, "commit-before-transfer, kept clients"),
     ];
 
     /// Those that need a standstill of all members at once, or a fault in the moment after an
     /// election: `tests/zab/failure_detection.rs` of `zab` finds them.
     pub const TIMER_MUTANTS: &[(Self, &str)] = &[
-        (Self::StandstillCounts, "silence-while-awake"),
-        (Self::AbandonedLeaderWaits, "nobody-waits-in-vain, the leader"),
-        (Self::ResignedLeaderAwaited, "nobody-waits-in-vain, a learner"),
+        (Self::StandstillCounts, "own-pause-restarts-timeout"),
+        (Self::AbandonedLeaderWaits, "failed-leader-abandoned-early, the leader"),
+        (Self::ResignedLeaderAwaited, "failed-leader-abandoned-early, a learner"),
         (Self::OutageDeposesLeader, "outage-elects-nobody"),
     ];
 
@@ -331,9 +331,9 @@ impl Mutant {
     /// Those that need an operator who restores servers or resizes the ensemble:
     /// `tests/zab/operator_mutants.rs` of `zab` finds them.
     pub const OPERATOR_MUTANTS: &[(Self, &str)] = &[
-        (Self::RestoredOutranksMembers, "restored-yields"),
-        (Self::RestoreOverwritesMembers, "restore-spares-others"),
-        (Self::FounderNotAwaited, "founder-takes-part"),
+        (Self::RestoredOutranksMembers, "restored-votes-lowest"),
+        (Self::RestoreOverwritesMembers, "unrestored-data-is-kept"),
+        (Self::FounderNotAwaited, "no-second-ensemble"),
         (Self::LeavesWhileVoterDown, "leave-keeps-tolerance"),
     ];
 }

@@ -62,7 +62,7 @@ pub struct PauseLimit {
 }
 
 /// Captures the state of a quiesced server without changing it, so that it can continue if the
-/// reload fails (`old-goes-on`).
+/// reload fails (`failed-reload-continues`).
 ///
 /// The caller has applied all commits and drained each front at `now`. `attach` gets each
 /// connection that can be exported, adds what only the caller knows, and returns whether to include
@@ -144,7 +144,7 @@ pub fn adopt(
         }
         let id = fronts[index % fronts.len()].adopt(now, tree, connection, &state.paths)?;
         if has_session {
-            debug_assert_eq!(tree.last_zxid(), state.last.zxid, "resumed-exactly");
+            debug_assert_eq!(tree.last_zxid(), state.last.zxid, "resume-needs-same-tree");
             core.adopt(state, id, connection);
         }
         Some(id)

@@ -310,8 +310,8 @@ impl WriteRequest<'_> {
     /// request can have become an error.
     ///
     /// After an election this decides whether a request was executed. One that is not recognised
-    /// goes to the next leader and is executed twice (`done-once`). So each write has an arm of its
-    /// own here, and there must be no `_`.
+    /// goes to the next leader and is executed twice (`executed-at-most-once`). So each write has
+    /// an arm of its own here, and there must be no `_`.
     pub(crate) fn matches_txn(&self, txn: &Txn<'_>) -> bool {
         if matches!(txn, Txn::Error(_)) {
             return true;

@@ -1,6 +1,6 @@
 //! Checks whether a committed transaction can be the result of a given request. Session and cxid
 //! alone are ambiguous after a reconnect, so the operation, path and data are compared too
-//! (`own-answer`).
+//! (`txn-matches-request`).
 
 use crate::request::{MultiRequest, WriteRequest, read_multi};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};

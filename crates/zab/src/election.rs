@@ -151,7 +151,7 @@ pub struct Election {
     /// The next leader, if the last one has named it. ZooKeeper servers hold no election then, so
     /// this alone decides.
     designated: Option<Sid>,
-    /// The votes that a new ensemble needs (`founder-takes-part`).
+    /// The votes that a new ensemble needs (`no-second-ensemble`).
     pub(crate) bootstrap_rule: Option<BootstrapRule>,
     /// Whether `oxkeeper.autoReconfig` is set.
     pub(crate) auto_reconfig: bool,
@@ -450,8 +450,8 @@ impl Election {
     /// the server's vote counts.
     ///
     /// The configuration may belong to an earlier life, or to the ensemble whose data was copied.
-    /// So it must have this server at its present address (`config-finds-me-here`), or not at all
-    /// if the sender has a leader.
+    /// So it must have this server at its present address (`config-lists-own-address`), or not at
+    /// all if the sender has a leader.
     fn consider_config(&mut self, from: Sid, config: Config, notification: &Notification) -> bool {
         let is_led = notification.state.is_some_and(|state| state != PeerState::Looking);
         let is_taken = match self.config.compare_address(self.me, &config) {
@@ -480,7 +480,7 @@ impl Election {
     }
 
     /// Joins a leader that others follow, even if by this server's configuration they are no quorum
-    /// (`serving-quorum-stands`).
+    /// (`no-election-beside-a-quorum`).
     fn join_followed(&mut self) {
         if matches!(self.phase, Phase::Voting | Phase::Finalizing { .. })
             && let Some(vote) = self.followed.leader(self.candidate.epoch, self.config.version)

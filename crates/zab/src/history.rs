@@ -218,8 +218,8 @@ impl History {
     }
 
     /// Returns whether a zxid may follow the last one: as its successor, or as the first of a later
-    /// epoch (`successor-is-next`). A standalone ZooKeeper server that counts past the end of an
-    /// epoch makes a transaction with counter 0.
+    /// epoch (`zxids-are-consecutive`). A standalone ZooKeeper server that counts past the end of
+    /// an epoch makes a transaction with counter 0.
     pub fn is_next(&self, zxid: Zxid) -> bool {
         zxid.0 > self.last_logged.0
             && (zxid.0 == self.last_logged.0.wrapping_add(1)

@@ -1,5 +1,5 @@
 //! The lease that permits a server to answer its clients. It ensures that a client is disconnected
-//! before its session expires (`told-before-expiry`).
+//! before its session expires (`disconnect-before-expiry`).
 //!
 //! A lease runs from its *base*, a time on this server's clock that each renewal advances. For a
 //! client that is active here, no current or future leader starts counting the session timeout T

@@ -7,7 +7,7 @@
 // --- Leases ---
 
 /// The minimum time after the base of a lease during which clients are answered. It allows for
-/// round trips of 400 ms. All servers must use the same value (`told-before-expiry`).
+/// round trips of 400 ms. All servers must use the same value (`disconnect-before-expiry`).
 pub const MIN_RESPONSE_WINDOW_MS: u64 = 1200;
 
 /// How long a leader keeps announcing an observer without lease support after the last report of

@@ -37,7 +37,7 @@ struct MemberState {
     /// The snapshots that Java has taken of a log with its uncommitted tail.
     java_snapshots: BTreeSet<Zxid>,
     /// The last transaction that the disk has reported as durable. It must be there after any crash
-    /// (`first-sync-counts`).
+    /// (`fsync-is-never-retried`).
     durable: Zxid,
     /// Its files were replaced, and do not count before it has caught up with a leader.
     has_replaced_files: bool,
@@ -463,7 +463,7 @@ impl ClusterOracle {
         );
         self.check_request_order(zxid, payload);
         // This must hold even before a client gets a reply or a crash shows it
-        // (`first-sync-counts`).
+        // (`fsync-is-never-retried`).
         self.assert_durable_on_quorum(zxid, payload, "committed");
         if let Some(config) = configuration(payload) {
             self.activate(config);

@@ -1,4 +1,5 @@
-//! Checks that a client was disconnected in time before its session expired (`told-before-expiry`).
+//! Checks that a client was disconnected in time before its session expired
+//! (`disconnect-before-expiry`).
 //!
 //! It uses only what the client can observe: how long its connection was open, and when replies
 //! arrived. A connection counts as long as its server reads a request every two thirds of the

@@ -127,8 +127,8 @@ pub fn recover_after_reload(
     recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
     // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so write one first
     // (`snapshot-before-log`). Deleting orphans logs no transaction, so that needs a snapshot too
-    // (`removed-without-a-record`), unless the leader is going to replace the tree. A snapshot of a
-    // diverged tree would hide the mismatch from the next start.
+    // (`snapshot-after-unlogged-delete`), unless the leader is going to replace the tree. A
+    // snapshot of a diverged tree would hide the mismatch from the next start.
     let found = recovered.store.startup_findings();
     let has_lost_vote =
         config.ensemble.is_some() && recovered.replayed.has_diverged && !found.is_initialized;

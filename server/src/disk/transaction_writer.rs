@@ -466,7 +466,7 @@ pub fn preallocate(work: Receiver<ZeroAhead>) {
 }
 
 /// Exits the process. After a failed write or fsync, nothing more may be written or acknowledged
-/// (`first-sync-counts`).
+/// (`fsync-is-never-retried`).
 fn exit_fatally(reason: &str) -> ! {
     error!(
         "Severe unrecoverable error, from the transaction log: {reason}. Exiting without further \

@@ -1,5 +1,5 @@
 //! The election thread, which owns the election connections and exchanges heartbeats
-//! (`life-does-not-queue`).
+//! (`heartbeats-bypass-data`).
 //!
 //! It never locks the core or the tree, so client requests cannot delay it. Votes need the core, so
 //! they are queued in [`ElectionLinks`] for the peer thread, which also sends its own votes there.

@@ -45,7 +45,8 @@ impl PacketQueue {
                 }
             }
             // A learner ignores PINGs before UPTODATE, and the leader counts the replies from then
-            // on. A leader names its successor only after its last commit (`handed-over-complete`).
+            // on. A leader names its successor only after its last commit
+            // (`commit-before-transfer`).
             PacketKind::NEWLEADER | PacketKind::UPTODATE | PacketKind::PING => {
                 self.front.append(&mut self.packets)
             }

@@ -1,5 +1,6 @@
 //! Tracks which ClickHouse Keeper extensions ([`crate::clickhouse`]) the current leader supports.
-//! The fronts offer clients only those, and a learner forwards no others (`only-to-speakers`).
+//! The fronts offer clients only those, and a learner forwards no others
+//! (`extensions-need-leader-support`).
 
 use super::{Core, Role};
 use crate::apply::Origin;

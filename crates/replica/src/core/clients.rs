@@ -2,8 +2,8 @@
 //! session heartbeats for the next report to the leader.
 //!
 //! The table survives elections. It tracks whether a client may have moved to another server, since
-//! its old connection must then not write (`newest-home`). A new leader keeps its own clients here
-//! until their first write.
+//! its old connection must then not write (`newest-connection-writes`). A new leader keeps its own
+//! clients here until their first write.
 
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};

@@ -1,5 +1,5 @@
 //! Assigns the cxids by which a server matches committed transactions to its clients' requests
-//! (`own-answer`, `done-once`).
+//! (`txn-matches-request`, `executed-at-most-once`).
 //!
 //! A transaction has a session id and a cxid, but no connection. ZooKeeper uses the client's xid as
 //! the cxid. However, a moving session briefly has connections to two servers, and many clients

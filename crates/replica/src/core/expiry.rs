@@ -187,7 +187,7 @@ impl Core {
     }
 
     /// Expires one slice of the timed-out sessions, except those that a server's lease still covers
-    /// (`told-before-expiry`).
+    /// (`disconnect-before-expiry`).
     ///
     /// Zab treats a learner's report as complete on arrival, which releases the lease for all
     /// sessions not listed in it. So no session may expire until every report is fully processed.
@@ -225,7 +225,7 @@ impl Core {
             }
             debug_assert!(
                 self.role.leader().is_some_and(|leader| leader.expiry.reports.is_empty()),
-                "told-before-expiry: an unprocessed report may list session {session}"
+                "disconnect-before-expiry: an unprocessed report may list session {session}"
             );
             self.counts.expired += 1;
             info!("Expiring session {session}, timeout of {timeout_ms}ms exceeded");

@@ -44,7 +44,7 @@ enum Held {
     /// `is_resubmitted`: it was sent to an earlier leader, which did not commit it. `is_suspect`:
     /// that leader failed, possibly because of this request.
     Write { write: Write, is_resubmitted: bool, is_suspect: bool },
-    /// It was sent to an earlier leader and must not be resubmitted (`handed-on-once`). Its
+    /// It was sent to an earlier leader and must not be resubmitted (`resubmitted-once`). Its
     /// connection is closed, as ZooKeeper would do.
     Dropped,
     /// Its answer is known, but must not overtake an earlier write of the connection.
@@ -135,7 +135,7 @@ impl Core {
     }
 
     /// Disconnects clients that have waited too long, or if no election can succeed
-    /// (`waiting-can-pay`).
+    /// (`kept-only-if-election-possible`).
     pub(super) fn disconnect_overdue(&mut self, now: Now) {
         while let Some(entry) = self
             .failover
@@ -350,9 +350,9 @@ impl Core {
         }
     }
 
-    /// Disconnects all kept clients before a disk step that replaces the tree (`only-forward`). The
-    /// tree would jump over transactions, so watches would miss their events and requests their
-    /// answers.
+    /// Disconnects all kept clients before a disk step that replaces the tree
+    /// (`clients-never-go-back`). The tree would jump over transactions, so watches would miss
+    /// their events and requests their answers.
     pub(super) fn disconnect_if_tree_replaced(&mut self, step: &DiskStep) {
         let replaces_tree = match step {
             DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot | DiskStep::Resume => true,
@@ -457,8 +457,8 @@ impl Core {
         let is_its_txn = match entry.awaits {
             Awaits::Txn(proposed) => proposed == zxid,
             _ if mutant!(HandedOnThoughCommitted) => false,
-            // `own-answer`: session and cxid alone do not identify a request, since a client may
-            // count from 1 on each connection.
+            // `txn-matches-request`: session and cxid alone do not identify a request, since a
+            // client may count from 1 on each connection.
             _ => {
                 entry.txn_id() == (SessionId(header.client_id), header.cxid)
                     && txn_match::matches_txn(entry.op(), &entry.body, payload)
@@ -511,7 +511,7 @@ impl Core {
     }
 
     /// Begins a term. Kept clients are disconnected if one of their requests might still be
-    /// committed elsewhere (`settled-first`).
+    /// committed elsewhere (`resubmit-after-uptodate`).
     pub(super) fn resolve_in_flight(&mut self) {
         if self.failover.until_ms.is_some() && !self.are_outcomes_known() {
             // The next report must still name their sessions. The clients were answered until now,
@@ -525,11 +525,11 @@ impl Core {
     }
 
     /// Returns whether the local history shows the outcome of every request in flight
-    /// (`settled-first`).
+    /// (`resubmit-after-uptodate`).
     fn are_outcomes_known(&self) -> bool {
         if self.failover.is_reloaded {
-            // There are no such requests (`stopped-quiet`). But a new leader expects no kept
-            // clients behind an observer master, and would not wait for their report.
+            // There are no such requests (`no-requests-in-handoff`). But a new leader expects no
+            // kept clients behind an observer master, and would not wait for their report.
             return !self.zab.uses_observer_master() || self.zab.epoch() == self.failover.epoch;
         }
         // A request that went to the leader of epoch d can only become a transaction of d. Once a
@@ -543,7 +543,7 @@ impl Core {
     pub(super) fn resume(&mut self, now: Now, tree: &Tree) {
         debug_assert!(
             self.in_flight.is_empty() || self.failover.epoch == self.zab.epoch(),
-            "settled-first: requests of epoch {} are unsettled",
+            "resubmit-after-uptodate: requests of epoch {} are unsettled",
             self.failover.epoch
         );
         self.failover.until_ms = None;
@@ -561,7 +561,10 @@ impl Core {
         for (connection, held) in later {
             self.failover.held.entry(connection).or_default().extend(held);
         }
-        debug_assert!(self.in_flight.is_empty(), "done-once: a request is both held and in flight");
+        debug_assert!(
+            self.in_flight.is_empty(),
+            "executed-at-most-once: a request is both held and in flight"
+        );
         for request in std::mem::take(&mut self.failover.session_requests) {
             match request {
                 Input::OpenSession { connection, timeout_ms } => {
@@ -574,7 +577,8 @@ impl Core {
             }
         }
         // A client may have closed its connection and moved on while the close is still unread.
-        // Only its front can tell, so nothing is resubmitted before it has checked (`newest-home`).
+        // Only its front can tell, so nothing is resubmitted before it has checked
+        // (`newest-connection-writes`).
         for connection in self.failover.held.keys().copied().collect::<Vec<_>>() {
             self.ask_if_open(connection);
         }
@@ -608,7 +612,7 @@ impl Core {
         if !self.is_attached(session, connection) {
             return self.abandon_write(connection);
         }
-        // `handed-on-once`: the request may be the reason why the last leader has failed.
+        // `resubmitted-once`: the request may be the reason why the last leader has failed.
         // Resubmitted without a limit, it would bring down one leader after the other. A large one
         // is the most likely to cause a crash. It does not cause silence, since heartbeats bypass
         // requests.
@@ -628,7 +632,7 @@ impl Core {
         };
         debug_assert!(
             is_suspect || !was_resubmitted,
-            "handed-on-once: a failed leader is forgotten"
+            "resubmitted-once: a failed leader is forgotten"
         );
         let held = match entry.awaits {
             Awaits::Txn(_) | Awaits::Forwarded if !may_resubmit => Held::Dropped,
@@ -665,16 +669,20 @@ impl Core {
             Held::Dropped => None,
         });
         let Some(session) = session else { return };
-        // `newest-home`: during the election the client may have given up this connection, moved to
-        // another server and written there. Its older writes here would undo the newer ones.
+        // `newest-connection-writes`: during the election the client may have given up this
+        // connection, moved to another server and written there. Its older writes here would undo
+        // the newer ones.
         let is_superseded = self.clients.is_superseded(session) && !mutant!(StrayedClientWrites);
         if !self.is_attached(session, connection) || is_superseded {
             held.iter().for_each(|_| self.abandon_write(connection));
             return self.close(connection);
         }
-        debug_assert!(self.failover.until_ms.is_none(), "settled-first: the failover is not over");
+        debug_assert!(
+            self.failover.until_ms.is_none(),
+            "resubmit-after-uptodate: the failover is not over"
+        );
         self.clients.confirm_open(session);
-        // `owner-follows`: a new leader knows no owner until a session's first write.
+        // `only-owner-writes`: a new leader knows no owner until a session's first write.
         if self.role.session(session).is_some_and(|session| session.owner.is_none()) {
             self.clients.remove(session);
             self.role.leading().sessions.attach(session, Some(Owner::Connection(connection)));

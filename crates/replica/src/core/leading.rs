@@ -88,7 +88,7 @@ impl Core {
         self.clients.take_touched();
         debug_assert!(
             sessions.all().all(|(_, session, _)| session.owner.is_none()),
-            "owner-follows: a session has an owner before its first write"
+            "only-owner-writes: a session has an owner before its first write"
         );
         self.role = Role::Leading(Box::new(Leader {
             preparer: Preparer::new(&self.options, tree),
@@ -382,7 +382,10 @@ impl Core {
 impl Core {
     /// Handles a write of a client of this server.
     pub(super) fn write(&mut self, now: Now, tree: &Tree, write: Write) {
-        debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
+        debug_assert!(
+            !self.must_wait(&write),
+            "newest-connection-writes: the connection is not confirmed open"
+        );
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };

@@ -140,8 +140,8 @@ impl Core {
     /// this answer, so the fronts have to touch each session again when they next hear from it.
     pub(super) fn report_sessions(&mut self, ping_zxid: Option<Zxid>) {
         self.options.reports.begin();
-        // `told-before-expiry`: the leader's answer to a revalidation may be queued behind a long
-        // backlog. The session must not expire before its client is told that it is valid.
+        // `disconnect-before-expiry`: the leader's answer to a revalidation may be queued behind a
+        // long backlog. The session must not expire before its client is told that it is valid.
         if let Role::Learning(learning) = &self.role {
             for (session, requests) in &learning.revalidations {
                 for request in requests.iter().filter(|request| !request.is_abandoned) {
@@ -162,7 +162,10 @@ impl Core {
     /// Forwards a write to the leader. One that cannot be decoded is refused here, since it would
     /// crash a Java leader.
     pub(super) fn forward(&mut self, now: Now, tree: &Tree, write: Write) {
-        debug_assert!(!self.must_wait(&write), "newest-home: the connection is not confirmed open");
+        debug_assert!(
+            !self.must_wait(&write),
+            "newest-connection-writes: the connection is not confirmed open"
+        );
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
@@ -199,7 +202,7 @@ impl Core {
     ) {
         debug_assert!(
             !origin.op.is_keepers() || self.leader_supports(origin.op, &body),
-            "only-to-speakers: the leader does not support {:?}",
+            "extensions-need-leader-support: the leader does not support {:?}",
             origin.op
         );
         let (op, sent) = match self.downgrade_for_leader(origin.op, &body) {

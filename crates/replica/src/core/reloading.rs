@@ -206,7 +206,7 @@ impl Core {
     }
 
     /// Restores each session's remaining time. The reload pause neither counts against the timeout
-    /// nor restarts it (`paused-not-prolonged`).
+    /// nor restarts it (`reload-keeps-session-deadlines`).
     fn restore_sessions(&mut self, now: Now, tree: &Tree, sessions: &[TrackedSession]) {
         let has_local = self.options.local_sessions != LocalSessions::Off || self.is_read_only();
         for session in sessions {

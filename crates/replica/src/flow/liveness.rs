@@ -1,10 +1,10 @@
 //! Tracks when a throttled client was last known to be alive.
 //!
 //! Each delayed request keeps its session alive when it runs, since its reply keeps the client
-//! connected (`told-before-expiry`). That can last for hours, also for a frozen client. Silence
-//! does not tell the two apart: the C client sends no pings while it waits for replies. Nor do
-//! bytes from a full socket: the kernel of a frozen client keeps sending its buffer as the server
-//! makes room.
+//! connected (`disconnect-before-expiry`). That can last for hours, also for a frozen client.
+//! Silence does not tell the two apart: the C client sends no pings while it waits for replies. Nor
+//! do bytes from a full socket: the kernel of a frozen client keeps sending its buffer as the
+//! server makes room.
 
 /// A queue that has had room for this long has taken all that the sockets had buffered.
 const CATCH_UP_MS: u64 = 500;

@@ -1,5 +1,5 @@
 //! Stops serving clients when this server loses contact with the quorum, so that they notice before
-//! the leader can expire their sessions (`told-before-expiry`).
+//! the leader can expire their sessions (`disconnect-before-expiry`).
 //!
 //! A server may answer only while it holds a *lease*, which the leader keeps renewing. As the lease
 //! ages, the front first withholds a client's output and then closes its connection.

@@ -60,7 +60,7 @@ impl Front {
     }
 
     /// Checks that each client has got all its replies and events up to the state's last
-    /// transaction (`stopped-quiet`).
+    /// transaction (`no-requests-in-handoff`).
     pub(crate) fn check_stopped(&self, now: Now, state: &State) -> Result<(), Busy> {
         if (0..self.slot_count()).any(|slot| self.is_in_flight(slot)) && !mutant!(ReloadedInFlight)
         {
@@ -103,7 +103,7 @@ impl Front {
     fn export_connection(&self, slot: u32) -> reload::Connection {
         debug_assert!(
             !self.is_in_flight(slot) || mutant!(ReloadedInFlight),
-            "stopped-quiet: an exported connection has a request in flight"
+            "no-requests-in-handoff: an exported connection has a request in flight"
         );
         // No `..`, so that the compiler flags a new field. The ignored ones start afresh, or rule
         // out a transfer.

@@ -135,7 +135,7 @@ pub struct Connection {
     /// Negotiated timeout; 0 without a session.
     pub timeout_ms: i32,
     /// When it has to be closed unless the server has found a leader, even while the new process
-    /// is still loading (`told-before-expiry`); `u64::MAX` for never.
+    /// is still loading (`disconnect-before-expiry`); `u64::MAX` for never.
     pub deadline_ms: u64,
     /// The last logged zxid when it got its session.
     pub since: Zxid,

@@ -108,7 +108,7 @@ pub struct Scan {
     pub end: LogEnd,
 }
 
-/// Returns whether `next` can directly follow `last` (`successor-is-next`).
+/// Returns whether `next` can directly follow `last` (`zxids-are-consecutive`).
 pub fn follows(last: Zxid, next: Zxid) -> bool {
     next.0 == last.0.wrapping_add(1) || (next.epoch() > last.epoch() && next.counter() == 1)
 }

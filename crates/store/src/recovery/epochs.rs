@@ -455,7 +455,7 @@ impl EpochFiles {
         let before = self.record_or_files();
 
         // The record first lists the new epoch beside the old one. A start drops a `currentEpoch`
-        // that the record does not explain (`epoch-claimed-as-proven`), and a crash during the next
+        // that the record does not explain (`vote-epoch-is-proven`), and a crash during the next
         // write can leave either number. `set_accepted` has listed it, unless this server has
         // restarted since or follows a leader below its promise.
         self.update_record(&EpochRecord { next: epoch, ..before.clone() })?;

@@ -76,7 +76,7 @@ pub fn classify(
     let promised = files.accepted.unwrap_or(0).max(record.map_or(0, |record| record.accepted));
     let verdict = classify_standing(files, record, found, promised, epoch_of_last);
 
-    // `epoch-claimed-as-proven`: an election prefers the higher current epoch, so a claim that is
+    // `vote-epoch-is-proven`: an election prefers the higher current epoch, so a claim that is
     // too high would elect a member that lacks committed transactions. If the files are not the
     // ones that this member left, `currentEpoch` proves nothing. The last transaction always proves
     // its own epoch.

@@ -8,10 +8,10 @@
 //!   unless Java has written here in the meantime.
 //! - Java knows nothing of the plan. It loads the newest snapshot and replays every later record.
 //!   So at each step the files that Java sees must be a prefix of the old history or of the new
-//!   one, and never a mixture (`new-name-first`).
+//!   one, and never a mixture (`new-snapshot-before-removal`).
 //!
 //! Old files become `oxkeeper.aside.<name>.<label>`, with one label for each history. The purge
-//! removes them only if the new history reaches at least as far (`given-up-is-kept`).
+//! removes them only if the new history reaches at least as far (`replaced-data-is-kept`).
 
 use crate::disk::DiskRef;
 use crate::disk::atomic_file::write_atomically;
@@ -351,7 +351,8 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
     disk.sync_directory(&snapshots)
 }
 
-/// Gives the new snapshot its final name, and sets all old files aside (`new-name-first`).
+/// Gives the new snapshot its final name, and sets all old files aside
+/// (`new-snapshot-before-removal`).
 fn rename_into_place(
     files: &Files<'_>,
     snapshot: File,
@@ -380,7 +381,7 @@ fn rename_into_place(
     }
     debug_assert!(
         left.iter().all(|file| names::log_zxid(&file.name).is_none_or(|log| log <= snapshot.zxid)),
-        "new-name-first: no old log begins after the new snapshot"
+        "new-snapshot-before-removal: no old log begins after the new snapshot"
     );
 
     // 2. Make the new snapshot visible while the old ones still are. A crash in the other order

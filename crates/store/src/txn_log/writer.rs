@@ -326,7 +326,7 @@ impl TxnLog {
         Ok(())
     }
 
-    /// Refuses a batch that recovery would reject (`successor-is-next`). Returns its last zxid.
+    /// Refuses a batch that recovery would reject (`zxids-are-consecutive`). Returns its last zxid.
     fn check_zxids<P: AsRef<[u8]>>(&mut self, payloads: &[P]) -> Result<Option<Zxid>, AppendError> {
         let mut last = self.last;
         for payload in payloads {
@@ -585,7 +585,7 @@ impl TxnLog {
     }
 
     /// Makes everything appended durable: the file, and with its first records also its directory
-    /// entry (`first-sync-counts`).
+    /// entry (`fsync-is-never-retried`).
     pub fn sync(&mut self) -> Result<Synced, SyncError> {
         self.check()?;
         let Some(current) = &mut self.current else {
@@ -609,7 +609,7 @@ impl TxnLog {
         }
         debug_assert!(
             current.is_name_durable || !self.options.force_sync,
-            "first-sync-counts: records count only in a file whose name is durable"
+            "fsync-is-never-retried: records count only in a file whose name is durable"
         );
         current.durable_position = current.position;
         if self.options.force_sync {

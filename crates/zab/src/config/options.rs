@@ -68,7 +68,7 @@ pub struct PeerOptions {
     /// `reconfigEnabled`.
     pub reconfig_enabled: bool,
     /// With `oxkeeper.autoReconfig`, the listed voters by ascending id. New servers found an
-    /// ensemble only together with the first of them (`founder-takes-part`).
+    /// ensemble only together with the first of them (`no-second-ensemble`).
     pub listed_voters: Option<Vec<Sid>>,
     /// How long empty servers wait for all listed voters (`oxkeeper.bootstrapTimeoutMs`); `None`
     /// for no limit.

@@ -87,7 +87,7 @@ impl Exclusions {
     }
 }
 
-/// Safety rules: `committed-stays` and `restored-yields`.
+/// Safety rules: `committed-stays` and `restored-votes-lowest`.
 impl Exclusions {
     pub fn record_lacking_commits(&mut self, leader: Sid, zxid: i64) {
         self.lacking_commits.insert(leader, zxid);

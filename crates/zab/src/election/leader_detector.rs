@@ -1,6 +1,6 @@
-//! Detects an existing leader from the notifications of its followers (`serving-quorum-stands`).
-//! During a rolling change of zoo.cfg, the servers with the new list could otherwise elect a second
-//! leader.
+//! Detects an existing leader from the notifications of its followers
+//! (`no-election-beside-a-quorum`). During a rolling change of zoo.cfg, the servers with the new
+//! list could otherwise elect a second leader.
 
 use crate::config::Config;
 use crate::config::quorum::Sid;

@@ -5,7 +5,7 @@
 //! happens to connected clients depends on the fault:
 //!
 //! - If other servers reset or refuse connections, it disconnects the clients so that they fail
-//!   over (`waiting-can-pay`).
+//!   over (`kept-only-if-election-possible`).
 //! - If packets are merely dropped, the outage may be short. The server is *isolated*, and keeps
 //!   each client as long as that client still has time to fail over (`silence-keeps-clients`).
 //! - The same holds while the server is connecting to a known leader, and until distant voters can

@@ -1,7 +1,7 @@
 //! Measures how long another server has been silent, for failure detection.
 //!
-//! Time during which this process was paused is excluded (`silence-while-awake`), and the timeout
-//! rises after a leader has been replaced for a mere pause (`pauses-are-learned`).
+//! Time during which this process was paused is excluded (`own-pause-restarts-timeout`), and the
+//! timeout rises after a leader has been replaced for a mere pause (`pauses-are-learned`).
 
 use crate::config::quorum::Sid;
 use crate::timers::{
@@ -33,8 +33,8 @@ impl PauseTracker {
 
     /// Returns for how long a server has been silent that was last heard at `heard_ms`.
     pub fn silence_ms(&self, heard_ms: u64, now_ms: u64) -> u64 {
-        // `silence-while-awake`: what arrived while this process was paused is unread, so that time
-        // says nothing about the other server.
+        // `own-pause-restarts-timeout`: what arrived while this process was paused is unread, so
+        // that time says nothing about the other server.
         let awake_since_ms = if mutant!(StandstillCounts) { 0 } else { self.since_ms };
         now_ms.saturating_sub(heard_ms.max(awake_since_ms))
     }

@@ -75,8 +75,8 @@ fn uncovered_restore(epoch_starts: &EpochStarts, committed: Option<Milestone>) -
 }
 
 /// Returns whether this history begins with a restore, and the learner has other data
-/// (`restore-spares-others`). Its whole log counts as committed: after a crash its record is stale,
-/// and the members that acknowledged the last writes with it may be the restored ones.
+/// (`unrestored-data-is-kept`). Its whole log counts as committed: after a crash its record is
+/// stale, and the members that acknowledged the last writes with it may be the restored ones.
 fn has_missed_restore(history: &History, summary: &HistorySummary) -> bool {
     let epoch_starts = history.epoch_starts();
     let last = summary.last.zxid;

@@ -42,7 +42,8 @@ pub enum Obstacle {
         /// The current epoch here.
         epoch: i64,
     },
-    /// This server has promised a later epoch than the leader's (`stranger-deposes-nobody`).
+    /// This server has promised a later epoch than the leader's
+    /// (`foreign-server-forces-no-election`).
     AcceptedLaterEpoch {
         /// The leader.
         leader: Sid,
@@ -51,7 +52,7 @@ pub enum Obstacle {
         /// The epoch that was promised here.
         promised: i64,
     },
-    /// This server was restored, and another member was not (`restored-yields`).
+    /// This server was restored, and another member was not (`restored-votes-lowest`).
     Restored {
         /// The last zxid here.
         last: Zxid,
@@ -62,7 +63,7 @@ pub enum Obstacle {
     Unreachable(Sid),
     /// This leader has closed several links in a row without an answer.
     RejectedByLeader(Sid),
-    /// A later configuration has this server at another address (`config-finds-me-here`).
+    /// A later configuration has this server at another address (`config-lists-own-address`).
     OtherAddress {
         /// The server that has the configuration.
         from: Sid,
@@ -129,7 +130,7 @@ impl Obstacle {
     }
 
     /// Says what to do, in the same form. The advice never deletes anything
-    /// (`advice-costs-nothing`).
+    /// (`advice-deletes-nothing`).
     #[must_use]
     pub fn remedy(self) -> String {
         const INITIALIZE: &str =

@@ -1,8 +1,8 @@
 //! The leader's record of the leases it has granted, used to decide when a session may expire.
 //!
 //! A client must be disconnected before its session expires, or it could keep using a lock that
-//! another client has acquired (`told-before-expiry`). The leader does not see the clients of a
-//! learner. It only gets *session reports*: twice per tick, the learner's PING reply lists the
+//! another client has acquired (`disconnect-before-expiry`). The leader does not see the clients of
+//! a learner. It only gets *session reports*: twice per tick, the learner's PING reply lists the
 //! sessions that were active. Reports can be delayed or lost, so a missing one does not prove that
 //! a client is gone.
 //!

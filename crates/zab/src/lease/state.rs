@@ -1,5 +1,5 @@
 //! The heartbeat protocol that renews leases and shows which servers are alive
-//! (`life-does-not-queue`, `told-before-expiry`).
+//! (`heartbeats-bypass-data`, `disconnect-before-expiry`).
 //!
 //! [`crate::Peer`] shares its lock and its connections with client requests, which can block either
 //! for seconds. That must not make the server look dead. This state machine therefore has its own
@@ -371,9 +371,9 @@ impl LeaseState {
                 self.note_unleased(now_ms, has_unleased_learner);
                 self.confirm(now_ms);
 
-                // `told-before-expiry`: a grant is only as fresh as this leader's last confirmation
-                // by a quorum. If it was partitioned together with the learner, a successor may
-                // have been counting session timeouts since then.
+                // `disconnect-before-expiry`: a grant is only as fresh as this leader's last
+                // confirmation by a quorum. If it was partitioned together with the learner, a
+                // successor may have been counting session timeouts since then.
                 let confirmed_ms = self.confirmed_ms(now_ms, from)?;
                 let age_ms = if mutant!(GrantWithoutQuorum) {
                     0

@@ -1,4 +1,4 @@
-//! Decides which new servers may found an ensemble (`founder-takes-part`).
+//! Decides which new servers may found an ensemble (`no-second-ensemble`).
 //!
 //! Empty servers cannot tell a first start from the loss of their volumes, after which any absent
 //! voter may have the only copy of the data. So they wait for all voters until

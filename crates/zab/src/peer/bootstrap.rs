@@ -1,4 +1,4 @@
-//! Times and reports the wait of an empty server for all listed voters (`founder-takes-part`).
+//! Times and reports the wait of an empty server for all listed voters (`no-second-ensemble`).
 
 use super::{Peer, State};
 use crate::membership::Wait;

@@ -57,7 +57,7 @@ impl Peer {
 
     /// Tells the other learners that a session was resumed on the one with this
     /// [first link](Self::first_link), or on this leader. The next leader knows no owners, so each
-    /// server has to know which of its connections are stale (`newest-home`).
+    /// server has to know which of its connections are stale (`newest-connection-writes`).
     pub fn announce_session_move(&mut self, session: SessionId, owner: Option<LinkId>) {
         if let State::Leading(leading) = &self.state {
             leading.announce_session_move(&mut self.shared, session, owner);

@@ -1,5 +1,5 @@
 //! Restarts the election early when the elected leader cannot become established
-//! (`nobody-waits-in-vain`). ZooKeeper waits for `initLimit` in these cases.
+//! (`failed-leader-abandoned-early`). ZooKeeper waits for `initLimit` in these cases.
 
 use super::{Peer, State};
 use crate::config::quorum::Sid;

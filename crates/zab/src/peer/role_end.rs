@@ -57,8 +57,8 @@ impl Peer {
             RoleEnd::FollowerEpochHigher { accepted } => {
                 self.epoch_floor = self.epoch_floor.max(accepted)
             }
-            // No election is held for this server (`stranger-deposes-nobody`), so it need not hurry
-            // back.
+            // No election is held for this server (`foreign-server-forces-no-election`), so it need
+            // not hurry back.
             RoleEnd::LeaderEpochTooLow => return self.shared.options.tick_ms,
             // Each attempt costs the leader a snapshot.
             RoleEnd::SnapshotNotStored => return self.shared.options.tick_ms,

@@ -43,8 +43,8 @@ impl Peer {
     }
 
     /// Whether synchronising with the current leader has determined the outcome of all requests
-    /// sent to earlier leaders (`settled-first`). False behind an observer master, and with a
-    /// quorum oracle.
+    /// sent to earlier leaders (`resubmit-after-uptodate`). False behind an observer master, and
+    /// with a quorum oracle.
     pub fn knows_request_outcomes(&self) -> bool {
         self.shared.oracle.is_none() && !self.uses_observer_master()
     }

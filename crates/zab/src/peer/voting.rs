@@ -35,7 +35,8 @@ impl Peer {
         // contain. With its vote, a quorum could elect a leader that lacks them.
         let has_gap = self.shared.standing == Standing::Gap && !mutant!(GapVotes);
 
-        // `restored-yields`: the epoch of a backup must not outrank the members of the ensemble.
+        // `restored-votes-lowest`: the epoch of a backup must not outrank the members of the
+        // ensemble.
         if !self.shared.is_restored() {
             election.exclusions.set_restored(None);
         }
@@ -196,7 +197,7 @@ impl Peer {
         debug_assert!(!self.shared.is_replacing(), "staged-until-complete: leftover snapshot");
         debug_assert!(
             self.shared.leases.lock().has_resigned(),
-            "told-before-expiry: still renewing the leases of the previous role"
+            "disconnect-before-expiry: still renewing the leases of the previous role"
         );
 
         self.count_election(now_ms);

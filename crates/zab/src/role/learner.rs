@@ -397,8 +397,8 @@ impl Learners {
             return Ok(Sid(-self.anonymous_count));
         };
 
-        // `one-server-a-number`. PINGs go out twice in a tick, so a learner that has lost its link
-        // gets in again when the old link has been silent for a tick.
+        // `one-connection-per-sid`. PINGs go out twice in a tick, so a learner that has lost its
+        // link gets in again when the old link has been silent for a tick.
         let answers = |learner: &Learner| {
             learner.sid == sid
                 && learner.stage == Stage::Serving

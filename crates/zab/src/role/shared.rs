@@ -186,7 +186,7 @@ impl Shared {
     }
 
     pub fn append(&mut self, zxid: Zxid, payload: Bytes) {
-        debug_assert!(self.history.is_next(zxid), "successor-is-next: {zxid}");
+        debug_assert!(self.history.is_next(zxid), "zxids-are-consecutive: {zxid}");
         self.announce(epoch_of(zxid));
         self.history.append(zxid, payload, &mut self.outputs);
     }
@@ -219,7 +219,7 @@ impl Shared {
     }
 
     /// Announces the epoch of a transaction in `currentEpoch.tmp` before the log has it
-    /// (`epoch-claimed-as-proven`).
+    /// (`vote-epoch-is-proven`).
     fn announce(&mut self, epoch: i64) {
         // A catch-up logs transactions of later epochs before it raises `currentEpoch`. After a
         // crash in between, Java refuses to start unless `currentEpoch.tmp` explains them.
@@ -255,7 +255,7 @@ impl Shared {
     pub fn commit_epoch(&mut self, epoch: i64) -> u64 {
         // The disk carries this out after all earlier appends. In the other order, a crash could
         // leave the new epoch with an old history, which would win an election against members that
-        // have more (`epoch-claimed-as-proven`).
+        // have more (`vote-epoch-is-proven`).
         self.replaced = None;
         self.outputs.push_back(Output::Disk(DiskStep::CommitEpoch(epoch)));
         let step = self.barrier();
@@ -284,7 +284,7 @@ impl Shared {
                 .is_none_or(|rule| rule.allows(self.history.last_logged(), &in_favour))
     }
 
-    /// Returns the additional rule for the quorums of a new server (`founder-takes-part`).
+    /// Returns the additional rule for the quorums of a new server (`no-second-ensemble`).
     pub fn bootstrap_rule(&self) -> Option<BootstrapRule> {
         // A server counts as a member from its first epoch on, even if that epoch's leader was
         // never established. The version or a transaction proves that one was.

@@ -36,7 +36,7 @@ fn a_restored_server_is_not_elected_beside_members() {
     let mut cluster = Cluster::from_peers(vec![crashed_member(1), crashed_member(2), restored(3)]);
     cluster.run(5000);
 
-    assert_eq!(cluster.peers[2].counts().elections, 0, "restored-yields");
+    assert_eq!(cluster.peers[2].counts().elections, 0, "restored-votes-lowest");
     assert_eq!(cluster.roles(), [Following, Leading, Looking]);
     assert_eq!(cluster.peers[1].last_committed(), LAST_WRITE);
 }
@@ -52,7 +52,7 @@ fn a_restored_majority_does_not_overwrite_the_remaining_member() {
     cluster.paused.clear();
     cluster.run(5000);
 
-    assert_eq!(cluster.peers[0].last_logged(), LAST_WRITE, "restore-spares-others");
+    assert_eq!(cluster.peers[0].last_logged(), LAST_WRITE, "unrestored-data-is-kept");
     let waiting = cluster.peers[0].waiting(cluster.now_ms).unwrap();
     assert!(matches!(waiting.obstacle, Some(Obstacle::LeaderLacksCommits { .. })), "{waiting:?}");
 }
@@ -73,7 +73,7 @@ fn new_servers_found_no_ensemble_without_the_first() {
     // For all that the others know, server 1 is an ensemble of one that is being scaled up.
     cluster.paused.insert(0);
     cluster.run(15_000);
-    assert_eq!(cluster.roles(), [Looking; 3], "founder-takes-part");
+    assert_eq!(cluster.roles(), [Looking; 3], "no-second-ensemble");
 
     cluster.paused.clear();
     cluster.run(15_000);

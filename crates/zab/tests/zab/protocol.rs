@@ -1381,7 +1381,8 @@ fn a_member_that_accepted_a_later_epoch_triggers_an_election() {
         last: Milestone { zxid: z(2, 3), mark: Mark::UNKNOWN },
         ..HistorySummary::default()
     };
-    // A server with an unknown or later history deposes no leader (`stranger-deposes-nobody`).
+    // A server with an unknown or later history deposes no leader
+    // (`foreign-server-forces-no-election`).
     let mut server = established(500);
     assert_eq!(
         connect(&mut server, info(PacketKind::FOLLOWERINFO, 2, 6)),

@@ -83,7 +83,7 @@ pub(super) fn promised_epoch(disk: &SimDisk) -> i64 {
     String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(0)
 }
 
-/// Returns whether a given-up history is still there (`given-up-is-kept`).
+/// Returns whether a given-up history is still there (`replaced-data-is-kept`).
 pub(super) fn has_set_aside_files(disk: &SimDisk) -> bool {
     read_files(disk).iter().any(|(name, _)| name.starts_with("oxkeeper.aside."))
 }

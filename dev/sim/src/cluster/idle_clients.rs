@@ -156,8 +156,8 @@ impl Cluster {
             );
             self.run_fairly_for(COARSE_INTERVAL_MS, COARSE_INTERVAL_MS)?;
         }
-        // A snapshot ends connections (`only-forward`), and so does a change of leader behind an
-        // observer master (`settled-first`).
+        // A snapshot ends connections (`clients-never-go-back`), and so does a change of leader
+        // behind an observer master (`resubmit-after-uptodate`).
         let options = &self.options;
         let are_kept = options.keep_clients_ms > 0
             && options.read_only_after_ms.is_none()

@@ -375,7 +375,7 @@ impl Cluster {
         }
     }
 
-    /// Checks that a write outlives one failed leader at most (`handed-on-once`). Only numbered
+    /// Checks that a write outlives one failed leader at most (`resubmitted-once`). Only numbered
     /// ones can be told apart.
     fn count_forwarded(&mut self, host: usize, packet: &Packet) {
         let is_relayed = self.hosts[host]

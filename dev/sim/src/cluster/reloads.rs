@@ -264,8 +264,8 @@ impl Cluster {
     }
 
     /// Returns whether a client must not notice the reload of its member. A snapshot ends
-    /// connections (`only-forward`), and so does read-only mode. In a mixed run, the next process
-    /// or leader may lack the flags that a client has read.
+    /// connections (`clients-never-go-back`), and so does read-only mode. In a mixed run, the next
+    /// process or leader may lack the flags that a client has read.
     fn must_stay(&self, idle_client: &IdleClient) -> bool {
         let options = &self.options;
         idle_client.timeout_ms >= MIN_KEPT_TIMEOUT_MS

@@ -147,7 +147,7 @@ impl Reactor {
 
     #[inline(always)]
     fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
-        debug_assert!(!front.is_held(slot), "told-before-expiry: sending without a lease");
+        debug_assert!(!front.is_held(slot), "disconnect-before-expiry: sending without a lease");
         let Some(connection) = self.connections[slot as usize].as_deref_mut() else { return };
         let output_slot = &mut self.outputs.slots[slot as usize];
         let (pending, sealed) =

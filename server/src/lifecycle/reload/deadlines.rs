@@ -1,5 +1,5 @@
 //! Disconnects clients before their sessions can expire while a reload has all client I/O stopped
-//! (`told-before-expiry`). Otherwise a client could believe that it still holds a lock.
+//! (`disconnect-before-expiry`). Otherwise a client could believe that it still holds a lock.
 //!
 //! A watchdog thread does this both before and after the exec. The state file begins with a table
 //! of sockets and deadlines, so that the new binary can start its watchdog before parsing the rest.

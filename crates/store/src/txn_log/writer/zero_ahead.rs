@@ -149,7 +149,7 @@ impl FillTask {
     fn run(self) -> io::Result<()> {
         // The helper opens the file again, because Linux reports a write error only once to each
         // open file. Through the log's own one, the helper's fsync could consume the error, and the
-        // log would acknowledge records that were never written (`first-sync-counts`).
+        // log would acknowledge records that were never written (`fsync-is-never-retried`).
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
         let fail = |error: &io::Error| drop(self.failed.set(sync_failure(&self.path, error)));

@@ -1,4 +1,4 @@
-//! The votes of a restored server that has not joined an ensemble yet (`restored-yields`).
+//! The votes of a restored server that has not joined an ensemble yet (`restored-votes-lowest`).
 //!
 //! Its zxid proves nothing: `--bump-epoch` may have raised it, or the backup may be of another
 //! ensemble. So it votes with epoch 0, and outranks only empty and other restored servers. But it

@@ -145,8 +145,8 @@ impl Following {
     fn may_hide_tail(&self, shared: &Shared) -> bool {
         // Once a ZooKeeper leader has proposed something, it answers a tail of an earlier epoch
         // with SNAP instead of TRUNC. A snapshot would disconnect all kept clients
-        // (`only-forward`). So the learner connects again, names its last committed transaction,
-        // and removes the tail itself (`compare_tail`).
+        // (`clients-never-go-back`). So the learner connects again, names its last committed
+        // transaction, and removes the tail itself (`compare_tail`).
         let has_tail =
             shared.history.outstanding() > 0 && shared.history.last_committed().counter() != 0;
         has_tail

@@ -118,7 +118,7 @@ impl Following {
     pub fn last_heard_ms(&self, shared: &Shared) -> u64 {
         let on_link_ms =
             if self.uses_observer_master() && self.is_leased() { 0 } else { self.heard_ms };
-        // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the link.
+        // `heartbeats-bypass-data`: a heartbeat counts, too, since large writes can block the link.
         let heartbeat_ms =
             if mutant!(HeartbeatsQueue) { 0 } else { shared.leases.lock().heard_ms(self.leader) };
         on_link_ms.max(heartbeat_ms)

@@ -1,6 +1,6 @@
 //! What a learner on a slow link tells the leader without being asked: that data is arriving
-//! although there is nothing to acknowledge (`progress-is-enough`), and which sessions are active.
-//! The connection itself reports the catch-up until NEWLEADER.
+//! although there is nothing to acknowledge (`progress-keeps-follower`), and which sessions are
+//! active. The connection itself reports the catch-up until NEWLEADER.
 
 use super::{Following, Stage};
 use crate::interface::output::{ClientEvent, Output};

@@ -32,8 +32,8 @@ impl Leading {
         assert!(self.is_established(), "proposals need an established leader");
         assert_eq!(zxid, self.next_zxid(), "proposals are consecutive");
 
-        // `handed-over-complete`: the successor would lack this proposal, and refuse this server as
-        // a follower. The request goes to the successor instead.
+        // `commit-before-transfer`: the successor would lack this proposal, and refuse this server
+        // as a follower. The request goes to the successor instead.
         if self.has_named_successor() && !mutant!(ProposedDuringTransfer) {
             return Err(RoleEnd::LeadershipTransferred);
         }

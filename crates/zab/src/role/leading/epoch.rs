@@ -75,8 +75,8 @@ impl Leading {
             return false;
         }
 
-        // `stranger-deposes-nobody`: a server with the files of another ensemble may have any
-        // epoch, and would be unable to join after an election, too. So a leader that serves
+        // `foreign-server-forces-no-election`: a server with the files of another ensemble may have
+        // any epoch, and would be unable to join after an election, too. So a leader that serves
         // resigns only for a learner that has described its history, and whose history fits this
         // one.
         let is_of_this_history = |summary: &HistorySummary| {
@@ -342,7 +342,11 @@ impl Leading {
         self.last_proposed = epoch_zxid(self.epoch);
 
         shared.commit_through(self.initial);
-        debug_assert_eq!(shared.history.outstanding(), 0, "settled-first: undecided proposals");
+        debug_assert_eq!(
+            shared.history.outstanding(),
+            0,
+            "resubmit-after-uptodate: undecided proposals"
+        );
         shared.history.mark_commits_final();
         info!("Leading in epoch {:x} from {}", self.epoch, self.initial);
 

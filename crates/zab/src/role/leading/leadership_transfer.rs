@@ -185,7 +185,7 @@ impl Leading {
                 shared.history.outstanding() == 0
                     || mutant!(HandedOverEarly)
                     || mutant!(ProposedDuringTransfer),
-                "handed-over-complete: uncommitted proposals after naming the successor"
+                "commit-before-transfer: uncommitted proposals after naming the successor"
             );
             return now_ms < transfer.deadline_ms && self.learners.iter().any(is_notified);
         }
@@ -214,7 +214,7 @@ impl Leading {
             transfer.deadline_ms = now_ms + DRAIN_TIMEOUT_MS + round_trip_ms;
         }
 
-        // `handed-over-complete`: wait until every proposal is committed, so that its client has
+        // `commit-before-transfer`: wait until every proposal is committed, so that its client has
         // the answer before the links close.
         let is_drained = shared.history.outstanding() == 0 || mutant!(HandedOverEarly);
         if transfer.step == Step::Draining && is_drained {

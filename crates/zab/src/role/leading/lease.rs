@@ -125,7 +125,7 @@ impl Leading {
 
         let timeout_ms = shared.heartbeat_timeout_ms();
         !self.is_quorum(shared, |learner| {
-            // `life-does-not-queue`: a heartbeat counts, too, since large writes can block the
+            // `heartbeats-bypass-data`: a heartbeat counts, too, since large writes can block the
             // link.
             let heartbeat_ms = if mutant!(HeartbeatsQueue) {
                 0

@@ -1,6 +1,6 @@
 //! Detects followers that make no progress, and a leader that cannot commit. A follower makes
 //! progress if its acknowledged zxid or a transfer to it advances, however far behind it is
-//! (`progress-is-enough`).
+//! (`progress-keeps-follower`).
 //!
 //! The check runs once per PING round, which keeps it off the write path. It counts rounds rather
 //! than time, so that a pause of this process counts as only one round.

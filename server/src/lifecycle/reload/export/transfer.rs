@@ -123,8 +123,14 @@ impl Exec<'_> {
     ) -> Refusal {
         let Locked { reactors, fronts, tree, ids } = locked;
         let dispatcher = &self.server.dispatcher;
-        debug_assert!(!dispatcher.has_unapplied(), "stopped-quiet: commits are still unapplied");
-        debug_assert!(dispatcher.log.is_empty(), "resumed-exactly: the log queue is not flushed");
+        debug_assert!(
+            !dispatcher.has_unapplied(),
+            "no-requests-in-handoff: commits are still unapplied"
+        );
+        debug_assert!(
+            dispatcher.log.is_empty(),
+            "resume-needs-same-tree: the log queue is not flushed"
+        );
         reload::export_watches(fronts, ids, &mut state);
         for (id, it) in ids.iter().zip(&mut state.connections) {
             reactors[usize::from(id.front)].copy_buffers(id.slot, it);
