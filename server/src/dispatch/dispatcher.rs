@@ -634,7 +634,7 @@ mod tests {
     use crate::disk::recovery::{Recovered, recover};
     use oxkeeper_auth::{SchemeOptions, Schemes};
     use oxkeeper_config::args::{self, Invocation};
-    use oxkeeper_monitor::metrics::Metrics;
+    use oxkeeper_monitor::metrics::{Counter, Metrics};
     use oxkeeper_net::Wakeup;
     use oxkeeper_net::mio::Poll;
     use oxkeeper_replica::request::ConnId;
@@ -665,15 +665,50 @@ mod tests {
         Dispatcher::new(services, vec![reactor], log, None, core, tree)
     }
 
-    #[test]
-    fn full_disk_does_not_roll_back_durable_transactions() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let dispatcher = standalone(directory.path());
+    fn open_sessions(dispatcher: &Dispatcher, count: u32) {
         let open = |slot| Input::OpenSession {
             connection: ConnId { front: 0, slot, generation: 0 },
             timeout_ms: 30_000,
         };
-        dispatcher.handle(clock::now(), (0..3).map(open));
+        dispatcher.handle(clock::now(), (0..count).map(open));
+    }
+
+    #[test]
+    fn transactions_are_logged_in_order_and_applied_once_durable() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let dispatcher = standalone(directory.path());
+        open_sessions(&dispatcher, 3);
+
+        let mut work = Vec::new();
+        dispatcher.log.take(&mut work);
+        let logged: Vec<Zxid> = work.iter().filter_map(LogWork::entry).map(|it| it.zxid).collect();
+        assert_eq!(logged, [1, 2, 3].map(Zxid));
+        assert_eq!(dispatcher.tree().session_count(), 0);
+
+        dispatcher.handle(clock::now(), [Input::LogSynced { through: Zxid(2) }]);
+        assert_eq!(dispatcher.tree().last_zxid(), Zxid(2));
+        assert!(!dispatcher.has_unapplied());
+        assert!(dispatcher.reactors[0].has_inbox_items());
+    }
+
+    #[test]
+    fn each_request_is_counted_once_when_prepared_and_once_when_applied() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let dispatcher = standalone(directory.path());
+        open_sessions(&dispatcher, 3);
+        dispatcher.handle(clock::now(), [Input::LogSynced { through: Zxid(2) }]);
+
+        let reading = dispatcher.services.metrics.read();
+        assert_eq!(reading.counter(Counter::PrepProcessorRequestQueued), 3);
+        assert_eq!(reading.summary(Summary::PrepProcessTime).count, 3);
+        assert_eq!(reading.summary(Summary::PropagationLatency).count, 2);
+    }
+
+    #[test]
+    fn full_disk_does_not_roll_back_durable_transactions() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let dispatcher = standalone(directory.path());
+        open_sessions(&dispatcher, 3);
         dispatcher.handle(clock::now(), [Input::LogSynced { through: Zxid(2) }]);
         dispatcher.reject_unlogged_from(Zxid(3));
         assert_eq!(dispatcher.tree().session_count(), 2);

@@ -342,3 +342,35 @@ impl Meter for ApplyMeter<'_> {
 fn java_length(path: &str) -> usize {
     if path.is_ascii() { path.len() } else { path.encode_utf16().count() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_monitor::metrics::Metrics;
+
+    #[test]
+    fn replayed_and_future_transactions_have_no_propagation_latency() {
+        let metrics = Metrics::new();
+        let mut state = ApplyRecorder::new(metrics.recorder());
+        let mut meter = ApplyMeter {
+            recorder: &state.recorder,
+            paths: &mut state.paths,
+            written: &mut state.written,
+            delays: (0, 0),
+            now_ms: 1_000,
+            replayed_through: Zxid(1),
+            latency: None,
+            min_delay_ms: None,
+            deleted_ephemerals: None,
+        };
+        for (zxid, time_ms) in [(1, 0), (2, 990), (3, 990), (4, 1_005), (5, 997)] {
+            meter.applied(Zxid(zxid), time_ms);
+        }
+        meter.finish();
+
+        let reading = metrics.read();
+        let latency = reading.summary(Summary::PropagationLatency);
+        assert_eq!((latency.count, latency.sum), (3, 23));
+        assert_eq!(meter.min_delay_ms, Some(-5));
+    }
+}

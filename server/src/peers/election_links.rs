@@ -995,3 +995,46 @@ impl Stage {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn remote_with_vote(queued_ms: u64) -> Remote {
+        let queued = Notification { bytes: Bytes::new(), at_ms: queued_ms };
+        Remote { queued: Some(queued), ..Remote::default() }
+    }
+
+    #[test]
+    fn backoff_doubles_up_to_a_minute_until_it_is_reset() {
+        let mut remote = remote_with_vote(0);
+        for expected_ms in [10_000, 20_000, 40_000, 60_000, 60_000] {
+            remote.back_off(10_000, 0);
+            assert_eq!(remote.backoff_until_ms, expected_ms);
+            assert_eq!(remote.redial_at_ms, Some(expected_ms));
+        }
+
+        remote.reset_backoff();
+        remote.back_off(10_000, 5);
+        assert_eq!(remote.backoff_until_ms, 10_005);
+    }
+
+    #[test]
+    fn server_is_not_redialled_without_a_queued_notification() {
+        let mut remote = Remote::default();
+        remote.back_off(250, 0);
+        assert_eq!(remote.redial_at_ms, None);
+    }
+
+    #[test]
+    fn warning_is_repeated_only_while_an_election_needs_the_server() {
+        let times_ms = [0, 9_999, 10_000, 119_999, 130_000];
+        let mut needed = remote_with_vote(0);
+        let warnings = times_ms.map(|now_ms| needed.allows_warning(now_ms));
+        assert_eq!(warnings, [true, false, true, true, false]);
+
+        let mut only_probed = Remote::default();
+        let warnings = times_ms.map(|now_ms| only_probed.allows_warning(now_ms));
+        assert_eq!(warnings, [true, false, false, false, false]);
+    }
+}

@@ -2,6 +2,7 @@
 
 mod election_links;
 mod layers;
+mod peer_thread;
 mod preflight;
 mod quorum_security;
 mod sasl;
