@@ -19,8 +19,8 @@ use crate::dispatch::watermarks::InputWatermarks;
 use crate::dispatch::write_metrics::{
     ApplyMeter, ApplyRecorder, BatchTimes, MIN_TIMED_INPUTS, PreparationRecorder,
 };
-use crate::peers::Host;
-use crate::peers::links::Links;
+use crate::peers::host::Host;
+use crate::peers::quorum::links::Links;
 use crate::system::clock;
 use crate::system::lock_profile::{self, Lock, Timed};
 use crate::system::locks::{TreeGuard, Waiters, assert_tree_not_locked, unpoisoned};

@@ -18,7 +18,7 @@ use crate::lifecycle::listeners::Listeners;
 use crate::lifecycle::maintenance::Maintenance;
 use crate::operator::four_letter::FourLetterCommands;
 use crate::operator::limits;
-use crate::peers::{PeerSockets, Peers};
+use crate::peers::peer_thread::{PeerSockets, Peers};
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
-use oxkeeper_server::peers::election_links::ElectionLinks;
+use oxkeeper_server::peers::election::links::ElectionLinks;
 use oxkeeper_zab::{HostPort, InitialMessage, LeaseMessage, PeerState, Sid, encode_notification};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

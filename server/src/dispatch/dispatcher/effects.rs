@@ -7,8 +7,8 @@
 use super::{Dispatcher, Unapplied};
 use crate::dispatch::log_work::{LogEntry, LogWork};
 use crate::dispatch::write_metrics::syncing_learner_count;
-use crate::peers::link::Link;
-use crate::peers::links::Task;
+use crate::peers::quorum::link::Link;
+use crate::peers::quorum::links::Task;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
 use oxkeeper_monitor::metrics::Summary;

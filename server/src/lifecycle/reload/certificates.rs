@@ -4,7 +4,7 @@
 //! gets its chain as input.
 
 use super::handoff;
-use crate::peers::security::LinkTls;
+use crate::peers::handshake::security::LinkTls;
 use crate::tls::{self, Certificate};
 use oxkeeper_config::ServerConfig;
 use serde_json::{Value, json};

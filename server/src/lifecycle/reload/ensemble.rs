@@ -3,8 +3,8 @@
 
 use super::handoff;
 use super::ports::{self, ConfiguredPort};
-use crate::peers::probe;
-use crate::peers::security::LinkSecurity;
+use crate::peers::handshake::probe;
+use crate::peers::handshake::security::LinkSecurity;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_zab::{Config, HostPort, LearnerPort, MemberAddress, Sid};
 use serde_json::{Value, json};

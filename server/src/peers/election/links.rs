@@ -13,13 +13,15 @@ mod old_peers;
 pub(super) mod rpc_frame;
 mod tcp_timers;
 
-use super::connection::{Connection, SocketOptions, TokenAllocator};
-use super::dial::{DialEvent, DialOptions, DialStrategy, Dialer, OutboundConnection};
-use super::handshakes::{FinishedHandshake, Handshakes, Port};
-use super::listen::{ListenEvent, ListenOptions, Listeners, warn_evicted};
-use super::security::LinkSecurity;
-use super::stages::{Established, HandshakeFailure, Preamble};
-use super::tls_probe;
+use crate::peers::handshake::security::LinkSecurity;
+use crate::peers::handshake::stages::{Established, HandshakeFailure, Preamble};
+use crate::peers::handshake::threads::{FinishedHandshake, Handshakes, Port};
+use crate::peers::handshake::tls_probe;
+use crate::peers::socket::connection::{Connection, SocketOptions, TokenAllocator};
+use crate::peers::socket::dial::{
+    DialEvent, DialOptions, DialStrategy, Dialer, OutboundConnection,
+};
+use crate::peers::socket::listen::{ListenEvent, ListenOptions, Listeners, warn_evicted};
 use bytes::Bytes;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ensemble::hosts_of;
@@ -618,10 +620,14 @@ impl ElectionLinks {
                          (listening on {bound_to})",
                         self.me
                     );
-                    super::loopback::log_warning(&address.host, bound_to.ip(), &self.hosts);
+                    crate::peers::socket::loopback::log_warning(
+                        &address.host,
+                        bound_to.ip(),
+                        &self.hosts,
+                    );
                 }
                 ListenEvent::Failed { address, error } => {
-                    advice = super::listen::my_id_advice(&error, self.me);
+                    advice = crate::peers::socket::listen::my_id_advice(&error, self.me);
                     error!("Cannot listen on the election address {address}: {error}{advice}")
                 }
             }

@@ -1,10 +1,10 @@
 //! The blocking handshake of one connection between servers: TLS, the initial message, then SASL.
 //! It runs on its own thread.
 
-use super::connection::Connection;
 use super::sasl::QuorumSasl;
 use super::security::{LinkSecurity, LinkTls};
 use super::tls_probe;
+use crate::peers::socket::connection::Connection;
 use crate::tls::{Phase, Session, SessionError};
 use log::{info, warn};
 use oxkeeper_net::mio::event::Source;

@@ -6,9 +6,8 @@
 //! 4. *SASL*, if configured: the connecting server authenticates.
 //! 5. *Open*: notifications or packets.
 //!
-//! The handshake stages ([`super::stages`]) block, so [`super::handshakes`] runs them on one thread
-//! per connection. Without TLS and SASL no thread is needed, and the initial message is read like
-//! any other.
+//! The handshake stages block, so `peers::handshake` runs them on one thread per connection.
+//! Without TLS and SASL no thread is needed, and the initial message is read like any other.
 
 use super::transport::Transport;
 use oxkeeper_net::mio::event::Source;

@@ -4,9 +4,9 @@
 //! It never locks the core or the tree, so client requests cannot delay it. Votes need the core, so
 //! they are queued in [`ElectionLinks`] for the peer thread, which also sends its own votes there.
 
-use super::election_links::ElectionLinks;
+use super::links::ElectionLinks;
 use super::rpc::RpcState;
-use super::{Host, WAKE};
+use crate::peers::host::{Host, WAKE};
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll, Registry};

@@ -4,10 +4,9 @@
 //! it needs no extra port or option. Heartbeats share these connections. To avoid delaying them, a
 //! response is fetched in chunks, one per round trip.
 
-use super::PeerSockets;
-use super::election_links::ElectionLinks;
-use super::election_links::rpc_frame::{Kind, RpcFrame};
-use super::election_thread::SharedElection;
+use super::links::ElectionLinks;
+use super::links::rpc_frame::{Kind, RpcFrame};
+use super::thread::SharedElection;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
@@ -181,16 +180,13 @@ impl Exchange {
 #[derive(Clone)]
 pub struct PeerRpc(Arc<SharedElection>);
 
-impl PeerSockets {
-    pub fn rpc(&self) -> PeerRpc {
-        // A response to a request of an earlier process must not match one of ours.
-        unpoisoned(self.election.rpc.state.lock()).last_id =
-            clock::now().wall_ms.cast_unsigned() << 16;
-        PeerRpc(self.election.clone())
-    }
-}
-
 impl PeerRpc {
+    pub(crate) fn new(election: Arc<SharedElection>) -> Self {
+        // A response to a request of an earlier process must not match one of ours.
+        unpoisoned(election.rpc.state.lock()).last_id = clock::now().wall_ms.cast_unsigned() << 16;
+        Self(election)
+    }
+
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
         unpoisoned(self.0.rpc.state.lock())
     }

@@ -1,7 +1,7 @@
 //! Encoded packets that wait for the socket. Large transactions are sent from their shared memory,
 //! instead of being copied for each connection.
 
-use super::transport::Transport;
+use crate::peers::socket::transport::Transport;
 use bytes::{Buf as _, Bytes};
 use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_proto::jute::Write as _;

@@ -8,7 +8,7 @@ pub use super::packet_queue::MembersChanged;
 use super::packet_buffer::PacketBuffer;
 use super::packet_queue::PacketQueue;
 use super::traffic::{LearnerTraffic, PacketCounts, PacketHistory, QueueMeter};
-use super::transport::Transport;
+use crate::peers::socket::transport::Transport;
 use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_monitor::metrics::Metrics;

@@ -1,9 +1,9 @@
 //! Tries addresses and credentials as a start would use them, without joining the ensemble.
 
-use super::connection::Connection;
-use super::names;
 use super::security::LinkSecurity;
 use super::stages::{Handshake, Preamble};
+use crate::peers::socket::connection::Connection;
+use crate::peers::socket::names;
 use oxkeeper_net::{Stream, mio};
 use oxkeeper_zab::HostPort;
 use std::io::{self, ErrorKind, Read as _};

@@ -27,7 +27,7 @@ pub fn warning(host: &str, address: IpAddr, hosts: &[String]) -> Option<String> 
 }
 
 /// Logs [`warning`] from its own thread, since elections must not wait for a name server.
-pub(super) fn log_warning(host: &str, address: IpAddr, hosts: &[String]) {
+pub(crate) fn log_warning(host: &str, address: IpAddr, hosts: &[String]) {
     let is_loopback = |host: &String| host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     if !address.is_loopback() || hosts.iter().all(is_loopback) {
         return;

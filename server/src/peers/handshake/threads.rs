@@ -4,11 +4,11 @@
 //! are queued, a handshake that exceeds [`SLOW_MS`] is aborted, so that idle connections cannot
 //! block others. The connection limits shrink when file descriptors are scarce.
 
-use super::connection::Connection;
-use super::dial::OutboundConnection;
-use super::listen::warn_evicted;
 use super::security::LinkSecurity;
 use super::stages::{CancelHandle, Established, Handshake, HandshakeFailure, Preamble};
+use crate::peers::socket::connection::Connection;
+use crate::peers::socket::dial::OutboundConnection;
+use crate::peers::socket::listen::warn_evicted;
 use oxkeeper_config::ensemble::EnsembleConfig;
 use oxkeeper_net::mio::Registry;
 use oxkeeper_net::{DescriptorHeadroom, Queue, Wakeup, peek};

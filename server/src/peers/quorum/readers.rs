@@ -1,10 +1,10 @@
 //! Reads the quorum connections, and decodes packets and snapshots into inputs for the core.
 
-use super::Host;
 use super::link::Link;
 use super::links::Links;
-use super::listen::warn_evicted;
 use super::progress::{CatchUpReports, Progress};
+use crate::peers::host::Host;
+use crate::peers::socket::listen::warn_evicted;
 use crate::system::locks::unpoisoned;
 use log::debug;
 use oxkeeper_ledger::{Incoming, LinkReader, is_snapshot_write_error};

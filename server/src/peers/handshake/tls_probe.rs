@@ -78,12 +78,12 @@ fn send(to: &HostPort, probe: &[u8], timeout: Duration) -> Option<(Response, Dur
 }
 
 /// Returns whether a connection has sent just a probe, which deserves no warning.
-pub(super) fn is_probe(received: &[u8]) -> bool {
+pub(crate) fn is_probe(received: &[u8]) -> bool {
     [TLS_PROBE, PLAINTEXT_PROBE].contains(&received)
 }
 
 /// Rejects a TLS handshake in place of an initial message, where it would pass for a server id.
-pub(super) fn reject_tls(received: &[u8]) -> Result<(), &'static str> {
+pub(crate) fn reject_tls(received: &[u8]) -> Result<(), &'static str> {
     match first_bytes(received) {
         FirstBytes::Tls => {
             Err("the peer uses quorum TLS, but this server does not; set sslQuorum \

@@ -1,10 +1,10 @@
-//! The wire format of [RPCs between servers](crate::peers::rpc) on the election connections.
+//! The wire format of [RPCs between servers](crate::peers::election::rpc) on the election connections.
 //!
 //! Like a heartbeat, an RPC frame parses as a vote with an unknown state and no configuration,
 //! which ZooKeeper and Oxkeeper 0.1.0 ignore.
 
 use super::ElectionLinks;
-use crate::peers::rpc::MEMBERSHIP_PREFIX;
+use crate::peers::election::rpc::MEMBERSHIP_PREFIX;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::Sid;

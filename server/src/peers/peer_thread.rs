@@ -1,0 +1,519 @@
+//! The peer thread (`QuorumPeer`). It passes packets and votes to the core in batches, and opens
+//! and closes the quorum connections that the core asks for.
+
+use crate::peers::election::links::{ElectionLinks, LinkChange};
+use crate::peers::election::rpc::PeerRpc;
+use crate::peers::election::thread::{ElectionThread, SharedElection};
+use crate::peers::handshake::security::LinkSecurity;
+use crate::peers::handshake::stages::{Established, HandshakeFailure, Preamble};
+use crate::peers::handshake::threads::{FinishedHandshake, Handshakes, Port};
+use crate::peers::host::{Host, WAKE};
+use crate::peers::quorum::link::Link;
+use crate::peers::quorum::links::{Links, Task};
+use crate::peers::quorum::readers::Readers;
+use crate::peers::socket::connection::{Connection, SocketOptions, TokenAllocator};
+use crate::peers::socket::dial::{DialEvent, DialOptions, DialStrategy, Dialer};
+use crate::peers::socket::listen::{ListenEvent, ListenOptions, Listeners};
+use crate::system::pause_detector::PauseDetector;
+use log::{debug, error, info, warn};
+use oxkeeper_config::EnsembleConfig;
+use oxkeeper_monitor::log_limiter::SharedLogLimiter;
+use oxkeeper_monitor::metrics::Metrics;
+use oxkeeper_net::Wakeup;
+use oxkeeper_net::mio::event::Event;
+use oxkeeper_net::mio::{Events, Poll};
+use oxkeeper_replica::core::Input;
+use oxkeeper_store::Store;
+use oxkeeper_zab::{ConfigStep, Leases, LinkId, Member, PeerStep, Sid};
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The longest sleep, which is the resolution of pause detection and of the oracle.
+const MAX_SLEEP_MS: u64 = 50;
+/// A serving member sleeps from one heartbeat to the next. The maintenance thread ticks its pause
+/// detector in between.
+const SERVING_SLEEP_MS: u64 = 100;
+/// With a shorter tickTime, that sleep could look like a pause if the maintenance thread is busy.
+const MIN_TICK_FOR_SERVING_SLEEP_MS: u32 = 1000;
+/// Sleep while the leader is not read because our disk is behind.
+const PAUSED_SLEEP_MS: u64 = 2;
+/// Bound on connected learners, and on other programs that have connected to the quorum port.
+const MAX_LINKS: usize = 1024;
+/// The next address of a leader is tried when the one before has not answered for so long.
+const NEXT_ADDRESS_MS: u64 = 1000;
+/// Pause between attempts to bind the quorum port.
+const BIND_PAUSE_MS: u64 = 200;
+/// Links that have not identified themselves. A new one replaces the oldest, so that leaked
+/// connections keep no learner out.
+const MAX_UNIDENTIFIED: usize = 256;
+
+/// The sockets of a member. They exist before the server that they belong to.
+pub struct PeerSockets {
+    poll: Poll,
+    ensemble: EnsembleConfig,
+    links: Arc<Links>,
+    election: Arc<SharedElection>,
+    election_poll: Poll,
+    security: Option<Arc<LinkSecurity>>,
+}
+
+impl PeerSockets {
+    /// `security` holds the quorum TLS and SASL settings, if any.
+    ///
+    /// # Errors
+    /// The poll instance cannot be created.
+    pub fn open(
+        ensemble: &EnsembleConfig,
+        security: Option<Arc<LinkSecurity>>,
+        metrics: &Metrics,
+    ) -> io::Result<Self> {
+        let poll = Poll::new()?;
+        let links = Links::new(Wakeup::for_poll(poll.registry(), WAKE)?, metrics.clone());
+        let (election, election_poll) = SharedElection::open(|registry, wakeup| {
+            let mut election = ElectionLinks::open(ensemble, registry);
+            security
+                .iter()
+                .for_each(|security| election.enable_security(security.clone(), wakeup.clone()));
+            election
+        })?;
+        Ok(Self { poll, ensemble: ensemble.clone(), links, election, election_poll, security })
+    }
+
+    pub fn links(&self) -> &Arc<Links> {
+        &self.links
+    }
+
+    pub fn rpc(&self) -> PeerRpc {
+        PeerRpc::new(self.election.clone())
+    }
+}
+
+/// The peer thread.
+pub struct Peers {
+    host: Arc<dyn Host>,
+    poll: Poll,
+    ensemble: EnsembleConfig,
+    links: Arc<Links>,
+    election: Arc<SharedElection>,
+    /// Connects to leaders.
+    dialer: Dialer<LinkId>,
+    /// The quorum port, open while this server leads or feeds observers.
+    listeners: Listeners,
+    /// `None`: links use neither TLS nor SASL, and open as soon as they are connected.
+    handshakes: Option<Handshakes<LinkId>>,
+    readers: Readers,
+    /// [`MAX_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
+    max_unidentified: usize,
+    /// The number of the next learner's link.
+    next_link: u64,
+    oracle: Oracle,
+    /// Gets this server's line of each active configuration, for the client ports.
+    own_line: Sender<Member>,
+    /// Empty between turns, to reuse its memory.
+    tasks: Vec<Task>,
+    /// For the core, at the end of the turn.
+    inputs: Vec<Input>,
+}
+
+/// The file that decides for an ensemble of two (`oraclePath`).
+#[derive(Default)]
+struct Oracle {
+    decision: Option<bool>,
+    read_again_ms: u64,
+}
+
+impl Peers {
+    /// Returns this thread and that of the election connections. `max_txn_bytes` bounds the
+    /// packets.
+    pub fn new(
+        host: Arc<dyn Host>,
+        sockets: PeerSockets,
+        leases: Arc<Leases>,
+        store: Arc<Mutex<Store>>,
+        max_txn_bytes: usize,
+        own_line: Sender<Member>,
+    ) -> (Self, ElectionThread) {
+        let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
+        let heartbeats = ElectionThread {
+            host: host.clone(),
+            poll: election_poll,
+            election: election.clone(),
+            leases,
+            peers: links.wakeup.clone(),
+        };
+        let handshakes = security.map(|security| {
+            let limit_ms = security.learner_timeout_ms;
+            let mut handshakes =
+                Handshakes::new(security, Port::Learners, limit_ms, links.wakeup.clone());
+            handshakes.set_members(&ensemble);
+            handshakes
+        });
+        let socket = SocketOptions {
+            keep_alive: ensemble.options.tcp_keep_alive,
+            caps_retransmit_backoff: ensemble.options.leader_silence_ms > 0,
+            tcp_user_timeout: None,
+        };
+        let dial = DialOptions {
+            attempts: DialStrategy::Sequential,
+            next_address_ms: NEXT_ADDRESS_MS,
+            socket,
+        };
+        let listen = ListenOptions {
+            retry_ms: BIND_PAUSE_MS,
+            max_attempts: 0,
+            allows_partial_bind: true,
+            max_unidentified: MAX_UNIDENTIFIED,
+            socket,
+        };
+        let peers = Self {
+            host,
+            poll,
+            election,
+            dialer: Dialer::new(dial, TokenAllocator::in_range(2)),
+            listeners: Listeners::new(listen, TokenAllocator::in_range(3)),
+            handshakes,
+            readers: Readers::new(links.clone(), store, max_txn_bytes),
+            links,
+            ensemble,
+            max_unidentified: MAX_UNIDENTIFIED,
+            next_link: 1,
+            oracle: Oracle::default(),
+            own_line,
+            tasks: Vec::new(),
+            inputs: Vec::new(),
+        };
+        (peers, heartbeats)
+    }
+
+    /// Runs until the server stops. `tick_ms` is the configured tickTime.
+    pub fn run(mut self, tick_ms: u32) {
+        let host = self.host.clone();
+        let mut events = Events::with_capacity(256);
+        let mut pause_detector =
+            PauseDetector::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
+        // The core of a member wants to elect at once.
+        host.handle_inputs(host.now(), &mut self.inputs);
+        while !host.is_stopping() {
+            let core_timer_ms = host.next_timer_ms();
+            self.sleep(core_timer_ms, self.max_sleep_ms(tick_ms), &mut events);
+            let now = host.now();
+            pause_detector.include(&self.links.pause_ticks);
+            self.inputs.extend(pause_detector.tick(now.mono_ms));
+            for event in events.iter().filter(|event| event.token() != WAKE) {
+                self.on_event(event, now.mono_ms);
+            }
+            self.execute_tasks(now.mono_ms);
+            self.connect_learners(now.mono_ms);
+            self.readers.read_ready(self.poll.registry(), &*host, &mut self.inputs);
+            let is_tick_due = core_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
+            self.elect(now.mono_ms, is_tick_due);
+            if is_tick_due {
+                self.inputs.push(Input::Tick);
+            }
+            if !self.inputs.is_empty() {
+                host.handle_inputs(now, &mut self.inputs);
+            }
+        }
+        self.readers.close_all();
+    }
+
+    fn max_sleep_ms(&self, tick_ms: u32) -> u64 {
+        if self.readers.is_leader_paused() {
+            PAUSED_SLEEP_MS
+        } else if self.host.is_serving()
+            && tick_ms >= MIN_TICK_FOR_SERVING_SLEEP_MS
+            && self.ensemble.options.oracle_path.is_none()
+        {
+            SERVING_SLEEP_MS
+        } else {
+            MAX_SLEEP_MS
+        }
+    }
+
+    /// Waits for an event, a task or the next timer.
+    fn sleep(&mut self, core_timer_ms: Option<u64>, longest_ms: u64, events: &mut Events) {
+        let handshakes = self.handshakes.as_ref();
+        let timers = [
+            core_timer_ms,
+            self.dialer.next_timer_ms(),
+            self.listeners.next_timer_ms(),
+            handshakes.and_then(Handshakes::next_timer_ms),
+        ];
+        let now_ms = self.host.now().mono_ms;
+        let wait_ms = timers
+            .into_iter()
+            .flatten()
+            .min()
+            .map_or(longest_ms, |at_ms| at_ms.saturating_sub(now_ms).min(longest_ms));
+        self.links.pause_ticks.accept_until(now_ms + wait_ms);
+
+        let has_finished = || {
+            handshakes.is_some_and(Handshakes::has_finished) || self.election.lock().has_events()
+        };
+        let has_task = || !self.links.tasks.is_empty() || self.host.is_stopping() || has_finished();
+        let may_sleep =
+            !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.prepare_to_sleep(has_task);
+        let polled = self
+            .poll
+            .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
+        self.links.wakeup.awake();
+        self.links.pause_ticks.accept_until(0);
+        match polled {
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => panic!("epoll: {error}"),
+            _ => {}
+        }
+    }
+
+    fn on_event(&mut self, event: &Event, now_ms: u64) {
+        let registry = self.poll.registry();
+        if !self.readers.on_event(registry, event, &mut self.inputs)
+            && !self.dialer.on_event(registry, event.token(), now_ms)
+        {
+            self.listeners.on_event(event.token());
+        }
+    }
+
+    fn execute_tasks(&mut self, now_ms: u64) {
+        let mut tasks = std::mem::take(&mut self.tasks);
+        self.links.tasks.take(&mut tasks);
+        for task in tasks.drain(..) {
+            match task {
+                Task::Step(step) => self.step(step, now_ms),
+                Task::Config(step) => self.configure(step),
+                Task::Progress(link) => self.inputs.push(Input::Progress { link }),
+                Task::Failed(id) => {
+                    self.readers.fail(self.poll.registry(), id, "send failed", &mut self.inputs)
+                }
+            }
+        }
+        self.tasks = tasks;
+    }
+
+    fn step(&mut self, step: PeerStep, now_ms: u64) {
+        let registry = self.poll.registry();
+        match step {
+            PeerStep::Notify { to, message } => {
+                self.election.update(|links, registry| links.send(registry, to, message, now_ms))
+            }
+            PeerStep::Dial { link, leader, port } => {
+                self.dialer.dial(
+                    registry,
+                    link,
+                    self.ensemble.learner_addresses(leader, port),
+                    now_ms,
+                );
+            }
+            PeerStep::Listen { on: true, port } => {
+                self.listeners.open(registry, self.ensemble.own_learner_addresses(port))
+            }
+            PeerStep::Listen { on: false, .. } => self.listeners.close(registry),
+            PeerStep::Close { link: id } => {
+                if let Some(link) = self.links.get(id) {
+                    link.flush();
+                }
+                self.dialer.cancel(registry, id);
+                self.handshakes.iter_mut().for_each(|handshakes| handshakes.cancel(id));
+                self.readers.close(registry, id);
+            }
+            PeerStep::Send { .. } | PeerStep::Synchronise { .. } => {
+                unreachable!("the calling thread carries these out")
+            }
+        }
+    }
+
+    fn configure(&mut self, step: ConfigStep) {
+        let ensemble = &mut self.ensemble;
+        let is_active = matches!(step, ConfigStep::Activate(_));
+        match step {
+            ConfigStep::Propose(config) => {
+                ensemble.last_seen =
+                    Some(*config).filter(|config| config.version > ensemble.config.version)
+            }
+            ConfigStep::Activate(config) => {
+                let members: Vec<String> = config.members.keys().map(Sid::to_string).collect();
+                info!(
+                    "The members are now {}, in version {:x}",
+                    members.join(", "),
+                    config.version
+                );
+                ensemble.activate(*config);
+            }
+        }
+        let (config, last_seen) = ensemble.dialable_configs();
+        self.election
+            .update(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
+        if let Some(handshakes) = &mut self.handshakes {
+            handshakes.set_members(ensemble);
+        }
+        if is_active && let Some(line) = ensemble.own_line() {
+            // Cannot fail: the receiver outlives its senders.
+            let _ = self.own_line.send(line.clone());
+        }
+    }
+
+    /// Dials leaders and accepts learners.
+    fn connect_learners(&mut self, now_ms: u64) {
+        self.dialer.tick(self.poll.registry(), now_ms);
+        for event in self.dialer.take_events() {
+            match event {
+                DialEvent::Connected(dialled) => match self
+                    .handshakes
+                    .as_mut()
+                    .filter(|handshakes| handshakes.needs_outbound_handshake())
+                {
+                    Some(handshakes) => {
+                        self.inputs.push(Input::Progress { link: dialled.to });
+                        handshakes.dial(self.poll.registry(), dialled, Preamble::default(), now_ms)
+                    }
+                    None => self.add_link(dialled.to, dialled.connection),
+                },
+                DialEvent::AddressFailed { address, reason, .. } => {
+                    warn!(
+                        "Unexpected exception, when connecting to the leader at {address}: \
+                         {reason}"
+                    );
+                }
+                DialEvent::NotResolved { error, .. } => {
+                    warn!("Cannot resolve the leader's address: {error}")
+                }
+                DialEvent::Unreachable { to } => self.inputs.push(Input::LinkDown { link: to }),
+            }
+        }
+        self.listeners.tick(self.poll.registry(), now_ms);
+        for event in self.listeners.take_events() {
+            match event {
+                ListenEvent::Bound { bound_to, .. } => {
+                    info!("Listening for learners on {bound_to}")
+                }
+                ListenEvent::Failed { address, error } => {
+                    warn!("Couldn't bind to the learner port {address}: {error}")
+                }
+            }
+        }
+        for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
+            static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
+            self.max_unidentified = supply.max_unidentified(MAX_UNIDENTIFIED);
+            // Links that claim to be learners could otherwise take the descriptors for files. The
+            // configured members always have room, each also while its last link is still open.
+            let of_members =
+                2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
+            let max = if supply.is_exhausted() { of_members } else { MAX_LINKS };
+            if self.readers.len() >= max {
+                if let Some(suppressed) = TOO_MANY.allow() {
+                    warn!(
+                        "Too many learner connections; refused {} (limit {max}). Raise the open \
+                         file limit if it is low, or let observers connect to followers with \
+                         observerMasterPort{suppressed}",
+                        connection.address
+                    );
+                }
+                connection.close(self.poll.registry());
+                continue;
+            }
+            match &mut self.handshakes {
+                Some(handshakes) => {
+                    handshakes.accept(self.poll.registry(), connection, supply, now_ms)
+                }
+                None => {
+                    let id = self.new_link();
+                    self.add_link(id, connection);
+                }
+            }
+        }
+        self.finish_handshakes(now_ms);
+    }
+
+    /// Makes room for the next learner's link, and returns its number.
+    fn new_link(&mut self) -> LinkId {
+        self.readers.limit_unidentified(
+            self.poll.registry(),
+            self.max_unidentified,
+            &mut self.inputs,
+        );
+        let id = LinkId(self.next_link);
+        self.next_link += 1;
+        id
+    }
+
+    fn finish_handshakes(&mut self, now_ms: u64) {
+        let Some(handshakes) = &mut self.handshakes else { return };
+        for FinishedHandshake { dialled, address, outcome } in
+            handshakes.take_finished(self.poll.registry(), now_ms)
+        {
+            match (outcome, dialled) {
+                (Ok(Established { connection, received, .. }), _) => {
+                    let id = dialled.unwrap_or_else(|| self.new_link());
+                    self.add_link(id, connection);
+                    self.readers.take(self.poll.registry(), id, &received, &mut self.inputs);
+                }
+                (Err(HandshakeFailure { reason, .. }), Some(id)) => {
+                    warn!(
+                        "Unexpected exception, when connecting to the leader at {address}: \
+                         {reason}"
+                    );
+                    self.inputs.push(Input::LinkDown { link: id });
+                }
+                (Err(HandshakeFailure { reason, is_silent: true, .. }), None) => {
+                    debug!("Connection from {address} closed: {reason}")
+                }
+                (Err(HandshakeFailure { reason, .. }), None) => {
+                    warn!("Refused the learner at {address}: {reason}")
+                }
+            }
+        }
+    }
+
+    fn add_link(&mut self, id: LinkId, connection: Connection) {
+        let Connection { stream, address, token } = connection;
+        self.readers
+            .add(Link::new(id, address, stream, self.ensemble.options.message_tracker_size), token);
+        self.inputs.push(Input::LinkUp { link: id });
+    }
+
+    /// Handles what has arrived on the election connections.
+    fn elect(&mut self, now_ms: u64, is_tick_due: bool) {
+        let mut links = self.election.lock();
+        let (received, changes, failure) =
+            (links.take_received(), links.take_changes(), links.failure().cloned());
+        drop(links);
+        // Before any input that the core may decide on with the oracle.
+        self.ask_oracle(now_ms, is_tick_due || !received.is_empty());
+        self.inputs.extend(
+            received.into_iter().map(|(from, message)| Input::Notification { from, message }),
+        );
+        self.inputs.extend(
+            changes
+                .into_iter()
+                .map(|LinkChange { peer, is_up }| Input::ElectionLink { peer, is_up }),
+        );
+        if let Some(failure) = failure {
+            // As in Java: without its election port a member can never join the ensemble again.
+            error!("{}", failure.message);
+            std::process::exit(failure.exit_code);
+        }
+    }
+
+    /// Reads the oracle's file at least once in [`MAX_SLEEP_MS`], and at once if `is_needed`.
+    /// As in Java, a file that cannot be read says no.
+    fn ask_oracle(&mut self, now_ms: u64, is_needed: bool) {
+        let Some(path) = &self.ensemble.options.oracle_path else { return };
+        if !is_needed && now_ms < self.oracle.read_again_ms {
+            return;
+        }
+        self.oracle.read_again_ms = now_ms + MAX_SLEEP_MS;
+        let mut first = [0];
+        let read = File::open(path).and_then(|mut file| file.read(&mut first));
+        let decision = Some(matches!(read, Ok(1)) && first[0] == b'1');
+        if self.oracle.decision != decision {
+            match read {
+                Ok(_) => info!("The oracle {} says {}", path.display(), decision == Some(true)),
+                Err(error) => warn!("The oracle {} cannot be read: {error}", path.display()),
+            }
+            self.oracle.decision = decision;
+            self.inputs.push(Input::Oracle { answer: decision });
+        }
+    }
+}
