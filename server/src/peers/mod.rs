@@ -7,6 +7,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `timers` | every fixed duration, with its reason |
 //! | [`host`] | what the threads need from the running server |
 //! | [`socket`] | resolves names, connects and listens, for both ports |
 //! | [`handshake`] | TLS and SASL, for both ports |
@@ -20,6 +21,7 @@ pub mod host;
 pub mod peer_thread;
 pub mod quorum;
 pub mod socket;
+mod timers;
 
 // TEMPORARY PATH
 pub use election::{links as election_links, rpc};

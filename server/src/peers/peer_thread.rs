@@ -14,6 +14,10 @@ use crate::peers::quorum::readers::Readers;
 use crate::peers::socket::connection::{Connection, SocketOptions, TokenAllocator};
 use crate::peers::socket::dial::{DialEvent, DialOptions, DialStrategy, Dialer};
 use crate::peers::socket::listen::{ListenEvent, ListenOptions, Listeners};
+use crate::peers::timers::{
+    LOG_BEHIND_SLEEP_MS, MAX_SLEEP_MS, MIN_TICK_FOR_SERVING_SLEEP_MS, QUORUM_BIND_PAUSE_MS,
+    QUORUM_NEXT_ADDRESS_MS, SERVING_SLEEP_MS,
+};
 use crate::system::pause_detector::PauseDetector;
 use log::{debug, error, info, warn};
 use oxkeeper_config::EnsembleConfig;
@@ -31,21 +35,8 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The longest sleep, which is the resolution of pause detection and of the oracle.
-const MAX_SLEEP_MS: u64 = 50;
-/// A serving member sleeps from one heartbeat to the next. The maintenance thread ticks its pause
-/// detector in between.
-const SERVING_SLEEP_MS: u64 = 100;
-/// With a shorter tickTime, that sleep could look like a pause if the maintenance thread is busy.
-const MIN_TICK_FOR_SERVING_SLEEP_MS: u32 = 1000;
-/// Sleep while the leader is not read because our disk is behind.
-const PAUSED_SLEEP_MS: u64 = 2;
 /// Bound on connected learners, and on other programs that have connected to the quorum port.
 const MAX_LINKS: usize = 1024;
-/// The next address of a leader is tried when the one before has not answered for so long.
-const NEXT_ADDRESS_MS: u64 = 1000;
-/// Pause between attempts to bind the quorum port.
-const BIND_PAUSE_MS: u64 = 200;
 /// Links that have not identified themselves. A new one replaces the oldest, so that leaked
 /// connections keep no learner out.
 const MAX_UNIDENTIFIED: usize = 256;
@@ -158,11 +149,11 @@ impl Peers {
         };
         let dial = DialOptions {
             attempts: DialStrategy::Sequential,
-            next_address_ms: NEXT_ADDRESS_MS,
+            next_address_ms: QUORUM_NEXT_ADDRESS_MS,
             socket,
         };
         let listen = ListenOptions {
-            retry_ms: BIND_PAUSE_MS,
+            retry_ms: QUORUM_BIND_PAUSE_MS,
             max_attempts: 0,
             allows_partial_bind: true,
             max_unidentified: MAX_UNIDENTIFIED,
@@ -222,7 +213,7 @@ impl Peers {
 
     fn max_sleep_ms(&self, tick_ms: u32) -> u64 {
         if self.readers.is_leader_paused() {
-            PAUSED_SLEEP_MS
+            LOG_BEHIND_SLEEP_MS
         } else if self.host.is_serving()
             && tick_ms >= MIN_TICK_FOR_SERVING_SLEEP_MS
             && self.ensemble.options.oracle_path.is_none()

@@ -22,6 +22,12 @@ use crate::peers::socket::dial::{
     DialEvent, DialOptions, DialStrategy, Dialer, OutboundConnection,
 };
 use crate::peers::socket::listen::{ListenEvent, ListenOptions, Listeners, warn_evicted};
+use crate::peers::timers::{
+    CONNECT_BACK_MS, ELECTION_BIND_PAUSE_MS, ELECTION_NEXT_ADDRESS_MS, MAX_AUTH_BACKOFF_MS,
+    MAX_REDIAL_MS, MIN_AUTH_BACKOFF_MS, MIN_USER_TIMEOUT_MS, ON_DEMAND_DIAL_MS,
+    SECURE_CONNECT_BACK_MS, STALE_NOTIFICATION_MS, UNREACHABLE_WARNING_INTERVAL_MS,
+    redial_pause_ms,
+};
 use bytes::Bytes;
 use log::{debug, error, info, warn};
 use oxkeeper_config::ensemble::hosts_of;
@@ -53,27 +59,6 @@ const MAX_ADDRESSES: usize = 8;
 /// Reads of one connection in one turn, so that a busy one does not hold up the others.
 const READS_PER_TURN: usize = 16;
 const SCRATCH_BYTES: usize = 16 << 10;
-/// Java's pause between attempts to bind.
-const BIND_PAUSE_MS: u64 = 1000;
-/// The next address of a server is tried after this time, while the earlier attempts continue.
-const NEXT_ADDRESS_MS: u64 = 250;
-/// Time for a server to connect back, beyond the round trips. Another opening within it would make
-/// the server drop the connection it is opening.
-const CONNECT_BACK_MS: u64 = 500;
-/// The same with a handshake, for which a JVM that has just started needs long.
-const SECURE_CONNECT_BACK_MS: u64 = 3000;
-/// Bounds of the pause before a server is dialed again: an eighth of the age of the queued
-/// notification. Java waits for the next notification, which may take a minute after a partition.
-const REDIAL_MS: (u64, u64) = (250, 5000);
-/// Bounds of the pause after an authentication failure, which doubles with each. They are those of
-/// Java's elections, which set its pauses.
-const AUTH_BACKOFF_MS: (u64, u64) = (250, 60_000);
-/// The minimum interval between connection attempts triggered by heartbeats.
-const HEARTBEAT_DIAL_MS: u64 = 1000;
-/// Interval between warnings about one unreachable server.
-const WARNING_INTERVAL_MS: u64 = 10_000;
-/// Age at which a queued notification no longer causes a dial.
-const STALE_MS: u64 = 120_000;
 
 /// The reason why the server has to stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -202,7 +187,8 @@ impl ElectionLinks {
     pub fn open(ensemble: &EnsembleConfig, registry: &Registry) -> Self {
         let initial_message_timeout_ms = u64::from(ensemble.options.quorum_cnxn_timeout_ms);
         // A host behind a dead router must not hold up the next election.
-        let tcp_user_timeout = Some(Duration::from_millis(initial_message_timeout_ms.max(1000)));
+        let tcp_user_timeout =
+            Some(Duration::from_millis(initial_message_timeout_ms.max(MIN_USER_TIMEOUT_MS)));
         let socket = SocketOptions {
             keep_alive: ensemble.options.tcp_keep_alive,
             caps_retransmit_backoff: ensemble.options.leader_silence_ms > 0,
@@ -210,11 +196,11 @@ impl ElectionLinks {
         };
         let dial = DialOptions {
             attempts: DialStrategy::Parallel { limit_ms: ensemble.options.cnx_timeout_ms.into() },
-            next_address_ms: NEXT_ADDRESS_MS,
+            next_address_ms: ELECTION_NEXT_ADDRESS_MS,
             socket,
         };
         let listen = ListenOptions {
-            retry_ms: BIND_PAUSE_MS,
+            retry_ms: ELECTION_BIND_PAUSE_MS,
             max_attempts: ensemble.options.election_port_bind_retry,
             allows_partial_bind: false,
             max_unidentified: MAX_NON_MEMBERS.min(MAX_UNIDENTIFIED),
@@ -331,7 +317,7 @@ impl ElectionLinks {
         let remote = self.remote(registry, heartbeat.to());
         let Some(token) = remote.link else {
             if now_ms >= remote.heartbeat_dial_ms.max(remote.backoff_until_ms) {
-                remote.heartbeat_dial_ms = now_ms + HEARTBEAT_DIAL_MS;
+                remote.heartbeat_dial_ms = now_ms + ON_DEMAND_DIAL_MS;
                 self.dial(registry, heartbeat.to(), now_ms);
             }
             return self.dialer.retry_connect(registry, heartbeat.to(), now_ms);
@@ -548,8 +534,8 @@ impl ElectionLinks {
         let Some(remote) = self.remotes.get_mut(&sid) else { return };
         let Some(queued) = &remote.queued else { return };
         let age_ms = now_ms.saturating_sub(queued.at_ms);
-        if age_ms < STALE_MS {
-            remote.redial_at_ms = Some(now_ms + (age_ms / 8).clamp(REDIAL_MS.0, REDIAL_MS.1));
+        if age_ms < STALE_NOTIFICATION_MS {
+            remote.redial_at_ms = Some(now_ms + redial_pause_ms(age_ms));
         }
     }
 
@@ -675,7 +661,7 @@ impl ElectionLinks {
                 (Err(HandshakeFailure { reason, is_auth_refused, .. }), Some(to)) => {
                     self.warn_unreachable(to, address, &reason, now_ms);
                     match self.remotes.get_mut(&to).filter(|_| is_auth_refused) {
-                        Some(remote) => remote.back_off(AUTH_BACKOFF_MS.0, now_ms),
+                        Some(remote) => remote.back_off(MIN_AUTH_BACKOFF_MS, now_ms),
                         None => self.schedule_redial(to, now_ms),
                     }
                 }
@@ -944,7 +930,7 @@ impl ElectionLinks {
                 }
                 // One lost keep-alive probe breaks a connection, and the next election needs it.
                 if peer < self.me && self.members.contains_key(&peer) {
-                    remote.redial_at_ms = Some(now_ms + REDIAL_MS.1);
+                    remote.redial_at_ms = Some(now_ms + MAX_REDIAL_MS);
                 }
                 self.schedule_redial(peer, now_ms);
             }
@@ -956,8 +942,9 @@ impl Remote {
     /// Limits the warnings that this server is unreachable. Probes dial a stopped server
     /// indefinitely, so the warning is repeated only while an election needs that server.
     fn allows_warning(&mut self, now_ms: u64) -> bool {
-        let is_needed = self.queued.as_ref().is_some_and(|it| now_ms < it.at_ms + STALE_MS);
-        let is_due = |at_ms| is_needed && at_ms + WARNING_INTERVAL_MS <= now_ms;
+        let is_needed =
+            self.queued.as_ref().is_some_and(|it| now_ms < it.at_ms + STALE_NOTIFICATION_MS);
+        let is_due = |at_ms| is_needed && at_ms + UNREACHABLE_WARNING_INTERVAL_MS <= now_ms;
         let is_allowed = self.warned_at_ms.is_none_or(is_due);
         if is_allowed {
             self.warned_at_ms = Some(now_ms);
@@ -967,7 +954,7 @@ impl Remote {
 
     /// Schedules the next attempt with exponential backoff.
     fn back_off(&mut self, first_ms: u64, now_ms: u64) {
-        let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(AUTH_BACKOFF_MS.1);
+        let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(MAX_AUTH_BACKOFF_MS);
         self.refusals = self.refusals.saturating_add(1);
         self.backoff_until_ms = now_ms.saturating_add(pause_ms);
         self.redial_at_ms = self.queued.as_ref().map(|_| self.backoff_until_ms);

@@ -7,6 +7,10 @@
 use super::links::ElectionLinks;
 use super::links::rpc_frame::{Kind, RpcFrame};
 use super::thread::SharedElection;
+use crate::peers::timers::{
+    RPC_ACCEPT_TIMEOUT_MS, RPC_CHUNK_TIMEOUT_MS, RPC_IGNORED_MS, RPC_RETRY_INTERVAL,
+    RPC_TOTAL_TIMEOUT_MS,
+};
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use bytes::Bytes;
@@ -14,7 +18,6 @@ use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::{HostPort, Sid};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
 
 /// The size of a chunk of a response, and the normal limit of a request. TCP sends as much without
 /// waiting for an acknowledgement.
@@ -25,17 +28,6 @@ pub const MEMBERSHIP_PREFIX: &[u8] = b"membership";
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// Responses whose further chunks can be fetched. A new one replaces the oldest.
 const MAX_PENDING_RESPONSES: usize = 16;
-/// Time for a connection to be made, and then for the member to take the request.
-const ACCEPT_TIMEOUT_MS: u64 = 1500;
-/// Time for each chunk of a response.
-const CHUNK_TIMEOUT_MS: u64 = 5000;
-/// Time for all responses.
-const TOTAL_TIMEOUT_MS: u64 = 15_000;
-/// A server that has ignored a request gets no more on that connection for this long. This spares
-/// callers the timeout, and keeps requests from pushing votes out of its queue.
-const IGNORED_MS: u64 = 5000;
-/// Interval at which a request is tried again that could not be sent.
-const RETRY: Duration = Duration::from_millis(20);
 
 /// Why a member has not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +140,7 @@ struct Exchange {
 
 impl Exchange {
     fn receive(&mut self, frame: RpcFrame, now_ms: u64) {
-        (self.is_accepted, self.deadline_ms) = (true, now_ms + CHUNK_TIMEOUT_MS);
+        (self.is_accepted, self.deadline_ms) = (true, now_ms + RPC_CHUNK_TIMEOUT_MS);
         let end = self.received.len() + frame.content.len();
         let fits = frame.offset == self.received.len()
             && end <= frame.total
@@ -245,7 +237,7 @@ impl PeerRpc {
             unsent: Some(RpcFrame { content: payload.clone(), ..RpcFrame::new(Kind::Request, id) }),
             link: None,
             is_accepted: false,
-            deadline_ms: start_ms + ACCEPT_TIMEOUT_MS,
+            deadline_ms: start_ms + RPC_ACCEPT_TIMEOUT_MS,
             received: Vec::new(),
             outcome: None,
         };
@@ -261,11 +253,12 @@ impl PeerRpc {
                 } else if now_ms >= exchange.deadline_ms {
                     exchange.give_up();
                     if !exchange.is_accepted {
-                        let entry = (exchange.link, now_ms + IGNORED_MS);
+                        let entry = (exchange.link, now_ms + RPC_IGNORED_MS);
                         self.state().ignored.insert(exchange.member, entry);
                     }
                 }
-                if is_open(exchange) && (now_ms >= start_ms + TOTAL_TIMEOUT_MS || is_stopping()) {
+                if is_open(exchange) && (now_ms >= start_ms + RPC_TOTAL_TIMEOUT_MS || is_stopping())
+                {
                     exchange.give_up();
                 }
             }
@@ -287,7 +280,7 @@ impl PeerRpc {
             } else if !links.send_rpc_frame(registry, member, &frame, now_ms) {
                 exchange.unsent = Some(frame);
             } else if !exchange.is_accepted {
-                (exchange.link, exchange.deadline_ms) = (link, now_ms + ACCEPT_TIMEOUT_MS);
+                (exchange.link, exchange.deadline_ms) = (link, now_ms + RPC_ACCEPT_TIMEOUT_MS);
             }
         });
     }
@@ -295,7 +288,8 @@ impl PeerRpc {
     /// Waits a moment for RPC frames about a request, and returns them.
     fn wait(&self, id: u64) -> BTreeMap<Sid, RpcFrame> {
         let has_none = |state: &mut State| state.open.get(&id).is_some_and(BTreeMap::is_empty);
-        let waited = self.0.rpc.arrived.wait_timeout_while(self.state(), RETRY, has_none);
+        let waited =
+            self.0.rpc.arrived.wait_timeout_while(self.state(), RPC_RETRY_INTERVAL, has_none);
         let (mut state, _) = unpoisoned(waited);
         state.open.insert(id, BTreeMap::new()).unwrap_or_default()
     }

@@ -4,16 +4,11 @@ use super::security::LinkSecurity;
 use super::stages::{Handshake, Preamble};
 use crate::peers::socket::connection::Connection;
 use crate::peers::socket::names;
+use crate::peers::timers::{PROBE_ALERT_DELAY, PROBE_CONNECT_TIMEOUT, PROBE_HANDSHAKE_TIMEOUT};
 use oxkeeper_net::{Stream, mio};
 use oxkeeper_zab::HostPort;
 use std::io::{self, ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// In TLS 1.3 a server rejects a certificate after the client has finished its handshake.
-const ALERT_DELAY: Duration = Duration::from_millis(200);
 
 /// Returns the address to which a member would bind.
 ///
@@ -38,13 +33,13 @@ pub fn connect(to: &HostPort, security: Option<&LinkSecurity>) -> io::Result<()>
     let address = socket.peer_addr()?;
     let stream = Stream::from(mio::net::TcpStream::from_std(socket)).into();
     let connection = Connection { stream, address, token: mio::Token(0) };
-    let mut ready = Handshake::new(connection, HANDSHAKE_TIMEOUT)?
+    let mut ready = Handshake::new(connection, PROBE_HANDSHAKE_TIMEOUT)?
         .dial(security, &to.host, Preamble::default())
         .map_err(|refused| io::Error::other(refused.reason))?;
     if security.tls.as_ref().is_none_or(|tls| !tls.is_used_outbound) {
         return Ok(());
     }
-    std::thread::sleep(ALERT_DELAY);
+    std::thread::sleep(PROBE_ALERT_DELAY);
     match ready.connection.stream.read(&mut [0]) {
         Ok(0) => Err(ErrorKind::ConnectionAborted.into()),
         Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
@@ -56,7 +51,7 @@ pub fn connect(to: &HostPort, security: Option<&LinkSecurity>) -> io::Result<()>
 pub(super) fn open_socket(to: &HostPort) -> io::Result<TcpStream> {
     let mut socket = Err(ErrorKind::NotFound.into());
     for address in names::look_up(&to.host, to.port)? {
-        socket = socket.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&address, PROBE_CONNECT_TIMEOUT));
     }
     socket
 }

@@ -5,6 +5,7 @@ use super::sasl::QuorumSasl;
 use super::security::{LinkSecurity, LinkTls};
 use super::tls_probe;
 use crate::peers::socket::connection::Connection;
+use crate::peers::timers::OPTIONAL_AUTH_WAIT;
 use crate::tls::{Phase, Session, SessionError};
 use log::{info, warn};
 use oxkeeper_net::mio::event::Source;
@@ -20,10 +21,6 @@ use std::time::{Duration, Instant};
 const SOCKET: Token = Token(0);
 const STOP: Token = Token(1);
 const SCRATCH_BYTES: usize = 16 << 10;
-
-/// Time for a server that has connected to the election port to begin its authentication, if it
-/// need not authenticate. One that does not may have nothing to say before it hears from us.
-const OPTIONAL_AUTH_WAIT: Duration = Duration::from_secs(2);
 
 /// Ends the wait of a handshake from another thread.
 pub struct CancelHandle {

@@ -1,14 +1,15 @@
 //! Runs each TLS and SASL handshake on its own thread, because the peer or the KDC may be slow.
 //!
 //! At most [`MAX_ACCEPTED`] incoming handshakes run at once, and the rest are queued. While any
-//! are queued, a handshake that exceeds [`SLOW_MS`] is aborted, so that idle connections cannot
-//! block others. The connection limits shrink when file descriptors are scarce.
+//! are queued, a handshake that exceeds [`SLOW_HANDSHAKE_MS`] is aborted, so that idle connections
+//! cannot block others. The connection limits shrink when file descriptors are scarce.
 
 use super::security::LinkSecurity;
 use super::stages::{CancelHandle, Established, Handshake, HandshakeFailure, Preamble};
 use crate::peers::socket::connection::Connection;
 use crate::peers::socket::dial::OutboundConnection;
 use crate::peers::socket::listen::warn_evicted;
+use crate::peers::timers::{HANDSHAKE_GRACE_MS, MIN_HANDSHAKE_TIMEOUT_MS, SLOW_HANDSHAKE_MS};
 use oxkeeper_config::ensemble::EnsembleConfig;
 use oxkeeper_net::mio::Registry;
 use oxkeeper_net::{DescriptorHeadroom, Queue, Wakeup, peek};
@@ -26,12 +27,6 @@ const DESCRIPTORS_PER_HANDSHAKE: usize = 3;
 /// Connections that we have made whose handshakes run, also those that nobody waits for any more: a
 /// KDC may be silent for minutes.
 const MAX_DIALLED: usize = 128;
-/// Age from which a handshake ends if others wait.
-const SLOW_MS: u64 = 1000;
-/// The minimum handshake timeout, regardless of tickTime. A JVM's first handshake takes seconds.
-const MIN_TIMEOUT_MS: u64 = 10_000;
-/// Time for a thread to report that its limit is over.
-const GRACE_MS: u64 = 500;
 
 /// The port of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +94,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         Self {
             security,
             port,
-            timeout_ms: timeout_ms.max(MIN_TIMEOUT_MS),
+            timeout_ms: timeout_ms.max(MIN_HANDSHAKE_TIMEOUT_MS),
             hosts: Arc::default(),
             // As many reports as handshakes.
             reports: Queue::new(usize::MAX, wakeup),
@@ -148,7 +143,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             .map(|running| self.late_at_ms(running))
             .min();
         let oldest = self.oldest_accepted().filter(|_| !self.waiting.is_empty());
-        late.into_iter().chain(oldest.map(|(_, start_ms)| start_ms + SLOW_MS)).min()
+        late.into_iter().chain(oldest.map(|(_, start_ms)| start_ms + SLOW_HANDSHAKE_MS)).min()
     }
 
     /// Begins the handshake of a connection that we have made.
@@ -254,7 +249,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     }
 
     fn late_at_ms(&self, running: &Running<K>) -> u64 {
-        running.start_ms.saturating_add(self.timeout_ms + GRACE_MS)
+        running.start_ms.saturating_add(self.timeout_ms + HANDSHAKE_GRACE_MS)
     }
 
     /// The number and the beginning of the oldest handshake with a peer that has connected.
@@ -276,7 +271,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             if running >= self.max_accepted
                 && let Some((oldest, start_ms)) = self.oldest_accepted()
             {
-                if start_ms + SLOW_MS > now_ms {
+                if start_ms + SLOW_HANDSHAKE_MS > now_ms {
                     return;
                 }
                 self.running

@@ -5,6 +5,7 @@
 //! probes need no credentials, and work with ZooKeeper.
 
 use super::probe::open_socket;
+use crate::peers::timers::{PLAINTEXT_PROBE_MARGIN, TLS_PROBE_TIMEOUT};
 use crate::tls::{FirstBytes, first_bytes};
 use oxkeeper_monitor::health::TlsMismatch;
 use oxkeeper_zab::{HostPort, Sid};
@@ -21,10 +22,6 @@ const TLS_PROBE: &[u8] = b"\x16\x03\x03\x00\x14\x01\x00\x00\x10\x03\x03oxkeeper 
 const PLAINTEXT_PROBE: &[u8] = &[0xff; 5];
 /// The type of the TLS record that holds an alert.
 const ALERT: u8 = 0x15;
-const TLS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for a port to refuse plaintext, beyond what the TLS probe took. It is short because
-/// ZooKeeper accepts no other election connection meanwhile.
-const PLAINTEXT_MARGIN: Duration = Duration::from_millis(300);
 
 #[derive(PartialEq)]
 enum Response {
@@ -50,13 +47,13 @@ pub fn find_mismatches(
 }
 
 fn mismatch(to: &HostPort, uses_tls: bool) -> Option<TlsMismatch> {
-    let (response, elapsed) = send(to, TLS_PROBE, TLS_TIMEOUT)?;
+    let (response, elapsed) = send(to, TLS_PROBE, TLS_PROBE_TIMEOUT)?;
     let (suspected, confirmation) = match response {
         Response::Alert if !uses_tls => (TlsMismatch::PeerRequiresTls, Response::Closed),
         Response::Closed if uses_tls => (TlsMismatch::PeerLacksTls, Response::Waiting),
         _ => return None,
     };
-    let (response, _) = send(to, PLAINTEXT_PROBE, elapsed + PLAINTEXT_MARGIN)?;
+    let (response, _) = send(to, PLAINTEXT_PROBE, elapsed + PLAINTEXT_PROBE_MARGIN)?;
     (response == confirmation).then_some(suspected)
 }
 

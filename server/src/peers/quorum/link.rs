@@ -9,6 +9,7 @@ use super::packet_buffer::PacketBuffer;
 use super::packet_queue::PacketQueue;
 use super::traffic::{LearnerTraffic, PacketCounts, PacketHistory, QueueMeter};
 use crate::peers::socket::transport::Transport;
+use crate::peers::timers::SYNC_CHECK_INTERVAL;
 use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_monitor::metrics::Metrics;
@@ -19,7 +20,7 @@ use oxkeeper_zab::{LinkId, Packet, PacketKind, Sid};
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A learner with a longer queue is disconnected: it will be synchronised from the files when it
 /// connects again. The bound is this large since a learner that receives or writes a snapshot reads
@@ -30,8 +31,6 @@ const MAX_QUEUE_BYTES: usize = 512 << 20;
 const ENCODED_AHEAD_BYTES: usize = 128 << 10;
 /// Unsent bytes beyond which a synchronisation waits.
 const SYNC_WINDOW_BYTES: usize = 4 << 20;
-/// Interval at which a waiting synchronisation checks whether the link has failed.
-const SYNC_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub struct Link {
     pub id: LinkId,

@@ -6,6 +6,7 @@
 
 use super::link::Link;
 use super::progress::Progress;
+use crate::peers::timers::{LOG_RETRY_INTERVAL, MAX_LOG_RETRIES};
 use crate::system::locks::unpoisoned;
 use crate::system::pause_detector::DelegatedTicks;
 use log::{info, warn};
@@ -20,12 +21,6 @@ use oxkeeper_zab::{ConfigStep, LinkId, Packet, PacketKind, PeerStep, SyncJob, Sy
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::Duration;
-
-/// A synchronisation tries this often, at this interval, to find transactions in the log that are
-/// still being written.
-const LOG_ATTEMPTS: usize = 50;
-const LOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A task for the peer thread.
 pub enum Task {
@@ -235,7 +230,7 @@ impl Synchronisation {
             }
             None => Err(io::Error::other("the server is starting")),
         };
-        let mut attempts = LOG_ATTEMPTS;
+        let mut attempts = MAX_LOG_RETRIES;
         loop {
             let resources = SyncResources {
                 snapshot_size_factor: self.snapshot_size_factor,

@@ -4,15 +4,13 @@
 //! buffers or loads a large snapshot from one that hangs, so the learner sends PROGRESS packets.
 
 use super::links::{Links, Task};
+use crate::peers::timers::PROGRESS_INTERVAL;
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::packet::REPORT_WHILE_SERVING;
 use oxkeeper_zab::{LinkId, Packet, PacketKind};
 use std::cell::Cell;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
-
-/// The shortest tick needs no more reports.
-const INTERVAL: Duration = Duration::from_millis(20);
+use std::time::Instant;
 
 /// Reports the progress of one catch-up, at a limited rate.
 #[derive(Clone)]
@@ -38,7 +36,7 @@ impl Progress {
     }
 
     pub fn report(&self) {
-        if self.reported.get().elapsed() >= INTERVAL {
+        if self.reported.get().elapsed() >= PROGRESS_INTERVAL {
             self.report_now();
         }
     }

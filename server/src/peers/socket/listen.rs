@@ -3,6 +3,7 @@
 
 use super::connection::{Connection, SocketOptions, TokenAllocator};
 use super::names::{self, LookupResult, Lookups};
+use crate::peers::timers::ACCEPT_PAUSE_MS;
 use log::warn;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_net::mio::event::Source;
@@ -11,10 +12,6 @@ use oxkeeper_net::{DescriptorHeadroom, Listener};
 use oxkeeper_zab::HostPort;
 use std::io;
 use std::net::SocketAddr;
-
-/// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
-/// event.
-const ACCEPT_PAUSE_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ListenOptions {

@@ -2,6 +2,7 @@
 //! the last known addresses are used, as in Java, so that an ensemble can elect and follow a leader
 //! without one. An answer that arrives later and differs is reported, too.
 
+use crate::peers::timers::{LOOKUP_POLL_MS, LOOKUP_TIMEOUT};
 use crate::system::locks::unpoisoned;
 use log::warn;
 use oxkeeper_zab::HostPort;
@@ -13,15 +14,11 @@ use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Limit for a lookup when earlier addresses are known.
-const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
 /// Bound on the cache: any process that reaches the election port can send names.
 const MAX_NAMES: usize = 200;
 /// Callbacks that wait for one late answer. Further callers look the name up again with their next
 /// attempt.
 const MAX_CALLBACKS: usize = 64;
-/// Interval at which [`Lookups`] wants to be asked while answers are outstanding.
-const CHECK_INTERVAL_MS: u64 = 2;
 
 /// The cache of the whole process.
 static NAMES: Mutex<Names> = Mutex::new(Names { last: BTreeMap::new(), pending: BTreeMap::new() });
@@ -87,7 +84,7 @@ impl<K: Copy + Send + 'static> Lookups<K> {
 
     /// Returns the answers since the last call.
     pub fn take_results(&mut self, now_ms: u64) -> Vec<LookupResult<K>> {
-        self.check_at_ms = now_ms + CHECK_INTERVAL_MS;
+        self.check_at_ms = now_ms + LOOKUP_POLL_MS;
         let answers: Vec<_> = self.receiver.try_iter().collect();
         self.outstanding -= answers.iter().filter(|answer| !answer.is_late).count();
         answers

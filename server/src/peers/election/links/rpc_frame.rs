@@ -5,6 +5,7 @@
 
 use super::ElectionLinks;
 use crate::peers::election::rpc::MEMBERSHIP_PREFIX;
+use crate::peers::timers::ON_DEMAND_DIAL_MS;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::Sid;
@@ -15,8 +16,6 @@ const MAGIC: &[u8; 4] = b"oxqa";
 const HEADER_BYTES: usize = 44;
 /// No frame is queued beyond this many unsent bytes, so that RPCs cannot delay votes.
 const MAX_UNSENT_BYTES: usize = 32 << 10;
-/// The minimum interval between connection attempts triggered by RPCs.
-const DIAL_MS: u64 = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -79,7 +78,7 @@ impl ElectionLinks {
         let link = remote.link;
         let is_due = now_ms >= remote.heartbeat_dial_ms.max(remote.backoff_until_ms);
         if link.is_none() && is_due && remote.redial_at_ms.is_none() {
-            remote.heartbeat_dial_ms = now_ms + DIAL_MS;
+            remote.heartbeat_dial_ms = now_ms + ON_DEMAND_DIAL_MS;
             self.dial(registry, to, now_ms);
         }
         link

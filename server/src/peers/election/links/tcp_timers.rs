@@ -1,17 +1,10 @@
 //! The TCP timers of an open election connection. If an option cannot be set, the connection only
 //! recovers later, so errors are ignored.
 
+use crate::peers::timers::{KEEP_ALIVE_INTERVAL, RETRANSMIT_MARGIN, RETRANSMIT_ROUND_TRIPS};
 use oxkeeper_kernel::sockets::round_trip_time;
 use oxkeeper_net::Stream;
 use std::time::Duration;
-
-/// Keeps the state of firewalls and NAT devices alive, also where a ZooKeeper voter rules out
-/// heartbeats. The system's default is two hours.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a connection retransmits beyond the heartbeat timeout.
-const RETRANSMIT_MARGIN: Duration = Duration::from_millis(300);
-/// Allows for two retransmissions on a slow path.
-const RETRANSMIT_ROUND_TRIPS: u32 = 4;
 
 #[derive(Clone, Copy)]
 pub(super) struct TcpTimers {
