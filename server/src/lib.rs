@@ -12,6 +12,7 @@
 //! | `system` | clocks, locks, threads and fatal errors |
 //! | [`tls`], [`sasl`] | certificates and authentication |
 //! | [`peers`] | quorum and election connections |
+//! | `observation` | the evidence for health checks and metrics |
 //! | `dispatch` | the shared core and tree, and the routing of their outputs |
 //! | `clients` | client ports, reactors, TLS handshakes, SASL threads |
 //! | `disk` | transaction log, snapshots, recovery, restore |
@@ -25,6 +26,7 @@ mod clients;
 mod disk;
 mod dispatch;
 mod lifecycle;
+mod observation;
 mod operator;
 pub mod peers;
 pub mod preflight;

@@ -10,15 +10,14 @@
 mod digests;
 mod effects;
 
-use crate::dispatch::ensemble_metrics::{AckLatencyTracker, CommitBatch};
 use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::dispatch::status::Status;
 use crate::dispatch::watermarks::InputWatermarks;
-use crate::dispatch::write_metrics::{
-    ApplyMeter, ApplyRecorder, BatchTimes, MIN_TIMED_INPUTS, PreparationRecorder,
-};
+use crate::observation::apply_metrics::{ApplyMeter, ApplyRecorder};
+use crate::observation::ensemble_metrics::{AckLatencyTracker, CommitBatch};
+use crate::observation::prepare_metrics::{BatchTimes, MIN_TIMED_INPUTS, PreparationRecorder};
 use crate::peers::host::Host;
 use crate::peers::quorum::links::Links;
 use crate::system::clock;
@@ -105,6 +104,8 @@ struct Unapplied {
 pub struct RecordedCore {
     core: Core,
     preparation: PreparationRecorder,
+    /// A reusable buffer for the log writer's work; empty between batches.
+    log_work: Vec<LogWork>,
 }
 
 impl Deref for RecordedCore {
@@ -183,7 +184,11 @@ impl Dispatcher {
             ticker: OnceLock::new(),
             core: Mutex::new(RecordedCore {
                 core,
-                preparation: PreparationRecorder::new(services.metrics.recorder()),
+                preparation: PreparationRecorder::new(
+                    &services.metrics,
+                    services.config.ensemble.is_some(),
+                ),
+                log_work: Vec::new(),
             }),
             application: Mutex::new(ApplyRecorder::new(services.metrics.recorder())),
             services,
@@ -332,7 +337,7 @@ impl Dispatcher {
         after: &mut AfterUnlock,
     ) -> bool {
         let (mut locked, start_ms) = self.core_since(read);
-        let RecordedCore { core, preparation } = &mut *locked;
+        let RecordedCore { core, preparation, log_work } = &mut *locked;
         let (mut requests, mut count, mut has_more) = (0, 0, false);
         {
             let tree = self.tree();
@@ -355,14 +360,8 @@ impl Dispatcher {
         }
         after.has_work_left = core.has_work_left(start_ms);
         let handled_ms = if count > MIN_TIMED_INPUTS { clock::now_ms() } else { start_ms };
-        CoreEffects::new(
-            self,
-            core,
-            clock::advance_to(read, handled_ms),
-            &mut preparation.log_work,
-            after,
-        )
-        .execute_outputs();
+        CoreEffects::new(self, core, clock::advance_to(read, handled_ms), log_work, after)
+            .execute_outputs();
         if after.has_commits && self.links.is_some() {
             let _ = self.committed_ms.compare_exchange(
                 0,
@@ -372,14 +371,14 @@ impl Dispatcher {
             );
         }
         let times = BatchTimes { read_ms: read.mono_ms, start_ms, handled_ms };
-        preparation.record(&self.services, core, requests, &times);
+        preparation.record(core, requests, &times);
         if after.unwritten_bytes > 0 && self.links.is_some() {
             self.unwritten_bytes.fetch_add(after.unwritten_bytes, Ordering::Relaxed);
         }
-        after.wakes_log = !preparation.log_work.is_empty();
+        after.wakes_log = !log_work.is_empty();
         if after.wakes_log {
             self.log
-                .push_all_without_wake(&mut preparation.log_work)
+                .push_all_without_wake(log_work)
                 .unwrap_or_else(|_| unreachable!("the credits bound the log's queue"));
         }
         has_more

@@ -1,7 +1,9 @@
 //! The items in the transaction log writer's queue, and the controls that reloads and file repairs
 //! use to pause the writer or roll its log.
 
+use crate::observation::ensemble_metrics::record_proposal;
 use bytes::Bytes;
+use oxkeeper_monitor::metrics::Recorder;
 use oxkeeper_proto::Zxid;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::txn_log::LogFlush;
@@ -87,5 +89,12 @@ pub struct LogEntry {
 impl AsRef<[u8]> for LogEntry {
     fn as_ref(&self) -> &[u8] {
         &self.payload
+    }
+}
+
+/// Records the latencies of proposals that are about to be acknowledged.
+pub fn record_proposals(recorder: &Recorder, entries: &[LogEntry], is_learner: bool, now: Now) {
+    for entry in entries {
+        record_proposal(recorder, &entry.payload, entry.queued.mono_ms, is_learner, now);
     }
 }

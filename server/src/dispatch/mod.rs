@@ -5,8 +5,6 @@
 //! through handles ([`reactor_handle`]), so it depends on neither module.
 
 pub mod dispatcher;
-pub mod ensemble_metrics;
-pub mod health_observations;
 pub mod leadership_transfer;
 pub mod log_lag;
 pub mod log_work;
@@ -15,4 +13,9 @@ pub mod secure_port;
 pub mod services;
 pub mod status;
 pub mod watermarks;
-mod write_metrics;
+
+// TEMPORARY PATH
+pub use crate::observation::health as health_observations;
+pub mod ensemble_metrics {
+    pub use super::log_work::record_proposals;
+}

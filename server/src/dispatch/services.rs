@@ -1,10 +1,10 @@
 //! State that all threads share besides the core and the tree: configuration, status, metrics, logs
 //! and files.
 
-use crate::dispatch::health_observations::HealthObservations;
 use crate::dispatch::log_work::LogGate;
 use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::status::{SharedStatus, Status};
+use crate::observation::health::HealthObservations;
 use crate::system::clock;
 use crate::system::locks::unpoisoned;
 use oxkeeper_auth::Schemes;

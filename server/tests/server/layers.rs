@@ -1,10 +1,11 @@
 //! Tests that each module of the server depends only on lower layers.
 
-const LAYERS: [&str; 10] = [
+const LAYERS: [&str; 11] = [
     "system",
     "tls",
     "sasl",
     "peers",
+    "observation",
     "dispatch",
     "clients",
     "disk",

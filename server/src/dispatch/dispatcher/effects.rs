@@ -6,7 +6,7 @@
 
 use super::{Dispatcher, Unapplied};
 use crate::dispatch::log_work::{LogEntry, LogWork};
-use crate::dispatch::write_metrics::syncing_learner_count;
+use crate::observation::prepare_metrics::syncing_learner_count;
 use crate::peers::quorum::link::Link;
 use crate::peers::quorum::links::Task;
 use crate::system::locks::unpoisoned;

@@ -2,7 +2,6 @@
 //! `CommitProcessor` metrics. Oxkeeper has no such processor, so those are derived from each batch
 //! of applied transactions.
 
-use crate::dispatch::log_work::LogEntry;
 use crate::system::locks::unpoisoned;
 use oxkeeper_monitor::metrics::{Counter, Recorder, Summary, SummarySet};
 use oxkeeper_proto::records::TxnHeader;
@@ -27,21 +26,22 @@ fn observe_latency(recorder: &Recorder, summary: Summary, latency_ms: i64) {
     }
 }
 
-/// Records how long proposals took to arrive here, and to be acknowledged.
-pub fn record_proposals(recorder: &Recorder, entries: &[LogEntry], is_learner: bool, now: Now) {
-    for entry in entries {
-        let Some(txn_time_ms) = txn_time_ms(&entry.payload) else { continue };
-        if is_learner {
-            // Both clocks truncate to milliseconds, so the difference may be one too low.
-            let waited_ms = (now.mono_ms.saturating_sub(entry.queued.mono_ms) as i64 - 1).max(0);
-            observe_latency(
-                recorder,
-                Summary::ProposalLatency,
-                now.wall_ms - waited_ms - txn_time_ms,
-            );
-        }
-        observe_latency(recorder, Summary::ProposalAckCreationLatency, now.wall_ms - txn_time_ms);
+/// Records how long a proposal took to arrive here, and to be acknowledged. It was queued for the
+/// log at `queued_ms`.
+pub fn record_proposal(
+    recorder: &Recorder,
+    payload: &[u8],
+    queued_ms: u64,
+    is_learner: bool,
+    now: Now,
+) {
+    let Some(txn_time_ms) = txn_time_ms(payload) else { return };
+    if is_learner {
+        // Both clocks truncate to milliseconds, so the difference may be one too low.
+        let waited_ms = (now.mono_ms.saturating_sub(queued_ms) as i64 - 1).max(0);
+        observe_latency(recorder, Summary::ProposalLatency, now.wall_ms - waited_ms - txn_time_ms);
     }
+    observe_latency(recorder, Summary::ProposalAckCreationLatency, now.wall_ms - txn_time_ms);
 }
 
 /// A batch of commits that is applied in one go. ZooKeeper's commit processor takes them one by
@@ -227,18 +227,10 @@ mod tests {
     fn clock_skew_does_not_cause_negative_latencies() {
         let metrics = Metrics::new();
         let recorder = metrics.recorder();
-        let entry = |txn_time_ms, mono_ms| LogEntry {
-            zxid: Zxid(1),
-            payload: payload(txn_time_ms).into(),
-            queued: Now { mono_ms, wall_ms: 0 },
-        };
         let now = Now { mono_ms: 500, wall_ms: 10_000 };
-        record_proposals(
-            &recorder,
-            &[entry(9_990, 495), entry(9_998, 495), entry(10_001, 495)],
-            true,
-            now,
-        );
+        for txn_time_ms in [9_990, 9_998, 10_001] {
+            record_proposal(&recorder, &payload(txn_time_ms), 495, true, now);
+        }
         let reading = metrics.read();
         let recorded = |summary| (reading.summary(summary).count, reading.summary(summary).sum);
         assert_eq!(recorded(Summary::ProposalLatency), (1, 6));
