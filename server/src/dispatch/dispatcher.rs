@@ -502,6 +502,12 @@ impl Dispatcher {
         self.handle(now, []);
     }
 
+    pub fn wake_reactors(&self) {
+        for reactor in &self.reactors {
+            reactor.wakeup.wake();
+        }
+    }
+
     /// Wakes the fronts in this bit set, whose inboxes have new items since `now`.
     fn wake(&self, now: Now, mut fronts: u64) {
         let Some(share) = MAX_DIRECT_REPLIES.checked_div(fronts.count_ones()) else { return };
@@ -631,6 +637,7 @@ pub fn prepare_tree(config: &ServerConfig, active: &Config, tree: &mut Tree, now
 mod tests {
     use super::*;
     use crate::disk::recovery::{Recovered, recover};
+    use crate::dispatch::services::StartupState;
     use oxkeeper_auth::{SchemeOptions, Schemes};
     use oxkeeper_config::args::{self, Invocation};
     use oxkeeper_monitor::metrics::{Counter, Metrics};
@@ -655,8 +662,9 @@ mod tests {
             Core::standalone(config.core_options(), schemes.clone(), &tree, now),
             config.front_options(now),
         );
+        let store = Arc::new(Mutex::new(store));
         let services =
-            Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
+            Arc::new(Services::new(config, schemes, metrics, store, StartupState::default()));
         let reactor =
             ReactorHandle::new(0, &Poll::new().expect("a poll"), &services, front, &Arc::default())
                 .expect("a waker");

@@ -23,6 +23,13 @@ pub struct SecurePortFailure {
 }
 
 impl SecurePort {
+    /// Logs the failure, if there is one.
+    pub fn new(address: Option<SocketAddr>, failure: Option<SecurePortFailure>) -> Self {
+        let port = Self { address: Mutex::new(address), failure: Mutex::default() };
+        port.set_failure(failure);
+        port
+    }
+
     /// Returns the address that accepts connections. After a failed move, that is the old one.
     pub fn address(&self) -> Option<SocketAddr> {
         *unpoisoned(self.address.lock())

@@ -67,38 +67,49 @@ pub struct Services {
     is_reading_paused: AtomicBool,
 }
 
+/// What startup has opened or found out. Each field becomes that of [`Services`] with its name.
+#[derive(Default)]
+pub struct StartupState {
+    pub audit: Option<Arc<AuditLog>>,
+    pub reports: Arc<SessionReportCounter>,
+    pub earlier_connections_end_ms: Option<i64>,
+    pub client_address: Option<SocketAddr>,
+    pub secure_port: SecurePort,
+}
+
 impl Services {
     pub fn new(
         config: ServerConfig,
         schemes: Arc<Schemes>,
         metrics: Metrics,
         store: Arc<Mutex<Store>>,
+        startup: StartupState,
     ) -> Self {
         let now_ms = clock::now_ms();
         let data = unpoisoned(store.lock()).data_directories().clone();
+        let status = if config.ensemble.is_some() { Status::Joining } else { Status::Serving };
+        let membership = config.ensemble.as_ref().and_then(|ensemble| {
+            let listed = ensemble.static_config.clone()?;
+            Some(Arc::new(Mutex::new(Membership::new(ensemble.my_id, listed))))
+        });
+
         Self {
-            status: SharedStatus::new(if config.ensemble.is_some() {
-                Status::Joining
-            } else {
-                Status::Serving
-            }),
+            status: SharedStatus::new(status),
             exporter: Exporter::default(),
             busy_paths: BusyPaths::new(config.operator.busy_paths_enabled, now_ms),
-            audit: None,
+            audit: startup.audit,
             session_notes: Arc::default(),
-            earlier_connections_end_ms: None,
+            earlier_connections_end_ms: startup.earlier_connections_end_ms,
             log_gate: LogGate::default(),
             slow_sync: SlowSync::default(),
             health: HealthObservations::new(now_ms, config.ensemble.is_none()),
             former_member_id: config.former_member_id(),
-            reports: Arc::default(),
+            reports: startup.reports,
             extensions: Arc::new(KeeperExtensions::new(config.clients.clickhouse_enabled)),
             trace_mask: AtomicI64::new(TRACE_MASK_DEFAULT),
-            client_address: Mutex::default(),
-            secure_port: SecurePort::default(),
-            membership: config.ensemble.as_ref().and_then(|own| {
-                Some(Arc::new(Mutex::new(Membership::new(own.my_id, own.static_config.clone()?))))
-            }),
+            client_address: Mutex::new(startup.client_address),
+            secure_port: startup.secure_port,
+            membership,
             tls_handshakes: Arc::default(),
             is_ready_notified: AtomicBool::new(false),
             serving_since_ms: AtomicU64::new(now_ms),

@@ -4,6 +4,7 @@
 mod free_memory;
 mod listeners;
 mod maintenance;
+mod operator_ports;
 pub mod reload;
 mod server;
 mod signals;

@@ -1,17 +1,19 @@
 //! Spawns the server's threads at startup and wires them together: the reactors (client I/O), the
-//! background disk and maintenance threads, and the quorum threads.
+//! transaction writer, the background disk and maintenance threads, and the quorum threads.
 
 use crate::clients::client_port::ClientPort;
 use crate::clients::handshakes::Handshakes;
 use crate::clients::reactor::{InheritedConnection, Ports, Reactor, SharedReactor, Workers};
-use crate::clients::sasl_pool;
 use crate::clients::tasks::TaskQueues;
+use crate::clients::{rate_limits, sasl_pool};
 use crate::disk::integrity::{IntegrityChecker, SharedIntegrityChecker};
 use crate::disk::milestones;
 use crate::disk::session_notes::{self, SessionRecorder};
 use crate::disk::snapshots::{SnapshotRequests, SnapshotThread};
 use crate::disk::streaming;
+use crate::disk::transaction_writer::{ReplayStats, TransactionWriter, preallocate};
 use crate::dispatch::dispatcher::{Dispatcher, MAX_REACTORS};
+use crate::dispatch::log_work::LogWork;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
 use crate::lifecycle::listeners::Listeners;
@@ -26,7 +28,9 @@ use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use crate::tls::ClientContext;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::huge_pages;
+use oxkeeper_ledger::Ledger;
 use oxkeeper_net::mio::Poll;
+use oxkeeper_net::{Queue, Wakeup};
 use oxkeeper_replica::front::FrontOptions;
 use oxkeeper_replica::inbox::FrontShared;
 use oxkeeper_replica::request::Now;
@@ -36,33 +40,16 @@ use std::sync::{Arc, Weak, mpsc};
 /// More reactors have not been measured to outweigh the cost of their threads and wake-ups.
 const MAX_DEFAULT_REACTORS: usize = 8;
 
-/// Makes the handle and the poll of each reactor.
+/// Creates the handle and the poll of each reactor.
 pub fn open_reactors(
     services: &Services,
     now: Now,
 ) -> Result<(Vec<ReactorHandle>, Vec<Poll>), Failure> {
-    // Tests set this variable; whatever follows a slash is ignored.
-    let test_override = || {
-        std::env::var("OXKEEPER_REACTORS")
-            .ok()?
-            .split('/')
-            .next()?
-            .parse()
-            .ok()
-            .filter(|count| *count > 0)
-    };
-    // The standard library heeds both the affinity mask and the quota of the cgroup.
-    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
-    let count = services
-        .config
-        .clients
-        .reactors
-        .or_else(test_override)
-        .unwrap_or_else(|| processors().min(MAX_DEFAULT_REACTORS))
-        .min(MAX_REACTORS);
+    let count = reactor_count(&services.config);
     let options =
         FrontOptions { reports: services.reports.clone(), ..services.config.front_options(now) };
     let in_flight = Arc::default();
+
     let open = |index| {
         let poll = Poll::new()?;
         Ok((ReactorHandle::new(index, &poll, services, options.clone(), &in_flight)?, poll))
@@ -75,49 +62,137 @@ pub fn open_reactors(
     Ok((reactors, polls))
 }
 
+fn reactor_count(config: &ServerConfig) -> usize {
+    // Tests set this variable; whatever follows a slash is ignored.
+    let test_override = || {
+        let value = std::env::var("OXKEEPER_REACTORS").ok()?;
+        value.split('/').next()?.parse().ok().filter(|count| *count > 0)
+    };
+    // The standard library heeds both the affinity mask and the quota of the cgroup.
+    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
+
+    let count = config.clients.reactors.or_else(test_override);
+    count.unwrap_or_else(|| processors().min(MAX_DEFAULT_REACTORS)).min(MAX_REACTORS)
+}
+
+/// The thread of the transaction writer, while it waits for that writer. The writer needs the
+/// dispatcher, the dispatcher needs the log's queue, and the queue needs the thread that it wakes.
+pub struct LogThread {
+    wakeup: Arc<Wakeup>,
+    writer: mpsc::SyncSender<TransactionWriter>,
+}
+
+impl LogThread {
+    pub fn spawn(threads: &mut ThreadGroup) -> Result<Self, Failure> {
+        let (writer, receiver) = mpsc::sync_channel::<TransactionWriter>(1);
+        let thread = threads.spawn(ShutdownStage::Log, "SyncThread:0", move || {
+            if let Ok(writer) = receiver.recv() {
+                writer.run();
+            }
+        })?;
+        Ok(Self { wakeup: Wakeup::for_thread(thread), writer })
+    }
+
+    pub fn new_queue(&self) -> Arc<Queue<LogWork>> {
+        Queue::new(usize::MAX, self.wakeup.clone())
+    }
+
+    /// Passes the writer to the thread, and starts its preallocation thread. `replayed` counts
+    /// towards the next snapshot.
+    pub fn start_writer(
+        self,
+        threads: &mut ThreadGroup,
+        dispatcher: &Arc<Dispatcher>,
+        ledger: Ledger,
+        snapshots: &SnapshotRequests,
+        replayed: ReplayStats,
+        now: Now,
+    ) -> Result<(), Failure> {
+        let (preallocations, jobs) = mpsc::sync_channel(1);
+        threads.spawn(ShutdownStage::LogSpace, "ZeroAhead", move || preallocate(jobs))?;
+
+        let services = &dispatcher.services;
+        let writer = TransactionWriter {
+            dispatcher: dispatcher.clone(),
+            ledger,
+            wakeup: self.wakeup,
+            recorder: services.metrics.recorder(),
+            snapshots: snapshots.clone(),
+            preallocations,
+            seed: now.wall_ms as u64,
+            replayed,
+            dynamic_files: services.config.dynamic_files(services.data.clone()),
+        };
+        self.writer
+            .send(writer)
+            .map_err(|_| Failure::unexpected("the transaction log thread exited during startup"))
+    }
+}
+
 /// Starts the background threads for snapshots, file checks, session records and huge pages.
 pub fn start_background_threads(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<(SnapshotRequests, SharedIntegrityChecker), Failure> {
-    let (requests, snapshots) = SnapshotThread::new();
-    let for_snapshots = dispatcher.clone();
-    threads.spawn(ShutdownStage::Snapshots, "Snapshot Thread", move || {
-        snapshots.run(&for_snapshots)
-    })?;
-    if let Some(links) = &dispatcher.links {
-        // A strong reference would keep the dispatcher alive through its own links.
-        let dispatcher = Arc::downgrade(dispatcher);
-        let for_search = dispatcher.clone();
-        let search = move || for_search.upgrade()?.tree().any_container_or_ttl_node();
-        links.container_search.get_or_init(|| Box::new(search));
-        let take_snapshot = move |through, wait| match dispatcher.upgrade() {
-            Some(dispatcher) => streaming::begin(&dispatcher, through, wait),
-            None => Err(std::io::Error::other("the server is shutting down")),
-        };
-        links.snapshotter.get_or_init(|| Box::new(take_snapshot));
-    }
-    let (sender, recorded) = mpsc::channel();
-    *unpoisoned(dispatcher.milestones.lock()) = Some(sender);
-    let for_stop = dispatcher.clone();
-    let close_channel = move || drop(unpoisoned(for_stop.milestones.lock()).take());
-    let files = IntegrityChecker::shared(dispatcher.clone(), requests.clone());
-    let (for_milestones, guard) = (dispatcher.clone(), files.clone());
-    threads.spawn_with_stop(ShutdownStage::Milestones, "Milestones", close_channel, move || {
-        milestones::run(&for_milestones, &guard, &recorded)
-    })?;
-    start_session_notes(threads, dispatcher)?;
-    let (stop_sender, stop_receiver) = mpsc::channel();
-    threads.spawn_with_stop(
-        ShutdownStage::HugePages,
-        "HugePages",
-        move || drop(stop_sender),
-        move || huge_pages::run(&stop_receiver),
-    )?;
-    Ok((requests, files))
+    let snapshots = start_snapshots(threads, dispatcher)?;
+    share_tree_with_links(dispatcher);
+    let files = start_file_monitor(threads, dispatcher, &snapshots)?;
+    start_session_log(threads, dispatcher)?;
+    start_huge_pages(threads)?;
+    Ok((snapshots, files))
 }
 
-fn start_session_notes(
+fn start_snapshots(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<SnapshotRequests, Failure> {
+    let (requests, snapshots) = SnapshotThread::new();
+    let dispatcher = dispatcher.clone();
+    let run = move || snapshots.run(&dispatcher);
+    threads.spawn(ShutdownStage::Snapshots, "Snapshot Thread", run)?;
+    Ok(requests)
+}
+
+/// Lets the synchronisation of a learner search the tree and take a snapshot of it.
+fn share_tree_with_links(dispatcher: &Arc<Dispatcher>) {
+    let Some(links) = &dispatcher.links else { return };
+
+    // A strong reference would keep the dispatcher alive through its own links.
+    let weak = Arc::downgrade(dispatcher);
+    let search = move || weak.upgrade()?.tree().any_container_or_ttl_node();
+    links.container_search.get_or_init(|| Box::new(search));
+
+    let weak = Arc::downgrade(dispatcher);
+    let take_snapshot = move |through, wait| match weak.upgrade() {
+        Some(dispatcher) => streaming::begin(&dispatcher, through, wait),
+        None => Err(std::io::Error::other("the server is shutting down")),
+    };
+    links.snapshotter.get_or_init(|| Box::new(take_snapshot));
+}
+
+fn start_file_monitor(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+    snapshots: &SnapshotRequests,
+) -> Result<SharedIntegrityChecker, Failure> {
+    let (sender, requests) = mpsc::channel();
+    *unpoisoned(dispatcher.milestones.lock()) = Some(sender);
+    let close_channel = {
+        let dispatcher = dispatcher.clone();
+        move || drop(unpoisoned(dispatcher.milestones.lock()).take())
+    };
+
+    let files = IntegrityChecker::shared(dispatcher.clone(), snapshots.clone());
+    let run = {
+        let dispatcher = dispatcher.clone();
+        let files = files.clone();
+        move || milestones::run(&dispatcher, &files, &requests)
+    };
+    threads.spawn_with_stop(ShutdownStage::Milestones, "Milestones", close_channel, run)?;
+    Ok(files)
+}
+
+fn start_session_log(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<(), Failure> {
@@ -126,11 +201,50 @@ fn start_session_notes(
     for reactor in &dispatcher.reactors {
         unpoisoned(reactor.front.lock()).set_session_listener(recorder.clone());
     }
+
     let dispatcher = dispatcher.clone();
     let run = move || session_notes::run(&dispatcher);
     threads
         .spawn_with_stop(ShutdownStage::Milestones, "SessionNotes", move || queue.close(), run)
         .map(drop)
+}
+
+fn start_huge_pages(threads: &mut ThreadGroup) -> Result<(), Failure> {
+    let (sender, stop) = mpsc::channel();
+    let run = move || huge_pages::run(&stop);
+    threads.spawn_with_stop(ShutdownStage::HugePages, "HugePages", move || drop(sender), run)?;
+    Ok(())
+}
+
+/// Starts the maintenance threads, and those to which the reactors pass slow work.
+pub fn start_workers(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+    tasks: &TaskQueues,
+    client_tls: &Arc<ClientContext>,
+) -> Result<Workers, Failure> {
+    let (command_sender, command_receiver) = mpsc::channel();
+    let commands = FourLetterCommands::new(dispatcher.clone(), tasks.clone());
+    threads.spawn(ShutdownStage::FourLetterCommands, "CommandThread", move || {
+        commands.run(&command_receiver)
+    })?;
+
+    let maintenance = Maintenance::new(dispatcher.clone());
+    threads.spawn(ShutdownStage::Maintenance, "SessionTracker", move || maintenance.run())?;
+    let services = dispatcher.services.clone();
+    threads.spawn(ShutdownStage::Maintenance, "Resources", move || {
+        limits::watch_resources(&services)
+    })?;
+    rate_limits::start(threads, dispatcher)?;
+
+    let handshakes = may_serve_tls(&dispatcher.services.config)
+        .then(|| Handshakes::start(threads, &dispatcher.services, tasks, client_tls))
+        .transpose()?;
+    Ok(Workers {
+        four_letter_commands: command_sender,
+        handshakes,
+        sasl_steps: sasl_pool::start(threads, &dispatcher.services, tasks)?,
+    })
 }
 
 /// Starts the threads that serve clients. After a reload, `adopted` has the connections of each
@@ -139,39 +253,22 @@ pub fn start_reactors(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
     tasks: &TaskQueues,
-    (polls, mut adopted): (Vec<Poll>, Option<Vec<Vec<InheritedConnection>>>),
+    polls: Vec<Poll>,
+    mut adopted: Option<Vec<Vec<InheritedConnection>>>,
     listeners: Listeners,
-    client_tls: &Arc<ClientContext>,
+    workers: Workers,
 ) -> Result<Vec<Weak<SharedReactor>>, Failure> {
-    let (command_sender, command_receiver) = mpsc::channel();
-    let commands = FourLetterCommands::new(dispatcher.clone(), tasks.clone());
-    threads.spawn(ShutdownStage::FourLetterCommands, "CommandThread", move || {
-        commands.run(&command_receiver)
-    })?;
-    let maintenance = Maintenance::new(dispatcher.clone());
-    threads.spawn(ShutdownStage::Maintenance, "SessionTracker", move || maintenance.run())?;
-    let services = dispatcher.services.clone();
-    threads.spawn(ShutdownStage::Maintenance, "Resources", move || {
-        limits::watch_resources(&services)
-    })?;
-    crate::clients::rate_limits::start(threads, dispatcher)?;
-    let handshakes = may_serve_tls(&dispatcher.services.config)
-        .then(|| Handshakes::start(threads, &dispatcher.services, tasks, client_tls))
-        .transpose()?;
-    let workers = Workers {
-        four_letter_commands: command_sender,
-        handshakes,
-        sasl_steps: sasl_pool::start(threads, &dispatcher.services, tasks)?,
-    };
     let config = &dispatcher.services.config;
     // Limits count for each port, as in ZooKeeper.
     let max_handshakes = workers.handshakes.as_ref().map(|it| it.max_per_address());
     let secure = max_handshakes.map(|max| ClientPort::secure(listeners.secure, config, max));
     let mut ports =
         Ports { plain: Some(ClientPort::new(listeners.plain, listeners.limits)), secure };
+
     // All reactors are open before the first one runs, so that a failure leaves none serving.
     let mut reactors = Vec::new();
     for (index, poll) in polls.into_iter().enumerate() {
+        // Only the first reactor gets the ports, and accepts for all.
         let ports = std::mem::take(&mut ports);
         let reactor = Reactor::open(dispatcher, tasks, index, &poll, ports, workers.clone());
         let mut reactor = reactor.map_err(Failure::with_context("epoll"))?;
@@ -181,6 +278,7 @@ pub fn start_reactors(
         }
         reactors.push((SharedReactor::new(reactor), poll));
     }
+
     let running = reactors.iter().map(|(reactor, _)| Arc::downgrade(reactor)).collect();
     for (number, (reactor, poll)) in (1..).zip(reactors) {
         let name = format!("NIOWorkerThread-{number}");
@@ -192,9 +290,10 @@ pub fn start_reactors(
 /// Whether a client port takes TLS, or can do so after a reconfiguration.
 fn may_serve_tls(config: &ServerConfig) -> bool {
     let may_get_port = config.reconfig_enabled && config.security.secure_line_refusal.is_none();
-    config.security.accepts_tls_clients() || config.ensemble.is_some() && may_get_port
+    config.security.accepts_tls_clients() || (config.ensemble.is_some() && may_get_port)
 }
 
+/// Starts the election thread and the peer thread.
 pub fn start_peers(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
@@ -202,26 +301,21 @@ pub fn start_peers(
     own_line: mpsc::Sender<Member>,
 ) -> Result<(), Failure> {
     let config = &dispatcher.services.config;
-    let (tick_ms, longest) =
-        (config.tick_time_ms, usize::try_from(config.max_length()).unwrap_or(usize::MAX));
-    let wakeup = sockets.links().wakeup.clone();
+    let tick_ms = config.tick_time_ms;
+    let max_txn_bytes = usize::try_from(config.max_length()).unwrap_or(usize::MAX);
+    let peers_wakeup = sockets.links().wakeup.clone();
     let leases = dispatcher.core().peer().leases().clone();
     let store = dispatcher.services.store.clone();
-    let (peers, heartbeats) =
-        Peers::new(dispatcher.clone(), sockets, leases, store, longest, own_line);
-    let election = heartbeats.election.wakeup.clone();
-    threads.spawn_with_stop(
-        ShutdownStage::Peers,
-        "Heartbeats",
-        move || election.wake(),
-        move || heartbeats.run(),
-    )?;
+    let (peers, election_thread) =
+        Peers::new(dispatcher.clone(), sockets, leases, store, max_txn_bytes, own_line);
+
+    let election_wakeup = election_thread.election.wakeup.clone();
+    let wake = move || election_wakeup.wake();
     threads
-        .spawn_with_stop(
-            ShutdownStage::Peers,
-            "QuorumPeer",
-            move || wakeup.wake(),
-            move || peers.run(tick_ms),
-        )
-        .map(drop)
+        .spawn_with_stop(ShutdownStage::Peers, "Heartbeats", wake, move || election_thread.run())?;
+
+    let wake = move || peers_wakeup.wake();
+    threads
+        .spawn_with_stop(ShutdownStage::Peers, "QuorumPeer", wake, move || peers.run(tick_ms))?;
+    Ok(())
 }

@@ -177,7 +177,8 @@ impl InheritedState {
     pub fn revalidate(
         &mut self,
         config: &ServerConfig,
-        (schemes, sasl_registry): (&Schemes, &SaslRegistry),
+        schemes: &Schemes,
+        sasl_registry: &SaslRegistry,
         listeners: &Listeners,
     ) {
         let revalidator = Revalidator::new(
@@ -222,7 +223,8 @@ impl InheritedState {
     pub fn adopt(
         self,
         services: &Services,
-        (tree, tail): (&mut Tree, Option<Tail>),
+        tree: &mut Tree,
+        tail: Option<Tail>,
         core: &mut Core,
         reactors: &[ReactorHandle],
     ) -> InstalledConnections {

@@ -1,0 +1,75 @@
+//! The AdminServer and metrics ports. They open before the data is recovered, and stay open while a
+//! snapshot restore replaces the server behind them.
+
+use crate::clients::tasks::TaskQueues;
+use crate::disk::restore::RestoreRequest;
+use crate::disk::snapshots::SnapshotRequests;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::operator::admin::{AdminServer, AttachedServer};
+use crate::operator::client_admin::ClientAdmin;
+use crate::operator::metrics_server::MetricsServer;
+use crate::operator::ports::{self, Sockets};
+use crate::system::failure::Failure;
+use log::warn;
+use oxkeeper_config::ServerConfig;
+use oxkeeper_monitor::health::UnservedPort;
+use std::net::TcpListener;
+use std::sync::Arc;
+
+pub struct OperatorPorts {
+    metrics: Option<Arc<MetricsServer>>,
+    admin: Option<Arc<AdminServer>>,
+    /// The listening sockets, by option, which a reload passes on.
+    pub sockets: Vec<(&'static str, Arc<TcpListener>)>,
+    unserved: Vec<UnservedPort>,
+}
+
+impl OperatorPorts {
+    pub fn open(config: &ServerConfig, sockets: &mut Sockets) -> Result<Self, Failure> {
+        let metrics = MetricsServer::start(config, sockets)?;
+        let admin = match AdminServer::start(config, sockets) {
+            // As in ZooKeeper, a member runs without its AdminServer if necessary.
+            Err(failure) if config.ensemble.is_some() => {
+                warn!("{}", failure.message);
+                None
+            }
+            started => started?,
+        };
+
+        let unserved = std::mem::take(&mut sockets.unserved);
+        Ok(Self { metrics, admin, sockets: std::mem::take(&mut sockets.http), unserved })
+    }
+
+    /// Lets the ports answer for a server that has started.
+    pub fn attach(
+        &self,
+        dispatcher: &Arc<Dispatcher>,
+        snapshots: &SnapshotRequests,
+        restore: &Arc<RestoreRequest>,
+        tasks: &TaskQueues,
+        client_admin: Arc<ClientAdmin>,
+    ) {
+        ports::record_http_ports(&dispatcher.services, &self.sockets, &self.unserved);
+        if let Some(admin) = &self.admin {
+            admin.attach(AttachedServer::new(
+                dispatcher.clone(),
+                tasks.clone(),
+                snapshots.clone(),
+                restore.clone(),
+                client_admin,
+            ));
+        }
+        if let Some(metrics) = &self.metrics {
+            metrics.attach(dispatcher);
+        }
+    }
+
+    pub fn detach(&self) {
+        if let Some(admin) = &self.admin {
+            admin.detach();
+        }
+        if let Some(metrics) = &self.metrics {
+            metrics.detach();
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! The first half of startup: loads the credentials, binds the client ports and recovers the data.
+
+use super::{Opened, Process};
+use crate::disk::recovery::{self, Recovered};
+use crate::disk::session_notes;
+use crate::disk::transaction_writer::ReplayStats;
+use crate::dispatch::secure_port::SecurePort;
+use crate::dispatch::services::{Services, StartupState};
+use crate::lifecycle::listeners::{Listeners, address_of};
+use crate::lifecycle::reload::{InheritedState, RecoverySpeed, StateSize};
+use crate::sasl::{self, SaslRegistry};
+use crate::system::clock;
+use crate::system::failure::Failure;
+use crate::tls::ClientContext;
+use log::{info, warn};
+use oxkeeper_auth::Schemes;
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, MetricsProvider, ServerConfig};
+use oxkeeper_ledger::{Ledger, LedgerOptions};
+use oxkeeper_monitor::audit::AuditLog;
+use oxkeeper_monitor::metrics::Metrics;
+use oxkeeper_replica::core::{Core, CoreOptions};
+use oxkeeper_replica::request::Now;
+use oxkeeper_store::{Corrupt, Store};
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::{DurableState, Peer};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+const HOUR_MS: u64 = 3_600_000;
+
+impl Opened {
+    pub(super) fn open(
+        mut config: ServerConfig,
+        audit: Option<Arc<AuditLog>>,
+        is_restored: bool,
+        client_tls: &ClientContext,
+        process: &mut Process,
+    ) -> Result<Self, Failure> {
+        let started = Instant::now();
+        let signal_requests = process.reloader.signal_requests()?;
+        raise_file_limit();
+        log_options(&config);
+        let now = clock::now();
+
+        // Seed before any hash table exists: clients choose the tree's keys, and could force
+        // collisions.
+        oxkeeper_proto::collections::set_seed(u64::from_ne_bytes(oxkeeper_tls::random()));
+
+        let metrics = Metrics::new();
+        let (schemes, sasl_registry) = open_schemes(&config, &metrics)?;
+        let listeners = Listeners::bind(&config, client_tls, &mut process.sockets)?;
+        let mut inherited_state = process.inherited_state.take();
+        if let Some(inherited_state) = &mut inherited_state {
+            inherited_state.revalidate(&config, &schemes, &sasl_registry, &listeners);
+        }
+
+        configure_metrics(&config, &metrics);
+        let earlier_connections_end_ms = (config.ensemble.is_some() && inherited_state.is_none())
+            .then(|| session_notes::last_logged_ms(&config.log_dir()))
+            .flatten();
+        let (recovered, speed) =
+            recover(&config, &metrics, now, inherited_state.as_ref(), is_restored)?;
+        let Recovered { store, tree, snapshot_zxid, replayed, tail, disk: locks } = recovered;
+
+        // Timers count from here: loading may have taken longer than any of them.
+        let now = clock::now();
+        let peer = open_peer(&mut config, &store, &tree, replayed, now)?;
+        let store = Arc::new(Mutex::new(store));
+        let ledger = open_ledger(&config, &store)?;
+        let core_options = config.core_options();
+        let reports = core_options.reports.clone();
+        let core = new_core(&config, core_options, schemes.clone(), peer, &tree, now);
+
+        let secure_address = address_of(listeners.secure.as_ref());
+        let startup = StartupState {
+            audit,
+            reports,
+            earlier_connections_end_ms,
+            client_address: address_of(listeners.plain.as_ref()),
+            secure_port: SecurePort::new(secure_address, listeners.secure_failure.clone()),
+        };
+        let services = Arc::new(Services::new(config, schemes, metrics, store, startup));
+        if replayed.has_diverged {
+            services.health.replacements.record_mismatch(tree.last_zxid());
+        }
+
+        Ok(Self {
+            started,
+            now,
+            signal_requests,
+            services,
+            listeners,
+            core,
+            tree,
+            ledger,
+            snapshot_zxid,
+            replayed,
+            inherited_state: inherited_state.map(|inherited_state| (inherited_state, tail)),
+            locks,
+            sasl_registry,
+            speed,
+        })
+    }
+}
+
+/// Loads the authentication schemes for clients, and starts watching the Kerberos files.
+fn open_schemes(
+    config: &ServerConfig,
+    metrics: &Metrics,
+) -> Result<(Arc<Schemes>, Arc<SaslRegistry>), Failure> {
+    let (options, sasl_registry) = sasl::scheme_options_with_registry(config, metrics)?;
+    sasl::kerberos_watch::start()
+        .map_err(Failure::with_context("cannot start the Kerberos threads"))?;
+    let schemes = Schemes::new(&options).map_err(|error| Failure {
+        exit_code: EXIT_INVALID_INVOCATION,
+        message: error.to_string(),
+    })?;
+    Ok((Arc::new(schemes), sasl_registry))
+}
+
+fn configure_metrics(config: &ServerConfig, metrics: &Metrics) {
+    if matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }) {
+        metrics.keep_all_distributions();
+    }
+    if config.ensemble.is_some() {
+        metrics.enable_ensemble_metrics();
+    }
+}
+
+/// Loads the tree from the files. The speed of that predicts the pause of a later reload.
+fn recover(
+    config: &ServerConfig,
+    metrics: &Metrics,
+    now: Now,
+    inherited_state: Option<&InheritedState>,
+    is_restored: bool,
+) -> Result<(Recovered, RecoverySpeed), Failure> {
+    let recover = || match inherited_state {
+        Some(inherited) => recovery::recover_after_reload(
+            config,
+            metrics,
+            now,
+            inherited.locks(),
+            inherited.applied(),
+            inherited.logs(),
+        ),
+        None if is_restored => recovery::recover_after_restore(config, metrics, now),
+        None => recovery::recover(config, metrics, now),
+    };
+    RecoverySpeed::measure(recover, |it| StateSize::from_tree(&it.tree, it.replayed.into()))
+}
+
+fn open_ledger(config: &ServerConfig, store: &Arc<Mutex<Store>>) -> Result<Ledger, Failure> {
+    let options = LedgerOptions { tree: config.tree_options(), log: config.log_options() };
+    Ledger::new(store.clone(), options)
+        .map_err(Failure::with_context("cannot open the transaction log"))
+}
+
+/// `peer` is `None` for a standalone server.
+fn new_core(
+    config: &ServerConfig,
+    options: CoreOptions,
+    schemes: Arc<Schemes>,
+    peer: Option<Peer>,
+    tree: &Tree,
+    now: Now,
+) -> Core {
+    let Some(peer) = peer else { return Core::standalone(options, schemes, tree, now) };
+
+    let mut core = Core::member(options, schemes, peer, tree, now);
+    core.check_acls_eagerly(config.ensemble.as_ref().is_some_and(|it| it.options.eager_acl_check));
+    core.keep_clients(now, config.keep_clients_ms());
+    core
+}
+
+/// Creates the Zab peer from the recovered state; `None` when standalone. Also updates `config`
+/// with a proposed reconfiguration found in the tree.
+fn open_peer(
+    config: &mut ServerConfig,
+    store: &Store,
+    tree: &Tree,
+    replayed: ReplayStats,
+    now: Now,
+) -> Result<Option<Peer>, Failure> {
+    let unexpected = |corrupt: Corrupt| Failure::unexpected(corrupt.to_string());
+    let Some(ensemble) = &mut config.ensemble else {
+        store
+            .epochs()
+            .load_standalone(store.startup_findings(), store.log_summary())
+            .map_err(unexpected)?;
+        return Ok(None);
+    };
+
+    let mut durable: DurableState =
+        oxkeeper_ledger::load_durable_state(store, ensemble.my_id, config.storage.new_member_votes)
+            .map_err(|error| Failure::unexpected(error.to_string()))?;
+    if replayed.has_diverged && store.startup_findings().is_initialized {
+        warn!(
+            "Digest mismatch after recovery: voting with the data as it is, because the file \
+             `initialize` exists"
+        );
+        // If another server wins the election, its tree still replaces this one.
+        durable.has_diverged = true;
+    } else if replayed.has_diverged {
+        warn!(
+            "Digest mismatch after recovery: this server will not vote until it has received a \
+             snapshot from the leader. Only if the other servers can never form a quorum: create \
+             the file `initialize` in dataLogDir (or dataDir, if that is not set) and restart"
+        );
+        durable.mark_diverged();
+    }
+
+    if config.reconfig_enabled {
+        let mut known = ensemble.known_configs();
+        oxkeeper_ledger::restore_proposed_config(ensemble.my_id, &mut known, tree, durable.current);
+        ensemble.last_seen = known.last_seen;
+    }
+
+    info!(
+        "Last zxid {}, accepted epoch {:x}, current epoch {:x}",
+        durable.last_zxid, durable.accepted, durable.current
+    );
+    let ensemble = ensemble.clone();
+    // Servers that start in the same millisecond get different seeds.
+    let seed = now.wall_ms as u64 ^ ((ensemble.my_id.0 as u64) << 48);
+    Ok(Some(Peer::member(
+        config.peer_options(&ensemble, seed),
+        ensemble.config,
+        durable,
+        now.mono_ms,
+    )))
+}
+
+/// Logs the same startup lines as ZooKeeper.
+fn log_options(config: &ServerConfig) {
+    info!("autopurge.snapRetainCount set to {}", config.storage.autopurge_snap_retain_count);
+    match config.storage.autopurge_interval_ms {
+        Some(interval_ms) if interval_ms % HOUR_MS == 0 => {
+            info!("autopurge.purgeInterval set to {}", interval_ms / HOUR_MS)
+        }
+        Some(interval_ms) => info!("autopurge.purgeInterval set to {interval_ms} ms"),
+        None => {
+            info!("autopurge.purgeInterval set to 0");
+            info!("Purge task is not scheduled.");
+        }
+    }
+
+    info!("minSessionTimeout set to {} ms", config.clients.min_session_timeout_ms);
+    info!("maxSessionTimeout set to {} ms", config.clients.max_session_timeout_ms);
+    info!(
+        "Created server with tickTime {} ms minSessionTimeout {} ms maxSessionTimeout {} ms \
+         clientPortListenBacklog {} dataLogdir {} snapdir {}",
+        config.tick_time_ms,
+        config.clients.min_session_timeout_ms,
+        config.clients.max_session_timeout_ms,
+        config.clients.client_port_listen_backlog,
+        config.log_dir().display(),
+        config.snap_dir().display()
+    );
+
+    let reaping = &config.nodes.container_reaping;
+    info!(
+        "Using checkIntervalMs={} maxPerMinute={} maxNeverUsedIntervalMs={}",
+        reaping.check_interval_ms,
+        reaping.max_per_minute,
+        reaping.max_never_used_interval_ms.unwrap_or(0)
+    );
+}
+
+/// Raises the soft limit on open files as far as allowed. The usual 1024 is too low for many
+/// clients.
+fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    let highest = oxkeeper_kernel::resources::max_open_file_limit();
+    if limit.current == highest {
+        return;
+    }
+
+    let format_limit =
+        |files: Option<u64>| files.map_or("unlimited".to_owned(), |files| files.to_string());
+    match setrlimit(Resource::Nofile, Rlimit { current: highest, ..limit }) {
+        Ok(()) => {
+            info!(
+                "Raised the open file limit from {} to {}",
+                format_limit(limit.current),
+                format_limit(highest)
+            )
+        }
+        Err(error) => warn!(
+            "Cannot raise the open file limit from {} to {}: {error}",
+            format_limit(limit.current),
+            format_limit(highest)
+        ),
+    }
+}

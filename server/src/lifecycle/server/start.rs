@@ -1,0 +1,186 @@
+//! The second half of startup: starts the threads, those that receive work before those that send
+//! it, and reports readiness.
+
+use super::{Opened, Server};
+use crate::clients::{line_ports, tasks};
+use crate::disk::restore::RestoreRequest;
+use crate::disk::transaction_writer::ReplayStats;
+use crate::dispatch::dispatcher::Dispatcher;
+use crate::dispatch::reactor_handle::ReactorHandle;
+use crate::dispatch::services::Services;
+use crate::lifecycle::operator_ports::OperatorPorts;
+use crate::lifecycle::reload::{RunningServer, Slowdown, StateSize};
+use crate::lifecycle::thread_dump;
+use crate::lifecycle::threads::{
+    LogThread, open_reactors, start_background_threads, start_peers, start_reactors, start_workers,
+};
+use crate::operator::client_admin::ClientAdmin;
+use crate::operator::membership::Membership;
+use crate::operator::peer_checks;
+use crate::peers::handshake::security::LinkSecurity;
+use crate::peers::peer_thread::PeerSockets;
+use crate::system::clock;
+use crate::system::failure::Failure;
+use crate::system::locks::unpoisoned;
+use crate::system::thread_group::ThreadGroup;
+use crate::tls::ClientContext;
+use log::info;
+use oxkeeper_monitor::service_manager::{self, Notifier};
+use oxkeeper_replica::core::Core;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Opened {
+    pub(super) fn start(
+        self,
+        operators: &OperatorPorts,
+        link_security: Option<Arc<LinkSecurity>>,
+        client_tls: &Arc<ClientContext>,
+    ) -> Result<Server, Failure> {
+        let takes_snapshot = self.needs_snapshot();
+        let Self {
+            started,
+            now,
+            signal_requests,
+            services,
+            listeners,
+            mut core,
+            mut tree,
+            ledger,
+            snapshot_zxid: _,
+            replayed,
+            inherited_state,
+            locks,
+            sasl_registry,
+            speed,
+        } = self;
+        let ready = listeners.ready_message(services.config.ensemble.is_some());
+
+        let (reactors, polls) = open_reactors(&services, now)?;
+        if services.config.ensemble.is_some() {
+            share_lease(&core, &reactors);
+        }
+        let installed = inherited_state.map(|(inherited_state, tail)| {
+            inherited_state.adopt(&services, &mut tree, tail, &mut core, &reactors)
+        });
+
+        let mut threads = ThreadGroup::default();
+        let log_thread = LogThread::spawn(&mut threads)?;
+        let sockets = open_peer_sockets(&services, link_security)?;
+        let links = sockets.as_ref().map(|sockets| sockets.links().clone());
+        let log = log_thread.new_queue();
+        let dispatcher = Dispatcher::new(services.clone(), reactors, log, links, core, tree);
+        thread_dump::set_server(&dispatcher);
+
+        let (snapshots, files) = start_background_threads(&mut threads, &dispatcher)?;
+        let replayed = if takes_snapshot { ReplayStats::default() } else { replayed };
+        log_thread.start_writer(&mut threads, &dispatcher, ledger, &snapshots, replayed, now)?;
+        if takes_snapshot {
+            snapshots.begin(&dispatcher);
+        }
+
+        let restore = Arc::new(RestoreRequest::new(signal_requests.handle()));
+        let tasks = tasks::queues(&dispatcher.reactors);
+        let client_admin = ClientAdmin::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
+        let membership = Membership::start(&mut threads, &dispatcher, &tasks, sockets.as_ref())?;
+        operators.attach(&dispatcher, &snapshots, &restore, &tasks, client_admin.clone());
+
+        if installed.is_some() {
+            // The fronts must learn the service level before they read inherited requests.
+            dispatcher.handle(clock::now(), []);
+        }
+        let reactor_count = dispatcher.reactors.len();
+        let (adopted, pending_reload) =
+            installed.map(|it| it.release(&services, reactor_count)).unzip();
+        let workers = start_workers(&mut threads, &dispatcher, &tasks, client_tls)?;
+        let reactors =
+            start_reactors(&mut threads, &dispatcher, &tasks, polls, adopted, listeners, workers)?;
+
+        let own_line = line_ports::start(&services, &tasks, client_tls)?;
+        if let Some(sockets) = sockets {
+            peer_checks::start(&mut threads, &dispatcher, sockets.rpc())?;
+            start_peers(&mut threads, &dispatcher, sockets, own_line.clone())?;
+        }
+
+        info!(
+            "{ready} after {} ms with {} reactors (client I/O threads)",
+            started.elapsed().as_millis(),
+            reactor_count
+        );
+        let notifier = notify_ready(&dispatcher, &ready);
+
+        let running = RunningServer {
+            dispatcher,
+            tasks,
+            reactors,
+            client_admin,
+            http_ports: operators.sockets.clone(),
+            locks,
+            sasl_registry,
+            speed,
+            files,
+        };
+        Ok(Server {
+            running,
+            pending_reload,
+            threads,
+            signal_requests,
+            restore,
+            notifier,
+            membership,
+            _own_line: own_line,
+        })
+    }
+
+    /// Returns whether startup ends with a snapshot, as it does in ZooKeeper.
+    fn needs_snapshot(&self) -> bool {
+        // A member's tree may hold transactions that were never committed.
+        let is_member = self.services.config.ensemble.is_some();
+        if is_member || self.snapshot_zxid == Some(self.tree.last_zxid()) {
+            return false;
+        }
+        if self.inherited_state.is_none() {
+            return true;
+        }
+
+        // A reload may just have taken one, and a second would shorten the retained history. But
+        // each reload begins a log, which stays open until a snapshot covers it.
+        let loaded = StateSize::from_tree(&self.tree, self.replayed.into());
+        self.replayed.logs > 1 || self.speed.is_snapshot_worthwhile(&loaded, Slowdown::NONE)
+    }
+}
+
+/// Gives each front the lease, which tells for how long a member may answer its clients.
+fn share_lease(core: &Core, reactors: &[ReactorHandle]) {
+    for reactor in reactors {
+        unpoisoned(reactor.front.lock()).set_lease(core.peer().leases().lease());
+    }
+}
+
+/// Returns `None` for a standalone server.
+fn open_peer_sockets(
+    services: &Services,
+    security: Option<Arc<LinkSecurity>>,
+) -> Result<Option<PeerSockets>, Failure> {
+    let Some(ensemble) = &services.config.ensemble else { return Ok(None) };
+    let sockets = PeerSockets::open(ensemble, security, &services.metrics);
+    sockets.map(Some).map_err(Failure::with_context("epoll"))
+}
+
+/// Reports readiness to systemd and starts its watchdog. A keep-alive is sent only if the core and
+/// tree can be locked and no reactor is stalled.
+fn notify_ready(dispatcher: &Arc<Dispatcher>, status: &str) -> Notifier {
+    // While a snapshot is restored there is no dispatcher, and the process counts as alive.
+    let weak = Arc::downgrade(dispatcher);
+    let notifier = service_manager::notify_ready(status, move || {
+        if let Some(dispatcher) = weak.upgrade() {
+            drop(dispatcher.core());
+            drop(dispatcher.tree());
+            for reactor in &dispatcher.reactors {
+                reactor.wait_for_end_of_turn();
+            }
+        }
+    });
+    dispatcher.services.is_ready_notified.store(true, Ordering::SeqCst);
+    notifier
+}
