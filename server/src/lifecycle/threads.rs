@@ -109,7 +109,7 @@ impl LogThread {
         now: Now,
     ) -> Result<(), Failure> {
         let (preallocations, jobs) = mpsc::sync_channel(1);
-        threads.spawn(ShutdownStage::LogSpace, "ZeroAhead", move || preallocate(jobs))?;
+        threads.spawn(ShutdownStage::LogSpace, "LogPreallocator", move || preallocate(jobs))?;
 
         let services = &dispatcher.services;
         let writer = TransactionWriter {
@@ -188,7 +188,7 @@ fn start_file_monitor(
         let files = files.clone();
         move || milestones::run(&dispatcher, &files, &requests)
     };
-    threads.spawn_with_stop(ShutdownStage::Milestones, "Milestones", close_channel, run)?;
+    threads.spawn_with_stop(ShutdownStage::Milestones, "DataFileMonitor", close_channel, run)?;
     Ok(files)
 }
 
@@ -205,14 +205,19 @@ fn start_session_log(
     let dispatcher = dispatcher.clone();
     let run = move || session_notes::run(&dispatcher);
     threads
-        .spawn_with_stop(ShutdownStage::Milestones, "SessionNotes", move || queue.close(), run)
+        .spawn_with_stop(ShutdownStage::Milestones, "SessionLogger", move || queue.close(), run)
         .map(drop)
 }
 
 fn start_huge_pages(threads: &mut ThreadGroup) -> Result<(), Failure> {
     let (sender, stop) = mpsc::channel();
     let run = move || huge_pages::run(&stop);
-    threads.spawn_with_stop(ShutdownStage::HugePages, "HugePages", move || drop(sender), run)?;
+    threads.spawn_with_stop(
+        ShutdownStage::HugePages,
+        "HugePageMover",
+        move || drop(sender),
+        run,
+    )?;
     Ok(())
 }
 
@@ -232,7 +237,7 @@ pub fn start_workers(
     let maintenance = Maintenance::new(dispatcher.clone());
     threads.spawn(ShutdownStage::Maintenance, "SessionTracker", move || maintenance.run())?;
     let services = dispatcher.services.clone();
-    threads.spawn(ShutdownStage::Maintenance, "Resources", move || {
+    threads.spawn(ShutdownStage::Maintenance, "ResourceMonitor", move || {
         limits::watch_resources(&services)
     })?;
     rate_limits::start(threads, dispatcher)?;

@@ -58,7 +58,7 @@ pub fn start() -> io::Result<()> {
     let mut watched = lock();
     let tickets = watched.tickets.upgrade();
     if !watched.has_thread && (tickets.is_some() || !watched.acceptors.is_empty()) {
-        Builder::new().name("KerberosFiles".to_owned()).spawn(watch_files)?;
+        Builder::new().name("KerberosReload".to_owned()).spawn(watch_files)?;
         watched.has_thread = true;
     }
     tickets.as_ref().map_or(Ok(()), PeerTickets::start)

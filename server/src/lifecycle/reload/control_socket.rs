@@ -108,7 +108,7 @@ impl ControlSocket {
         let waiting = Arc::new(Mutex::new(waiting.unwrap_or_default()));
         let listener = listener.filter(|listener| {
             let (listener, waiting) = (listener.clone(), waiting.clone());
-            let builder = thread::Builder::new().name("ReloadCallers".to_owned());
+            let builder = thread::Builder::new().name("ReloadControl".to_owned());
             builder.spawn(move || greet(&listener, &waiting)).is_ok()
         });
         Self { listener, waiting }

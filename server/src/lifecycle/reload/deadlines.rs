@@ -20,7 +20,7 @@ use std::time::Duration;
 
 const MAGIC: [u8; 8] = *b"OXSOCKET";
 const ROW_BYTES: usize = 12;
-const THREAD: &str = "Deadlines";
+const THREAD: &str = "ReloadDeadlines";
 
 /// The descriptor and the deadline of each connection of a state.
 pub struct DeadlineTable(Vec<(RawFd, u64)>);

@@ -78,7 +78,7 @@ impl BlockedSignals {
     /// Starts the thread. Signals that have no handler by then have their default effect.
     pub fn spawn_receiver(self) -> io::Result<Receiver> {
         let (holds, hold_requests) = mpsc::channel::<mpsc::Receiver<()>>();
-        thread::Builder::new().name("Signals".to_owned()).spawn(move || {
+        thread::Builder::new().name("SignalReceiver".to_owned()).spawn(move || {
             block_signals(&SIGNALS, false);
             for hold in hold_requests {
                 block_signals(&SIGNALS, true);
