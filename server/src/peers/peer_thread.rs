@@ -1,27 +1,28 @@
 //! The peer thread (`QuorumPeer`). It passes packets and votes to the core in batches, and opens
 //! and closes the quorum connections that the core asks for.
 
+mod connecting;
+mod oracle;
+
 use crate::peers::election::links::{ElectionLinks, LinkChange};
 use crate::peers::election::rpc::PeerRpc;
 use crate::peers::election::thread::{ElectionThread, SharedElection};
 use crate::peers::handshake::security::LinkSecurity;
-use crate::peers::handshake::stages::{Established, HandshakeFailure, Preamble};
-use crate::peers::handshake::threads::{FinishedHandshake, Handshakes, Port};
+use crate::peers::handshake::threads::{Handshakes, Port};
 use crate::peers::host::{Host, WAKE};
-use crate::peers::quorum::link::Link;
 use crate::peers::quorum::links::{Links, Task};
 use crate::peers::quorum::readers::Readers;
-use crate::peers::socket::connection::{Connection, SocketOptions, TokenAllocator};
-use crate::peers::socket::dial::{DialEvent, DialOptions, DialStrategy, Dialer};
-use crate::peers::socket::listen::{ListenEvent, ListenOptions, Listeners};
+use crate::peers::socket::connection::{SocketOptions, TokenAllocator};
+use crate::peers::socket::dial::{DialOptions, DialStrategy, Dialer};
+use crate::peers::socket::listen::{ListenOptions, Listeners};
 use crate::peers::timers::{
     LOG_BEHIND_SLEEP_MS, MAX_SLEEP_MS, MIN_TICK_FOR_SERVING_SLEEP_MS, QUORUM_BIND_PAUSE_MS,
     QUORUM_NEXT_ADDRESS_MS, SERVING_SLEEP_MS,
 };
 use crate::system::pause_detector::PauseDetector;
-use log::{debug, error, info, warn};
+use log::{error, info};
+use oracle::Oracle;
 use oxkeeper_config::EnsembleConfig;
-use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_monitor::metrics::Metrics;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::event::Event;
@@ -29,14 +30,11 @@ use oxkeeper_net::mio::{Events, Poll};
 use oxkeeper_replica::core::Input;
 use oxkeeper_store::Store;
 use oxkeeper_zab::{ConfigStep, Leases, LinkId, Member, PeerStep, Sid};
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Bound on connected learners, and on other programs that have connected to the quorum port.
-const MAX_LINKS: usize = 1024;
 /// Links that have not identified themselves. A new one replaces the oldest, so that leaked
 /// connections keep no learner out.
 const MAX_UNIDENTIFIED: usize = 256;
@@ -107,13 +105,6 @@ pub struct Peers {
     tasks: Vec<Task>,
     /// For the core, at the end of the turn.
     inputs: Vec<Input>,
-}
-
-/// The file that decides for an ensemble of two (`oraclePath`).
-#[derive(Default)]
-struct Oracle {
-    decision: Option<bool>,
-    read_again_ms: u64,
 }
 
 impl Peers {
@@ -345,125 +336,6 @@ impl Peers {
         }
     }
 
-    /// Dials leaders and accepts learners.
-    fn connect_learners(&mut self, now_ms: u64) {
-        self.dialer.tick(self.poll.registry(), now_ms);
-        for event in self.dialer.take_events() {
-            match event {
-                DialEvent::Connected(dialled) => match self
-                    .handshakes
-                    .as_mut()
-                    .filter(|handshakes| handshakes.needs_outbound_handshake())
-                {
-                    Some(handshakes) => {
-                        self.inputs.push(Input::Progress { link: dialled.to });
-                        handshakes.dial(self.poll.registry(), dialled, Preamble::default(), now_ms)
-                    }
-                    None => self.add_link(dialled.to, dialled.connection),
-                },
-                DialEvent::AddressFailed { address, reason, .. } => {
-                    warn!(
-                        "Unexpected exception, when connecting to the leader at {address}: \
-                         {reason}"
-                    );
-                }
-                DialEvent::NotResolved { error, .. } => {
-                    warn!("Cannot resolve the leader's address: {error}")
-                }
-                DialEvent::Unreachable { to } => self.inputs.push(Input::LinkDown { link: to }),
-            }
-        }
-        self.listeners.tick(self.poll.registry(), now_ms);
-        for event in self.listeners.take_events() {
-            match event {
-                ListenEvent::Bound { bound_to, .. } => {
-                    info!("Listening for learners on {bound_to}")
-                }
-                ListenEvent::Failed { address, error } => {
-                    warn!("Couldn't bind to the learner port {address}: {error}")
-                }
-            }
-        }
-        for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
-            static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
-            self.max_unidentified = supply.max_unidentified(MAX_UNIDENTIFIED);
-            // Links that claim to be learners could otherwise take the descriptors for files. The
-            // configured members always have room, each also while its last link is still open.
-            let of_members =
-                2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
-            let max = if supply.is_exhausted() { of_members } else { MAX_LINKS };
-            if self.readers.len() >= max {
-                if let Some(suppressed) = TOO_MANY.allow() {
-                    warn!(
-                        "Too many learner connections; refused {} (limit {max}). Raise the open \
-                         file limit if it is low, or let observers connect to followers with \
-                         observerMasterPort{suppressed}",
-                        connection.address
-                    );
-                }
-                connection.close(self.poll.registry());
-                continue;
-            }
-            match &mut self.handshakes {
-                Some(handshakes) => {
-                    handshakes.accept(self.poll.registry(), connection, supply, now_ms)
-                }
-                None => {
-                    let id = self.new_link();
-                    self.add_link(id, connection);
-                }
-            }
-        }
-        self.finish_handshakes(now_ms);
-    }
-
-    /// Makes room for the next learner's link, and returns its number.
-    fn new_link(&mut self) -> LinkId {
-        self.readers.limit_unidentified(
-            self.poll.registry(),
-            self.max_unidentified,
-            &mut self.inputs,
-        );
-        let id = LinkId(self.next_link);
-        self.next_link += 1;
-        id
-    }
-
-    fn finish_handshakes(&mut self, now_ms: u64) {
-        let Some(handshakes) = &mut self.handshakes else { return };
-        for FinishedHandshake { dialled, address, outcome } in
-            handshakes.take_finished(self.poll.registry(), now_ms)
-        {
-            match (outcome, dialled) {
-                (Ok(Established { connection, received, .. }), _) => {
-                    let id = dialled.unwrap_or_else(|| self.new_link());
-                    self.add_link(id, connection);
-                    self.readers.take(self.poll.registry(), id, &received, &mut self.inputs);
-                }
-                (Err(HandshakeFailure { reason, .. }), Some(id)) => {
-                    warn!(
-                        "Unexpected exception, when connecting to the leader at {address}: \
-                         {reason}"
-                    );
-                    self.inputs.push(Input::LinkDown { link: id });
-                }
-                (Err(HandshakeFailure { reason, is_silent: true, .. }), None) => {
-                    debug!("Connection from {address} closed: {reason}")
-                }
-                (Err(HandshakeFailure { reason, .. }), None) => {
-                    warn!("Refused the learner at {address}: {reason}")
-                }
-            }
-        }
-    }
-
-    fn add_link(&mut self, id: LinkId, connection: Connection) {
-        let Connection { stream, address, token } = connection;
-        self.readers
-            .add(Link::new(id, address, stream, self.ensemble.options.message_tracker_size), token);
-        self.inputs.push(Input::LinkUp { link: id });
-    }
-
     /// Handles what has arrived on the election connections.
     fn elect(&mut self, now_ms: u64, is_tick_due: bool) {
         let mut links = self.election.lock();
@@ -484,27 +356,6 @@ impl Peers {
             // As in Java: without its election port a member can never join the ensemble again.
             error!("{}", failure.message);
             std::process::exit(failure.exit_code);
-        }
-    }
-
-    /// Reads the oracle's file at least once in [`MAX_SLEEP_MS`], and at once if `is_needed`.
-    /// As in Java, a file that cannot be read says no.
-    fn ask_oracle(&mut self, now_ms: u64, is_needed: bool) {
-        let Some(path) = &self.ensemble.options.oracle_path else { return };
-        if !is_needed && now_ms < self.oracle.read_again_ms {
-            return;
-        }
-        self.oracle.read_again_ms = now_ms + MAX_SLEEP_MS;
-        let mut first = [0];
-        let read = File::open(path).and_then(|mut file| file.read(&mut first));
-        let decision = Some(matches!(read, Ok(1)) && first[0] == b'1');
-        if self.oracle.decision != decision {
-            match read {
-                Ok(_) => info!("The oracle {} says {}", path.display(), decision == Some(true)),
-                Err(error) => warn!("The oracle {} cannot be read: {error}", path.display()),
-            }
-            self.oracle.decision = decision;
-            self.inputs.push(Input::Oracle { answer: decision });
         }
     }
 }

@@ -1,0 +1,118 @@
+//! Accepts connections on the election port, and identifies them by their initial message.
+
+use super::{ElectionFailure, ElectionLinks, Link, MAX_NON_MEMBERS, MAX_UNIDENTIFIED, Stage};
+use crate::peers::socket::listen::{ListenEvent, my_id_advice, warn_evicted};
+use crate::peers::socket::loopback;
+use log::{debug, error, info, warn};
+use oxkeeper_config::EXIT_UNABLE_TO_BIND_QUORUM_PORT;
+use oxkeeper_net::mio::{Registry, Token};
+use oxkeeper_zab::{ANONYMOUS_SID, HostPort, InitialMessage, Sid};
+use std::net::SocketAddr;
+
+impl ElectionLinks {
+    pub(super) fn handle_listen_events(&mut self) {
+        let mut advice = String::new();
+        for event in self.listeners.take_events() {
+            match event {
+                ListenEvent::Bound { address, bound_to } => {
+                    info!(
+                        "{} is accepting connections now, my election bind port: {address} \
+                         (listening on {bound_to})",
+                        self.me
+                    );
+                    loopback::log_warning(&address.host, bound_to.ip(), &self.hosts);
+                }
+                ListenEvent::Failed { address, error } => {
+                    advice = my_id_advice(&error, self.me);
+                    error!("Cannot listen on the election address {address}: {error}{advice}")
+                }
+            }
+        }
+        if self.listeners.has_given_up() {
+            let addresses: Vec<String> =
+                self.listeners.configured().map(HostPort::to_string).collect();
+            let message = format!(
+                "the election port cannot be bound after {} attempts \
+                 (zookeeper.electionPortBindRetry): {}{advice}",
+                self.bind_retries,
+                addresses.join(", ")
+            );
+            self.failure =
+                Some(ElectionFailure { exit_code: EXIT_UNABLE_TO_BIND_QUORUM_PORT, message });
+        }
+    }
+
+    pub(super) fn accept(&mut self, registry: &Registry, now_ms: u64) {
+        for (connection, supply) in self.listeners.accept(registry, now_ms) {
+            self.max_non_members = supply.max_unidentified(MAX_NON_MEMBERS);
+            debug!("Received connection request from {}", connection.address);
+            if let Some(handshakes) = &mut self.handshakes {
+                handshakes.accept(registry, connection, supply, now_ms);
+                continue;
+            }
+            self.limit_unidentified(registry, supply.max_unidentified(MAX_UNIDENTIFIED));
+            let (token, deadline_ms) =
+                (connection.token, now_ms.saturating_add(self.initial_message_timeout_ms));
+            self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
+            // Most openings have arrived already, and then the connection does not count as
+            // unidentified.
+            self.read(registry, token, now_ms);
+        }
+    }
+
+    /// Drops the oldest connections without an initial message, so that a new one makes at most
+    /// `max`.
+    fn limit_unidentified(&mut self, registry: &Registry, max: usize) {
+        // Tokens are handed out in ascending order.
+        let unidentified: Vec<(Token, SocketAddr)> = self
+            .links
+            .iter()
+            .filter(|(_, link)| matches!(link.stage, Stage::Unidentified { .. }))
+            .map(|(token, link)| (*token, link.connection.address))
+            .collect();
+        for (token, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(max)] {
+            warn_evicted(*address);
+            self.drop_link(registry, *token);
+        }
+    }
+
+    /// Decides by the number in its initial message whether an accepted connection is kept.
+    pub(super) fn identified(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        initial_message: InitialMessage,
+        now_ms: u64,
+    ) {
+        let InitialMessage { mut sid, addresses } = initial_message;
+        if sid == ANONYMOUS_SID {
+            sid = Sid(self.next_anonymous);
+            self.next_anonymous = self.next_anonymous.checked_sub(1).unwrap_or(-1);
+            info!("Assigned id {sid} to an observer without a server id");
+        }
+        if sid == self.me {
+            let from = self
+                .links
+                .get(&token)
+                .map_or_else(String::new, |link| format!(" from {}", link.connection.address));
+            warn!(
+                "A server with this server's id {sid} has connected{from}: correct the \
+                 configuration or the myid file of one of the two"
+            );
+            self.drop_link(registry, token);
+        } else if sid > self.me {
+            self.keep(registry, token, sid, now_ms);
+        } else {
+            // We have the higher id and connect back. The other side no longer uses an earlier
+            // connection.
+            self.drop_link(registry, token);
+            let remote = self.remote(registry, sid);
+            remote.announced = addresses;
+            if let Some(earlier) = remote.link.take() {
+                self.drop_link(registry, earlier);
+                self.changed.insert(sid);
+            }
+            self.dial(registry, sid, now_ms);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Connects to other servers, and sends them this server's initial message.
+
+use super::remote::Remote;
+use super::{ElectionLinks, Link, Stage};
+use crate::peers::handshake::stages::Preamble;
+use crate::peers::socket::dial::{DialEvent, OutboundConnection};
+use crate::peers::timers::{
+    CONNECT_BACK_MS, SECURE_CONNECT_BACK_MS, STALE_NOTIFICATION_MS, redial_pause_ms,
+};
+use log::{debug, warn};
+use oxkeeper_kernel::sockets::round_trip_time;
+use oxkeeper_net::mio::{Registry, Token};
+use oxkeeper_zab::{HostPort, Sid};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+
+/// Configured and announced addresses of one server.
+const MAX_ADDRESSES: usize = 8;
+
+impl ElectionLinks {
+    pub(super) fn dial(&mut self, registry: &Registry, sid: Sid, now_ms: u64) {
+        let is_dialing = self.dialer.is_dialing(sid)
+            || self.handshakes.as_ref().is_some_and(|handshakes| handshakes.is_dialling(sid));
+        let Some(remote) = self.remotes.get_mut(&sid).filter(|_| !is_dialing) else { return };
+        // Announced addresses are not verified, so they come after the configured ones.
+        let mut addresses = self.members.get(&sid).cloned().unwrap_or_default();
+        let announced: Vec<HostPort> = remote
+            .announced
+            .iter()
+            .filter(|address| !addresses.contains(address))
+            .cloned()
+            .collect();
+        addresses.extend(announced);
+        addresses.truncate(MAX_ADDRESSES);
+        if addresses.is_empty() {
+            debug!("There is no address for server {sid}");
+            return;
+        }
+        remote.redial_at_ms = None;
+        self.dialer.dial(registry, sid, addresses, now_ms);
+    }
+
+    pub(super) fn handle_dial_events(&mut self, registry: &Registry, now_ms: u64) {
+        for event in self.dialer.take_events() {
+            match event {
+                DialEvent::Connected(dialled) => self.connected(registry, dialled, now_ms),
+                DialEvent::NotResolved { to, error } => {
+                    if self.remotes.get_mut(&to).is_some_and(|it| it.allows_warning(now_ms)) {
+                        warn!("Cannot resolve the address of server {to}: {error}")
+                    }
+                }
+                DialEvent::AddressFailed { to, address, reason } => {
+                    if reason.kind() == ErrorKind::ConnectionRefused {
+                        self.refusing.insert(to);
+                    }
+                    self.warn_unreachable(to, address, &reason.to_string(), now_ms)
+                }
+                DialEvent::Unreachable { to } => {
+                    // It may be about to start again, with another password.
+                    self.remotes.entry(to).and_modify(Remote::reset_backoff);
+                    self.schedule_redial(to, now_ms);
+                }
+            }
+        }
+    }
+
+    pub(super) fn warn_unreachable(
+        &mut self,
+        to: Sid,
+        address: SocketAddr,
+        reason: &str,
+        now_ms: u64,
+    ) {
+        if self.remotes.get_mut(&to).is_some_and(|remote| remote.allows_warning(now_ms)) {
+            warn!("Cannot open channel to {to} at election address {address}: {reason}");
+        }
+    }
+
+    /// Dials a server again later if a recent notification is queued for it.
+    pub(super) fn schedule_redial(&mut self, sid: Sid, now_ms: u64) {
+        let Some(remote) = self.remotes.get_mut(&sid) else { return };
+        let Some(queued) = &remote.queued else { return };
+        let age_ms = now_ms.saturating_sub(queued.at_ms);
+        if age_ms < STALE_NOTIFICATION_MS {
+            remote.redial_at_ms = Some(now_ms + redial_pause_ms(age_ms));
+        }
+    }
+
+    /// Sends our initial message over a connection that we have made.
+    fn connected(&mut self, registry: &Registry, dialled: OutboundConnection<Sid>, now_ms: u64) {
+        let to = dialled.to;
+        if to > self.me && self.remotes.get(&to).is_some_and(|remote| remote.link.is_some()) {
+            // It has connected meanwhile. Another opening would make it replace that connection.
+            return dialled.connection.close(registry);
+        }
+        let initial_message = self.next_initial_message(to);
+        if let Some(handshakes) =
+            self.handshakes.as_mut().filter(|handshakes| handshakes.needs_outbound_handshake())
+        {
+            return handshakes.dial(
+                registry,
+                dialled,
+                Preamble { bytes: initial_message, closes_after_send: to > self.me },
+                now_ms,
+            );
+        }
+        let connection = dialled.connection;
+        let token = connection.token;
+        let deadline_ms = now_ms.saturating_add(self.initial_message_timeout_ms);
+        let mut link = Link::new(connection, Stage::Introducing { to, deadline_ms });
+        // One write: Java reads the addresses with a single call, which has to return all of them.
+        link.output.tail().extend(initial_message);
+        self.links.insert(token, link);
+        if to > self.me {
+            self.flush(registry, token, now_ms);
+        } else {
+            self.keep(registry, token, to, now_ms);
+        }
+    }
+
+    /// Closes the connection over which a server with a higher id has got our initial message, and
+    /// gives it time to connect back.
+    pub(super) fn introduced(&mut self, registry: &Registry, token: Token, to: Sid, now_ms: u64) {
+        debug!("Sent the initial message to server {to}; it has the higher id and connects back");
+        let round_trip_ms = self
+            .links
+            .get(&token)
+            .and_then(|link| round_trip_time(link.connection.stream.socket()))
+            .map_or(0, |time| time.as_millis() as u64);
+        self.drop_link(registry, token);
+        let is_secure = self.handshakes.is_some();
+        if let Some(remote) = self.remotes.get_mut(&to).filter(|remote| remote.link.is_none()) {
+            if is_secure {
+                // We may have refused its authentication, and will do so again whenever we make it
+                // connect back.
+                return remote.back_off(SECURE_CONNECT_BACK_MS + 2 * round_trip_ms, now_ms);
+            }
+            remote.backoff_until_ms = now_ms + CONNECT_BACK_MS + 2 * round_trip_ms;
+            remote.redial_at_ms = remote.queued.as_ref().map(|_| remote.backoff_until_ms);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Takes over election connections from their TLS and SASL handshakes.
+
+use super::{ElectionLinks, Link, Stage};
+use crate::peers::handshake::stages::{Established, HandshakeFailure};
+use crate::peers::handshake::threads::FinishedHandshake;
+use crate::peers::timers::MIN_AUTH_BACKOFF_MS;
+use log::{debug, warn};
+use oxkeeper_net::mio::Registry;
+use oxkeeper_zab::Sid;
+
+impl ElectionLinks {
+    /// Takes over TLS or SASL connections, whose first messages have been exchanged.
+    pub(super) fn finish_handshakes(&mut self, registry: &Registry, now_ms: u64) {
+        let Some(handshakes) = &mut self.handshakes else { return };
+        for FinishedHandshake { dialled, address, outcome } in
+            handshakes.take_finished(registry, now_ms)
+        {
+            match (outcome, dialled) {
+                (Ok(ready), _) => self.finished(registry, dialled, ready, now_ms),
+                (Err(HandshakeFailure { reason, is_auth_refused, .. }), Some(to)) => {
+                    self.warn_unreachable(to, address, &reason, now_ms);
+                    match self.remotes.get_mut(&to).filter(|_| is_auth_refused) {
+                        Some(remote) => remote.back_off(MIN_AUTH_BACKOFF_MS, now_ms),
+                        None => self.schedule_redial(to, now_ms),
+                    }
+                }
+                (Err(HandshakeFailure { reason, is_silent: true, .. }), None) => {
+                    debug!("Connection from {address} closed: {reason}")
+                }
+                (Err(HandshakeFailure { reason, .. }), None) => {
+                    warn!("Closed election connection from {address}: {reason}")
+                }
+            }
+        }
+    }
+
+    fn finished(
+        &mut self,
+        registry: &Registry,
+        dialled: Option<Sid>,
+        ready: Established,
+        now_ms: u64,
+    ) {
+        let Established { connection, initial_message, received } = ready;
+        let (token, deadline_ms) =
+            (connection.token, now_ms.saturating_add(self.initial_message_timeout_ms));
+        let stage = dialled.map_or(Stage::Unidentified { deadline_ms }, |to| Stage::Introducing {
+            to,
+            deadline_ms,
+        });
+        self.links.insert(token, Link { input: received, ..Link::new(connection, stage) });
+        match (dialled, initial_message) {
+            (Some(to), _) if to > self.me => return self.introduced(registry, token, to, now_ms),
+            (Some(to), _) => self.keep(registry, token, to, now_ms),
+            (None, Some(initial_message)) => {
+                self.identified(registry, token, initial_message, now_ms)
+            }
+            (None, None) => {
+                unreachable!("a connection to the election port begins with an opening")
+            }
+        }
+        if let Err(reason) = self.parse(registry, token, now_ms) {
+            self.close(registry, token, &reason, now_ms);
+        }
+    }
+}

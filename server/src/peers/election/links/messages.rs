@@ -1,0 +1,144 @@
+//! Reads and writes the messages of an election connection. After the initial message, each has a
+//! length prefix, and is a notification, a heartbeat or an RPC frame.
+
+use super::remote::Notification;
+use super::{ElectionLinks, SCRATCH_BYTES, Stage, rpc_frame};
+use crate::peers::handshake::tls_probe;
+use bytes::Bytes;
+use oxkeeper_net::FlushOutcome;
+use oxkeeper_net::mio::{Registry, Token};
+use oxkeeper_zab::{InitialMessage, LeaseMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES};
+use std::io::{ErrorKind, Read};
+
+/// Received notifications that wait for the election. A new one replaces the oldest, as in Java.
+const MAX_RECEIVED: usize = 100;
+
+/// Reads of one connection in one turn, so that a busy one does not hold up the others.
+const READS_PER_TURN: usize = 16;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadUntil {
+    WouldBlock,
+    /// Saves a system call per heartbeat, but would miss an end of stream that has had its event.
+    ShortRead,
+}
+
+impl ElectionLinks {
+    pub(super) fn read(&mut self, registry: &Registry, token: Token, now_ms: u64) {
+        self.read_until(registry, token, ReadUntil::WouldBlock, now_ms);
+    }
+
+    pub(super) fn read_until(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        until: ReadUntil,
+        now_ms: u64,
+    ) {
+        for _ in 0..READS_PER_TURN {
+            let Some(link) = self.links.get_mut(&token) else { return };
+            match link.connection.stream.read(&mut self.scratch) {
+                Ok(0) => {
+                    return self.close(registry, token, "connection closed by peer", now_ms);
+                }
+                Ok(count) => {
+                    let is_emptied = count < self.scratch.len()
+                        && link.connection.stream.is_emptied_by_short_read();
+                    link.input.extend_from_slice(&self.scratch[..count]);
+                    if let Err(reason) = self.parse(registry, token, now_ms) {
+                        return self.close(registry, token, &reason, now_ms);
+                    }
+                    if is_emptied && until == ReadUntil::ShortRead {
+                        return;
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return self.close(registry, token, &error.to_string(), now_ms),
+            }
+        }
+        self.unfinished.insert(token);
+    }
+
+    /// Takes the opening and the complete notifications out of the input.
+    pub(super) fn parse(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        now_ms: u64,
+    ) -> Result<(), String> {
+        let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
+        if let Stage::Unidentified { .. } = link.stage {
+            debug_assert!(link.input.len() <= 20 + MAX_ADDRESS_BYTES + SCRATCH_BYTES);
+            tls_probe::reject_tls(&link.input)?;
+            let initial_message =
+                InitialMessage::decode(&link.input).map_err(|error| error.to_string())?;
+            let Some((initial_message, length)) = initial_message else { return Ok(()) };
+            link.input.drain(..length);
+            self.identified(registry, token, initial_message, now_ms);
+        }
+        let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
+        let Stage::Open { peer } = link.stage else {
+            // The other side has nothing to send while it gets our initial message.
+            link.input.clear();
+            return Ok(());
+        };
+        let mut rest = &link.input[..];
+        let mut is_unversioned = false;
+        while let Some((head, body)) = rest.split_first_chunk::<4>() {
+            let announced = i32::from_be_bytes(*head);
+            let length = usize::try_from(announced)
+                .ok()
+                .filter(|length| (1..=MAX_MESSAGE_BYTES).contains(length));
+            let length = length.ok_or_else(|| format!("invalid message length {announced}"))?;
+            let Some((message, remainder)) = body.split_at_checked(length) else { break };
+            rest = remainder;
+            if let Some(heartbeat) = LeaseMessage::decode(message) {
+                self.heartbeats.push((peer, heartbeat));
+                continue;
+            }
+            if let Some(frame) = rpc_frame::RpcFrame::decode(message) {
+                self.rpc_frames.push((peer, frame));
+                continue;
+            }
+            is_unversioned |= oxkeeper_zab::Notification::is_unversioned(message);
+            if self.received.len() >= MAX_RECEIVED {
+                self.received.pop_front();
+            }
+            self.received.push_back((peer, Bytes::copy_from_slice(message)));
+        }
+        let consumed = link.input.len() - rest.len();
+        link.input.drain(..consumed);
+        if is_unversioned {
+            link.restrict_to_votes(peer, self.is_compatible_with_3_4);
+        }
+        if link.input.is_empty() {
+            link.input = Vec::new();
+        }
+        Ok(())
+    }
+
+    /// Sends the rest of the output, then the queued notification.
+    pub(super) fn flush(&mut self, registry: &Registry, token: Token, now_ms: u64) {
+        loop {
+            let Some(link) = self.links.get_mut(&token) else { return };
+            match link.connection.stream.send(&mut link.output) {
+                Ok(FlushOutcome::Done) => {}
+                Ok(FlushOutcome::WouldBlock) => return,
+                Err(error) => return self.close(registry, token, &error.to_string(), now_ms),
+            }
+            match link.stage {
+                Stage::Introducing { to, .. } => {
+                    return self.introduced(registry, token, to, now_ms);
+                }
+                Stage::Unidentified { .. } => return,
+                Stage::Open { peer } => {
+                    let Some(remote) = self.remotes.get_mut(&peer) else { return };
+                    let Some(Notification { bytes, .. }) = remote.queued.take() else { return };
+                    link.output.frame(|out| out.extend_from_slice(&bytes));
+                    remote.last_sent = Some(Notification { bytes, at_ms: now_ms });
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! What this server remembers about another one between connections: the notification to send, and
+//! when to dial it again.
+
+use crate::peers::timers::{
+    MAX_AUTH_BACKOFF_MS, STALE_NOTIFICATION_MS, UNREACHABLE_WARNING_INTERVAL_MS,
+};
+use bytes::Bytes;
+use oxkeeper_net::mio::Token;
+use oxkeeper_zab::HostPort;
+
+/// Another server.
+#[derive(Default)]
+pub(super) struct Remote {
+    pub queued: Option<Notification>,
+    pub last_sent: Option<Notification>,
+    /// The one open connection.
+    pub link: Option<Token>,
+    pub redial_at_ms: Option<u64>,
+    /// When a heartbeat may cause the next dial.
+    pub heartbeat_dial_ms: u64,
+    /// No connection attempt is made before this time, while waiting for the server to connect back
+    /// or after an authentication failure.
+    pub backoff_until_ms: u64,
+    /// Consecutive authentication failures: ours, or presumably the other side's if it has not
+    /// connected back.
+    refusals: u32,
+    pub warned_at_ms: Option<u64>,
+    /// The addresses in its initial message.
+    pub announced: Vec<HostPort>,
+    /// It has not connected back after an initial message without our address.
+    pub may_need_address: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct Notification {
+    pub bytes: Bytes,
+    /// When it was queued, or sent.
+    pub at_ms: u64,
+}
+
+impl Remote {
+    /// Limits the warnings that this server is unreachable. Probes dial a stopped server
+    /// indefinitely, so the warning is repeated only while an election needs that server.
+    pub fn allows_warning(&mut self, now_ms: u64) -> bool {
+        let is_needed =
+            self.queued.as_ref().is_some_and(|it| now_ms < it.at_ms + STALE_NOTIFICATION_MS);
+        let is_due = |at_ms| is_needed && at_ms + UNREACHABLE_WARNING_INTERVAL_MS <= now_ms;
+        let is_allowed = self.warned_at_ms.is_none_or(is_due);
+        if is_allowed {
+            self.warned_at_ms = Some(now_ms);
+        }
+        is_allowed
+    }
+
+    /// Schedules the next attempt with exponential backoff.
+    pub fn back_off(&mut self, first_ms: u64, now_ms: u64) {
+        let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(MAX_AUTH_BACKOFF_MS);
+        self.refusals = self.refusals.saturating_add(1);
+        self.backoff_until_ms = now_ms.saturating_add(pause_ms);
+        self.redial_at_ms = self.queued.as_ref().map(|_| self.backoff_until_ms);
+    }
+
+    pub fn reset_backoff(&mut self) {
+        (self.refusals, self.backoff_until_ms) = (0, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn remote_with_vote(queued_ms: u64) -> Remote {
+        let queued = Notification { bytes: Bytes::new(), at_ms: queued_ms };
+        Remote { queued: Some(queued), ..Remote::default() }
+    }
+
+    #[test]
+    fn backoff_doubles_up_to_a_minute_until_it_is_reset() {
+        let mut remote = remote_with_vote(0);
+        for expected_ms in [10_000, 20_000, 40_000, 60_000, 60_000] {
+            remote.back_off(10_000, 0);
+            assert_eq!(remote.backoff_until_ms, expected_ms);
+            assert_eq!(remote.redial_at_ms, Some(expected_ms));
+        }
+
+        remote.reset_backoff();
+        remote.back_off(10_000, 5);
+        assert_eq!(remote.backoff_until_ms, 10_005);
+    }
+
+    #[test]
+    fn server_is_not_redialled_without_a_queued_notification() {
+        let mut remote = Remote::default();
+        remote.back_off(250, 0);
+        assert_eq!(remote.redial_at_ms, None);
+    }
+
+    #[test]
+    fn warning_is_repeated_only_while_an_election_needs_the_server() {
+        let times_ms = [0, 9_999, 10_000, 119_999, 130_000];
+        let mut needed = remote_with_vote(0);
+        let warnings = times_ms.map(|now_ms| needed.allows_warning(now_ms));
+        assert_eq!(warnings, [true, false, true, true, false]);
+
+        let mut only_probed = Remote::default();
+        let warnings = times_ms.map(|now_ms| only_probed.allows_warning(now_ms));
+        assert_eq!(warnings, [true, false, false, false, false]);
+    }
+}
