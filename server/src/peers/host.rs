@@ -1,5 +1,5 @@
 //! What the peer thread and the election thread have in common: the server that they work for, and
-//! how they are woken.
+//! the constants of their event loops.
 
 use oxkeeper_net::mio::Token;
 use oxkeeper_replica::core::Input;
@@ -7,17 +7,24 @@ use oxkeeper_replica::request::Now;
 
 /// The token of a thread's waker.
 pub(super) const WAKE: Token = Token(usize::MAX);
+/// The events that one iteration takes from the poll.
+pub(super) const MAX_EVENTS: usize = 256;
 
-/// The part of the running server that the peer thread uses.
+/// The part of the running server that these threads use.
 pub trait Host: Send + Sync {
     fn now(&self) -> Now;
+
     fn is_stopping(&self) -> bool;
+
     fn is_serving(&self) -> bool;
-    /// When the core needs an [`Input::Tick`].
+
+    /// Returns when the core needs an [`Input::Tick`].
     fn next_timer_ms(&self) -> Option<u64>;
-    /// Passes these inputs to the core and executes what follows.
+
+    /// Passes these inputs to the core and executes its outputs.
     fn handle_inputs(&self, now: Now, inputs: &mut Vec<Input>);
-    /// Whether the leader has sent more than the disk has taken, and should not be read for a
-    /// while.
+
+    /// Returns whether so much waits for the transaction log that reading from the leader must
+    /// pause.
     fn is_log_behind(&self) -> bool;
 }

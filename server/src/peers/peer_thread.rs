@@ -9,7 +9,7 @@ use crate::peers::election::rpc::PeerRpc;
 use crate::peers::election::thread::{ElectionThread, SharedElection};
 use crate::peers::handshake::security::LinkSecurity;
 use crate::peers::handshake::threads::{Handshakes, Port};
-use crate::peers::host::{Host, WAKE};
+use crate::peers::host::{Host, MAX_EVENTS, WAKE};
 use crate::peers::quorum::links::{Links, Task};
 use crate::peers::quorum::readers::Readers;
 use crate::peers::socket::connection::{SocketOptions, TokenAllocator};
@@ -39,7 +39,7 @@ use std::time::Duration;
 /// connections keep no learner out.
 const MAX_UNIDENTIFIED: usize = 256;
 
-/// The sockets of a member. They exist before the server that they belong to.
+/// The polls and connection tables of a member. The dispatcher needs them before the threads exist.
 pub struct PeerSockets {
     poll: Poll,
     ensemble: EnsembleConfig,
@@ -63,9 +63,9 @@ impl PeerSockets {
         let links = Links::new(Wakeup::for_poll(poll.registry(), WAKE)?, metrics.clone());
         let (election, election_poll) = SharedElection::open(|registry, wakeup| {
             let mut election = ElectionLinks::open(ensemble, registry);
-            security
-                .iter()
-                .for_each(|security| election.enable_security(security.clone(), wakeup.clone()));
+            if let Some(security) = &security {
+                election.enable_security(security.clone(), wakeup.clone());
+            }
             election
         })?;
         Ok(Self { poll, ensemble: ensemble.clone(), links, election, election_poll, security })
@@ -96,20 +96,20 @@ pub struct Peers {
     readers: Readers,
     /// [`MAX_UNIDENTIFIED`], or fewer if descriptors were scarce at the last accept.
     max_unidentified: usize,
-    /// The number of the next learner's link.
+    /// The id of the next learner's link.
     next_link: u64,
     oracle: Oracle,
     /// Gets this server's line of each active configuration, for the client ports.
     own_line: Sender<Member>,
-    /// Empty between turns, to reuse its memory.
+    /// A reusable buffer; empty between iterations.
     tasks: Vec<Task>,
-    /// For the core, at the end of the turn.
+    /// Collected for the core until the end of the iteration.
     inputs: Vec<Input>,
 }
 
 impl Peers {
-    /// Returns this thread and that of the election connections. `max_txn_bytes` bounds the
-    /// packets.
+    /// Returns the peer thread and the election thread, neither of which runs yet. `max_txn_bytes`
+    /// limits the size of packets.
     pub fn new(
         host: Arc<dyn Host>,
         sockets: PeerSockets,
@@ -119,27 +119,29 @@ impl Peers {
         own_line: Sender<Member>,
     ) -> (Self, ElectionThread) {
         let PeerSockets { poll, ensemble, links, election, election_poll, security } = sockets;
-        let heartbeats = ElectionThread {
+        let election_thread = ElectionThread {
             host: host.clone(),
             poll: election_poll,
             election: election.clone(),
             leases,
             peers: links.wakeup.clone(),
         };
+
         let handshakes = security.map(|security| {
-            let limit_ms = security.learner_timeout_ms;
+            let timeout_ms = security.learner_timeout_ms;
             let mut handshakes =
-                Handshakes::new(security, Port::Learners, limit_ms, links.wakeup.clone());
+                Handshakes::new(security, Port::Quorum, timeout_ms, links.wakeup.clone());
             handshakes.set_members(&ensemble);
             handshakes
         });
+
         let socket = SocketOptions {
             keep_alive: ensemble.options.tcp_keep_alive,
             caps_retransmit_backoff: ensemble.options.leader_silence_ms > 0,
             tcp_user_timeout: None,
         };
         let dial = DialOptions {
-            attempts: DialStrategy::Sequential,
+            strategy: DialStrategy::Sequential,
             next_address_ms: QUORUM_NEXT_ADDRESS_MS,
             socket,
         };
@@ -150,6 +152,7 @@ impl Peers {
             max_unidentified: MAX_UNIDENTIFIED,
             socket,
         };
+
         let peers = Self {
             host,
             poll,
@@ -167,31 +170,37 @@ impl Peers {
             tasks: Vec::new(),
             inputs: Vec::new(),
         };
-        (peers, heartbeats)
+        (peers, election_thread)
     }
 
     /// Runs until the server stops. `tick_ms` is the configured tickTime.
     pub fn run(mut self, tick_ms: u32) {
         let host = self.host.clone();
-        let mut events = Events::with_capacity(256);
+        let mut events = Events::with_capacity(MAX_EVENTS);
         let mut pause_detector =
             PauseDetector::new(host.now().mono_ms, MAX_SLEEP_MS, tick_ms.into());
-        // The core of a member wants to elect at once.
+
+        // A new core has outputs already: it starts an election.
         host.handle_inputs(host.now(), &mut self.inputs);
+
         while !host.is_stopping() {
             let core_timer_ms = host.next_timer_ms();
             self.sleep(core_timer_ms, self.max_sleep_ms(tick_ms), &mut events);
+
+            // The core must learn of a pause before any input that arrived during it.
             let now = host.now();
             pause_detector.include(&self.links.pause_ticks);
             self.inputs.extend(pause_detector.tick(now.mono_ms));
+
             for event in events.iter().filter(|event| event.token() != WAKE) {
                 self.on_event(event, now.mono_ms);
             }
             self.execute_tasks(now.mono_ms);
-            self.connect_learners(now.mono_ms);
+            self.open_connections(now.mono_ms);
             self.readers.read_ready(self.poll.registry(), &*host, &mut self.inputs);
+
             let is_tick_due = core_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
-            self.elect(now.mono_ms, is_tick_due);
+            self.take_election_events(now.mono_ms, is_tick_due);
             if is_tick_due {
                 self.inputs.push(Input::Tick);
             }
@@ -216,7 +225,7 @@ impl Peers {
     }
 
     /// Waits for an event, a task or the next timer.
-    fn sleep(&mut self, core_timer_ms: Option<u64>, longest_ms: u64, events: &mut Events) {
+    fn sleep(&mut self, core_timer_ms: Option<u64>, max_sleep_ms: u64, events: &mut Events) {
         let handshakes = self.handshakes.as_ref();
         let timers = [
             core_timer_ms,
@@ -229,7 +238,7 @@ impl Peers {
             .into_iter()
             .flatten()
             .min()
-            .map_or(longest_ms, |at_ms| at_ms.saturating_sub(now_ms).min(longest_ms));
+            .map_or(max_sleep_ms, |at_ms| at_ms.saturating_sub(now_ms).min(max_sleep_ms));
         self.links.pause_ticks.accept_until(now_ms + wait_ms);
 
         let has_finished = || {
@@ -238,14 +247,15 @@ impl Peers {
         let has_task = || !self.links.tasks.is_empty() || self.host.is_stopping() || has_finished();
         let may_sleep =
             !self.readers.has_work() && wait_ms > 0 && self.links.wakeup.prepare_to_sleep(has_task);
-        let polled = self
-            .poll
-            .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
+        let timeout = Duration::from_millis(if may_sleep { wait_ms } else { 0 });
+        let polled = self.poll.poll(events, Some(timeout));
+
         self.links.wakeup.awake();
         self.links.pause_ticks.accept_until(0);
-        match polled {
-            Err(error) if error.kind() != io::ErrorKind::Interrupted => panic!("epoll: {error}"),
-            _ => {}
+        if let Err(error) = polled
+            && error.kind() != io::ErrorKind::Interrupted
+        {
+            panic!("epoll: {error}");
         }
     }
 
@@ -263,7 +273,7 @@ impl Peers {
         self.links.tasks.take(&mut tasks);
         for task in tasks.drain(..) {
             match task {
-                Task::Step(step) => self.step(step, now_ms),
+                Task::Step(step) => self.execute_step(step, now_ms),
                 Task::Config(step) => self.configure(step),
                 Task::Progress(link) => self.inputs.push(Input::Progress { link }),
                 Task::Failed(id) => {
@@ -274,19 +284,15 @@ impl Peers {
         self.tasks = tasks;
     }
 
-    fn step(&mut self, step: PeerStep, now_ms: u64) {
+    fn execute_step(&mut self, step: PeerStep, now_ms: u64) {
         let registry = self.poll.registry();
         match step {
             PeerStep::Notify { to, message } => {
                 self.election.update(|links, registry| links.send(registry, to, message, now_ms))
             }
             PeerStep::Dial { link, leader, port } => {
-                self.dialer.dial(
-                    registry,
-                    link,
-                    self.ensemble.learner_addresses(leader, port),
-                    now_ms,
-                );
+                let addresses = self.ensemble.learner_addresses(leader, port);
+                self.dialer.dial(registry, link, addresses, now_ms);
             }
             PeerStep::Listen { on: true, port } => {
                 self.listeners.open(registry, self.ensemble.own_learner_addresses(port))
@@ -297,7 +303,9 @@ impl Peers {
                     link.flush();
                 }
                 self.dialer.cancel(registry, id);
-                self.handshakes.iter_mut().for_each(|handshakes| handshakes.cancel(id));
+                if let Some(handshakes) = &mut self.handshakes {
+                    handshakes.cancel(id);
+                }
                 self.readers.close(registry, id);
             }
             PeerStep::Send { .. } | PeerStep::Synchronise { .. } => {
@@ -324,36 +332,42 @@ impl Peers {
                 ensemble.activate(*config);
             }
         }
+
         let (config, last_seen) = ensemble.dialable_configs();
         self.election
             .update(|links, registry| links.set_config(registry, &config, last_seen.as_ref()));
         if let Some(handshakes) = &mut self.handshakes {
             handshakes.set_members(ensemble);
         }
+
         if is_active && let Some(line) = ensemble.own_line() {
             // Cannot fail: the receiver outlives its senders.
             let _ = self.own_line.send(line.clone());
         }
     }
 
-    /// Handles what has arrived on the election connections.
-    fn elect(&mut self, now_ms: u64, is_tick_due: bool) {
+    /// Turns what has arrived on the election connections into inputs.
+    fn take_election_events(&mut self, now_ms: u64, is_tick_due: bool) {
         let mut links = self.election.lock();
-        let (received, changes, failure) =
-            (links.take_received(), links.take_changes(), links.failure().cloned());
+        let received = links.take_received();
+        let changes = links.take_changes();
+        let failure = links.failure().cloned();
         drop(links);
-        // Before any input that the core may decide on with the oracle.
-        self.ask_oracle(now_ms, is_tick_due || !received.is_empty());
-        self.inputs.extend(
-            received.into_iter().map(|(from, message)| Input::Notification { from, message }),
-        );
-        self.inputs.extend(
-            changes
-                .into_iter()
-                .map(|LinkChange { peer, is_up }| Input::ElectionLink { peer, is_up }),
-        );
+
+        // The oracle goes first, since the core may need it to decide on the other inputs.
+        if let Some(path) = &self.ensemble.options.oracle_path {
+            let is_needed = is_tick_due || !received.is_empty();
+            self.inputs.extend(self.oracle.poll(path, now_ms, is_needed));
+        }
+        for (from, message) in received {
+            self.inputs.push(Input::Notification { from, message });
+        }
+        for LinkChange { peer, is_up } in changes {
+            self.inputs.push(Input::ElectionLink { peer, is_up });
+        }
+
         if let Some(failure) = failure {
-            // As in Java: without its election port a member can never join the ensemble again.
+            // As in ZooKeeper: without its election port, a member can never join again.
             error!("{}", failure.message);
             std::process::exit(failure.exit_code);
         }

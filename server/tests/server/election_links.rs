@@ -96,7 +96,9 @@ fn run_until(nodes: &mut [&mut Node], mut condition: impl FnMut(&[&mut Node]) ->
     let begin = Instant::now();
     while !condition(nodes) {
         assert!(begin.elapsed() < TIMEOUT, "it did not happen");
-        nodes.iter_mut().for_each(|node| node.turn());
+        for node in nodes.iter_mut() {
+            node.turn();
+        }
     }
 }
 
@@ -241,7 +243,9 @@ fn all_peers_exchange_messages_in_any_connection_order() {
             })
         });
         // Over what is there now nothing is lost or doubled, in either direction.
-        nodes.iter_mut().for_each(|node| node.received.clear());
+        for node in &mut nodes {
+            node.received.clear();
+        }
         for count in 0..20 {
             let message = format!("again {count}");
             nodes[0].send(3, &message);

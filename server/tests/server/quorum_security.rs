@@ -135,7 +135,9 @@ fn run_until(nodes: &mut [&mut Node], mut condition: impl FnMut(&[&mut Node]) ->
     let started = Instant::now();
     while !condition(nodes) {
         assert!(started.elapsed() < TIMEOUT, "it did not happen");
-        nodes.iter_mut().for_each(|node| node.turn());
+        for node in nodes.iter_mut() {
+            node.turn();
+        }
     }
 }
 

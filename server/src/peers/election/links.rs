@@ -1,9 +1,9 @@
 //! Manages the election connections, like ZooKeeper's `QuorumCnxManager`: one per pair of servers,
 //! opened by the one with the higher id.
 //!
-//! A server with something to send connects and sends an initial message (the *opening*) with its
-//! id. If the other side has the higher id, it closes the connection and connects back. Only the
-//! newest notification for a server is queued, and the last one is resent on a new connection.
+//! A server with something to send connects and sends an initial message with its id. If the other
+//! side has the higher id, it closes the connection and connects back. Only the newest notification
+//! for a server is queued, and the last one is resent on a new connection.
 //!
 //! `oxkeeper_zab::Election` interprets the notifications, and `oxkeeper_zab::Leases` the
 //! heartbeats. Nothing here blocks. Anyone can connect to this port, so a protocol violation closes
@@ -59,7 +59,7 @@ pub struct ElectionFailure {
     pub message: String,
 }
 
-/// Whether a server is connected.
+/// A server's connection has been opened or closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkChange {
     pub peer: Sid,
@@ -75,7 +75,7 @@ pub struct ElectionLinks {
     bind_retries: u32,
     initial_message_timeout_ms: u64,
     tcp_timers: TcpTimers,
-    /// This server's own opening.
+    /// Holds this server's id and election addresses.
     initial_message: InitialMessage,
     /// The election addresses of the members.
     members: BTreeMap<Sid, Vec<HostPort>>,
@@ -89,16 +89,16 @@ pub struct ElectionLinks {
     listeners: Listeners,
     /// `None`: connections use neither TLS nor SASL.
     handshakes: Option<Handshakes<Sid>>,
-    /// Connections with more to read than one turn allows.
-    unfinished: BTreeSet<Token>,
+    /// Connections with more to read than one iteration allows.
+    readable: BTreeSet<Token>,
     /// [`MAX_NON_MEMBERS`], or fewer if descriptors were scarce at the last accept.
     max_non_members: usize,
-    /// Number for the next observer that has none.
+    /// The id for the next observer that has none. It counts down, as in ZooKeeper.
     next_anonymous: i64,
     received: VecDeque<(Sid, Bytes)>,
-    /// The heartbeats of this turn, which bounds them.
+    /// The heartbeats of this iteration of the event loop, whose limit on reads bounds them.
     heartbeats: Vec<(Sid, LeaseMessage)>,
-    /// The RPC frames of this turn.
+    /// The RPC frames of this iteration.
     rpc_frames: Vec<(Sid, rpc_frame::RpcFrame)>,
     /// Servers whose connection has been opened or closed.
     changed: BTreeSet<Sid>,
@@ -121,7 +121,7 @@ struct Link {
 /// The stages of a connection after it has been made.
 #[derive(Clone, Copy)]
 enum Stage {
-    /// Sends our initial message to a server with a higher id, and is closed then.
+    /// Sending our initial message to a server with a higher id, after which it is closed.
     Introducing {
         to: Sid,
         deadline_ms: u64,
@@ -137,7 +137,7 @@ enum Stage {
 
 impl ElectionLinks {
     /// Listens on this server's election addresses from the first [`Self::tick`] on. An address
-    /// that is in use is tried again until [`Self::failure`] reports the end.
+    /// that is in use is retried until `electionPortBindRetry` is exhausted ([`Self::failure`]).
     pub fn open(ensemble: &EnsembleConfig, registry: &Registry) -> Self {
         let initial_message_timeout_ms = u64::from(ensemble.options.quorum_cnxn_timeout_ms);
         // A host behind a dead router must not hold up the next election.
@@ -149,7 +149,7 @@ impl ElectionLinks {
             tcp_user_timeout,
         };
         let dial = DialOptions {
-            attempts: DialStrategy::Parallel { limit_ms: ensemble.options.cnx_timeout_ms.into() },
+            strategy: DialStrategy::Parallel { limit_ms: ensemble.options.cnx_timeout_ms.into() },
             next_address_ms: ELECTION_NEXT_ADDRESS_MS,
             socket,
         };
@@ -160,6 +160,7 @@ impl ElectionLinks {
             max_unidentified: MAX_NON_MEMBERS.min(MAX_UNIDENTIFIED),
             socket,
         };
+
         let mut links = Self {
             me: ensemble.my_id,
             sends_all_addresses: ensemble.options.multi_address_enabled,
@@ -179,7 +180,7 @@ impl ElectionLinks {
             dialer: Dialer::new(dial, TokenAllocator::in_range(0)),
             listeners: Listeners::new(listen, TokenAllocator::in_range(1)),
             handshakes: None,
-            unfinished: BTreeSet::new(),
+            readable: BTreeSet::new(),
             max_non_members: MAX_NON_MEMBERS,
             next_anonymous: -1,
             received: VecDeque::new(),
@@ -190,6 +191,7 @@ impl ElectionLinks {
             failure: None,
             scratch: vec![0; SCRATCH_BYTES],
         };
+
         let (config, last_seen) = ensemble.dialable_configs();
         links.set_config(registry, &config, last_seen.as_ref());
         links
@@ -214,19 +216,24 @@ impl ElectionLinks {
             self.members
                 .insert(*sid, member.addresses.iter().map(|address| address.election()).collect());
         }
+
         self.hosts = hosts_of(config, next);
-        self.handshakes.iter_mut().for_each(|handshakes| handshakes.set_hosts(self.hosts.clone()));
+        if let Some(handshakes) = &mut self.handshakes {
+            handshakes.set_hosts(self.hosts.clone());
+        }
+
         let Some(own) =
             self.members.get(&self.me).filter(|own| **own != self.initial_message.addresses)
         else {
             return;
         };
         self.initial_message.addresses = own.clone();
+
         let mut addresses = own.clone();
         if self.listens_on_all {
-            addresses
-                .iter_mut()
-                .for_each(|address| address.host = Ipv4Addr::UNSPECIFIED.to_string());
+            for address in &mut addresses {
+                address.host = Ipv4Addr::UNSPECIFIED.to_string();
+            }
             addresses.sort();
             addresses.dedup();
         }
@@ -248,12 +255,13 @@ impl ElectionLinks {
         self.listeners.bound()
     }
 
-    /// Queues a notification, without its length, in place of one that has not been sent yet.
+    /// Queues a notification, without its length prefix. It replaces one that is still unsent.
     pub fn send(&mut self, registry: &Registry, to: Sid, message: Bytes, now_ms: u64) {
         debug_assert!(message.len() <= MAX_MESSAGE_BYTES);
         if to == self.me {
             return;
         }
+
         let remote = self.remote(registry, to);
         remote.queued = Some(Notification { bytes: message, at_ms: now_ms });
         match remote.link {
@@ -270,12 +278,13 @@ impl ElectionLinks {
     pub fn send_heartbeat(&mut self, registry: &Registry, heartbeat: &LeaseMessage, now_ms: u64) {
         let remote = self.remote(registry, heartbeat.to());
         let Some(token) = remote.link else {
-            if now_ms >= remote.heartbeat_dial_ms.max(remote.backoff_until_ms) {
-                remote.heartbeat_dial_ms = now_ms + ON_DEMAND_DIAL_MS;
+            if now_ms >= remote.on_demand_dial_ms.max(remote.backoff_until_ms) {
+                remote.on_demand_dial_ms = now_ms + ON_DEMAND_DIAL_MS;
                 self.dial(registry, heartbeat.to(), now_ms);
             }
             return self.dialer.retry_connect(registry, heartbeat.to(), now_ms);
         };
+
         if let Some(link) =
             self.links.get_mut(&token).filter(|link| link.output.pending_bytes() == 0)
             && !link.accepts_only_votes
@@ -308,7 +317,7 @@ impl ElectionLinks {
     }
 
     /// Returns the servers whose connection was opened or closed since the last call, in their
-    /// present state.
+    /// current state.
     pub fn take_changes(&mut self) -> Vec<LinkChange> {
         let is_connected =
             |sid: &Sid| self.remotes.get(sid).is_some_and(|remote| remote.link.is_some());
@@ -320,9 +329,10 @@ impl ElectionLinks {
 
     /// Returns when [`Self::tick`] has something to do.
     pub fn next_timer_ms(&self) -> Option<u64> {
-        if !self.unfinished.is_empty() {
+        if !self.readable.is_empty() {
             return Some(0);
         }
+
         let deadlines = self.links.values().filter_map(|link| link.stage.deadline_ms());
         let redials = self.remotes.values().filter_map(|remote| remote.redial_at_ms);
         let handshakes = self.handshakes.as_ref().and_then(Handshakes::next_timer_ms);
@@ -339,37 +349,24 @@ impl ElectionLinks {
         self.handshakes.as_ref().is_some_and(Handshakes::has_finished)
     }
 
-    /// Does what is due.
+    /// Handles the timers, finished lookups and finished handshakes.
     pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
         self.dialer.tick(registry, now_ms);
         self.handle_dial_events(registry, now_ms);
-        for token in std::mem::take(&mut self.unfinished) {
+        for token in std::mem::take(&mut self.readable) {
             self.read(registry, token, now_ms);
         }
+
         self.listeners.tick(registry, now_ms);
         self.handle_listen_events();
         self.accept(registry, now_ms);
         self.finish_handshakes(registry, now_ms);
-        let is_expired =
-            |link: &Link| link.stage.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= now_ms);
-        let expired: Vec<Token> = self
-            .links
-            .iter()
-            .filter(|(_, link)| is_expired(link))
-            .map(|(token, _)| *token)
-            .collect();
-        expired.into_iter().for_each(|token| self.close(registry, token, "timed out", now_ms));
-        for sid in self.remotes.keys().copied().collect::<Vec<_>>() {
-            let remote = self
-                .remotes
-                .get_mut(&sid)
-                .filter(|remote| remote.redial_at_ms.is_some_and(|at_ms| at_ms <= now_ms));
-            let Some(remote) = remote else { continue };
-            remote.redial_at_ms = None;
-            if remote.link.is_none() {
-                self.dial(registry, sid, now_ms);
-            }
+
+        let is_expired = |stage: Stage| stage.deadline_ms().is_some_and(|at_ms| at_ms <= now_ms);
+        for token in self.tokens_where(is_expired) {
+            self.close(registry, token, "timed out", now_ms);
         }
+        self.redial_due(registry, now_ms);
     }
 
     /// Handles an event of the poll, if its token belongs to this port.
@@ -391,47 +388,49 @@ impl ElectionLinks {
         }
     }
 
-    /// Returns the entry of a server. One that is not a member may replace the entry of another
-    /// guest.
+    /// Returns the entry of a server. A new one for a non-member may evict other non-members.
     fn remote(&mut self, registry: &Registry, sid: Sid) -> &mut Remote {
         if !self.remotes.contains_key(&sid) && !self.members.contains_key(&sid) {
-            let mut non_members: Vec<Sid> = self
-                .remotes
-                .keys()
-                .filter(|sid| !self.members.contains_key(sid))
-                .copied()
-                .collect();
-            // Prefers guests that have been answered, the one with the oldest answer first.
-            non_members.sort_by_key(|sid| {
-                self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
-            });
-            non_members.truncate((non_members.len() + 1).saturating_sub(self.max_non_members));
-            non_members.into_iter().for_each(|oldest| self.forget(registry, oldest));
+            self.make_room_for_non_member(registry);
         }
         self.remotes.entry(sid).or_default()
     }
 
-    fn forget(&mut self, registry: &Registry, sid: Sid) {
-        if self.remotes.remove(&sid).is_some() {
-            self.changed.insert(sid);
-            self.dialer.cancel(registry, sid);
-            self.handshakes.iter_mut().for_each(|handshakes| handshakes.cancel(sid));
-            let belongs = |link: &Link| match link.stage {
-                Stage::Introducing { to, .. } => to == sid,
-                Stage::Open { peer } => peer == sid,
-                Stage::Unidentified { .. } => false,
-            };
-            let tokens: Vec<Token> = self
-                .links
-                .iter()
-                .filter(|(_, link)| belongs(link))
-                .map(|(token, _)| *token)
-                .collect();
-            tokens.into_iter().for_each(|token| self.drop_link(registry, token));
+    fn make_room_for_non_member(&mut self, registry: &Registry) {
+        let mut non_members: Vec<Sid> =
+            self.remotes.keys().filter(|sid| !self.members.contains_key(sid)).copied().collect();
+
+        // Those that have had their reply go first, starting with the oldest reply.
+        non_members.sort_by_key(|sid| {
+            self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
+        });
+        non_members.truncate((non_members.len() + 1).saturating_sub(self.max_non_members));
+        for sid in non_members {
+            self.forget(registry, sid);
         }
     }
 
-    /// Makes this the connection with a server, in place of an earlier one.
+    /// Removes a server's entry with all its connections and connection attempts.
+    fn forget(&mut self, registry: &Registry, sid: Sid) {
+        if self.remotes.remove(&sid).is_none() {
+            return;
+        }
+
+        self.changed.insert(sid);
+        self.dialer.cancel(registry, sid);
+        if let Some(handshakes) = &mut self.handshakes {
+            handshakes.cancel(sid);
+        }
+        for token in self.tokens_where(|stage| stage.peer() == Some(sid)) {
+            self.drop_link(registry, token);
+        }
+    }
+
+    fn tokens_where(&self, matches: impl Fn(Stage) -> bool) -> Vec<Token> {
+        self.links.iter().filter(|(_, link)| matches(link.stage)).map(|(token, _)| *token).collect()
+    }
+
+    /// Makes this the open connection with a server, and drops an earlier one.
     fn keep(&mut self, registry: &Registry, token: Token, sid: Sid, now_ms: u64) {
         let may_run_3_4_5 = self.is_compatible_with_3_4;
         let remote = self.remote(registry, sid);
@@ -440,14 +439,15 @@ impl ElectionLinks {
         remote.warned_at_ms = None;
         remote.may_need_address = false;
         remote.reset_backoff();
-        if remote.queued.is_none() {
-            remote.queued = remote.last_sent.clone();
-        }
+
+        remote.requeue_last_sent();
         remote.queued.take_if(|it| may_run_3_4_5 && !old_peers::suits_any_release(&it.bytes));
+
         self.changed.insert(sid);
         if let Some(earlier) = earlier.filter(|earlier| *earlier != token) {
             self.drop_link(registry, earlier);
         }
+
         if let Some(link) = self.links.get_mut(&token) {
             link.stage = Stage::Open { peer: sid };
             self.tcp_timers.start(link.connection.stream.socket());
@@ -457,7 +457,7 @@ impl ElectionLinks {
     }
 
     fn drop_link(&mut self, registry: &Registry, token: Token) {
-        self.unfinished.remove(&token);
+        self.readable.remove(&token);
         if let Some(link) = self.links.remove(&token) {
             link.connection.close(registry);
         }
@@ -466,9 +466,11 @@ impl ElectionLinks {
     /// Closes a broken connection, and dials its server again if that still needs a notification.
     fn close(&mut self, registry: &Registry, token: Token, reason: &str, now_ms: u64) {
         let Some(link) = self.links.get(&token) else { return };
-        let (address, stage) = (link.connection.address, link.stage);
+        let address = link.connection.address;
+        let stage = link.stage;
         let is_silent = link.input.is_empty() || tls_probe::is_probe(&link.input);
         self.drop_link(registry, token);
+
         match stage {
             // Port scans and health checks.
             Stage::Unidentified { .. } if is_silent => {
@@ -483,24 +485,24 @@ impl ElectionLinks {
             }
             Stage::Open { peer } => {
                 info!("Connection broken for id {peer}, my id = {}: {reason}", self.me);
-                let Some(remote) =
-                    self.remotes.get_mut(&peer).filter(|remote| remote.link == Some(token))
-                else {
-                    return;
-                };
-                remote.link = None;
-                self.changed.insert(peer);
-                // The last notification may be lost.
-                if remote.queued.is_none() {
-                    remote.queued = remote.last_sent.clone();
-                }
-                // One lost keep-alive probe breaks a connection, and the next election needs it.
-                if peer < self.me && self.members.contains_key(&peer) {
-                    remote.redial_at_ms = Some(now_ms + MAX_REDIAL_MS);
-                }
-                self.schedule_redial(peer, now_ms);
+                self.on_disconnected(peer, token, now_ms);
             }
         }
+    }
+
+    fn on_disconnected(&mut self, peer: Sid, token: Token, now_ms: u64) {
+        let Some(remote) = self.remotes.get_mut(&peer).filter(|it| it.link == Some(token)) else {
+            return;
+        };
+        remote.link = None;
+        remote.requeue_last_sent();
+        self.changed.insert(peer);
+
+        // One lost keep-alive probe breaks a connection, and the next election needs it.
+        if peer < self.me && self.members.contains_key(&peer) {
+            remote.redial_at_ms = Some(now_ms + MAX_REDIAL_MS);
+        }
+        self.schedule_redial(peer, now_ms);
     }
 }
 
@@ -518,6 +520,13 @@ impl Link {
 }
 
 impl Stage {
+    fn peer(self) -> Option<Sid> {
+        match self {
+            Stage::Introducing { to: peer, .. } | Stage::Open { peer } => Some(peer),
+            Stage::Unidentified { .. } => None,
+        }
+    }
+
     fn deadline_ms(self) -> Option<u64> {
         match self {
             Stage::Introducing { deadline_ms, .. } | Stage::Unidentified { deadline_ms } => {

@@ -24,7 +24,7 @@ use std::sync::{Arc, Condvar, Mutex};
 pub const CHUNK_BYTES: usize = 12 << 10;
 /// Begins the requests of `oxkeeper.autoReconfig`; all others are JSON.
 pub const MEMBERSHIP_PREFIX: &[u8] = b"membership";
-/// Bound on a response.
+/// The size limit of a response.
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// Responses whose further chunks can be fetched. A new one replaces the oldest.
 const MAX_PENDING_RESPONSES: usize = 16;
@@ -46,7 +46,7 @@ pub struct RpcRequest {
     pub payload: Bytes,
 }
 
-/// What the asking threads share with the election thread. Its lock comes after that of the
+/// What the calling threads share with the election thread. Its lock is taken after that of the
 /// connections.
 #[derive(Default)]
 pub struct RpcState {
@@ -59,14 +59,24 @@ struct State {
     last_id: u64,
     /// For each open request of ours, the latest RPC frame of each member.
     open: BTreeMap<u64, BTreeMap<Sid, RpcFrame>>,
-    pending_responses: VecDeque<(Sid, u64, Bytes)>,
-    /// Handles a request without blocking, or returns false.
-    handler: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
+    pending_responses: VecDeque<PendingResponse>,
+    /// Handles the requests of other members.
+    handler: Option<Handler>,
     /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
-    membership_handler: Option<Box<dyn Fn(RpcRequest) -> bool + Send>>,
-    /// The connection that a member had when it failed to take a request, and until when that
-    /// counts.
+    membership_handler: Option<Handler>,
+    /// For each member that has ignored a request: its connection at that time, and until when it
+    /// gets no further ones.
     ignored: BTreeMap<Sid, (Option<Token>, u64)>,
+}
+
+/// Accepts a request without blocking, or returns false if it is busy.
+type Handler = Box<dyn Fn(RpcRequest) -> bool + Send>;
+
+/// A response whose caller has not fetched all chunks.
+struct PendingResponse {
+    to: Sid,
+    id: u64,
+    content: Bytes,
 }
 
 impl RpcState {
@@ -88,8 +98,10 @@ impl RpcState {
 }
 
 impl State {
+    /// Returns the reply, or `None` if the frame answers a request of ours.
     fn handle_frame(&mut self, from: Sid, frame: RpcFrame) -> Option<RpcFrame> {
         self.ignored.remove(&from);
+
         let id = frame.id;
         match frame.kind {
             Kind::Request => {
@@ -110,17 +122,15 @@ impl State {
         }
     }
 
-    /// Returns a chunk of a held answer, and forgets the response with its last chunk.
+    /// Returns a chunk of a pending response, and forgets the response with its last chunk.
     fn chunk(&mut self, to: Sid, id: u64, offset: usize) -> Option<RpcFrame> {
-        let at = self
-            .pending_responses
-            .iter()
-            .position(|pending_responses| (pending_responses.0, pending_responses.1) == (to, id))?;
-        let response = self.pending_responses[at].2.clone();
+        let at = self.pending_responses.iter().position(|it| it.to == to && it.id == id)?;
+        let response = self.pending_responses[at].content.clone();
         let end = offset + response.len().checked_sub(offset)?.min(CHUNK_BYTES);
         if end == response.len() {
             self.pending_responses.remove(at);
         }
+
         let content = response.slice(offset..end);
         Some(RpcFrame { offset, total: response.len(), content, ..RpcFrame::new(Kind::Chunk, id) })
     }
@@ -139,8 +149,26 @@ struct Exchange {
 }
 
 impl Exchange {
+    fn new(member: Sid, request: RpcFrame, now_ms: u64) -> Self {
+        Self {
+            member,
+            unsent: Some(request),
+            link: None,
+            is_accepted: false,
+            deadline_ms: now_ms + RPC_ACCEPT_TIMEOUT_MS,
+            received: Vec::new(),
+            outcome: None,
+        }
+    }
+
+    fn is_open(&self) -> bool {
+        self.outcome.is_none()
+    }
+
     fn receive(&mut self, frame: RpcFrame, now_ms: u64) {
-        (self.is_accepted, self.deadline_ms) = (true, now_ms + RPC_CHUNK_TIMEOUT_MS);
+        self.is_accepted = true;
+        self.deadline_ms = now_ms + RPC_CHUNK_TIMEOUT_MS;
+
         let end = self.received.len() + frame.content.len();
         let fits = frame.offset == self.received.len()
             && end <= frame.total
@@ -168,7 +196,7 @@ impl Exchange {
     }
 }
 
-/// The other members, for any thread.
+/// A handle for RPCs with the other members, which any thread can use.
 #[derive(Clone)]
 pub struct PeerRpc(Arc<SharedElection>);
 
@@ -185,12 +213,12 @@ impl PeerRpc {
 
     /// Passes the requests of other members to `handler` from now on. It must not block, and
     /// returns false if it is busy.
-    pub fn set_request_handler(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
+    pub fn set_request_handler(&self, handler: Handler) {
         self.state().handler = Some(handler);
     }
 
     /// As [`Self::set_request_handler`], for those that begin with [`MEMBERSHIP_PREFIX`].
-    pub fn set_membership_handler(&self, handler: Box<dyn Fn(RpcRequest) -> bool + Send>) {
+    pub fn set_membership_handler(&self, handler: Handler) {
         self.state().membership_handler = Some(handler);
     }
 
@@ -209,15 +237,20 @@ impl PeerRpc {
         if state.pending_responses.len() >= MAX_PENDING_RESPONSES {
             state.pending_responses.pop_front();
         }
-        state.pending_responses.push_back((from, id, response.into()));
+        state.pending_responses.push_back(PendingResponse {
+            to: from,
+            id,
+            content: response.into(),
+        });
         let Some(first) = state.chunk(from, id, 0) else { return };
         drop(state);
+
         self.0.update(|links, registry| {
             links.send_rpc_frame(registry, from, &first, clock::now_ms());
         });
     }
 
-    /// Asks these members at once, and returns their answers in the same order.
+    /// Sends a request to these members concurrently, and returns their responses in that order.
     pub fn call(
         &self,
         members: &[Sid],
@@ -225,54 +258,62 @@ impl PeerRpc {
         is_stopping: impl Fn() -> bool,
     ) -> Vec<Result<Vec<u8>, RpcError>> {
         let start_ms = clock::now_ms();
-        let id = {
-            let mut state = self.state();
-            state.last_id += 1;
-            let id = state.last_id;
-            state.open.insert(id, BTreeMap::new());
-            id
-        };
-        let begin = |member: &Sid| Exchange {
-            member: *member,
-            unsent: Some(RpcFrame { content: payload.clone(), ..RpcFrame::new(Kind::Request, id) }),
-            link: None,
-            is_accepted: false,
-            deadline_ms: start_ms + RPC_ACCEPT_TIMEOUT_MS,
-            received: Vec::new(),
-            outcome: None,
-        };
-        let mut exchanges: Vec<Exchange> = members.iter().map(begin).collect();
-        let is_open = |exchange: &Exchange| exchange.outcome.is_none();
-        while exchanges.iter().any(is_open) {
-            exchanges.iter_mut().filter(|exchange| is_open(exchange)).for_each(|e| self.send(e));
-            let mut rpc_frames = self.wait(id);
+        let id = self.open_request();
+        let request = RpcFrame { content: payload, ..RpcFrame::new(Kind::Request, id) };
+        let mut exchanges: Vec<Exchange> = members
+            .iter()
+            .map(|member| Exchange::new(*member, request.clone(), start_ms))
+            .collect();
+
+        while exchanges.iter().any(Exchange::is_open) {
+            for exchange in exchanges.iter_mut().filter(|exchange| exchange.is_open()) {
+                self.send(exchange);
+            }
+
+            let mut frames = self.wait(id);
             let now_ms = clock::now_ms();
-            for exchange in exchanges.iter_mut().filter(|exchange| is_open(exchange)) {
-                if let Some(frame) = rpc_frames.remove(&exchange.member) {
+            for exchange in exchanges.iter_mut().filter(|exchange| exchange.is_open()) {
+                if let Some(frame) = frames.remove(&exchange.member) {
                     exchange.receive(frame, now_ms);
                 } else if now_ms >= exchange.deadline_ms {
-                    exchange.give_up();
-                    if !exchange.is_accepted {
-                        let entry = (exchange.link, now_ms + RPC_IGNORED_MS);
-                        self.state().ignored.insert(exchange.member, entry);
-                    }
+                    self.time_out(exchange, now_ms);
                 }
-                if is_open(exchange) && (now_ms >= start_ms + RPC_TOTAL_TIMEOUT_MS || is_stopping())
+                if exchange.is_open()
+                    && (now_ms >= start_ms + RPC_TOTAL_TIMEOUT_MS || is_stopping())
                 {
                     exchange.give_up();
                 }
             }
         }
+
         self.state().open.remove(&id);
         let result = |exchange: Exchange| Some(exchange.outcome?.map(|()| exchange.received));
         exchanges.into_iter().filter_map(result).collect()
     }
 
+    /// Returns the id for a new request, whose frames are kept from now on.
+    fn open_request(&self) -> u64 {
+        let mut state = self.state();
+        state.last_id += 1;
+        let id = state.last_id;
+        state.open.insert(id, BTreeMap::new());
+        id
+    }
+
+    fn time_out(&self, exchange: &mut Exchange, now_ms: u64) {
+        exchange.give_up();
+        if !exchange.is_accepted {
+            self.state().ignored.insert(exchange.member, (exchange.link, now_ms + RPC_IGNORED_MS));
+        }
+    }
+
     fn send(&self, exchange: &mut Exchange) {
         let Some(frame) = exchange.unsent.take() else { return };
         self.0.update(|links, registry| {
-            let (member, now_ms) = (exchange.member, clock::now_ms());
+            let member = exchange.member;
+            let now_ms = clock::now_ms();
             let link = links.ensure_connected(registry, member, now_ms);
+
             let ignored = self.state().ignored.get(&member).copied();
             if ignored.is_some_and(|(then, until_ms)| then == link && until_ms > now_ms) {
                 exchange.link = link;
@@ -280,7 +321,8 @@ impl PeerRpc {
             } else if !links.send_rpc_frame(registry, member, &frame, now_ms) {
                 exchange.unsent = Some(frame);
             } else if !exchange.is_accepted {
-                (exchange.link, exchange.deadline_ms) = (link, now_ms + RPC_ACCEPT_TIMEOUT_MS);
+                exchange.link = link;
+                exchange.deadline_ms = now_ms + RPC_ACCEPT_TIMEOUT_MS;
             }
         });
     }
@@ -316,7 +358,11 @@ mod tests {
         for (length, expected) in [(0, 1), (CHUNK_BYTES, 1), (2 * CHUNK_BYTES + 1, 3)] {
             let response: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
             let (mut state, mut exchange, mut chunks) = (State::default(), exchange(), 0);
-            state.pending_responses.push_back((Sid(1), 7, response.clone().into()));
+            state.pending_responses.push_back(PendingResponse {
+                to: Sid(1),
+                id: 7,
+                content: response.clone().into(),
+            });
             // Neither another member nor an offset after the end gets anything.
             assert_eq!(
                 (state.chunk(Sid(3), 7, 0), state.chunk(Sid(1), 7, usize::MAX)),

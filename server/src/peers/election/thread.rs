@@ -1,4 +1,4 @@
-//! The election thread, which owns the election connections and exchanges heartbeats
+//! The election thread (`Heartbeats`), which owns the election connections and exchanges heartbeats
 //! (`heartbeats-bypass-data`).
 //!
 //! It never locks the core or the tree, so client requests cannot delay it. Votes need the core, so
@@ -6,7 +6,7 @@
 
 use super::links::ElectionLinks;
 use super::rpc::RpcState;
-use crate::peers::host::{Host, WAKE};
+use crate::peers::host::{Host, MAX_EVENTS, WAKE};
 use crate::system::locks::unpoisoned;
 use oxkeeper_net::Wakeup;
 use oxkeeper_net::mio::{Events, Poll, Registry};
@@ -15,7 +15,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-/// The election connections, as both threads use them.
+/// The election connections, which the election thread shares with the peer thread and RPC callers.
 pub struct SharedElection {
     links: Mutex<ElectionLinks>,
     registry: Registry,
@@ -25,7 +25,7 @@ pub struct SharedElection {
 }
 
 impl SharedElection {
-    /// `open` gets the poll in which the connections are to be, and what wakes it.
+    /// Creates the election thread's poll. `open` gets its registry and its waker.
     ///
     /// # Errors
     /// The poll instance cannot be created.
@@ -33,8 +33,8 @@ impl SharedElection {
         open: impl FnOnce(&Registry, &Arc<Wakeup>) -> ElectionLinks,
     ) -> io::Result<(Arc<Self>, Poll)> {
         let poll = Poll::new()?;
-        let (registry, wakeup) =
-            (poll.registry().try_clone()?, Wakeup::for_poll(poll.registry(), WAKE)?);
+        let registry = poll.registry().try_clone()?;
+        let wakeup = Wakeup::for_poll(poll.registry(), WAKE)?;
         let links = Mutex::new(open(&registry, &wakeup));
         Ok((Arc::new(Self { links, registry, wakeup, rpc: RpcState::default() }), poll))
     }
@@ -43,14 +43,13 @@ impl SharedElection {
         unpoisoned(self.links.lock())
     }
 
-    /// Changes the connections from another thread, which may set timers.
+    /// Changes the connections from another thread, and wakes this one for any new timers.
     pub fn update(&self, change: impl FnOnce(&mut ElectionLinks, &Registry)) {
         change(&mut self.lock(), &self.registry);
         self.wakeup.wake();
     }
 }
 
-/// The thread.
 pub struct ElectionThread {
     pub host: Arc<dyn Host>,
     pub poll: Poll,
@@ -63,34 +62,44 @@ pub struct ElectionThread {
 impl ElectionThread {
     /// Runs until the server stops.
     pub fn run(mut self) {
-        let mut events = Events::with_capacity(256);
+        let mut events = Events::with_capacity(MAX_EVENTS);
         while !self.host.is_stopping() {
             self.sleep(&mut events);
-            let (now_ms, registry) = (self.host.now().mono_ms, self.poll.registry());
+
+            let now_ms = self.host.now().mono_ms;
+            let registry = self.poll.registry();
             let mut links = self.election.lock();
             for event in events.iter().filter(|event| event.token() != WAKE) {
                 links.on_event(registry, event, now_ms);
             }
             links.tick(registry, now_ms);
+
             // Read the clock after the heartbeats, so that a grant never appears to arrive before
             // it was requested.
             let now_ms = self.host.now().mono_ms;
-            let answers = links.take_heartbeats().into_iter().filter_map(|(from, heartbeat)| {
-                self.leases.handle_heartbeat(now_ms, from, heartbeat)
-            });
-            for heartbeat in answers.chain(self.leases.tick(now_ms)) {
-                links.send_heartbeat(registry, &heartbeat, now_ms);
-            }
-            links
-                .take_refusing_peers()
-                .into_iter()
-                .for_each(|sid| self.leases.record_refusal(now_ms, sid));
+            self.exchange_heartbeats(&mut links, now_ms);
             self.election.rpc.handle_frames(&mut links, registry, now_ms);
+
             let has_events = links.has_events();
             drop(links);
             if has_events {
                 self.peers.wake();
             }
+        }
+    }
+
+    fn exchange_heartbeats(&self, links: &mut ElectionLinks, now_ms: u64) {
+        // The iterator is lazy, so the leases tick before they handle the received heartbeats.
+        let replies = links
+            .take_heartbeats()
+            .into_iter()
+            .filter_map(|(from, heartbeat)| self.leases.handle_heartbeat(now_ms, from, heartbeat));
+        for heartbeat in replies.chain(self.leases.tick(now_ms)) {
+            links.send_heartbeat(self.poll.registry(), &heartbeat, now_ms);
+        }
+
+        for sid in links.take_refusing_peers() {
+            self.leases.record_refusal(now_ms, sid);
         }
     }
 
@@ -104,13 +113,14 @@ impl ElectionThread {
             wait_ms = next_ms.saturating_sub(self.host.now().mono_ms);
             wait_ms == 0 || links.has_finished_handshakes() || self.host.is_stopping()
         });
-        let polled = self
-            .poll
-            .poll(events, Some(Duration::from_millis(if may_sleep { wait_ms } else { 0 })));
+
+        let timeout = Duration::from_millis(if may_sleep { wait_ms } else { 0 });
+        let polled = self.poll.poll(events, Some(timeout));
         self.election.wakeup.awake();
-        match polled {
-            Err(error) if error.kind() != io::ErrorKind::Interrupted => panic!("epoll: {error}"),
-            _ => {}
+        if let Err(error) = polled
+            && error.kind() != io::ErrorKind::Interrupted
+        {
+            panic!("epoll: {error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tries addresses and credentials as a start would use them, without joining the ensemble.
+//! Tests the addresses and credentials of a configuration, without joining the ensemble.
 
 use super::security::LinkSecurity;
 use super::stages::{Handshake, Preamble};
@@ -29,18 +29,20 @@ pub fn connect(to: &HostPort, security: Option<&LinkSecurity>) -> io::Result<()>
         Stream::from(mio::net::TcpStream::from_std(socket)).abort();
         return Ok(());
     };
+
     socket.set_nonblocking(true)?;
     let address = socket.peer_addr()?;
     let stream = Stream::from(mio::net::TcpStream::from_std(socket)).into();
     let connection = Connection { stream, address, token: mio::Token(0) };
-    let mut ready = Handshake::new(connection, PROBE_HANDSHAKE_TIMEOUT)?
+    let mut established = Handshake::new(connection, PROBE_HANDSHAKE_TIMEOUT)?
         .dial(security, &to.host, Preamble::default())
         .map_err(|refused| io::Error::other(refused.reason))?;
+
     if security.tls.as_ref().is_none_or(|tls| !tls.is_used_outbound) {
         return Ok(());
     }
     std::thread::sleep(PROBE_ALERT_DELAY);
-    match ready.connection.stream.read(&mut [0]) {
+    match established.connection.stream.read(&mut [0]) {
         Ok(0) => Err(ErrorKind::ConnectionAborted.into()),
         Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
         _ => Ok(()),

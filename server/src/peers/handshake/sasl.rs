@@ -29,13 +29,13 @@ pub struct QuorumSasl {
 
 /// One authentication to another server.
 pub struct Attempt {
-    /// Makes and checks the packets.
+    /// Creates and verifies the packets.
     pub exchange: QuorumInitiator,
-    /// Of the Kerberos ticket in use.
+    /// The key version of the Kerberos ticket in use.
     key_version: Option<u32>,
 }
 
-/// How this server authenticates elsewhere.
+/// How this server authenticates to others.
 enum Initiator {
     Digest {
         user: String,
@@ -48,7 +48,7 @@ enum Initiator {
     },
 }
 
-/// Why this server cannot authenticate by a module.
+/// Why a JAAS login module cannot authenticate this server.
 #[derive(Debug, thiserror::Error)]
 enum InitiatorError {
     #[error("the login module needs username and password; add both")]
@@ -58,8 +58,8 @@ enum InitiatorError {
 }
 
 impl QuorumSasl {
-    /// Reads the JAAS file. As in Java, both of its sections must be right even where they are not
-    /// used yet. Returns `None` if servers do not authenticate.
+    /// Reads the JAAS file. As in ZooKeeper, both of its sections must be valid even if they are
+    /// not used yet. Returns `None` if servers do not authenticate.
     ///
     /// # Errors
     /// The file or one of its sections is missing or wrong. The exit code is Java's.
@@ -70,6 +70,7 @@ impl QuorumSasl {
         if !options.enabled {
             return Ok(None);
         }
+
         let path = &jaas_file(config).ok_or_else(|| {
             Failure::unexpected(
                 "quorum.auth.enableSasl=true needs a JAAS file: set \
@@ -83,24 +84,9 @@ impl QuorumSasl {
         let initiator = file.initiator(&options.learner_section, &options.service_principal)?;
         if matches!(acceptor, Acceptor::Digest(_)) || matches!(initiator, Initiator::Digest { .. })
         {
-            match config.properties.0.get("zookeeper.fips-mode") {
-                Some(mode) if mode.eq_ignore_ascii_case("true") => {
-                    let message = format!(
-                        "{}: FIPS does not allow DIGEST-MD5 for quorum authentication: set \
-                         fips-mode=false, or use Kerberos",
-                        path.display()
-                    );
-                    return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
-                }
-                None => {
-                    info!(
-                        "Quorum authentication uses DIGEST-MD5: members that run Apache ZooKeeper \
-                         need fips-mode=false for it"
-                    )
-                }
-                Some(_) => {}
-            }
+            check_digest_allowed(config, path)?;
         }
+
         info!(
             "quorum.auth: connecting servers {} authenticate; outgoing connections {}",
             if options.server_requires_sasl { "must" } else { "may" },
@@ -192,7 +178,27 @@ impl QuorumSasl {
     }
 }
 
-/// The JAAS file, for messages with its name.
+/// Rejects DIGEST-MD5 if `fips-mode` is set to true. ZooKeeper also rejects it by default.
+fn check_digest_allowed(config: &ServerConfig, jaas_file: &Path) -> Result<(), Failure> {
+    match config.properties.0.get("zookeeper.fips-mode") {
+        Some(mode) if mode.eq_ignore_ascii_case("true") => {
+            let message = format!(
+                "{}: FIPS does not allow DIGEST-MD5 for quorum authentication: set \
+                 fips-mode=false, or use Kerberos",
+                jaas_file.display()
+            );
+            return Err(Failure { exit_code: EXIT_INVALID_INVOCATION, message });
+        }
+        Some(_) => {}
+        None => info!(
+            "Quorum authentication uses DIGEST-MD5: members that run Apache ZooKeeper need \
+             fips-mode=false for it"
+        ),
+    }
+    Ok(())
+}
+
+/// The sections of the JAAS file, with its path for error messages.
 struct Sections<'a> {
     config: &'a ServerConfig,
     path: &'a Path,
@@ -227,16 +233,19 @@ impl Sections<'_> {
                 let Some(target) = ServicePrincipal::parse(service_principal) else {
                     return Ok(None);
                 };
+
                 let login = kerberos_settings(self.config).with_login_defaults(login);
                 let initiator = Kerberos::load()
                     .and_then(|kerberos| kerberos.checked_initiator(&login))
                     .map_err(InitiatorError::Kerberos)?;
+
                 let tickets = PeerTickets::new(initiator, target);
                 kerberos_watch::set_tickets(&tickets);
                 let _keytab = kerberos_watch::open_keytab(&login).ok();
                 Ok(Some(Initiator::Kerberos { tickets, _keytab }))
             }
         })?;
+
         initiator.ok_or_else(|| Failure {
             exit_code: EXIT_INVALID_INVOCATION,
             message: format!(

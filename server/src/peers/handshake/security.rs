@@ -14,7 +14,7 @@ use std::time::Duration;
 pub struct LinkSecurity {
     pub tls: Option<LinkTls>,
     pub sasl: Option<QuorumSasl>,
-    /// Limit for the handshakes of links with learners: initLimit, as in Java.
+    /// The handshake timeout on the quorum port: `initLimit`, as in ZooKeeper.
     pub learner_timeout_ms: u64,
 }
 
@@ -31,6 +31,7 @@ impl LinkSecurity {
         if tls.is_none() && sasl.is_none() {
             return Ok(None);
         }
+
         let learner_timeout_ms =
             u64::from(config.tick_time_ms) * u64::from(ensemble.options.init_limit);
         Ok(Some(Arc::new(Self { tls, sasl, learner_timeout_ms })))
@@ -43,12 +44,12 @@ impl LinkSecurity {
     }
 }
 
-/// TLS on the links.
+/// TLS on the quorum and election ports.
 pub struct LinkTls {
     pub context: Arc<Context>,
-    /// Whether connections that we make use it.
+    /// Whether outgoing connections use TLS (`sslQuorum`).
     pub is_used_outbound: bool,
-    /// What our ports take.
+    /// Whether this server's ports also accept plaintext (`portUnification`).
     mode: PortMode,
     /// Time for a peer to show whether it uses TLS.
     pub detection_timeout: Duration,
@@ -60,27 +61,12 @@ impl LinkTls {
         if !options.ssl_quorum && !options.port_unification {
             return Ok(None);
         }
+
         let tls_options =
             tls::options(config, Family::Quorum)?.with_outgoing_tls(options.ssl_quorum);
         let context = tls::open(tls_options, Side::Both)?;
-        // A wildcard does not tell by which name the others dial this member. They report its
-        // certificate instead.
-        for own in config
-            .ensemble
-            .iter()
-            .flat_map(|ensemble| ensemble.own_addresses())
-            .filter(|own| !own.is_wildcard())
-        {
-            let addresses = (own.host.as_str(), 0)
-                .to_socket_addrs()
-                .into_iter()
-                .flatten()
-                .map(|address| address.ip().to_string());
-            context.set_local_hostnames([own.host.clone()].into_iter().chain(addresses).collect());
-        }
-        context.hostname_mismatches().iter().for_each(|mismatch| {
-            log::warn!("{}: {}", hostname_mismatch_text(mismatch), HOSTNAME_REMEDY)
-        });
+        check_own_hostnames(config, &context);
+
         let detection_timeout = Duration::from_millis(context.options().detection_timeout_ms());
         let mode = if options.port_unification { PortMode::Either } else { PortMode::Tls };
         Ok(Some(Self { context, is_used_outbound: options.ssl_quorum, mode, detection_timeout }))
@@ -93,10 +79,27 @@ impl LinkTls {
     }
 
     /// Begins a session with a server that has connected. Its certificate must name its address, or
-    /// the host of any member: who it is shows only later.
+    /// the host of any member, because its server id arrives only after the handshake.
     pub fn accept(&self, hosts: &[String], address: IpAddr) -> Session {
         let address = address.to_string();
         let names: Vec<&str> = hosts.iter().map(String::as_str).chain([&*address]).collect();
         self.context.accept(self.mode, &names)
+    }
+}
+
+/// Tells the context the names under which the others dial this member, and warns if its
+/// certificate lacks them.
+fn check_own_hostnames(config: &ServerConfig, context: &Context) {
+    // A wildcard does not tell by which name the others dial this member. They report its
+    // certificate instead.
+    let own_addresses = config.ensemble.iter().flat_map(|ensemble| ensemble.own_addresses());
+    for own in own_addresses.filter(|own| !own.is_wildcard()) {
+        let resolved = (own.host.as_str(), 0).to_socket_addrs().into_iter().flatten();
+        let addresses = resolved.map(|address| address.ip().to_string());
+        context.set_local_hostnames([own.host.clone()].into_iter().chain(addresses).collect());
+    }
+
+    for mismatch in &context.hostname_mismatches() {
+        log::warn!("{}: {}", hostname_mismatch_text(mismatch), HOSTNAME_REMEDY);
     }
 }

@@ -19,10 +19,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const SOCKET: Token = Token(0);
-const STOP: Token = Token(1);
+const CANCEL: Token = Token(1);
 const SCRATCH_BYTES: usize = 16 << 10;
 
-/// Ends the wait of a handshake from another thread.
+/// Cancels a handshake from another thread.
 pub struct CancelHandle {
     is_cancelled: AtomicBool,
     waker: Waker,
@@ -31,7 +31,7 @@ pub struct CancelHandle {
 impl CancelHandle {
     pub fn cancel(&self) {
         self.is_cancelled.store(true, Ordering::SeqCst);
-        // Without it the handshake ends at its deadline.
+        // If that fails, the handshake still ends at its deadline.
         let _ = self.waker.wake();
     }
 }
@@ -44,15 +44,22 @@ pub struct HandshakeFailure {
     /// redundant connections of members do.
     pub is_silent: bool,
     /// One of the two sides has refused the other's authentication, or we have nothing to
-    /// authenticate with. The next attempt will hardly fare better.
+    /// authenticate with. An immediate retry would probably fail too.
     pub is_auth_refused: bool,
 }
 
-/// What a server that connects says first.
+impl HandshakeFailure {
+    /// A failure that deserves a warning, and no backoff.
+    pub fn new(reason: String) -> Self {
+        Self { reason, is_silent: false, is_auth_refused: false }
+    }
+}
+
+/// What the connecting server sends between TLS and SASL: the initial message of an election.
 #[derive(Default)]
 pub struct Preamble {
     pub bytes: Vec<u8>,
-    /// Nothing else is said: the other server connects back.
+    /// The other server has the higher id, so it closes this connection and connects back.
     pub closes_after_send: bool,
 }
 
@@ -65,21 +72,19 @@ pub struct Established {
     pub received: Vec<u8>,
 }
 
-/// What came of a wait for the peer.
+/// The outcome of a wait for the peer.
 #[derive(PartialEq)]
 enum Arrival {
     Bytes,
-    /// The peer sends no more.
-    End,
-    /// The time is over.
-    Nothing,
+    Closed,
+    TimedOut,
 }
 
 /// A connection that is not open yet.
 pub struct Handshake {
     connection: Connection,
     poll: Poll,
-    stop: Arc<CancelHandle>,
+    cancel_handle: Arc<CancelHandle>,
     deadline: Instant,
     received: Vec<u8>,
     has_received_data: bool,
@@ -91,19 +96,20 @@ impl Handshake {
     /// Takes a connection that is registered nowhere.
     pub fn new(mut connection: Connection, timeout: Duration) -> io::Result<Self> {
         let poll = Poll::new()?;
-        let stop = Arc::new(CancelHandle {
+        let cancel_handle = Arc::new(CancelHandle {
             is_cancelled: AtomicBool::new(false),
-            waker: Waker::new(poll.registry(), STOP)?,
+            waker: Waker::new(poll.registry(), CANCEL)?,
         });
         connection.stream.register(
             poll.registry(),
             SOCKET,
             Interest::READABLE | Interest::WRITABLE,
         )?;
+
         Ok(Self {
             connection,
             poll,
-            stop,
+            cancel_handle,
             deadline: Instant::now() + timeout,
             received: Vec::new(),
             has_received_data: false,
@@ -113,7 +119,7 @@ impl Handshake {
     }
 
     pub fn cancel_handle(&self) -> Arc<CancelHandle> {
-        self.stop.clone()
+        self.cancel_handle.clone()
     }
 
     /// Opens a connection that we have made to a server on this host.
@@ -124,13 +130,14 @@ impl Handshake {
         preamble: Preamble,
     ) -> Result<Established, HandshakeFailure> {
         let secured = match security.tls.as_ref().filter(|tls| tls.is_used_outbound) {
-            Some(tls) => self.secure(tls.dial(host, self.connection.address.ip()), tls),
+            Some(tls) => self.negotiate_tls(tls.dial(host, self.connection.address.ip()), tls),
             None => Ok(()),
         };
         let outcome =
             secured.and_then(|()| self.authenticate(security.sasl.as_ref(), host, preamble.bytes));
+
         if preamble.closes_after_send && outcome.is_ok() {
-            self.wait_for_end();
+            self.wait_for_close();
         }
         self.finish(outcome.map(|()| None))
     }
@@ -138,50 +145,51 @@ impl Handshake {
     /// Waits until the peer has closed the connection. Closing it first could cost the peer what it
     /// has not read yet: bytes that it sends meanwhile, such as tickets of TLS, would reset the
     /// connection.
-    fn wait_for_end(&mut self) {
+    fn wait_for_close(&mut self) {
         while let Ok(Arrival::Bytes) = self.receive(self.deadline) {
             self.received.clear();
         }
     }
 
-    /// Opens a connection that we have accepted. `expects_initial_message` tells whether its port
-    /// expects a first message.
+    /// Opens a connection that we have accepted. Only the election port expects an initial message.
     pub fn accept(
         mut self,
         security: &LinkSecurity,
         hosts: &[String],
         expects_initial_message: bool,
     ) -> Result<Established, HandshakeFailure> {
-        let outcome = self.accept_by(security, hosts, expects_initial_message);
+        let outcome = self.run_accept_stages(security, hosts, expects_initial_message);
         self.finish(outcome)
     }
 
-    fn accept_by(
+    fn run_accept_stages(
         &mut self,
         security: &LinkSecurity,
         hosts: &[String],
         expects_initial_message: bool,
     ) -> Result<Option<InitialMessage>, String> {
         if let Some(tls) = &security.tls {
-            self.secure(tls.accept(hosts, self.connection.address.ip()), tls)?;
+            self.negotiate_tls(tls.accept(hosts, self.connection.address.ip()), tls)?;
         }
+
         let initial_message =
             if expects_initial_message { Some(self.read_initial_message()?) } else { None };
+
         if let Some(sasl) = &security.sasl {
-            let has_first_bytes = !expects_initial_message || sasl.is_required;
-            let begins_by = if has_first_bytes {
+            let must_send_first = !expects_initial_message || sasl.is_required;
+            let auth_start_deadline = if must_send_first {
                 self.deadline
             } else {
                 self.deadline.min(Instant::now() + OPTIONAL_AUTH_WAIT)
             };
-            self.admit(sasl, hosts, begins_by)?;
+            self.authenticate_peer(sasl, hosts, auth_start_deadline)?;
         }
         Ok(initial_message)
     }
 
-    /// Does the TLS handshake. A port that takes both lets plain connections pass.
-    fn secure(&mut self, mut session: Session, tls: &LinkTls) -> Result<(), String> {
-        let detected_until = self.deadline.min(Instant::now() + tls.detection_timeout);
+    /// Performs the TLS handshake. With `portUnification`, a plaintext connection passes too.
+    fn negotiate_tls(&mut self, mut session: Session, tls: &LinkTls) -> Result<(), String> {
+        let detection_deadline = self.deadline.min(Instant::now() + tls.detection_timeout);
         let mut unsent = Vec::new();
         loop {
             let mut encrypted = std::mem::take(&mut self.received);
@@ -189,19 +197,21 @@ impl Handshake {
             // An alert, in the case of an error.
             let sent = self.send(&mut unsent);
             let phase = outcome.map_err(|error| tls_failure_reason(&error))?;
+
             // The peer may have said everything already, and closed the connection.
-            if phase == Phase::Open || phase == Phase::Ended && !self.received.is_empty() {
+            if phase == Phase::Open || (phase == Phase::Ended && !self.received.is_empty()) {
                 self.connection.stream.enable_tls(session);
                 return Ok(());
             }
+
             sent?;
             match phase {
                 Phase::Plain => return Ok(()),
                 Phase::Detecting => {
-                    // A peer that says nothing, or less than a TLS record has, is a plain one
-                    // where that is allowed. It has not sent plaintext, though.
+                    // A peer that sends nothing, or less than a TLS record header, counts as
+                    // plaintext if that is allowed. Otherwise the error is its silence.
                     let mut plain = Vec::new();
-                    match self.receive(detected_until)? {
+                    match self.receive(detection_deadline)? {
                         Arrival::Bytes => {}
                         end => {
                             session.end_detection(&mut plain).map_err(|_| end.reason())?;
@@ -211,7 +221,7 @@ impl Handshake {
                     }
                 }
                 Phase::Handshake => self.wait_for_more()?,
-                Phase::Open | Phase::Ended | Phase::Failed => return Err(Arrival::End.reason()),
+                Phase::Open | Phase::Ended | Phase::Failed => return Err(Arrival::Closed.reason()),
             }
         }
     }
@@ -227,6 +237,7 @@ impl Handshake {
                 .map_err(|error| error.to_string())?;
             Ok(initial_message)
         });
+
         match outcome {
             Ok(initial_message) => {
                 // The poll does not know of bytes that have been decrypted.
@@ -245,8 +256,8 @@ impl Handshake {
         }
     }
 
-    /// Sends the greeting, and authenticates if we do so. The first packet of the authentication is
-    /// made before anything is sent, since a KDC may be slow and the peer's time is limited.
+    /// Sends the preamble, and authenticates if that is configured. The first SASL packet is
+    /// created before anything is sent, since a KDC may be slow and the peer's time is limited.
     fn authenticate(
         &mut self,
         sasl: Option<&QuorumSasl>,
@@ -264,6 +275,7 @@ impl Handshake {
             if self.is_auth_refused {
                 sasl.on_rejected(host, &attempt);
             }
+
             let progress = progress.map_err(|error| error.to_string())?;
             self.send(&mut unsent)?;
             if progress != Progress::Waiting {
@@ -292,23 +304,27 @@ impl Handshake {
 
     /// Lets the peer authenticate. One that need not do so may say nothing at all, or close the
     /// connection after its first message.
-    fn admit(
+    fn authenticate_peer(
         &mut self,
         sasl: &QuorumSasl,
         hosts: &[String],
-        begins_by: Instant,
+        auth_start_deadline: Instant,
     ) -> Result<(), String> {
         let mut exchange = sasl.accept(hosts);
-        let (mut unsent, mut has_begun) = (Vec::new(), false);
+        let mut unsent = Vec::new();
+        let mut has_begun = false;
         loop {
             let progress = exchange.receive(&mut self.received, &mut unsent);
             has_begun |= !unsent.is_empty();
+            // A refusal is sent too, and its reason takes precedence over an error in sending.
             let sent = self.send(&mut unsent);
-            let address = self.connection.address;
-            // ZooKeeper's wording, which others look for.
-            match progress.map_err(|error: QuorumError| {
+
+            // ZooKeeper's wording, which operators and tools search for.
+            let progress = progress.map_err(|error: QuorumError| {
                 format!("Failed to authenticate using SASL: {error}")
-            })? {
+            })?;
+            let address = self.connection.address;
+            match progress {
                 Progress::Waiting => {}
                 Progress::Authenticated(name) => {
                     if let Some(tickets) = sasl.tickets() {
@@ -331,8 +347,9 @@ impl Handshake {
                     return sent;
                 }
             }
+
             sent?;
-            match self.receive(if has_begun { self.deadline } else { begins_by })? {
+            match self.receive(if has_begun { self.deadline } else { auth_start_deadline })? {
                 Arrival::Bytes => {}
                 _ if !has_begun && !sasl.is_required => return Ok(()),
                 end => return Err(end.reason()),
@@ -352,7 +369,7 @@ impl Handshake {
         let mut scratch = [0; SCRATCH_BYTES];
         loop {
             match self.connection.stream.read(&mut scratch) {
-                Ok(0) => return Ok(Arrival::End),
+                Ok(0) => return Ok(Arrival::Closed),
                 Ok(count) => {
                     self.is_probe =
                         !self.has_received_data && tls_probe::is_probe(&scratch[..count]);
@@ -362,7 +379,7 @@ impl Handshake {
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     if !self.wait(until)? {
-                        return Ok(Arrival::Nothing);
+                        return Ok(Arrival::TimedOut);
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -378,7 +395,7 @@ impl Handshake {
             == FlushOutcome::WouldBlock
         {
             if !self.wait(self.deadline)? {
-                return Err(Arrival::Nothing.reason());
+                return Err(Arrival::TimedOut.reason());
             }
         }
         Ok(())
@@ -388,14 +405,14 @@ impl Handshake {
     fn wait(&mut self, until: Instant) -> Result<bool, String> {
         let mut events = Events::with_capacity(2);
         let remaining = until.saturating_duration_since(Instant::now());
-        match self.poll.poll(&mut events, Some(remaining)) {
-            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error.to_string()),
-            _ if self.stop.is_cancelled.load(Ordering::SeqCst) => {
-                return Err(
-                    "slow handshake aborted because other connections are waiting".to_owned()
-                );
-            }
-            _ => {}
+        if let Err(error) = self.poll.poll(&mut events, Some(remaining))
+            && error.kind() != ErrorKind::Interrupted
+        {
+            return Err(error.to_string());
+        }
+
+        if self.cancel_handle.is_cancelled.load(Ordering::SeqCst) {
+            return Err("slow handshake aborted because other connections are waiting".to_owned());
         }
         Ok(!events.is_empty() || Instant::now() < until)
     }
@@ -403,7 +420,7 @@ impl Handshake {
 
 fn tls_failure_reason(error: &SessionError) -> String {
     match error {
-        // ZooKeeper's wording, which others look for.
+        // ZooKeeper's wording, which operators and tools search for.
         SessionError::NotTls => format!("Blocked insecure connection attempt: {error}"),
         _ => error.to_string(),
     }
@@ -412,7 +429,7 @@ fn tls_failure_reason(error: &SessionError) -> String {
 impl Arrival {
     fn reason(&self) -> String {
         match self {
-            Self::Nothing => "timed out".to_owned(),
+            Self::TimedOut => "timed out".to_owned(),
             _ => "connection closed by peer".to_owned(),
         }
     }

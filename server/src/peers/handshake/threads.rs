@@ -18,23 +18,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Accepted connections whose handshakes run.
+/// The limit on running handshakes of accepted connections.
 const MAX_ACCEPTED: usize = 128;
 /// Accepted connections that wait for a thread. A new one replaces the oldest silent one.
 const MAX_WAITING: usize = 1024;
 /// A handshake that runs has a socket, a poll and a waker.
 const DESCRIPTORS_PER_HANDSHAKE: usize = 3;
-/// Connections that we have made whose handshakes run, also those that nobody waits for any more: a
-/// KDC may be silent for minutes.
+/// The limit on running handshakes of outgoing connections. It includes cancelled ones, since a KDC
+/// may block their threads for minutes.
 const MAX_DIALLED: usize = 128;
 
 /// The port of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
-    /// A server that connects says first who it is.
+    /// Its connections begin with an initial message.
     Election,
-    /// For learners.
-    Learners,
+    Quorum,
 }
 
 /// A handshake that has ended.
@@ -53,17 +52,17 @@ pub struct Handshakes<K> {
     /// The hosts of all members, which may authenticate.
     hosts: Arc<[String]>,
     reports: Arc<Queue<Report<K>>>,
-    /// By number, the oldest first.
+    /// By serial number, so the oldest comes first.
     running: BTreeMap<u64, Running<K>>,
     waiting: VecDeque<Connection>,
     /// [`MAX_ACCEPTED`], or fewer if descriptors were scarce at the last accept.
     max_accepted: usize,
-    /// Handshakes that could not begin.
+    /// Handshakes that could not start.
     refused: Vec<FinishedHandshake<K>>,
     next_number: u64,
 }
 
-/// The end of a handshake, by its number.
+/// What a handshake thread sends back.
 struct Report<K> {
     number: u64,
     finished: FinishedHandshake<K>,
@@ -73,13 +72,29 @@ struct Running<K> {
     dialled: Option<K>,
     address: SocketAddr,
     start_ms: u64,
-    /// `None` once nobody waits for the outcome.
-    stop: Option<Arc<CancelHandle>>,
+    /// `None` once it is cancelled. Its thread may still run, but the outcome is ignored.
+    cancel_handle: Option<Arc<CancelHandle>>,
 }
 
-/// What a thread does.
+impl<K> Running<K> {
+    fn is_active_dial(&self) -> bool {
+        self.dialled.is_some() && self.cancel_handle.is_some()
+    }
+
+    fn is_active_accept(&self) -> bool {
+        self.dialled.is_none() && self.cancel_handle.is_some()
+    }
+
+    fn cancel(&mut self) {
+        if let Some(handle) = self.cancel_handle.take() {
+            handle.cancel();
+        }
+    }
+}
+
+/// This server's side of a handshake.
 enum Work {
-    Dial { host: String, greeting: Preamble },
+    Dial { host: String, preamble: Preamble },
     Accept { hosts: Arc<[String]>, port: Port },
 }
 
@@ -96,7 +111,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             port,
             timeout_ms: timeout_ms.max(MIN_HANDSHAKE_TIMEOUT_MS),
             hosts: Arc::default(),
-            // As many reports as handshakes.
+            // The number of handshakes bounds it.
             reports: Queue::new(usize::MAX, wakeup),
             running: BTreeMap::new(),
             waiting: VecDeque::new(),
@@ -124,7 +139,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     }
 
     pub fn is_dialling(&self, to: K) -> bool {
-        self.running.values().any(|running| running.dialled == Some(to) && running.stop.is_some())
+        self.running.values().any(|running| running.is_active_dial() && running.dialled == Some(to))
     }
 
     /// Whether [`Self::take_finished`] has something to return.
@@ -137,13 +152,11 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         if !self.refused.is_empty() {
             return Some(0);
         }
-        let awaited = self.running.values().filter(|running| running.stop.is_some());
-        let late = awaited
-            .filter(|running| running.dialled.is_some())
-            .map(|running| self.late_at_ms(running))
-            .min();
+
+        let dials = self.running.values().filter(|running| running.is_active_dial());
+        let deadlines = dials.map(|running| self.deadline_ms(running));
         let oldest = self.oldest_accepted().filter(|_| !self.waiting.is_empty());
-        late.into_iter().chain(oldest.map(|(_, start_ms)| start_ms + SLOW_HANDSHAKE_MS)).min()
+        deadlines.chain(oldest.map(|(_, start_ms)| start_ms + SLOW_HANDSHAKE_MS)).min()
     }
 
     /// Begins the handshake of a connection that we have made.
@@ -155,14 +168,15 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         now_ms: u64,
     ) {
         let OutboundConnection { to, host, connection } = dialled;
-        if self.running.values().filter(|running| running.dialled.is_some()).count() >= MAX_DIALLED
-        {
+        let dial_count = self.running.values().filter(|running| running.dialled.is_some()).count();
+        if dial_count >= MAX_DIALLED {
             let reason =
                 "too many handshakes in progress; check that the KDC is reachable".to_owned();
             return self.refuse(Some(to), connection.address, reason);
         }
+
         let connection = connection.suspend(registry);
-        self.begin(Some(to), connection, Work::Dial { host, greeting: preamble }, now_ms);
+        self.begin(Some(to), connection, Work::Dial { host, preamble }, now_ms);
     }
 
     /// Begins the handshake of a connection that we have accepted, or lets it wait for a thread.
@@ -170,29 +184,31 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         &mut self,
         registry: &Registry,
         connection: Connection,
-        supply: DescriptorHeadroom,
+        headroom: DescriptorHeadroom,
         now_ms: u64,
     ) {
         let descriptors =
-            supply.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_PER_HANDSHAKE + MAX_WAITING);
+            headroom.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_PER_HANDSHAKE + MAX_WAITING);
         self.max_accepted = (descriptors / (DESCRIPTORS_PER_HANDSHAKE + 1)).clamp(1, MAX_ACCEPTED);
         // Two at least, so that a server that has spoken outlasts silent newcomers.
         let max_waiting =
             descriptors.saturating_sub(self.max_accepted * DESCRIPTORS_PER_HANDSHAKE).max(2);
+
         while self.waiting.len() >= max_waiting {
             let silent = self.waiting.iter().position(|waiting| !has_received_data(waiting));
             if let Some(replaced) = self.waiting.remove(silent.unwrap_or(0)) {
                 warn_evicted(replaced.address);
             }
         }
+
         self.waiting.push_back(connection.suspend(registry));
-        self.serve_waiting(now_ms);
+        self.start_waiting(now_ms);
     }
 
-    /// Ends a handshake with a server that we have dialled, without a report.
+    /// Cancels the handshake with a server that we have dialled, without a report.
     pub fn cancel(&mut self, to: K) {
         for running in self.running.values_mut().filter(|running| running.dialled == Some(to)) {
-            running.stop.take().iter().for_each(|stop| stop.cancel());
+            running.cancel();
         }
     }
 
@@ -200,97 +216,79 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     pub fn take_finished(&mut self, registry: &Registry, now_ms: u64) -> Vec<FinishedHandshake<K>> {
         let mut reports = Vec::new();
         self.reports.take(&mut reports);
+
         let mut completed = std::mem::take(&mut self.refused);
         for Report { number, mut finished } in reports {
-            let Some(Running { stop: Some(_), .. }) = self.running.remove(&number) else {
+            let Some(Running { cancel_handle: Some(_), .. }) = self.running.remove(&number) else {
                 continue;
             };
-            if let Ok(ready) = &mut finished.outcome
-                && let Err(error) = ready.connection.resume(registry)
+            if let Ok(established) = &mut finished.outcome
+                && let Err(error) = established.connection.resume(registry)
             {
-                finished.outcome = Err(HandshakeFailure {
-                    reason: error.to_string(),
-                    is_silent: false,
-                    is_auth_refused: false,
-                });
+                finished.outcome = Err(HandshakeFailure::new(error.to_string()));
             }
             completed.push(finished);
         }
+
         self.abort_expired(now_ms, &mut completed);
-        self.serve_waiting(now_ms);
+        self.start_waiting(now_ms);
         completed
     }
 
-    /// Reports handshakes that hang in a call that cannot be ended, as one to a KDC.
+    /// Reports handshakes that hang in a call that cannot be cancelled, such as one to a KDC.
     fn abort_expired(&mut self, now_ms: u64, completed: &mut Vec<FinishedHandshake<K>>) {
-        let is_late = |running: &Running<K>| {
-            running.dialled.is_some()
-                && running.stop.is_some()
-                && self.late_at_ms(running) <= now_ms
-        };
-        let late: Vec<u64> = self
+        let expired: Vec<u64> = self
             .running
             .iter()
-            .filter(|(_, running)| is_late(running))
+            .filter(|(_, running)| running.is_active_dial() && self.deadline_ms(running) <= now_ms)
             .map(|(number, _)| *number)
             .collect();
-        for number in late {
+
+        for number in expired {
             let Some(running) = self.running.get_mut(&number) else { continue };
-            running.stop.take().iter().for_each(|stop| stop.cancel());
+            running.cancel();
             let reason = "authentication timed out; check that the KDC is reachable".to_owned();
-            let outcome =
-                Err(HandshakeFailure { reason, is_silent: false, is_auth_refused: false });
             completed.push(FinishedHandshake {
                 dialled: running.dialled,
                 address: running.address,
-                outcome,
+                outcome: Err(HandshakeFailure::new(reason)),
             });
         }
     }
 
-    fn late_at_ms(&self, running: &Running<K>) -> u64 {
+    fn deadline_ms(&self, running: &Running<K>) -> u64 {
         running.start_ms.saturating_add(self.timeout_ms + HANDSHAKE_GRACE_MS)
     }
 
-    /// The number and the beginning of the oldest handshake with a peer that has connected.
+    /// Returns the number and start time of the oldest handshake of an accepted connection.
     fn oldest_accepted(&self) -> Option<(u64, u64)> {
-        let mut accepted = self
-            .running
-            .iter()
-            .filter(|(_, running)| running.dialled.is_none() && running.stop.is_some());
-        accepted.next().map(|(number, running)| (*number, running.start_ms))
+        let (number, running) = self.running.iter().find(|(_, it)| it.is_active_accept())?;
+        Some((*number, running.start_ms))
     }
 
-    fn serve_waiting(&mut self, now_ms: u64) {
+    /// Starts handshakes for the queued connections, and aborts slow ones to make room.
+    fn start_waiting(&mut self, now_ms: u64) {
         while !self.waiting.is_empty() {
-            let running = self
-                .running
-                .values()
-                .filter(|running| running.dialled.is_none() && running.stop.is_some())
-                .count();
-            if running >= self.max_accepted
+            let accept_count = self.running.values().filter(|it| it.is_active_accept()).count();
+            if accept_count >= self.max_accepted
                 && let Some((oldest, start_ms)) = self.oldest_accepted()
             {
                 if start_ms + SLOW_HANDSHAKE_MS > now_ms {
                     return;
                 }
-                self.running
-                    .get_mut(&oldest)
-                    .and_then(|running| running.stop.take())
-                    .iter()
-                    .for_each(|stop| stop.cancel());
+                if let Some(running) = self.running.get_mut(&oldest) {
+                    running.cancel();
+                }
                 continue;
             }
-            // Peeking consumes a pending reset, by which a reachability probe is recognised.
+
+            // Connections that have sent something go first. A single one is not examined: peeking
+            // consumes a pending reset, by which a reachability probe is recognised.
             let is_next = |connection| self.waiting.len() == 1 || has_received_data(connection);
             let next = self.waiting.iter().position(is_next).unwrap_or(0);
             let Some(connection) = self.waiting.remove(next) else { return };
-            self.begin(
-                None,
-                connection,
-                Work::Accept { hosts: self.hosts.clone(), port: self.port },
-                now_ms,
-            );
+            let work = Work::Accept { hosts: self.hosts.clone(), port: self.port };
+            self.begin(None, connection, work, now_ms);
         }
     }
 
@@ -300,27 +298,27 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
             Ok(handshake) => handshake,
             Err(error) => return self.refuse(dialled, address, error.to_string()),
         };
-        let (number, stop) = (self.next_number, handshake.cancel_handle());
-        let (security, reports) = (self.security.clone(), self.reports.clone());
+        let cancel_handle = Some(handshake.cancel_handle());
+
+        let number = self.next_number;
+        let security = self.security.clone();
+        let reports = self.reports.clone();
         let run = move || {
             let outcome = match work {
-                Work::Dial { host, greeting: preamble } => {
-                    handshake.dial(&security, &host, preamble)
-                }
+                Work::Dial { host, preamble } => handshake.dial(&security, &host, preamble),
                 Work::Accept { hosts, port } => {
                     handshake.accept(&security, &hosts, port == Port::Election)
                 }
             };
-            let _ = reports
-                .push(Report { number, finished: FinishedHandshake { dialled, address, outcome } });
+            let finished = FinishedHandshake { dialled, address, outcome };
+            let _ = reports.push(Report { number, finished });
         };
+
         match std::thread::Builder::new().name("QuorumConnectionThread".to_owned()).spawn(run) {
             Ok(_) => {
                 self.next_number += 1;
-                self.running.insert(
-                    number,
-                    Running { dialled, address, start_ms: now_ms, stop: Some(stop) },
-                );
+                self.running
+                    .insert(number, Running { dialled, address, start_ms: now_ms, cancel_handle });
             }
             Err(error) => {
                 self.refuse(dialled, address, format!("cannot start a handshake thread: {error}"))
@@ -328,18 +326,18 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         }
     }
 
-    /// Reports a handshake that could not begin.
+    /// Reports a handshake that could not start.
     fn refuse(&mut self, dialled: Option<K>, address: SocketAddr, reason: String) {
         self.refused.push(FinishedHandshake {
             dialled,
             address,
-            outcome: Err(HandshakeFailure { reason, is_silent: false, is_auth_refused: false }),
+            outcome: Err(HandshakeFailure::new(reason)),
         });
     }
 }
 
-/// Returns whether bytes of the peer have arrived. A server speaks at once, and a leaked connection
-/// or a port scan does not.
+/// Returns whether the peer has sent anything. A server does so at once, and a leaked connection or
+/// a port scan does not.
 fn has_received_data(connection: &Connection) -> bool {
     peek(connection.stream.socket(), &mut [0]) == Some(1)
 }

@@ -53,6 +53,7 @@ fn mismatch(to: &HostPort, uses_tls: bool) -> Option<TlsMismatch> {
         Response::Closed if uses_tls => (TlsMismatch::PeerLacksTls, Response::Waiting),
         _ => return None,
     };
+
     let (response, _) = send(to, PLAINTEXT_PROBE, elapsed + PLAINTEXT_PROBE_MARGIN)?;
     (response == confirmation).then_some(suspected)
 }
@@ -63,6 +64,7 @@ fn send(to: &HostPort, probe: &[u8], timeout: Duration) -> Option<(Response, Dur
     let mut socket = open_socket(to).ok()?;
     socket.set_read_timeout(Some(timeout)).ok()?;
     socket.write_all(probe).ok()?;
+
     let sent = Instant::now();
     let mut first = [0];
     let response = match socket.read_exact(&mut first).map_err(|error| error.kind()) {

@@ -6,33 +6,36 @@ use crate::peers::handshake::stages::{Established, HandshakeFailure, Preamble};
 use crate::peers::handshake::threads::FinishedHandshake;
 use crate::peers::quorum::link::Link;
 use crate::peers::socket::connection::Connection;
-use crate::peers::socket::dial::DialEvent;
+use crate::peers::socket::dial::{DialEvent, OutboundConnection};
 use crate::peers::socket::listen::ListenEvent;
 use log::{debug, info, warn};
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
+use oxkeeper_net::DescriptorHeadroom;
 use oxkeeper_replica::core::Input;
 use oxkeeper_zab::LinkId;
 
-/// Bound on connected learners, and on other programs that have connected to the quorum port.
+/// The limit on connections to the quorum port, from learners or from anything else.
 const MAX_LINKS: usize = 1024;
 
 impl Peers {
-    /// Dials leaders and accepts learners.
-    pub(super) fn connect_learners(&mut self, now_ms: u64) {
+    /// Advances the dials, listeners and handshakes, and adds the links that are open.
+    pub(super) fn open_connections(&mut self, now_ms: u64) {
         self.dialer.tick(self.poll.registry(), now_ms);
+        self.handle_dial_events(now_ms);
+
+        self.listeners.tick(self.poll.registry(), now_ms);
+        self.log_listen_events();
+        for (connection, headroom) in self.listeners.accept(self.poll.registry(), now_ms) {
+            self.on_accepted(connection, headroom, now_ms);
+        }
+
+        self.finish_handshakes(now_ms);
+    }
+
+    fn handle_dial_events(&mut self, now_ms: u64) {
         for event in self.dialer.take_events() {
             match event {
-                DialEvent::Connected(dialled) => match self
-                    .handshakes
-                    .as_mut()
-                    .filter(|handshakes| handshakes.needs_outbound_handshake())
-                {
-                    Some(handshakes) => {
-                        self.inputs.push(Input::Progress { link: dialled.to });
-                        handshakes.dial(self.poll.registry(), dialled, Preamble::default(), now_ms)
-                    }
-                    None => self.add_link(dialled.to, dialled.connection),
-                },
+                DialEvent::Connected(dialled) => self.on_connected(dialled, now_ms),
                 DialEvent::AddressFailed { address, reason, .. } => {
                     warn!(
                         "Unexpected exception, when connecting to the leader at {address}: \
@@ -45,7 +48,19 @@ impl Peers {
                 DialEvent::Unreachable { to } => self.inputs.push(Input::LinkDown { link: to }),
             }
         }
-        self.listeners.tick(self.poll.registry(), now_ms);
+    }
+
+    fn on_connected(&mut self, dialled: OutboundConnection<LinkId>, now_ms: u64) {
+        match self.handshakes.as_mut().filter(|it| it.needs_outbound_handshake()) {
+            Some(handshakes) => {
+                self.inputs.push(Input::Progress { link: dialled.to });
+                handshakes.dial(self.poll.registry(), dialled, Preamble::default(), now_ms);
+            }
+            None => self.add_link(dialled.to, dialled.connection),
+        }
+    }
+
+    fn log_listen_events(&mut self) {
         for event in self.listeners.take_events() {
             match event {
                 ListenEvent::Bound { bound_to, .. } => {
@@ -56,40 +71,40 @@ impl Peers {
                 }
             }
         }
-        for (connection, supply) in self.listeners.accept(self.poll.registry(), now_ms) {
-            static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
-            self.max_unidentified = supply.max_unidentified(MAX_UNIDENTIFIED);
-            // Links that claim to be learners could otherwise take the descriptors for files. The
-            // configured members always have room, each also while its last link is still open.
-            let of_members =
-                2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
-            let max = if supply.is_exhausted() { of_members } else { MAX_LINKS };
-            if self.readers.len() >= max {
-                if let Some(suppressed) = TOO_MANY.allow() {
-                    warn!(
-                        "Too many learner connections; refused {} (limit {max}). Raise the open \
-                         file limit if it is low, or let observers connect to followers with \
-                         observerMasterPort{suppressed}",
-                        connection.address
-                    );
-                }
-                connection.close(self.poll.registry());
-                continue;
-            }
-            match &mut self.handshakes {
-                Some(handshakes) => {
-                    handshakes.accept(self.poll.registry(), connection, supply, now_ms)
-                }
-                None => {
-                    let id = self.new_link();
-                    self.add_link(id, connection);
-                }
-            }
-        }
-        self.finish_handshakes(now_ms);
     }
 
-    /// Makes room for the next learner's link, and returns its number.
+    fn on_accepted(&mut self, connection: Connection, headroom: DescriptorHeadroom, now_ms: u64) {
+        static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
+        self.max_unidentified = headroom.max_unidentified(MAX_UNIDENTIFIED);
+
+        // Links that claim to be learners could otherwise take the descriptors for files. Each
+        // member always has room for two, since its previous link may still be open.
+        let reserved = 2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
+        let max = if headroom.is_exhausted() { reserved } else { MAX_LINKS };
+        if self.readers.len() >= max {
+            if let Some(suppressed) = TOO_MANY.allow() {
+                warn!(
+                    "Too many learner connections; refused {} (limit {max}). Raise the open file \
+                     limit if it is low, or let observers connect to followers with \
+                     observerMasterPort{suppressed}",
+                    connection.address
+                );
+            }
+            return connection.close(self.poll.registry());
+        }
+
+        match &mut self.handshakes {
+            Some(handshakes) => {
+                handshakes.accept(self.poll.registry(), connection, headroom, now_ms)
+            }
+            None => {
+                let id = self.new_link();
+                self.add_link(id, connection);
+            }
+        }
+    }
+
+    /// Makes room for the next learner's link, and returns its id.
     fn new_link(&mut self) -> LinkId {
         self.readers.limit_unidentified(
             self.poll.registry(),
@@ -110,7 +125,7 @@ impl Peers {
                 (Ok(Established { connection, received, .. }), _) => {
                     let id = dialled.unwrap_or_else(|| self.new_link());
                     self.add_link(id, connection);
-                    self.readers.take(self.poll.registry(), id, &received, &mut self.inputs);
+                    self.readers.feed(self.poll.registry(), id, &received, &mut self.inputs);
                 }
                 (Err(HandshakeFailure { reason, .. }), Some(id)) => {
                     warn!(

@@ -22,15 +22,21 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// A learner with a longer queue is disconnected: it will be synchronised from the files when it
-/// connects again. The bound is this large since a learner that receives or writes a snapshot reads
-/// nothing else for minutes. Transactions in several queues are in memory once.
+/// A learner with a longer queue is disconnected, and synchronised from the files when it
+/// reconnects. The limit is this large because a learner that receives or writes a snapshot reads
+/// nothing else for minutes. Queues share the memory of their transactions.
 const MAX_QUEUE_BYTES: usize = 512 << 20;
 /// Bytes that are encoded before the socket has taken the earlier ones. What follows is queued as
 /// packets. PINGs and ACKs cannot overtake these bytes.
 const ENCODED_AHEAD_BYTES: usize = 128 << 10;
 /// Unsent bytes beyond which a synchronisation waits.
 const SYNC_WINDOW_BYTES: usize = 4 << 20;
+
+/// Returns whether this server has dialled the link, which then leads to its leader or observer
+/// master.
+pub(crate) fn is_outgoing(id: LinkId) -> bool {
+    id.0 & LinkId::OUTGOING_BIT != 0
+}
 
 pub struct Link {
     pub id: LinkId,
@@ -39,7 +45,7 @@ pub struct Link {
     pub is_emptied_by_short_read: bool,
     /// The learner at the other end, as its first packet says.
     learner: OnceLock<LearnerInfo>,
-    /// Since 1970.
+    /// Unix time.
     established_ms: i64,
     /// Locked during system calls, and before `state`.
     socket: Mutex<Socket>,
@@ -64,8 +70,8 @@ struct State {
     /// The queue is held back until the synchronisation has been sent.
     is_synchronising: bool,
     /// The last proposal that was not sent because the learner's snapshot contains it.
-    contained: Option<Zxid>,
-    /// The link ends when everything has been sent.
+    last_skipped_proposal: Option<Zxid>,
+    /// The link is closed when everything has been sent.
     is_closing: bool,
     has_failed: bool,
     /// A thread waits on [`Link::writable`]. Notifying is a system call even when none does.
@@ -76,8 +82,7 @@ struct State {
 }
 
 impl Link {
-    /// `message_tracker_size` is the length of the history that is logged at the end of the link,
-    /// if there is to be one.
+    /// With `message_tracker_size`, that many packets are logged when the link is closed.
     pub fn new(
         id: LinkId,
         peer: SocketAddr,
@@ -92,7 +97,7 @@ impl Link {
             out,
             queue: PacketQueue::default(),
             is_synchronising: false,
-            contained: None,
+            last_skipped_proposal: None,
             is_closing: false,
             has_failed: false,
             has_waiter: false,
@@ -100,18 +105,18 @@ impl Link {
             counts: PacketCounts::default(),
             history: message_tracker_size.map(PacketHistory::new),
         };
+
         let established_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
-        let (learner, state, writable) = (OnceLock::new(), Mutex::new(state), Condvar::new());
         Arc::new(Self {
             id,
             peer,
             is_emptied_by_short_read,
-            learner,
+            learner: OnceLock::new(),
             established_ms,
             socket,
-            state,
-            writable,
+            state: Mutex::new(state),
+            writable: Condvar::new(),
         })
     }
 
@@ -123,7 +128,7 @@ impl Link {
         unpoisoned(self.socket.lock())
     }
 
-    /// Sets the learner at the other end, the first time.
+    /// Records the learner at the other end. Later calls are ignored.
     pub fn identify(&self, learner: LearnerInfo, metrics: &Metrics) {
         if let Some(sid) = learner.sid
             && self.learner.set(learner).is_ok()
@@ -188,7 +193,9 @@ impl Link {
     pub fn reset_traffic(&self) {
         let mut state = self.lock();
         let queued = state.meter.packets.unsigned_abs();
-        (state.counts.received, state.counts.requests, state.counts.total_queued) = (0, 0, queued);
+        state.counts.received = 0;
+        state.counts.requests = 0;
+        state.counts.total_queued = queued;
     }
 
     /// Queues a packet; [`Self::flush`] sends it.
@@ -197,17 +204,20 @@ impl Link {
         if state.has_failed {
             return;
         }
+
         state.meter.add();
         state.counts.queue(packet);
         if let Some(history) = &mut state.history {
             history.add_sent(packet.kind);
         }
+
         if !state.is_synchronising
             && state.queue.is_empty()
             && state.unsent_bytes() < ENCODED_AHEAD_BYTES
         {
             return state.out.push(packet);
         }
+
         state.queue.push(packet);
         if state.queue.bytes() > MAX_QUEUE_BYTES {
             warn!(
@@ -223,8 +233,10 @@ impl Link {
     /// Sends what the socket takes. Returns false if the link has failed.
     pub fn flush(&self) -> bool {
         let state = self.send(&mut self.socket());
-        let (is_alive, has_waiter) = (!state.has_failed, state.has_waiter);
+        let is_alive = !state.has_failed;
+        let has_waiter = state.has_waiter;
         drop(state);
+
         if has_waiter {
             self.writable.notify_all();
         }
@@ -237,6 +249,7 @@ impl Link {
         if !state.has_failed && !state.is_synchronising {
             state.meter.record_size();
         }
+
         while !state.has_failed {
             if state.sending_bytes == 0 {
                 state.refill(sending);
@@ -245,6 +258,7 @@ impl Link {
             let sent = sending.send(stream);
             state = self.lock();
             state.sending_bytes = sending.pending_bytes();
+
             match sent {
                 Ok(FlushOutcome::Done) if state.out.pending_bytes() > 0 => {}
                 Ok(FlushOutcome::Done) if state.is_synchronising => break,
@@ -264,12 +278,12 @@ impl Link {
         state
     }
 
-    /// Ends the link when all queued packets have been sent.
+    /// Closes the link when all queued packets have been sent.
     pub fn close_when_sent(&self) {
         self.lock().is_closing = true;
     }
 
-    /// Ends the link now.
+    /// Closes the link now, and discards its queue.
     pub fn fail(&self) {
         let mut state = self.lock();
         state.has_failed = true;
@@ -291,6 +305,7 @@ impl Link {
         if state.unsent_bytes() <= SYNC_WINDOW_BYTES || state.has_failed {
             return true;
         }
+
         state.has_waiter = true;
         let woken = self.writable.wait_timeout(state, SYNC_CHECK_INTERVAL);
         unpoisoned(woken).0.has_waiter = false;
@@ -313,15 +328,15 @@ impl Link {
         if self.flush() { Ok(()) } else { Err(io::ErrorKind::ConnectionAborted.into()) }
     }
 
-    /// Sends the packets that were held back, except those that the synchronisation, which reached
-    /// `through`, contains.
+    /// Sends the packets that were held back, except for the transactions up to `through`, which
+    /// the synchronisation has delivered.
     ///
     /// # Errors
     /// The learner cannot continue from there.
     pub fn end_synchronisation(&self, through: Zxid) -> Result<(), MembersChanged> {
         {
             let state = &mut *self.lock();
-            state.contained = state.queue.drop_through(through)?;
+            state.last_skipped_proposal = state.queue.drop_through(through)?;
             state.is_synchronising = false;
         }
         self.flush();
@@ -335,7 +350,7 @@ impl Link {
         if packet.kind != PacketKind::ACK || packet.zxid.counter() != 0 {
             return None;
         }
-        self.lock().contained.take().map(|zxid| Packet::new(PacketKind::ACK, zxid))
+        self.lock().last_skipped_proposal.take().map(|zxid| Packet::new(PacketKind::ACK, zxid))
     }
 }
 
@@ -345,7 +360,7 @@ impl State {
         self.sending_bytes + self.out.pending_bytes()
     }
 
-    /// Moves the next bytes into a buffer that has been sent.
+    /// Swaps the next encoded bytes into `sending`, which must be empty.
     fn refill(&mut self, sending: &mut PacketBuffer) {
         while !self.is_synchronising
             && self.out.pending_bytes() < ENCODED_AHEAD_BYTES
@@ -401,7 +416,9 @@ mod tests {
             }
         }
         let mut expected = Vec::new();
-        packets.iter().for_each(|packet| packet.encode(&mut expected));
+        for packet in &packets {
+            packet.encode(&mut expected);
+        }
         for (link, learner) in links {
             let sending = link.socket().sending.bytes_outside(&payload);
             let state = link.lock();
@@ -506,12 +523,16 @@ mod tests {
             commit(5),
             commit(6),
         ];
-        all.iter().for_each(|packet| link.push(packet));
+        for packet in &all {
+            link.push(packet);
+        }
         assert!(link.flush());
         assert_eq!(link.lock().unsent_bytes(), 0, "the packets are held back");
         link.end_synchronisation(at(5)).expect("no member has changed");
         let mut expected = Vec::new();
-        [new_leader, proposal(6), commit(6)].iter().for_each(|packet| packet.encode(&mut expected));
+        for packet in [new_leader, proposal(6), commit(6)] {
+            packet.encode(&mut expected);
+        }
         assert_eq!(deliver(&link, learner), expected);
         let ack = |zxid| Packet::new(PacketKind::ACK, zxid);
         assert_eq!(

@@ -4,7 +4,7 @@
 //! has been released. What a socket does not take at once is sent by the peer thread when the
 //! socket is writable.
 
-use super::link::Link;
+use super::link::{Link, is_outgoing};
 use super::progress::Progress;
 use crate::peers::timers::{LOG_RETRY_INTERVAL, MAX_LOG_RETRIES};
 use crate::system::locks::unpoisoned;
@@ -35,10 +35,10 @@ pub enum Task {
     Failed(LinkId),
 }
 
-/// Begins a snapshot of the running tree that reaches a zxid.
+/// Starts a snapshot of the live tree that includes at least this zxid.
 pub type Snapshotter = dyn Fn(Zxid, WaitForCapacity) -> io::Result<SnapshotStream> + Send + Sync;
 
-/// Returns the path of a container or TTL node in the running tree.
+/// Returns the path of a container or TTL node in the live tree.
 pub type ContainerSearch = dyn Fn() -> Option<String> + Send + Sync;
 
 /// All open links of a server.
@@ -47,7 +47,7 @@ pub struct Links {
     pub tasks: Arc<Queue<Task>>,
     /// Wakes the peer thread.
     pub wakeup: Arc<Wakeup>,
-    /// Made by the maintenance thread while the peer thread sleeps.
+    /// The maintenance thread's ticks for the pause detector of the sleeping peer thread.
     pub pause_ticks: DelegatedTicks,
     /// A snapshot from the leader that has not been installed yet.
     pub received_snapshot: Mutex<Option<Received>>,
@@ -117,7 +117,7 @@ impl Links {
 
     /// Disconnects from the leader. Returns the link if there was one.
     pub fn drop_leader(&self) -> Option<LinkId> {
-        let id = self.lock().keys().copied().find(|id| id.0 & LinkId::OUTGOING_BIT != 0)?;
+        let id = self.lock().keys().copied().find(|id| is_outgoing(*id))?;
         self.submit(Task::Failed(id));
         Some(id)
     }
@@ -141,6 +141,7 @@ impl Links {
     ) {
         let Some(link) = self.get(id) else { return };
         link.begin_synchronisation();
+
         let synchronisation = Synchronisation {
             links: self.clone(),
             link,
@@ -158,6 +159,7 @@ impl Links {
     }
 }
 
+/// The work of a `LearnerHandler` thread, which sends one learner a DIFF, TRUNC or SNAP.
 struct Synchronisation {
     links: Arc<Links>,
     link: Arc<Link>,
@@ -169,41 +171,43 @@ struct Synchronisation {
 
 impl Synchronisation {
     fn run(self) {
-        let Self { links, link, job, .. } = &self;
+        let link = &self.link;
         let learner =
             link.learner().map_or_else(|| "(unknown id)".to_owned(), |sid| sid.0.to_string());
-        let outcome = self.send().and_then(|served| match link.end_synchronisation(served.last) {
-            Ok(()) => Ok(served),
+
+        let outcome = self.send().and_then(|sent| match link.end_synchronisation(sent.last) {
+            Ok(()) => Ok(sent),
             Err(reason) => Err(SyncError::Files(reason.to_string())),
         });
         match outcome {
-            Ok(SyncOutcome { plan, .. }) => {
-                let (kind, at) = match plan {
-                    SyncPlan::Diff { after } => (PacketKind::DIFF, after),
-                    SyncPlan::Trunc { to } => (PacketKind::TRUNC, to),
-                    SyncPlan::Snap => (PacketKind::SNAP, job.through),
-                };
-                link.add_sync_to_packet_history(kind);
-                // As in Java, TRUNC counts as DIFF.
-                let counter = if matches!(plan, SyncPlan::Snap) {
-                    Counter::SnapCount
-                } else {
-                    Counter::DiffCount
-                };
-                links.metrics.record(|recorder| recorder.add(counter, 1));
-                info!(
-                    "Synchronised learner {learner} at {} with {kind} {at}: its last zxid was {}, \
-                     this server's was {}",
-                    link.peer, job.peer_last, job.through
-                );
-            }
+            Ok(SyncOutcome { plan, .. }) => self.record_success(&learner, plan),
             Err(error) => {
                 warn!("Learner {learner} at {} cannot be synchronised: {error}", link.peer);
-                links.submit(Task::Failed(link.id));
+                self.links.submit(Task::Failed(link.id));
             }
         }
     }
 
+    fn record_success(&self, learner: &str, plan: SyncPlan) {
+        let Self { links, link, job, .. } = self;
+        let (kind, at, counter) = match plan {
+            SyncPlan::Diff { after } => (PacketKind::DIFF, after, Counter::DiffCount),
+            // As in ZooKeeper, TRUNC counts as DIFF.
+            SyncPlan::Trunc { to } => (PacketKind::TRUNC, to, Counter::DiffCount),
+            SyncPlan::Snap => (PacketKind::SNAP, job.through, Counter::SnapCount),
+        };
+
+        link.add_sync_to_packet_history(kind);
+        links.metrics.record(|recorder| recorder.add(counter, 1));
+        info!(
+            "Synchronised learner {learner} at {} with {kind} {at}: its last zxid was {}, this \
+             server's was {}",
+            link.peer, job.peer_last, job.through
+        );
+    }
+
+    /// Returns why this learner must not get a snapshot, if so.
+    ///
     /// ZooKeeper 3.4 takes containers and TTL nodes for the ephemerals of an expired session. Once
     /// it is elected, it deletes them from its own tree, and their children are lost with them.
     fn snapshot_refusal(&self) -> Option<String> {
@@ -223,24 +227,25 @@ impl Synchronisation {
             progress.report();
             Ok(())
         };
-        let mut take = |through| match self.links.snapshotter.get() {
+        let mut take_snapshot = |through| match self.links.snapshotter.get() {
             Some(snapshotter) => {
                 let link = self.link.clone();
                 snapshotter(through, Box::new(move || link.wait_for_room()))
             }
             None => Err(io::Error::other("the server is starting")),
         };
-        let mut attempts = MAX_LOG_RETRIES;
+
+        let mut retries_left = MAX_LOG_RETRIES;
         loop {
             let resources = SyncResources {
                 snapshot_size_factor: self.snapshot_size_factor,
-                waits_for_log: attempts > 0,
-                take: Some(&mut take),
+                waits_for_log: retries_left > 0,
+                take: Some(&mut take_snapshot),
                 snapshot_refusal: refusal.as_deref(),
             };
             match sync_learner(&self.store, &self.job, resources, &mut send) {
-                Err(SyncError::TooEarly(_)) if attempts > 0 => {
-                    attempts -= 1;
+                Err(SyncError::TooEarly(_)) if retries_left > 0 => {
+                    retries_left -= 1;
                     std::thread::sleep(LOG_RETRY_INTERVAL);
                 }
                 outcome => return outcome,

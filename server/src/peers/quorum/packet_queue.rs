@@ -33,6 +33,7 @@ impl PacketQueue {
     /// learner can expire. ACKs overtake forwarded requests, or the follower would seem stalled.
     pub fn push(&mut self, packet: &Packet) {
         self.bytes += Self::cost(packet);
+
         let mut packet = packet.clone();
         match packet.kind {
             PacketKind::ACK | PacketKind::PROGRESS | PacketKind::SESSIONS | PacketKind::BEAT => {}
@@ -79,6 +80,7 @@ impl PacketQueue {
         if self.front.iter().any(|packet| is_contained(packet) && activates(packet)) {
             return Err(MembersChanged);
         }
+
         let mut last = None;
         self.front.retain(|packet| {
             let is_transaction = matches!(
@@ -91,6 +93,7 @@ impl PacketQueue {
             }
             !is_dropped
         });
+
         self.bytes = self.front.iter().map(Self::cost).sum();
         Ok(last)
     }

@@ -3,6 +3,7 @@
 //! A leader sees only what its socket accepts. It cannot tell a learner that drains the socket
 //! buffers or loads a large snapshot from one that hangs, so the learner sends PROGRESS packets.
 
+use super::link::is_outgoing;
 use super::links::{Links, Task};
 use crate::peers::timers::PROGRESS_INTERVAL;
 use oxkeeper_proto::Zxid;
@@ -19,14 +20,14 @@ pub struct Progress {
     links: Weak<Links>,
     link: LinkId,
     reports_to_leader: bool,
-    reported: Cell<Instant>,
+    last_report: Cell<Instant>,
 }
 
 impl Progress {
     /// Reports to this server's core only.
     pub fn local(links: &Arc<Links>, link: LinkId) -> Self {
-        let reported = Cell::new(Instant::now());
-        Self { links: Arc::downgrade(links), link, reports_to_leader: false, reported }
+        let last_report = Cell::new(Instant::now());
+        Self { links: Arc::downgrade(links), link, reports_to_leader: false, last_report }
     }
 
     /// Also reports to the leader, which must have asked for it: ZooKeeper and Oxkeeper 0.2.0 would
@@ -36,13 +37,13 @@ impl Progress {
     }
 
     pub fn report(&self) {
-        if self.reported.get().elapsed() >= PROGRESS_INTERVAL {
+        if self.last_report.get().elapsed() >= PROGRESS_INTERVAL {
             self.report_now();
         }
     }
 
     fn report_now(&self) {
-        self.reported.set(Instant::now());
+        self.last_report.set(Instant::now());
         let Some(links) = self.links.upgrade() else { return };
         links.submit(Task::Progress(self.link));
         if let Some(link) = links.get(self.link).filter(|_| self.reports_to_leader) {
@@ -65,7 +66,7 @@ pub struct CatchUpReports {
 impl CatchUpReports {
     pub fn handle_packet(&mut self, links: &Arc<Links>, link: LinkId, packet: &Packet) {
         match packet.kind {
-            PacketKind::PROGRESS if link.0 & LinkId::OUTGOING_BIT != 0 => {
+            PacketKind::PROGRESS if is_outgoing(link) => {
                 self.transfer = Some(Progress::to_leader(links, link));
                 self.receipt =
                     self.transfer.clone().filter(|_| packet.zxid == REPORT_WHILE_SERVING);

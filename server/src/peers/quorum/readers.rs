@@ -1,6 +1,6 @@
 //! Reads the quorum connections, and decodes packets and snapshots into inputs for the core.
 
-use super::link::Link;
+use super::link::{Link, is_outgoing};
 use super::links::Links;
 use super::progress::{CatchUpReports, Progress};
 use crate::peers::host::Host;
@@ -20,14 +20,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 const SCRATCH_BYTES: usize = 256 << 10;
-/// Bytes that are read of one link in one turn.
+/// The limit on reading from one link in one turn, so that a busy one does not hold up the others.
 const TURN_BYTES: usize = 4 << 20;
 /// The fields of a packet beside its transaction.
 const PACKET_OVERHEAD_BYTES: usize = 64 << 10;
 /// Limit for packets of a learner that is not identified yet. The first one has some tens of bytes.
 const UNIDENTIFIED_BYTES: usize = 16 << 10;
 
-/// The open links, as the peer thread reads them.
+/// The receiving side of the open links, which belongs to the peer thread.
 pub struct Readers {
     links: Arc<Links>,
     store: Arc<Mutex<Store>>,
@@ -36,7 +36,7 @@ pub struct Readers {
     by_token: HashMap<Token, LinkId>,
     /// Links that may have bytes to read.
     ready: VecDeque<LinkId>,
-    /// The leader sends more than our disk takes, and is not read until the log has caught up.
+    /// The leader sends faster than our disk writes, and is not read until the log has caught up.
     is_leader_paused: bool,
     scratch: Vec<u8>,
 }
@@ -51,7 +51,7 @@ struct Reader {
     is_closed_by_peer: bool,
 }
 
-/// What a turn has left in a link.
+/// Whether a link has more to read after its turn.
 enum ReadOutcome {
     Empty,
     More,
@@ -104,16 +104,14 @@ impl Readers {
         let mut unidentified: Vec<_> = self
             .readers
             .values()
-            .filter(|Reader { link, .. }| {
-                link.id.0 & LinkId::OUTGOING_BIT == 0 && link.learner().is_none()
-            })
+            .filter(|Reader { link, .. }| !is_outgoing(link.id) && link.learner().is_none())
             .map(|reader| (reader.link.id, reader.link.peer))
             .collect();
         unidentified.sort_unstable_by_key(|(id, _)| id.0);
         unidentified
     }
 
-    /// Closes the oldest of these, so that a new one makes at most `max`.
+    /// Closes the oldest unidentified links, so that there are at most `max` with a new one.
     pub fn limit_unidentified(&mut self, registry: &Registry, max: usize, inputs: &mut Vec<Input>) {
         let unidentified = self.unidentified();
         for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(max)] {
@@ -136,6 +134,7 @@ impl Readers {
             self.fail(registry, id, "send failed", inputs);
             return true;
         }
+
         let is_readable = event.is_readable() || reader.is_closed_by_peer;
         if is_readable && !std::mem::replace(&mut reader.is_readable, true) {
             self.ready.push_back(id);
@@ -144,7 +143,7 @@ impl Readers {
     }
 
     /// Handles bytes that have arrived with the handshake of a new link.
-    pub fn take(
+    pub fn feed(
         &mut self,
         registry: &Registry,
         id: LinkId,
@@ -154,11 +153,12 @@ impl Readers {
         let Some(reader) = self.readers.get_mut(&id).filter(|_| !received.is_empty()) else {
             return;
         };
-        let store = (id.0 & LinkId::OUTGOING_BIT != 0).then_some(&*self.store);
-        let longest = if store.is_some() { self.max_packet_bytes } else { UNIDENTIFIED_BYTES };
+
+        let store = is_outgoing(id).then_some(&*self.store);
+        let max_bytes = if store.is_some() { self.max_packet_bytes } else { UNIDENTIFIED_BYTES };
         let links = &self.links;
-        if let Err(error) = reader.input.feed(received, longest, store, |arrival| {
-            arrived(links, &reader.link, &mut reader.progress, arrival, inputs)
+        if let Err(error) = reader.input.feed(received, max_bytes, store, |incoming| {
+            handle_incoming(links, &reader.link, &mut reader.progress, incoming, inputs)
         }) {
             self.fail_read(registry, id, &error, inputs);
         }
@@ -169,13 +169,14 @@ impl Readers {
         self.is_leader_paused = false;
         for _ in 0..self.ready.len() {
             let Some(id) = self.ready.pop_front() else { break };
-            if id.0 & LinkId::OUTGOING_BIT != 0 && host.is_log_behind() {
+            if is_outgoing(id) && host.is_log_behind() {
                 self.is_leader_paused = true;
                 // Its packets wait unread, so it is not silent.
                 inputs.push(Input::Progress { link: id });
                 self.ready.push_back(id);
                 continue;
             }
+
             match self.read(id, inputs) {
                 Ok(ReadOutcome::More) => self.ready.push_back(id),
                 Ok(ReadOutcome::Empty) => {}
@@ -187,55 +188,52 @@ impl Readers {
     fn read(&mut self, id: LinkId, inputs: &mut Vec<Input>) -> io::Result<ReadOutcome> {
         let Some(reader) = self.readers.get_mut(&id) else { return Ok(ReadOutcome::Empty) };
         // Only a leader sends snapshots, and the link to it was dialled.
-        let store = (id.0 & LinkId::OUTGOING_BIT != 0).then_some(&*self.store);
+        let store = is_outgoing(id).then_some(&*self.store);
         let is_unidentified = store.is_none() && reader.link.learner().is_none();
-        let longest = if is_unidentified { UNIDENTIFIED_BYTES } else { self.max_packet_bytes };
-        let links = &self.links;
-        let mut total = 0;
-        loop {
-            match reader.link.read(&mut self.scratch) {
+        let max_bytes = if is_unidentified { UNIDENTIFIED_BYTES } else { self.max_packet_bytes };
+
+        let mut total_bytes = 0;
+        while total_bytes < TURN_BYTES {
+            let count = match reader.link.read(&mut self.scratch) {
                 Ok(0) => {
                     return Err(io::Error::new(
                         io::ErrorKind::UnexpectedEof,
                         "connection closed by peer",
                     ));
                 }
-                Ok(n) => {
-                    total += n;
-                    let inputs_before = inputs.len();
-                    reader.input.feed(&self.scratch[..n], longest, store, |arrival| {
-                        arrived(links, &reader.link, &mut reader.progress, arrival, inputs)
-                    })?;
-                    if let Some(transfer) = reader.progress.transfer() {
-                        transfer.report();
-                    }
-                    // A long packet or a snapshot takes its time, and its sender is alive
-                    // meanwhile.
-                    if reader.input.is_receiving() || inputs.len() == inputs_before {
-                        reader.progress.report_receipt();
-                        inputs.push(Input::Progress { link: id });
-                    }
-                    // A short read has emptied the socket. It does not show the end of the stream,
-                    // though.
-                    if n < self.scratch.len()
-                        && reader.link.is_emptied_by_short_read
-                        && !reader.is_closed_by_peer
-                    {
-                        reader.is_readable = false;
-                        return Ok(ReadOutcome::Empty);
-                    }
-                    if total >= TURN_BYTES {
-                        return Ok(ReadOutcome::More);
-                    }
-                }
+                Ok(count) => count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     reader.is_readable = false;
                     return Ok(ReadOutcome::Empty);
                 }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
+            };
+            total_bytes += count;
+
+            let inputs_before = inputs.len();
+            reader.input.feed(&self.scratch[..count], max_bytes, store, |incoming| {
+                handle_incoming(&self.links, &reader.link, &mut reader.progress, incoming, inputs)
+            })?;
+            if let Some(transfer) = reader.progress.transfer() {
+                transfer.report();
+            }
+            // A long packet or a snapshot takes time, and its sender is alive meanwhile.
+            if reader.input.is_receiving() || inputs.len() == inputs_before {
+                reader.progress.report_receipt();
+                inputs.push(Input::Progress { link: id });
+            }
+
+            // A short read has emptied the socket, but does not reveal the end of the stream.
+            if count < self.scratch.len()
+                && reader.link.is_emptied_by_short_read
+                && !reader.is_closed_by_peer
+            {
+                reader.is_readable = false;
+                return Ok(ReadOutcome::Empty);
             }
         }
+        Ok(ReadOutcome::More)
     }
 
     fn fail_read(
@@ -272,7 +270,7 @@ impl Readers {
         }
     }
 
-    /// Sends what the sockets take, and ends all links.
+    /// Sends what the sockets take, and closes all links.
     pub fn close_all(&self) {
         for reader in self.readers.values() {
             reader.link.flush();
@@ -283,14 +281,14 @@ impl Readers {
 }
 
 /// Turns a packet or a received snapshot into inputs.
-fn arrived(
+fn handle_incoming(
     links: &Arc<Links>,
     link: &Link,
     progress: &mut CatchUpReports,
-    arrival: Incoming,
+    incoming: Incoming,
     inputs: &mut Vec<Input>,
 ) {
-    match arrival {
+    match incoming {
         Incoming::Packet(packet) => {
             link.count_received(packet.kind);
             match packet.kind {
@@ -299,6 +297,7 @@ fn arrived(
                 }
                 _ => progress.handle_packet(links, link.id, &packet),
             }
+
             let implied = link.implied_ack(&packet);
             inputs.push(Input::Packet { link: link.id, packet });
             if let Some(packet) = implied {

@@ -113,16 +113,16 @@ impl PacketHistory {
         packets.push_back((SystemTime::now(), kind));
     }
 
-    /// Logs the packets in the words of Java's `MessageTracker`.
+    /// Logs the packets in the format of ZooKeeper's `MessageTracker`.
     pub fn log(&self, peer: SocketAddr) {
         let zone = Zone::local();
         for (direction, packets) in
             [("receivedBuffer from", &self.received), ("sentBuffer to", &self.sent)]
         {
             let level = if packets.is_empty() { log::Level::Info } else { log::Level::Warn };
-            Self::lines(direction, peer, packets, &zone)
-                .iter()
-                .for_each(|line| log::log!(level, "{line}"));
+            for line in Self::lines(direction, peer, packets, &zone) {
+                log::log!(level, "{line}");
+            }
         }
     }
 
@@ -135,6 +135,7 @@ impl PacketHistory {
         if packets.is_empty() {
             return vec![format!("No buffered timestamps for messages {direction} {peer}")];
         }
+
         let head = format!("Last {} timestamps for messages {direction} {peer}:", packets.len());
         let each = packets.iter().map(|&(at, kind)| {
             let name = kind.name().unwrap_or("UNKNOWN");
@@ -155,11 +156,9 @@ mod tests {
         for kind in [PacketKind::LEADERINFO, PacketKind::DIFF, PacketKind(99)] {
             history.add_sent(kind);
         }
-        history
-            .sent
-            .iter_mut()
-            .zip(1..)
-            .for_each(|(one, at)| one.0 = UNIX_EPOCH + Duration::from_millis(at));
+        for (packet, at_ms) in history.sent.iter_mut().zip(1..) {
+            packet.0 = UNIX_EPOCH + Duration::from_millis(at_ms);
+        }
         let peer = SocketAddr::from(([127, 0, 0, 1], 2888));
         let lines = PacketHistory::lines("sentBuffer to", peer, &history.sent, &Zone::utc());
         let expected = [

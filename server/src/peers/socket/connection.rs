@@ -50,11 +50,12 @@ impl Connection {
         if let Some(limit) = options.tcp_user_timeout {
             stream.socket().set_user_timeout(limit)?;
         }
+
         stream.register(registry, token, Interest::READABLE | Interest::WRITABLE)?;
         Ok(Self { stream, address, token })
     }
 
-    /// Has the poll report the present state in a new event, for the next owner of the connection.
+    /// Makes the poll report the current readiness again, for the connection's next owner.
     pub fn rearm(&mut self, registry: &Registry) -> io::Result<()> {
         self.stream.reregister(registry, self.token, Interest::READABLE | Interest::WRITABLE)
     }
@@ -77,8 +78,8 @@ impl Connection {
     }
 }
 
-/// Hands out tokens that no other range contains. They are not used again: a range lasts for 2^56
-/// of them.
+/// Allocates poll tokens from one of 256 disjoint ranges. A range has 2^56 tokens, so none is
+/// reused.
 pub struct TokenAllocator {
     next: usize,
 }

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 
-/// Addresses that one name may contribute.
+/// The limit on the addresses that one lookup adds to a dial.
 const MAX_ADDRESSES: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DialOptions {
-    pub attempts: DialStrategy,
+    pub strategy: DialStrategy,
     /// The next address is tried when the one before has not answered for so long.
     pub next_address_ms: u64,
     pub socket: SocketOptions,
@@ -30,7 +30,7 @@ pub enum DialStrategy {
     Sequential,
 }
 
-/// What has come of a dial to the server that the caller knows as `K`.
+/// The progress of a dial. `K` is the caller's id for the server.
 pub enum DialEvent<K> {
     /// The dial has ended with a connection.
     Connected(OutboundConnection<K>),
@@ -45,7 +45,7 @@ pub enum DialEvent<K> {
 /// A connection that a dial has made.
 pub struct OutboundConnection<K> {
     pub to: K,
-    /// The host as it was given, by which the server is known.
+    /// The host name as configured, which TLS and Kerberos verify.
     pub host: String,
     pub connection: Connection,
 }
@@ -55,14 +55,14 @@ pub struct Dialer<K> {
     options: DialOptions,
     tokens: TokenAllocator,
     dials: BTreeMap<K, Dial>,
-    lookups: Lookups<Host<K>>,
+    lookups: Lookups<LookupKey<K>>,
     events: Vec<DialEvent<K>>,
     next_serial: u64,
 }
 
-/// A host of a dial. The serial number tells an answer for an earlier dial to the same server.
+/// The host that a lookup is for. The serial number reveals a result for an earlier dial.
 #[derive(Clone, Copy)]
-struct Host<K> {
+struct LookupKey<K> {
     to: K,
     serial: u64,
     index: usize,
@@ -101,15 +101,19 @@ impl Dial {
             attempt.candidate.host == host && !found.contains(&attempt.candidate.address)
         };
         let moved_from = self.attempts.iter().find(has_moved).map(|attempt| attempt.candidate);
+
         let is_known = |address: &SocketAddr| {
             let attempted = self.attempts.iter().map(|attempt| &attempt.candidate);
             attempted.chain(&self.untried).any(|candidate| candidate.address == *address)
         };
         let new = found.iter().filter(|address| !is_known(address)).take(MAX_ADDRESSES);
         let new: Vec<Candidate> = new.map(|&address| Candidate { host, address }).collect();
+
         if let Some(earlier) = moved_from.filter(|_| !new.is_empty()) {
             self.untried.push_back(earlier);
-            new.into_iter().rev().for_each(|candidate| self.untried.push_front(candidate));
+            for candidate in new.into_iter().rev() {
+                self.untried.push_front(candidate);
+            }
             self.next_at_ms = now_ms;
         } else {
             self.untried.extend(new);
@@ -129,29 +133,27 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         }
     }
 
-    pub fn is_dialing(&self, to: K) -> bool {
+    pub fn is_dialling(&self, to: K) -> bool {
         self.dials.contains_key(&to)
     }
 
-    /// Begins to connect to a server, unless that is in progress. [`Self::take_events`] tells the
+    /// Starts connecting to a server, unless that is in progress. [`Self::take_events`] returns the
     /// outcome.
     pub fn dial(&mut self, registry: &Registry, to: K, hosts: Vec<HostPort>, now_ms: u64) {
-        if self.is_dialing(to) {
+        if self.is_dialling(to) {
             return;
         }
+
         self.next_serial += 1;
-        let (serial, next_at_ms) = (self.next_serial, now_ms);
-        self.dials.insert(
-            to,
-            Dial {
-                serial,
-                hosts,
-                lookups: 0,
-                untried: VecDeque::new(),
-                attempts: Vec::new(),
-                next_at_ms,
-            },
-        );
+        let dial = Dial {
+            serial: self.next_serial,
+            hosts,
+            lookups: 0,
+            untried: VecDeque::new(),
+            attempts: Vec::new(),
+            next_at_ms: now_ms,
+        };
+        self.dials.insert(to, dial);
         self.resolve(to, now_ms);
         self.advance(registry, to, now_ms);
     }
@@ -163,10 +165,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         let is_due = |dial: &&mut Dial| dial.untried.is_empty() && dial.next_at_ms <= now_ms;
         let Some(dial) = self.dials.get_mut(&to).filter(is_due) else { return };
         let Some(&Attempt { candidate, deadline_ms, .. }) = dial.attempts.first() else { return };
+
         dial.next_at_ms = now_ms + self.options.next_address_ms;
         if let Some(at @ 1..) = dial.attempts.iter().rposition(|it| it.candidate == candidate) {
             dial.attempts.remove(at).connection.close(registry);
         }
+
         // An error is reported when the first socket fails.
         if let Ok(connection) =
             connect(registry, candidate.address, self.tokens.next(), self.options.socket)
@@ -177,10 +181,9 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
 
     /// Ends a dial without an event.
     pub fn cancel(&mut self, registry: &Registry, to: K) {
-        let dial = self.dials.remove(&to);
-        dial.into_iter()
-            .flat_map(|dial| dial.attempts)
-            .for_each(|attempt| attempt.connection.close(registry));
+        if let Some(dial) = self.dials.remove(&to) {
+            close_all(registry, dial.attempts);
+        }
         self.events.retain(|event| event.to() != to);
     }
 
@@ -193,10 +196,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         if !self.events.is_empty() {
             return Some(0);
         }
+
+        // A sequential dial looks its names up again while its last attempt is pending.
+        let is_sequential = matches!(self.options.strategy, DialStrategy::Sequential);
         let dials = self.dials.values().flat_map(|dial| {
-            let tries_next = !dial.untried.is_empty()
-                || matches!(self.options.attempts, DialStrategy::Sequential)
-                    && !dial.attempts.is_empty();
+            let tries_next =
+                !dial.untried.is_empty() || (is_sequential && !dial.attempts.is_empty());
             let deadlines = dial.attempts.iter().filter_map(|attempt| attempt.deadline_ms);
             deadlines.chain(tries_next.then_some(dial.next_at_ms))
         });
@@ -204,9 +209,8 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     }
 
     pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
-        for LookupResult { key: Host { to, serial, index }, found, is_late } in
-            self.lookups.take_results(now_ms)
-        {
+        for LookupResult { key, found, is_late } in self.lookups.take_results(now_ms) {
+            let LookupKey { to, serial, index } = key;
             let Some(dial) = self.dials.get_mut(&to).filter(|dial| dial.serial == serial) else {
                 continue;
             };
@@ -217,12 +221,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             }
             self.advance(registry, to, now_ms);
         }
+
+        let is_expired =
+            |attempt: &Attempt| attempt.deadline_ms.is_some_and(|at_ms| at_ms <= now_ms);
         for to in self.dials.keys().copied().collect::<Vec<_>>() {
-            let is_late = |attempt: &Attempt| {
-                attempt.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= now_ms)
-            };
             while let Some(at) =
-                self.dials.get(&to).and_then(|dial| dial.attempts.iter().position(is_late))
+                self.dials.get(&to).and_then(|dial| dial.attempts.iter().position(is_expired))
             {
                 self.fail(registry, to, at, io::Error::other("timed out"), now_ms);
             }
@@ -232,38 +236,21 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
 
     /// Handles an event of the poll. Returns false if the token is not one of a dial.
     pub fn on_event(&mut self, registry: &Registry, token: Token, now_ms: u64) -> bool {
-        let attempts = self.dials.iter().flat_map(|(to, dial)| {
+        let mut attempts = self.dials.iter().flat_map(|(to, dial)| {
             dial.attempts.iter().enumerate().map(|(at, attempt)| (*to, at, attempt))
         });
-        let Some((to, at, attempt)) =
-            attempts.into_iter().find(|(.., attempt)| attempt.connection.token == token)
-        else {
+        let Some((to, at, attempt)) = attempts.find(|(.., it)| it.connection.token == token) else {
             return false;
         };
+
+        // A non-blocking connect has succeeded once the socket has a peer address.
         let stream = attempt.connection.stream.socket();
         let outcome = match stream.take_error() {
             Ok(None) => stream.peer_address().map(drop),
             Ok(Some(error)) | Err(error) => Err(error),
         };
         match outcome {
-            Ok(()) => {
-                let Some(Dial { mut hosts, mut attempts, .. }) = self.dials.remove(&to) else {
-                    return true;
-                };
-                let Attempt { candidate, mut connection, .. } = attempts.swap_remove(at);
-                attempts.into_iter().for_each(|attempt| attempt.connection.close(registry));
-                match connection.rearm(registry) {
-                    Ok(()) => {
-                        let host = hosts.swap_remove(candidate.host).host;
-                        self.events.push(DialEvent::Connected(OutboundConnection {
-                            to,
-                            host,
-                            connection,
-                        }));
-                    }
-                    Err(_) => self.events.push(DialEvent::Unreachable { to }),
-                }
-            }
+            Ok(()) => self.succeed(registry, to, at),
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
             Err(error) => {
                 self.fail(registry, to, at, error, now_ms);
@@ -273,7 +260,22 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         true
     }
 
-    /// Adds the addresses of all hosts, those of names when they are resolved.
+    /// Ends a dial with the connection of this attempt.
+    fn succeed(&mut self, registry: &Registry, to: K, at: usize) {
+        let Some(Dial { mut hosts, mut attempts, .. }) = self.dials.remove(&to) else { return };
+        let Attempt { candidate, mut connection, .. } = attempts.swap_remove(at);
+        close_all(registry, attempts);
+
+        match connection.rearm(registry) {
+            Ok(()) => {
+                let host = hosts.swap_remove(candidate.host).host;
+                self.events.push(DialEvent::Connected(OutboundConnection { to, host, connection }));
+            }
+            Err(_) => self.events.push(DialEvent::Unreachable { to }),
+        }
+    }
+
+    /// Adds the hosts that are IP addresses to a dial, and starts lookups for the others.
     fn resolve(&mut self, to: K, now_ms: u64) {
         let Some(dial) = self.dials.get_mut(&to) else { return };
         for (index, host) in dial.hosts.clone().into_iter().enumerate() {
@@ -281,7 +283,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
                 Some(address) => dial.add(index, &[address], now_ms),
                 None => {
                     dial.lookups += 1;
-                    self.lookups.begin(Host { to, serial: dial.serial, index }, host, now_ms);
+                    self.lookups.begin(LookupKey { to, serial: dial.serial, index }, host, now_ms);
                 }
             }
         }
@@ -296,21 +298,15 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             if dial.untried.is_empty() {
                 return self.wait_or_end(to, now_ms);
             }
-            let deadline_ms = match self.options.attempts {
+
+            let deadline_ms = match self.options.strategy {
                 DialStrategy::Parallel { limit_ms } => Some(now_ms.saturating_add(limit_ms)),
                 DialStrategy::Sequential => {
-                    while self.dials.get(&to).is_some_and(|dial| !dial.attempts.is_empty()) {
-                        self.fail(
-                            registry,
-                            to,
-                            0,
-                            io::Error::other("no answer yet, trying the next address"),
-                            now_ms,
-                        );
-                    }
+                    self.abandon_attempts(registry, to, now_ms);
                     None
                 }
             };
+
             let Some(dial) = self.dials.get_mut(&to) else { return };
             let is_attempted = |address: SocketAddr| {
                 dial.attempts.iter().any(|attempt| attempt.candidate.address == address)
@@ -320,6 +316,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
             else {
                 continue;
             };
+
             dial.next_at_ms = now_ms + self.options.next_address_ms;
             let address = candidate.address;
             match connect(registry, address, self.tokens.next(), self.options.socket) {
@@ -333,10 +330,17 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         }
     }
 
+    fn abandon_attempts(&mut self, registry: &Registry, to: K, now_ms: u64) {
+        while self.dials.get(&to).is_some_and(|dial| !dial.attempts.is_empty()) {
+            let reason = io::Error::other("no answer yet, trying the next address");
+            self.fail(registry, to, 0, reason, now_ms);
+        }
+    }
+
     /// Decides what follows when all known addresses have been tried.
     fn wait_or_end(&mut self, to: K, now_ms: u64) {
         let Some(dial) = self.dials.get_mut(&to) else { return };
-        match self.options.attempts {
+        match self.options.strategy {
             _ if dial.lookups > 0 => dial.next_at_ms = now_ms + self.options.next_address_ms,
             _ if dial.attempts.is_empty() => {
                 self.dials.remove(&to);
@@ -357,6 +361,12 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         let Attempt { candidate, connection, .. } = dial.attempts.swap_remove(at);
         connection.close(registry);
         self.events.push(DialEvent::AddressFailed { to, address: candidate.address, reason });
+    }
+}
+
+fn close_all(registry: &Registry, attempts: Vec<Attempt>) {
+    for attempt in attempts {
+        attempt.connection.close(registry);
     }
 }
 
@@ -394,9 +404,9 @@ mod tests {
             caps_retransmit_backoff: true,
             tcp_user_timeout: None,
         };
-        let attempts = DialStrategy::Parallel { limit_ms: 5000 };
+        let strategy = DialStrategy::Parallel { limit_ms: 5000 };
         let mut dialer = Dialer::new(
-            DialOptions { attempts, next_address_ms: 250, socket },
+            DialOptions { strategy, next_address_ms: 250, socket },
             TokenAllocator::in_range(0),
         );
         let port = listener.local_addr().unwrap().port();
@@ -408,6 +418,6 @@ mod tests {
             assert_eq!(tokens.collect::<Vec<_>>(), expected);
         }
         dialer.tick(poll.registry(), 5000);
-        assert!(!dialer.is_dialing(1));
+        assert!(!dialer.is_dialling(1));
     }
 }

@@ -19,7 +19,7 @@ pub struct ListenOptions {
     pub retry_ms: u64,
     /// Attempts to bind one address; 0: no limit.
     pub max_attempts: u32,
-    /// Whether an address that cannot be bound is left alone while another one is bound.
+    /// Whether a failed address is not retried while another one is bound.
     pub allows_partial_bind: bool,
     /// The limit on unidentified connections while file descriptors are plentiful. One iteration
     /// accepts a quarter of it, so that a real server is answered before a flood can evict it.
@@ -27,7 +27,7 @@ pub struct ListenOptions {
     pub socket: SocketOptions,
 }
 
-/// What has come of the attempt to listen on an address.
+/// The outcome of an attempt to listen on an address.
 pub enum ListenEvent {
     Bound { address: HostPort, bound_to: SocketAddr },
     Failed { address: HostPort, error: io::Error },
@@ -56,13 +56,21 @@ pub fn warn_evicted(address: SocketAddr) {
     }
 }
 
+fn warn_not_accepted(address: &HostPort, error: &io::Error) {
+    static NOT_ACCEPTED: SharedLogLimiter = SharedLogLimiter::new();
+    if let Some(suppressed) = NOT_ACCEPTED.allow() {
+        warn!("A connection to {address} cannot be accepted: {error}{suppressed}");
+    }
+}
+
 /// The addresses on which one port is open.
 pub struct Listeners {
     options: ListenOptions,
     tokens: TokenAllocator,
     ports: Vec<Port>,
-    /// Counts calls of [`Self::open`], to tell answers for earlier addresses.
+    /// Changes with the addresses, which reveals lookup results for earlier ones.
     generation: u64,
+    /// By generation and index in `ports`.
     lookups: Lookups<(u64, usize)>,
     events: Vec<ListenEvent>,
 }
@@ -100,7 +108,7 @@ impl Listeners {
         }
     }
 
-    /// Listens on these addresses in place of earlier ones, from the next [`Self::tick`] on.
+    /// Replaces the addresses. The next [`Self::tick`] binds them.
     pub fn open(&mut self, registry: &Registry, addresses: Vec<HostPort>) {
         self.close(registry);
         let port =
@@ -172,20 +180,20 @@ impl Listeners {
                 self.bind(registry, index, found, now_ms);
             }
         }
+
         for index in 0..self.ports.len() {
             let port = &self.ports[index];
-            if !matches!(port.state, PortState::Closed { bind_at_ms } if bind_at_ms <= now_ms)
-                || !self.may_bind(port)
-            {
+            let is_due =
+                matches!(port.state, PortState::Closed { bind_at_ms } if bind_at_ms <= now_ms);
+            if !is_due || !self.may_bind(port) {
                 continue;
             }
+
             // A server that has just been elected must not wait for a name server. If the known
             // address is an old one, binding fails, and the next attempt looks the name up.
             let last_known = || names::last_known(&port.address).filter(|_| port.failures == 0);
-            match names::parse_ip_literal(&port.address)
-                .map(|address| vec![address])
-                .or_else(last_known)
-            {
+            let literal = names::parse_ip_literal(&port.address).map(|address| vec![address]);
+            match literal.or_else(last_known) {
                 Some(found) => self.bind(registry, index, Ok(found), now_ms),
                 None => {
                     self.lookups.begin((self.generation, index), port.address.clone(), now_ms);
@@ -195,56 +203,51 @@ impl Listeners {
         }
     }
 
-    /// Accepts waiting connections, each with the supply of descriptors at its arrival.
+    /// Accepts waiting connections, each with the descriptor headroom at its arrival.
     pub fn accept(
         &mut self,
         registry: &Registry,
         now_ms: u64,
     ) -> Vec<(Connection, DescriptorHeadroom)> {
-        static NOT_ACCEPTED: SharedLogLimiter = SharedLogLimiter::new();
         let mut accepted = Vec::new();
-        let (mut count, mut max) = (0, usize::MAX);
+        let mut count = 0;
+        let mut max_count = usize::MAX;
         for port in &mut self.ports {
             let PortState::Open { listener, accept_at_ms, .. } = &mut port.state else { continue };
             if accept_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_none() {
                 continue;
             }
-            loop {
-                if count >= max {
-                    *accept_at_ms = Some(now_ms);
-                    break;
+
+            *accept_at_ms = loop {
+                if count >= max_count {
+                    break Some(now_ms);
                 }
-                match listener.accept() {
-                    Ok(Some((stream, address))) => {
-                        let supply = DescriptorHeadroom::at(&stream);
-                        count += 1;
-                        max = max.min(supply.max_unidentified(self.options.max_unidentified) / 4);
-                        match Connection::register(
-                            registry,
-                            stream.into(),
-                            address,
-                            self.tokens.next(),
-                            self.options.socket,
-                        ) {
-                            Ok(connection) => accepted.push((connection, supply)),
-                            Err(error) => {
-                                warn!("Cannot set up the connection from {address}: {error}")
-                            }
-                        }
-                    }
-                    Ok(None) => break,
+                let (stream, address) = match listener.accept() {
+                    Ok(Some(connection)) => connection,
+                    Ok(None) => break None,
                     Err(error) => {
-                        if let Some(suppressed) = NOT_ACCEPTED.allow() {
-                            warn!(
-                                "A connection to {} cannot be accepted: {error}{suppressed}",
-                                port.address
-                            );
-                        }
-                        *accept_at_ms = Some(now_ms + ACCEPT_PAUSE_MS);
-                        break;
+                        warn_not_accepted(&port.address, &error);
+                        break Some(now_ms + ACCEPT_PAUSE_MS);
                     }
+                };
+
+                let headroom = DescriptorHeadroom::at(&stream);
+                count += 1;
+                max_count =
+                    max_count.min(headroom.max_unidentified(self.options.max_unidentified) / 4);
+
+                let token = self.tokens.next();
+                match Connection::register(
+                    registry,
+                    stream.into(),
+                    address,
+                    token,
+                    self.options.socket,
+                ) {
+                    Ok(connection) => accepted.push((connection, headroom)),
+                    Err(error) => warn!("Cannot set up the connection from {address}: {error}"),
                 }
-            }
+            };
         }
         accepted
     }
@@ -269,6 +272,7 @@ impl Listeners {
             listener.register(registry, token, Interest::READABLE)?;
             Ok((listener, address))
         });
+
         let address = port.address.clone();
         match bound {
             Ok((listener, bound_to)) => {

@@ -18,6 +18,7 @@ pub fn warning(host: &str, address: IpAddr, hosts: &[String]) -> Option<String> 
     if !address.is_loopback() {
         return None;
     }
+
     let is_remote = |ip: IpAddr| !ip.is_loopback() && !ip.is_unspecified();
     let remote = hosts.iter().find(|other| resolve(other).is_some_and(is_remote))?;
     Some(format!(
@@ -32,7 +33,9 @@ pub(crate) fn log_warning(host: &str, address: IpAddr, hosts: &[String]) {
     if !address.is_loopback() || hosts.iter().all(is_loopback) {
         return;
     }
-    let (host, hosts) = (host.to_owned(), hosts.to_vec());
+
+    let host = host.to_owned();
+    let hosts = hosts.to_vec();
     let check = move || warning(&host, address, &hosts).inspect(|text| warn!("{text}"));
     // Without a thread only the warning is lost.
     let _ = thread::Builder::new().name("Resolver".to_owned()).spawn(check);

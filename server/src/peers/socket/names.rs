@@ -39,7 +39,7 @@ struct Pending {
     callbacks: Vec<Callback>,
 }
 
-/// Lookups on threads of their own. `K` says what an address is for.
+/// Runs each lookup on its own thread. `K` is the caller's id for a lookup.
 pub struct Lookups<K> {
     sender: Sender<LookupResult<K>>,
     receiver: Receiver<LookupResult<K>>,
@@ -64,19 +64,21 @@ impl<K: Copy + Send + 'static> Lookups<K> {
     pub fn begin(&mut self, key: K, HostPort { host, port }: HostPort, now_ms: u64) {
         self.outstanding += 1;
         self.check_at_ms = now_ms;
+
         let sender = self.sender.clone();
         let look_up = move || {
             let late = sender.clone();
             // Sending fails only when the server has stopped.
-            let found = look_up_twice(&host, port, move |found| {
+            let found = look_up_with_update(&host, port, move |found| {
                 drop(late.send(LookupResult { key, found: Ok(found), is_late: true }))
             });
             let _ = sender.send(LookupResult { key, found, is_late: false });
         };
+
         if let Err(error) = thread::Builder::new().name("Resolver".to_owned()).spawn(look_up) {
             let _ = self.sender.send(LookupResult {
                 key,
-                found: Err(no_thread(&error)),
+                found: Err(spawn_error(&error)),
                 is_late: false,
             });
         }
@@ -96,10 +98,10 @@ impl<K: Copy + Send + 'static> Lookups<K> {
 }
 
 /// The bare error, EAGAIN, would read like a failure of the name server.
-fn no_thread(error: &io::Error) -> io::Error {
+fn spawn_error(error: &io::Error) -> io::Error {
     io::Error::other(format!(
-        "cannot start a thread for the lookup: {error}; check the thread limit (TasksMax, pids.max, \
-         ulimit -u)"
+        "cannot start a thread for the lookup: {error}; check the thread limit (TasksMax, \
+         pids.max, ulimit -u)"
     ))
 }
 
@@ -112,7 +114,7 @@ fn names() -> MutexGuard<'static, Names> {
 /// # Errors
 /// The name has no address, and none is known from before.
 pub fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    look_up_twice(host, port, |_| ())
+    look_up_with_update(host, port, |_| ())
 }
 
 /// As [`look_up`], but calls `late`, on another thread, if different addresses arrive after the
@@ -120,7 +122,7 @@ pub fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 ///
 /// # Errors
 /// As [`look_up`].
-fn look_up_twice(
+fn look_up_with_update(
     host: &str,
     port: u16,
     late: impl FnOnce(Vec<SocketAddr>) + Send + 'static,
@@ -147,23 +149,23 @@ fn look_up_by(
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, port)]);
     }
-    let (before, is_pending) = {
-        let mut names = names();
-        let before = names.last.get(host).cloned();
-        let is_pending = names.pending.contains_key(host);
-        names
-            .pending
-            .entry(host.to_owned())
-            .or_insert_with(|| Pending { started: Instant::now(), callbacks: Vec::new() });
-        (before, is_pending)
-    };
-    let found = match (&before, is_pending) {
+
+    let mut names = names();
+    let before = names.last.get(host).cloned();
+    let is_pending = names.pending.contains_key(host);
+    names
+        .pending
+        .entry(host.to_owned())
+        .or_insert_with(|| Pending { started: Instant::now(), callbacks: Vec::new() });
+    drop(names);
+
+    let found = match &before {
         // One thread that waits for a name server is enough.
-        (Some(_), true) => Err(io::ErrorKind::TimedOut.into()),
-        _ => {
-            query_within(host, query, if before.is_some() { LOOKUP_TIMEOUT } else { Duration::MAX })
-        }
+        Some(_) if is_pending => Err(io::ErrorKind::TimedOut.into()),
+        Some(_) => query_within(host, query, LOOKUP_TIMEOUT),
+        None => query_within(host, query, Duration::MAX),
     };
+
     let Some(before) = before else { return found.map(|found| with_port(found, port)) };
     match found {
         Ok(found) => Ok(with_port(found, port)),
@@ -173,7 +175,7 @@ fn look_up_by(
         Err(error) => {
             warn!(
                 "Cannot resolve {host} ({error}): using its last known address {}",
-                listed(&before)
+                format_addresses(&before)
             );
             Ok(with_port(before, port))
         }
@@ -193,26 +195,32 @@ fn query_within(
         let found = query(&name).and_then(|found| {
             if found.is_empty() { Err(io::ErrorKind::NotFound.into()) } else { Ok(found) }
         });
-        let mut names = names();
-        let callbacks =
-            names.pending.remove(&name).map(|pending| pending.callbacks).unwrap_or_default();
-        if let Ok(found) = &found
-            && (names.last.len() < MAX_NAMES || names.last.contains_key(&name))
-        {
-            names.last.insert(name, found.clone());
-        }
-        drop(names);
-        if let Ok(found) = &found {
-            callbacks.into_iter().for_each(|callback| callback(found));
-        }
+        finish_query(name, found.as_deref().ok());
         // After the limit nothing receives it.
         let _ = sender.send(found);
     };
+
     if let Err(error) = thread::Builder::new().name("Resolver".to_owned()).spawn(query) {
         names().pending.remove(host);
-        return Err(no_thread(&error));
+        return Err(spawn_error(&error));
     }
     receiver.recv_timeout(limit).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// Caches the result of a query, and passes it to the callers that have stopped waiting.
+fn finish_query(name: String, found: Option<&[SocketAddr]>) {
+    let mut names = names();
+    let callbacks =
+        names.pending.remove(&name).map(|pending| pending.callbacks).unwrap_or_default();
+    let Some(found) = found else { return };
+    if names.last.len() < MAX_NAMES || names.last.contains_key(&name) {
+        names.last.insert(name, found.to_vec());
+    }
+    drop(names);
+
+    for callback in callbacks {
+        callback(found);
+    }
 }
 
 /// Registers `late` for an answer that is outstanding. Returns the addresses to use until then:
@@ -227,6 +235,7 @@ fn await_late_result(
     let Some(Pending { started, callbacks }) = names.pending.get_mut(host) else {
         return names.last.get(host).cloned().unwrap_or(before);
     };
+
     if callbacks.len() < MAX_CALLBACKS {
         let known = before.clone();
         callbacks.push(Box::new(move |found| {
@@ -235,25 +244,28 @@ fn await_late_result(
             }
         }));
     }
+
     let is_late = started.elapsed() >= LOOKUP_TIMEOUT;
     drop(names);
     // Otherwise another link has just asked.
     if is_late {
         warn!(
             "The name server has not answered for {host} yet: using its last known address {}",
-            listed(&before)
+            format_addresses(&before)
         );
     }
     before
 }
 
-fn listed(addresses: &[SocketAddr]) -> String {
+fn format_addresses(addresses: &[SocketAddr]) -> String {
     addresses.iter().map(|address| address.ip().to_string()).collect::<Vec<_>>().join(", ")
 }
 
 /// Sets the port and keeps the scope of IPv6 addresses.
 fn with_port(mut found: Vec<SocketAddr>, port: u16) -> Vec<SocketAddr> {
-    found.iter_mut().for_each(|address| address.set_port(port));
+    for address in &mut found {
+        address.set_port(port);
+    }
     found
 }
 

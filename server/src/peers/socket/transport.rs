@@ -20,7 +20,7 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Begins to connect.
+    /// Starts a non-blocking connect.
     pub fn connect(address: SocketAddr) -> io::Result<Self> {
         Stream::connect(address).map(Self::from)
     }
@@ -49,8 +49,8 @@ impl Transport {
         self.tls.is_none().then_some(&mut self.socket)
     }
 
-    /// Sends all bytes of the buffer. Unlike the buffer alone, it knows of encrypted bytes that the
-    /// socket has not taken.
+    /// Sends as much of the buffer as the socket takes. The outcome also counts encrypted bytes
+    /// that are still unsent.
     ///
     /// # Errors
     /// The connection is broken.
@@ -67,7 +67,8 @@ impl Transport {
     pub fn take_decrypted(&mut self, into: &mut Vec<u8>) {
         if let Some(tls) = &mut self.tls {
             into.extend_from_slice(&tls.plain[tls.consumed..]);
-            (tls.plain, tls.consumed) = (Vec::new(), 0);
+            tls.plain = Vec::new();
+            tls.consumed = 0;
         }
     }
 
@@ -76,7 +77,7 @@ impl Transport {
         self.tls.is_none()
     }
 
-    /// Closes both sides.
+    /// Sends TLS's `close_notify` if possible, and shuts down both directions.
     pub fn shutdown(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             tls.session.close(tls.unsent.tail());
@@ -143,14 +144,16 @@ impl Tls {
             if self.session.phase() == Phase::Ended {
                 return Ok(0);
             }
+
             // The caller's buffer has room for the encrypted bytes, too.
             let count = socket.read(into)?;
             if count == 0 {
                 return Ok(0);
             }
+
             let outcome =
                 self.session.receive(&mut into[..count], &mut self.plain, self.unsent.tail());
-            // Answers to a change of keys, or an alert.
+            // The reply to a key update, or an alert.
             let sent = self.unsent.flush(socket);
             outcome.map_err(|error| tls_error(socket, &error))?;
             sent?;
@@ -164,6 +167,7 @@ impl Tls {
         let count = rest.len().min(into.len());
         into[..count].copy_from_slice(&rest[..count]);
         self.consumed += count;
+
         if self.consumed == self.plain.len() {
             self.consumed = 0;
             self.plain.clear();
@@ -176,14 +180,14 @@ impl Tls {
 }
 
 fn tls_error(socket: &Stream, error: &SessionError) -> io::Error {
-    // The peer's verdict on our certificate may come after the handshake, and no other message
-    // tells of it.
+    // The peer may reject our certificate after the handshake, and no other message reports that.
     let peer =
         socket.peer_address().map_or_else(|_| "a server".to_owned(), |address| address.to_string());
     warn!("TLS with {peer} has failed: {error}");
     io::Error::new(ErrorKind::InvalidData, error.to_string())
 }
 
+/// Writes to the socket through the TLS session.
 struct Encrypting<'a> {
     tls: &'a mut Tls,
     socket: &'a mut Stream,
@@ -196,6 +200,7 @@ impl Write for Encrypting<'_> {
         if unsent.flush(self.socket)? == FlushOutcome::WouldBlock {
             return Err(ErrorKind::WouldBlock.into());
         }
+
         let count = bytes.len().min(ENCRYPTED_AHEAD_BYTES);
         session
             .send(&bytes[..count], unsent.tail())

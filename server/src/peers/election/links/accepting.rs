@@ -28,6 +28,7 @@ impl ElectionLinks {
                 }
             }
         }
+
         if self.listeners.has_given_up() {
             let addresses: Vec<String> =
                 self.listeners.configured().map(HostPort::to_string).collect();
@@ -43,19 +44,19 @@ impl ElectionLinks {
     }
 
     pub(super) fn accept(&mut self, registry: &Registry, now_ms: u64) {
-        for (connection, supply) in self.listeners.accept(registry, now_ms) {
-            self.max_non_members = supply.max_unidentified(MAX_NON_MEMBERS);
+        for (connection, headroom) in self.listeners.accept(registry, now_ms) {
+            self.max_non_members = headroom.max_unidentified(MAX_NON_MEMBERS);
             debug!("Received connection request from {}", connection.address);
             if let Some(handshakes) = &mut self.handshakes {
-                handshakes.accept(registry, connection, supply, now_ms);
+                handshakes.accept(registry, connection, headroom, now_ms);
                 continue;
             }
-            self.limit_unidentified(registry, supply.max_unidentified(MAX_UNIDENTIFIED));
-            let (token, deadline_ms) =
-                (connection.token, now_ms.saturating_add(self.initial_message_timeout_ms));
+
+            self.limit_unidentified(registry, headroom.max_unidentified(MAX_UNIDENTIFIED));
+            let token = connection.token;
+            let deadline_ms = now_ms.saturating_add(self.initial_message_timeout_ms);
             self.links.insert(token, Link::new(connection, Stage::Unidentified { deadline_ms }));
-            // Most openings have arrived already, and then the connection does not count as
-            // unidentified.
+            // The initial message has usually arrived, so the connection is identified at once.
             self.read(registry, token, now_ms);
         }
     }
@@ -63,7 +64,7 @@ impl ElectionLinks {
     /// Drops the oldest connections without an initial message, so that a new one makes at most
     /// `max`.
     fn limit_unidentified(&mut self, registry: &Registry, max: usize) {
-        // Tokens are handed out in ascending order.
+        // Tokens ascend, so the oldest connection comes first.
         let unidentified: Vec<(Token, SocketAddr)> = self
             .links
             .iter()
@@ -76,8 +77,8 @@ impl ElectionLinks {
         }
     }
 
-    /// Decides by the number in its initial message whether an accepted connection is kept.
-    pub(super) fn identified(
+    /// Decides by the server id in its initial message whether an accepted connection is kept.
+    pub(super) fn on_initial_message(
         &mut self,
         registry: &Registry,
         token: Token,
@@ -90,6 +91,7 @@ impl ElectionLinks {
             self.next_anonymous = self.next_anonymous.checked_sub(1).unwrap_or(-1);
             info!("Assigned id {sid} to an observer without a server id");
         }
+
         if sid == self.me {
             let from = self
                 .links

@@ -14,14 +14,15 @@ use oxkeeper_zab::{HostPort, Sid};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-/// Configured and announced addresses of one server.
+/// The limit on the configured and announced addresses that are tried for one server.
 const MAX_ADDRESSES: usize = 8;
 
 impl ElectionLinks {
     pub(super) fn dial(&mut self, registry: &Registry, sid: Sid, now_ms: u64) {
-        let is_dialing = self.dialer.is_dialing(sid)
+        let is_dialling = self.dialer.is_dialling(sid)
             || self.handshakes.as_ref().is_some_and(|handshakes| handshakes.is_dialling(sid));
-        let Some(remote) = self.remotes.get_mut(&sid).filter(|_| !is_dialing) else { return };
+        let Some(remote) = self.remotes.get_mut(&sid).filter(|_| !is_dialling) else { return };
+
         // Announced addresses are not verified, so they come after the configured ones.
         let mut addresses = self.members.get(&sid).cloned().unwrap_or_default();
         let announced: Vec<HostPort> = remote
@@ -36,14 +37,25 @@ impl ElectionLinks {
             debug!("There is no address for server {sid}");
             return;
         }
+
         remote.redial_at_ms = None;
         self.dialer.dial(registry, sid, addresses, now_ms);
+    }
+
+    pub(super) fn redial_due(&mut self, registry: &Registry, now_ms: u64) {
+        for sid in self.remotes.keys().copied().collect::<Vec<_>>() {
+            let Some(remote) = self.remotes.get_mut(&sid) else { continue };
+            let is_due = remote.redial_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some();
+            if is_due && remote.link.is_none() {
+                self.dial(registry, sid, now_ms);
+            }
+        }
     }
 
     pub(super) fn handle_dial_events(&mut self, registry: &Registry, now_ms: u64) {
         for event in self.dialer.take_events() {
             match event {
-                DialEvent::Connected(dialled) => self.connected(registry, dialled, now_ms),
+                DialEvent::Connected(dialled) => self.on_connected(registry, dialled, now_ms),
                 DialEvent::NotResolved { to, error } => {
                     if self.remotes.get_mut(&to).is_some_and(|it| it.allows_warning(now_ms)) {
                         warn!("Cannot resolve the address of server {to}: {error}")
@@ -87,23 +99,21 @@ impl ElectionLinks {
     }
 
     /// Sends our initial message over a connection that we have made.
-    fn connected(&mut self, registry: &Registry, dialled: OutboundConnection<Sid>, now_ms: u64) {
+    fn on_connected(&mut self, registry: &Registry, dialled: OutboundConnection<Sid>, now_ms: u64) {
         let to = dialled.to;
         if to > self.me && self.remotes.get(&to).is_some_and(|remote| remote.link.is_some()) {
-            // It has connected meanwhile. Another opening would make it replace that connection.
+            // It has connected meanwhile. Another initial message would make it reconnect.
             return dialled.connection.close(registry);
         }
+
         let initial_message = self.next_initial_message(to);
         if let Some(handshakes) =
             self.handshakes.as_mut().filter(|handshakes| handshakes.needs_outbound_handshake())
         {
-            return handshakes.dial(
-                registry,
-                dialled,
-                Preamble { bytes: initial_message, closes_after_send: to > self.me },
-                now_ms,
-            );
+            let preamble = Preamble { bytes: initial_message, closes_after_send: to > self.me };
+            return handshakes.dial(registry, dialled, preamble, now_ms);
         }
+
         let connection = dialled.connection;
         let token = connection.token;
         let deadline_ms = now_ms.saturating_add(self.initial_message_timeout_ms);
@@ -111,6 +121,7 @@ impl ElectionLinks {
         // One write: Java reads the addresses with a single call, which has to return all of them.
         link.output.tail().extend(initial_message);
         self.links.insert(token, link);
+
         if to > self.me {
             self.flush(registry, token, now_ms);
         } else {
@@ -120,7 +131,13 @@ impl ElectionLinks {
 
     /// Closes the connection over which a server with a higher id has got our initial message, and
     /// gives it time to connect back.
-    pub(super) fn introduced(&mut self, registry: &Registry, token: Token, to: Sid, now_ms: u64) {
+    pub(super) fn await_connect_back(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        to: Sid,
+        now_ms: u64,
+    ) {
         debug!("Sent the initial message to server {to}; it has the higher id and connects back");
         let round_trip_ms = self
             .links
@@ -128,6 +145,7 @@ impl ElectionLinks {
             .and_then(|link| round_trip_time(link.connection.stream.socket()))
             .map_or(0, |time| time.as_millis() as u64);
         self.drop_link(registry, token);
+
         let is_secure = self.handshakes.is_some();
         if let Some(remote) = self.remotes.get_mut(&to).filter(|remote| remote.link.is_none()) {
             if is_secure {

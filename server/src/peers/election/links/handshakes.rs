@@ -16,7 +16,7 @@ impl ElectionLinks {
             handshakes.take_finished(registry, now_ms)
         {
             match (outcome, dialled) {
-                (Ok(ready), _) => self.finished(registry, dialled, ready, now_ms),
+                (Ok(established), _) => self.on_established(registry, dialled, established, now_ms),
                 (Err(HandshakeFailure { reason, is_auth_refused, .. }), Some(to)) => {
                     self.warn_unreachable(to, address, &reason, now_ms);
                     match self.remotes.get_mut(&to).filter(|_| is_auth_refused) {
@@ -34,31 +34,36 @@ impl ElectionLinks {
         }
     }
 
-    fn finished(
+    fn on_established(
         &mut self,
         registry: &Registry,
         dialled: Option<Sid>,
-        ready: Established,
+        established: Established,
         now_ms: u64,
     ) {
-        let Established { connection, initial_message, received } = ready;
-        let (token, deadline_ms) =
-            (connection.token, now_ms.saturating_add(self.initial_message_timeout_ms));
-        let stage = dialled.map_or(Stage::Unidentified { deadline_ms }, |to| Stage::Introducing {
-            to,
-            deadline_ms,
-        });
+        let Established { connection, initial_message, received } = established;
+        let token = connection.token;
+        let deadline_ms = now_ms.saturating_add(self.initial_message_timeout_ms);
+        let stage = match dialled {
+            Some(to) => Stage::Introducing { to, deadline_ms },
+            None => Stage::Unidentified { deadline_ms },
+        };
         self.links.insert(token, Link { input: received, ..Link::new(connection, stage) });
+
         match (dialled, initial_message) {
-            (Some(to), _) if to > self.me => return self.introduced(registry, token, to, now_ms),
+            (Some(to), _) if to > self.me => {
+                return self.await_connect_back(registry, token, to, now_ms);
+            }
             (Some(to), _) => self.keep(registry, token, to, now_ms),
             (None, Some(initial_message)) => {
-                self.identified(registry, token, initial_message, now_ms)
+                self.on_initial_message(registry, token, initial_message, now_ms)
             }
             (None, None) => {
                 unreachable!("a connection to the election port begins with an opening")
             }
         }
+
+        // The poll reports no event for the bytes that the handshake has read ahead.
         if let Err(reason) = self.parse(registry, token, now_ms) {
             self.close(registry, token, &reason, now_ms);
         }

@@ -10,11 +10,13 @@ use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::{InitialMessage, LeaseMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES};
 use std::io::{ErrorKind, Read};
 
-/// Received notifications that wait for the election. A new one replaces the oldest, as in Java.
+/// Notifications that wait for the election. A new one replaces the oldest, as in ZooKeeper.
 const MAX_RECEIVED: usize = 100;
 
 /// Reads of one connection in one turn, so that a busy one does not hold up the others.
 const READS_PER_TURN: usize = 16;
+/// The protocol version, the server id, and the length of the addresses.
+const INITIAL_HEADER_BYTES: usize = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadUntil {
@@ -45,6 +47,7 @@ impl ElectionLinks {
                     let is_emptied = count < self.scratch.len()
                         && link.connection.stream.is_emptied_by_short_read();
                     link.input.extend_from_slice(&self.scratch[..count]);
+
                     if let Err(reason) = self.parse(registry, token, now_ms) {
                         return self.close(registry, token, &reason, now_ms);
                     }
@@ -57,61 +60,77 @@ impl ElectionLinks {
                 Err(error) => return self.close(registry, token, &error.to_string(), now_ms),
             }
         }
-        self.unfinished.insert(token);
+        self.readable.insert(token);
     }
 
-    /// Takes the opening and the complete notifications out of the input.
+    /// Takes the initial message and all complete messages out of the input.
+    ///
+    /// # Errors
+    /// The peer has violated the protocol, and the caller must close the connection.
     pub(super) fn parse(
         &mut self,
         registry: &Registry,
         token: Token,
         now_ms: u64,
     ) -> Result<(), String> {
+        self.parse_initial_message(registry, token, now_ms)?;
+        self.parse_messages(token)
+    }
+
+    fn parse_initial_message(
+        &mut self,
+        registry: &Registry,
+        token: Token,
+        now_ms: u64,
+    ) -> Result<(), String> {
         let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
-        if let Stage::Unidentified { .. } = link.stage {
-            debug_assert!(link.input.len() <= 20 + MAX_ADDRESS_BYTES + SCRATCH_BYTES);
-            tls_probe::reject_tls(&link.input)?;
-            let initial_message =
-                InitialMessage::decode(&link.input).map_err(|error| error.to_string())?;
-            let Some((initial_message, length)) = initial_message else { return Ok(()) };
+        let Stage::Unidentified { .. } = link.stage else { return Ok(()) };
+        debug_assert!(link.input.len() <= INITIAL_HEADER_BYTES + MAX_ADDRESS_BYTES + SCRATCH_BYTES);
+
+        tls_probe::reject_tls(&link.input)?;
+        let decoded = InitialMessage::decode(&link.input).map_err(|error| error.to_string())?;
+        if let Some((initial_message, length)) = decoded {
             link.input.drain(..length);
-            self.identified(registry, token, initial_message, now_ms);
+            self.on_initial_message(registry, token, initial_message, now_ms);
         }
+        Ok(())
+    }
+
+    fn parse_messages(&mut self, token: Token) -> Result<(), String> {
         let Some(link) = self.links.get_mut(&token) else { return Ok(()) };
-        let Stage::Open { peer } = link.stage else {
+        let peer = match link.stage {
+            Stage::Open { peer } => peer,
+            // Its initial message is incomplete.
+            Stage::Unidentified { .. } => return Ok(()),
             // The other side has nothing to send while it gets our initial message.
-            link.input.clear();
-            return Ok(());
+            Stage::Introducing { .. } => {
+                link.input.clear();
+                return Ok(());
+            }
         };
+
         let mut rest = &link.input[..];
         let mut is_unversioned = false;
-        while let Some((head, body)) = rest.split_first_chunk::<4>() {
-            let announced = i32::from_be_bytes(*head);
-            let length = usize::try_from(announced)
-                .ok()
-                .filter(|length| (1..=MAX_MESSAGE_BYTES).contains(length));
-            let length = length.ok_or_else(|| format!("invalid message length {announced}"))?;
-            let Some((message, remainder)) = body.split_at_checked(length) else { break };
-            rest = remainder;
+        while let Some(message) = take_message(&mut rest)? {
             if let Some(heartbeat) = LeaseMessage::decode(message) {
                 self.heartbeats.push((peer, heartbeat));
-                continue;
-            }
-            if let Some(frame) = rpc_frame::RpcFrame::decode(message) {
+            } else if let Some(frame) = rpc_frame::RpcFrame::decode(message) {
                 self.rpc_frames.push((peer, frame));
-                continue;
+            } else {
+                is_unversioned |= oxkeeper_zab::Notification::is_unversioned(message);
+                if self.received.len() >= MAX_RECEIVED {
+                    self.received.pop_front();
+                }
+                self.received.push_back((peer, Bytes::copy_from_slice(message)));
             }
-            is_unversioned |= oxkeeper_zab::Notification::is_unversioned(message);
-            if self.received.len() >= MAX_RECEIVED {
-                self.received.pop_front();
-            }
-            self.received.push_back((peer, Bytes::copy_from_slice(message)));
         }
+
         let consumed = link.input.len() - rest.len();
         link.input.drain(..consumed);
         if is_unversioned {
             link.restrict_to_votes(peer, self.is_compatible_with_3_4);
         }
+        // An idle connection keeps no buffer.
         if link.input.is_empty() {
             link.input = Vec::new();
         }
@@ -127,9 +146,10 @@ impl ElectionLinks {
                 Ok(FlushOutcome::WouldBlock) => return,
                 Err(error) => return self.close(registry, token, &error.to_string(), now_ms),
             }
+
             match link.stage {
                 Stage::Introducing { to, .. } => {
-                    return self.introduced(registry, token, to, now_ms);
+                    return self.await_connect_back(registry, token, to, now_ms);
                 }
                 Stage::Unidentified { .. } => return,
                 Stage::Open { peer } => {
@@ -141,4 +161,16 @@ impl ElectionLinks {
             }
         }
     }
+}
+
+/// Splits off the first message, without its length prefix. Returns `None` if it is incomplete.
+fn take_message<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, String> {
+    let Some((prefix, body)) = input.split_first_chunk::<4>() else { return Ok(None) };
+    let announced = i32::from_be_bytes(*prefix);
+    let length = usize::try_from(announced).ok().filter(|it| (1..=MAX_MESSAGE_BYTES).contains(it));
+    let length = length.ok_or_else(|| format!("invalid message length {announced}"))?;
+
+    let Some((message, rest)) = body.split_at_checked(length) else { return Ok(None) };
+    *input = rest;
+    Ok(Some(message))
 }

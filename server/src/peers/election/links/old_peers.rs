@@ -28,6 +28,7 @@ impl ElectionLinks {
             sends_address |= remote.may_need_address;
             remote.may_need_address = !sends_address;
         }
+
         let bare_id = self.initial_message.encode_for_3_4().filter(|_| !sends_address);
         bare_id.unwrap_or_else(|| self.initial_message.encode(self.sends_all_addresses))
     }

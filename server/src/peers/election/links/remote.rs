@@ -16,8 +16,8 @@ pub(super) struct Remote {
     /// The one open connection.
     pub link: Option<Token>,
     pub redial_at_ms: Option<u64>,
-    /// When a heartbeat may cause the next dial.
-    pub heartbeat_dial_ms: u64,
+    /// When a heartbeat or an RPC may cause the next dial.
+    pub on_demand_dial_ms: u64,
     /// No connection attempt is made before this time, while waiting for the server to connect back
     /// or after an authentication failure.
     pub backoff_until_ms: u64,
@@ -39,6 +39,14 @@ pub(super) struct Notification {
 }
 
 impl Remote {
+    /// Queues the last notification again unless there is a newer one. It may have been lost with
+    /// its connection.
+    pub fn requeue_last_sent(&mut self) {
+        if self.queued.is_none() {
+            self.queued = self.last_sent.clone();
+        }
+    }
+
     /// Limits the warnings that this server is unreachable. Probes dial a stopped server
     /// indefinitely, so the warning is repeated only while an election needs that server.
     pub fn allows_warning(&mut self, now_ms: u64) -> bool {
@@ -61,7 +69,8 @@ impl Remote {
     }
 
     pub fn reset_backoff(&mut self) {
-        (self.refusals, self.backoff_until_ms) = (0, 0);
+        self.refusals = 0;
+        self.backoff_until_ms = 0;
     }
 }
 

@@ -1,4 +1,4 @@
-//! The wire format of [RPCs between servers](crate::peers::election::rpc) on the election connections.
+//! The wire format of [RPCs](crate::peers::election::rpc) on the election connections.
 //!
 //! Like a heartbeat, an RPC frame parses as a vote with an unknown state and no configuration,
 //! which ZooKeeper and Oxkeeper 0.1.0 ignore.
@@ -12,7 +12,7 @@ use oxkeeper_zab::Sid;
 
 /// Stands where a vote has the sender's state.
 const MAGIC: &[u8; 4] = b"oxqa";
-/// The head ends with zeros where a vote has its version and the length of its configuration.
+/// The header ends with zeros where a vote has its version and the length of its configuration.
 const HEADER_BYTES: usize = 44;
 /// No frame is queued beyond this many unsent bytes, so that RPCs cannot delay votes.
 const MAX_UNSENT_BYTES: usize = 32 << 10;
@@ -33,7 +33,7 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RpcFrame {
     pub kind: Kind,
-    /// The number that the asking member has given its request.
+    /// The caller's id for the request.
     pub id: u64,
     /// Where a chunk begins in the response.
     pub offset: usize,
@@ -76,9 +76,9 @@ impl ElectionLinks {
     pub fn ensure_connected(&mut self, registry: &Registry, to: Sid, now_ms: u64) -> Option<Token> {
         let remote = self.remote(registry, to);
         let link = remote.link;
-        let is_due = now_ms >= remote.heartbeat_dial_ms.max(remote.backoff_until_ms);
+        let is_due = now_ms >= remote.on_demand_dial_ms.max(remote.backoff_until_ms);
         if link.is_none() && is_due && remote.redial_at_ms.is_none() {
-            remote.heartbeat_dial_ms = now_ms + ON_DEMAND_DIAL_MS;
+            remote.on_demand_dial_ms = now_ms + ON_DEMAND_DIAL_MS;
             self.dial(registry, to, now_ms);
         }
         link
@@ -99,6 +99,7 @@ impl ElectionLinks {
         let Some(link) = link.filter(|link| link.output.pending_bytes() <= MAX_UNSENT_BYTES) else {
             return false;
         };
+
         // To the caller, such a server ignores the request like any other ZooKeeper server.
         if !link.accepts_only_votes {
             link.output.frame(|out| frame.encode(out));
