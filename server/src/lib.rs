@@ -38,8 +38,8 @@ pub use lifecycle::reload::{CHECK_FLAG, Outcome, request_reload};
 pub use system::failure::Failure;
 
 use lifecycle::reload::{self, InheritedState, LaunchContext, Reloader};
-use oxkeeper_config as config;
-use oxkeeper_config::args::{self, Invocation};
+use oxkeeper_config::args::{self, Invocation, Request};
+use oxkeeper_config::{self as config, Notice, ServerConfig};
 use oxkeeper_java_text::Zone;
 use oxkeeper_monitor::{logging, version};
 use std::path::Path;
@@ -90,6 +90,7 @@ fn run(
         }
         Invocation::Serve(request) => request,
     };
+
     match preflight::kerberos_settings(&request).apply_copies() {
         Some(configuration) => sasl::kerberos_watch::set_configuration(configuration),
         None => preflight::use_kerberos_configuration(&request),
@@ -98,9 +99,11 @@ fn run(
         reload::check_in_child(request);
         return Ok(());
     }
+
     oxkeeper_kernel::limit_arenas();
     oxkeeper_net::reserve_descriptors();
     let (reloader, mut inherited_state) = Reloader::begin(launch_context)?;
+
     // A reload must not stop a server that is already running.
     if request.source == args::Source::Defaults && inherited_state.is_none() {
         config::check_no_installed_member().map_err(failed)?;
@@ -108,6 +111,14 @@ fn run(
     request.content = inherited_state.as_mut().and_then(InheritedState::take_zoo_cfg);
     let config::LoadedConfig { config, notices } = config::load(&request).map_err(failed)?;
     config.apply_address_preference();
+
+    start_logging(&request, &config, &notices);
+    lifecycle::serve(config, reloader, inherited_state)
+}
+
+/// Starts the log, and reports what loading the configuration has found.
+fn start_logging(request: &Request, config: &ServerConfig, notices: &[Notice]) {
+    // The zone is set first, because the log's timestamps use it.
     let unknown_zone = config.time_zone.as_ref().filter(|name| !Zone::set_local(name));
     let operator = &config.operator;
     let log_options = logging::LogOptions {
@@ -119,11 +130,13 @@ fn run(
         json: operator.log_json,
     };
     logging::start(&log_options, &startup_message(config.config_file.as_deref()));
+
     let unapplied = [args::SCRIPT_ENV_FILES, &[args::PACKAGE_ENV_FILE]]
         .map(|files| request.unapplied_definitions(files));
-    notices.iter().chain(unapplied.iter().flatten()).for_each(config::Notice::log);
+    for notice in notices.iter().chain(unapplied.iter().flatten()) {
+        notice.log();
+    }
     if let Some(name) = unknown_zone {
         log::warn!("Time zone {name} (user.timezone) not found on this machine; using UTC");
     }
-    lifecycle::serve(config, reloader, inherited_state)
 }

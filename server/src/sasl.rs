@@ -52,10 +52,11 @@ pub(crate) fn scheme_options_with_registry(
     metrics: &Metrics,
 ) -> Result<(SchemeOptions, Arc<SaslRegistry>), Failure> {
     let security = &config.security;
-    let (login, credentials) = find_login(config)?.unzip();
-    let scheme = Arc::new(sasl_scheme(config, login.as_ref())?);
+    let (acceptor, credentials) = find_acceptor(config)?.unzip();
+    let scheme = Arc::new(sasl_scheme(config, acceptor.as_ref())?);
     let sasl_registry =
         SaslRegistry::new(credentials.unwrap_or(CredentialSource::Nobody), scheme.clone());
+
     let mut external_schemes: Vec<(&'static str, Arc<dyn ExternalScheme>)> = Vec::new();
     if security.providers.sasl {
         external_schemes.push(("sasl", scheme.clone()));
@@ -63,36 +64,22 @@ pub(crate) fn scheme_options_with_registry(
     if security.providers.x509 {
         external_schemes.push(("x509", Arc::new(x509_scheme(config))));
     }
-    let enforces_sasl = security
-        .enforced_schemes
-        .as_ref()
-        .is_some_and(|schemes| schemes.iter().any(|scheme| scheme == "sasl"));
-    if enforces_sasl && login.is_none() {
-        return Err(refusal(
-            "SASL authentication is required for clients but not configured; set \
-             -Djava.security.auth.login.config to a JAAS file with a Server section",
-        ));
+    if acceptor.is_none() {
+        check_sasl_is_optional(config)?;
     }
-    if security.providers.sasl && login.is_none() {
-        warn!(
-            "SASLAuthenticationProvider is configured without a JAAS section, so SASL \
-             authentication of every client will fail: set -D{JAAS_FILE} to a file with the \
-             section {}",
-            security.sasl.section
-        );
-    }
-    let logins = login.map(|login| logins(login, scheme, sasl_registry.clone()));
-    let names = || Ensemble {
+
+    let sasl = acceptor.map(|acceptor| Sasl {
+        mechanism_factory: mechanism_factory(acceptor, scheme, sasl_registry.clone()),
+        allows_failed_clients: security.sasl.allows_failed_clients,
+    });
+    let ensemble = || Ensemble {
         observer: Some(Arc::new(NameChecks(Mutex::new(metrics.recorder())))),
         ..Ensemble::from_option(security.ensemble_names.as_deref())
     };
     let options = SchemeOptions {
-        ensemble: security.providers.ensemble.then(names),
+        ensemble: security.providers.ensemble.then(ensemble),
         external_schemes,
-        sasl: logins.map(|logins| Sasl {
-            mechanism_factory: logins,
-            allows_failed_clients: security.sasl.allows_failed_clients,
-        }),
+        sasl,
         enforced: security
             .enforced_schemes
             .as_ref()
@@ -101,6 +88,27 @@ pub(crate) fn scheme_options_with_registry(
         ..config.scheme_options()
     };
     Ok((options, sasl_registry))
+}
+
+/// Checks that a server without a JAAS section for clients can admit any.
+fn check_sasl_is_optional(config: &ServerConfig) -> Result<(), Failure> {
+    let security = &config.security;
+    if security.enforced_schemes.iter().flatten().any(|scheme| scheme == "sasl") {
+        return Err(invalid_option(
+            "SASL authentication is required for clients but not configured; set \
+             -Djava.security.auth.login.config to a JAAS file with a Server section",
+        ));
+    }
+
+    if security.providers.sasl {
+        warn!(
+            "SASLAuthenticationProvider is configured without a JAAS section, so SASL \
+             authentication of every client will fail: set -D{JAAS_FILE} to a file with the \
+             section {}",
+            security.sasl.section
+        );
+    }
+    Ok(())
 }
 
 /// Counts the checks of the scheme `ensemble`.
@@ -127,12 +135,15 @@ impl EnsembleNameObserver for NameChecks {
 fn session_secret(config: &ServerConfig) -> Result<Option<SessionSecret>, Failure> {
     /// The length of a session password.
     const MIN_SECRET_BYTES: usize = 16;
+
     let Some(path) = &config.security.session_secret_file else { return Ok(None) };
     let refuse = |cause: String| {
-        refusal(&format!("oxkeeper.session.secretFile={}: {cause}", path.display()))
+        invalid_option(&format!("oxkeeper.session.secretFile={}: {cause}", path.display()))
     };
-    let secret = std::fs::read(path)
-        .map_err(|error| refusal(&unreadable("oxkeeper.session.secretFile", path, &error)))?;
+
+    let secret = std::fs::read(path).map_err(|error| {
+        invalid_option(&unreadable("oxkeeper.session.secretFile", path, &error))
+    })?;
     let secret =
         secret.strip_suffix(b"\r\n").or_else(|| secret.strip_suffix(b"\n")).unwrap_or(&secret);
     if secret.len() < MIN_SECRET_BYTES {
@@ -153,7 +164,7 @@ pub fn x509_scheme(config: &ServerConfig) -> X509Scheme {
 }
 
 /// Returns the identities of a trusted certificate, or logs why it has none. Every port that
-/// authenticates by certificate asks here.
+/// authenticates by certificate uses it.
 pub(crate) fn certificate_identities(
     scheme: &X509Scheme,
     certificate: &Certificate,
@@ -189,8 +200,8 @@ pub(crate) fn kerberos_settings(config: &ServerConfig) -> Settings {
 
 /// Returns the JAAS file that is named, or else Java's default file if it exists.
 pub(crate) fn jaas_file(config: &ServerConfig) -> Option<PathBuf> {
-    let (property, exists) =
-        (|name: &str| property(config, name), |path: &str| Path::new(path).exists());
+    let property = |name: &str| property(config, name);
+    let exists = |path: &str| Path::new(path).exists();
     let path = match &config.security.sasl.jaas_file {
         Some(named) => JaasFile::locate(&named.to_string_lossy(), &property, &exists),
         None => JaasFile::default_location(&property).filter(|path| exists(path))?,
@@ -213,6 +224,7 @@ pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, 
             unreadable(JAAS_FILE, path, &error)
         }
     })?;
+
     JaasFile::read(&bytes, &|name| property(config, name)).map_err(|error| {
         format!(
             "{JAAS_FILE}={}: {}; correct the file",
@@ -234,7 +246,7 @@ pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     let Some(path) = file.map(Path::new) else { return Ok(()) };
     match std::fs::read(path) {
         Err(error) if !kerberos_settings(config).has_realm_and_kdc() => {
-            Err(refusal(&unreadable(OPTION, path, &error)))
+            Err(invalid_option(&unreadable(OPTION, path, &error)))
         }
         _ => Ok(()),
     }
@@ -278,19 +290,22 @@ pub(crate) fn open_section<T, E: fmt::Display>(
         check_kerberos_file(config)?;
         section.remarks.extend(kerberos_settings(config).remark());
     }
+
     let opened = opened.map_err(|error| {
         let parts: Vec<String> =
             [error.to_string()].into_iter().chain(section.remarks.drain(..)).collect();
         Failure::unexpected(format!("{location}: {}", parts.join(". Also, ")))
     })?;
-    section.remarks.iter().for_each(|remark| warn!("{location}: {remark}"));
+    for remark in &section.remarks {
+        warn!("{location}: {remark}");
+    }
     Ok(opened)
 }
 
 /// Returns how clients authenticate.
-fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, CredentialSource)>, Failure> {
+fn find_acceptor(config: &ServerConfig) -> Result<Option<(Acceptor, CredentialSource)>, Failure> {
     let Some(path) = jaas_file(config) else { return Ok(None) };
-    match read_login(config, &path) {
+    match read_acceptor(config, &path) {
         // This is Java's default JAAS file, which may be meant for other applications.
         Err(failure) if config.security.sasl.jaas_file.is_none() => {
             warn!("SASL authentication of clients is disabled: {}", failure.message);
@@ -302,7 +317,7 @@ fn find_login(config: &ServerConfig) -> Result<Option<(Acceptor, CredentialSourc
 
 /// As in ZooKeeper, a missing `Server` section is not an error: the file may be only for quorum
 /// authentication.
-fn read_login(
+fn read_acceptor(
     config: &ServerConfig,
     path: &Path,
 ) -> Result<Option<(Acceptor, CredentialSource)>, Failure> {
@@ -314,6 +329,7 @@ fn read_login(
             path.display()
         ))
     };
+
     let jaas = read_jaas(config, path).map_err(missing)?;
     if section == DEFAULT_SECTION && jaas.section(section).is_none() {
         info!(
@@ -322,6 +338,7 @@ fn read_login(
         );
         return Ok(None);
     }
+
     let logins = jaas.logins(section).map_err(|error| match error {
         SectionError::Missing(_) => missing(error.to_string()),
         _ => Failure::unexpected(format!("{JAAS_FILE}={}: {error}", path.display())),
@@ -351,50 +368,62 @@ fn open_for_clients(
     }
 }
 
-fn logins(
-    login: Acceptor,
+fn mechanism_factory(
+    acceptor: Acceptor,
     scheme: Arc<SaslScheme>,
     sasl_registry: Arc<SaslRegistry>,
 ) -> Arc<dyn MechanismFactory> {
-    match login {
+    match acceptor {
         Acceptor::Digest(users) => Arc::new(Passwords { users, scheme, sasl_registry }),
         Acceptor::Kerberos(acceptor) => Arc::new(Tickets { acceptor, scheme, sasl_registry }),
     }
 }
 
-fn sasl_scheme(config: &ServerConfig, login: Option<&Acceptor>) -> Result<SaslScheme, Failure> {
+fn sasl_scheme(config: &ServerConfig, acceptor: Option<&Acceptor>) -> Result<SaslScheme, Failure> {
     let options = &config.security.sasl;
-    let uses_kerberos = matches!(login, Some(Acceptor::Kerberos(_)));
-    let realm = if uses_kerberos || options.requires_realm {
+    let realm = default_realm(config, acceptor)?;
+    let unmapped = match acceptor {
+        Some(Acceptor::Kerberos(_)) => unmapped_policy(config),
+        Some(Acceptor::Digest(_)) | None => UnmappedPolicy::WholeName,
+    };
+
+    let rules = PrincipalRules::parse(&options.auth_to_local_rules, &realm, unmapped);
+    let mut rules = rules.map_err(|error| {
+        invalid_option(&format!("security.auth_to_local={}: {error}", options.auth_to_local_rules))
+    })?;
+    rules.removes_host = options.removes_host;
+    rules.removes_realm = options.removes_realm;
+
+    Ok(SaslScheme {
+        rules,
+        super_users: options.super_users.clone(),
+        anybody: options.let_any_user_do.clone(),
+    })
+}
+
+/// Returns the realm for the `DEFAULT` rule of `security.auth_to_local`. It is empty if it is
+/// unknown or not needed.
+fn default_realm(config: &ServerConfig, acceptor: Option<&Acceptor>) -> Result<String, Failure> {
+    let is_required = config.security.sasl.requires_realm;
+    if is_required || matches!(acceptor, Some(Acceptor::Kerberos(_))) {
         match Kerberos::load().and_then(Kerberos::default_realm) {
-            Ok(realm) => realm,
-            Err(error) if options.requires_realm => {
-                return Err(Failure::unexpected(format!("requireKerberosConfig=true: {error}")));
+            Ok(realm) => Ok(realm),
+            Err(error) if is_required => {
+                Err(Failure::unexpected(format!("requireKerberosConfig=true: {error}")))
             }
             Err(error) => {
                 warn!(
                     "Cannot determine the default Kerberos realm, so the DEFAULT rule of \
                      security.auth_to_local matches no principal: {error}"
                 );
-                String::new()
+                Ok(String::new())
             }
         }
-    } else if matches!(login, Some(Acceptor::Digest(users)) if users.has_user_with_realm()) {
-        kerberos_settings(config).default_realm().unwrap_or_default()
+    } else if matches!(acceptor, Some(Acceptor::Digest(users)) if users.has_user_with_realm()) {
+        Ok(kerberos_settings(config).default_realm().unwrap_or_default())
     } else {
-        String::new()
-    };
-    let unmapped = if uses_kerberos { unmapped_policy(config) } else { UnmappedPolicy::WholeName };
-    let rules = PrincipalRules::parse(&options.auth_to_local_rules, &realm, unmapped);
-    let mut rules = rules.map_err(|error| {
-        refusal(&format!("security.auth_to_local={}: {error}", options.auth_to_local_rules))
-    })?;
-    (rules.removes_host, rules.removes_realm) = (options.removes_host, options.removes_realm);
-    Ok(SaslScheme {
-        rules,
-        super_users: options.super_users.clone(),
-        anybody: options.let_any_user_do.clone(),
-    })
+        Ok(String::new())
+    }
 }
 
 /// Decides about Kerberos principals that match no rule. Where authentication by itself grants
@@ -419,11 +448,11 @@ fn unmapped_policy(config: &ServerConfig) -> UnmappedPolicy {
     policy
 }
 
-fn refusal(message: &str) -> Failure {
+fn invalid_option(message: &str) -> Failure {
     Failure { exit_code: EXIT_INVALID_INVOCATION, message: message.to_owned() }
 }
 
-/// DIGEST-MD5.
+/// The DIGEST-MD5 mechanism for clients.
 #[derive(Debug)]
 struct Passwords {
     users: Arc<Users>,
@@ -446,7 +475,7 @@ impl MechanismFactory for Passwords {
     }
 }
 
-/// GSSAPI. The library reads the keytab for each authentication, which may block.
+/// The GSSAPI mechanism. The library reads the keytab for each authentication, which may block.
 struct Tickets {
     acceptor: Arc<oxkeeper_kerberos::Acceptor>,
     scheme: Arc<SaslScheme>,

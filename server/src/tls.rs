@@ -59,7 +59,7 @@ impl ClientContext {
 pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure> {
     let texts = &config.security.tls.0;
     Options::read(family, config.security.fips_mode, &|name| texts.get(name).cloned())
-        .map_err(|error| refusal(&error))
+        .map_err(|error| invalid_option(&error))
 }
 
 /// Loads the stores, and reloads them on change for as long as the context is alive. If new files
@@ -68,13 +68,14 @@ pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure
 /// # Errors
 /// Whatever would make every handshake fail, on one line with option, file, cause and remedy.
 pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
-    let context = Arc::new(Context::open(options, side).map_err(|error| refusal(&error))?);
-    context.remarks().iter().for_each(|remark| warn!("{remark}"));
+    let context = Arc::new(Context::open(options, side).map_err(|error| invalid_option(&error))?);
+    log_remarks(&context);
     // `preflight` shows these, too.
     for finding in check_certificates(&[certificate_status(&context, false)], clock::now().wall_ms)
     {
         warn!("{}: {}", finding.message, finding.remedy);
     }
+
     let mut watched = lock();
     watched.contexts.retain(|context| context.strong_count() > 0);
     watched.contexts.push(Arc::downgrade(&context));
@@ -116,11 +117,17 @@ pub fn certificate_status(context: &Context, is_serving: bool) -> CertificateSta
     CertificateStatus { purpose, lifetimes: context.lifetimes(), problems }
 }
 
+fn log_remarks(context: &Context) {
+    for remark in context.remarks() {
+        warn!("{remark}");
+    }
+}
+
 fn lock() -> MutexGuard<'static, WatchedContexts> {
     unpoisoned(WATCHED.lock())
 }
 
-fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
+fn invalid_option(error: &oxkeeper_tls::OptionError) -> Failure {
     Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.to_string() }
 }
 
@@ -128,17 +135,19 @@ fn refusal(error: &oxkeeper_tls::OptionError) -> Failure {
 fn watch_files() {
     loop {
         thread::sleep(POLL_INTERVAL);
-        active_contexts().iter().for_each(|context| reload(context));
+        for context in &active_contexts() {
+            reload(context);
+        }
     }
 }
 
 fn reload(context: &Context) {
-    let ports = context.options().family().prefix();
+    let prefix = context.options().family().prefix();
     match context.reload() {
         Reload::Unchanged => {}
         Reload::Done => {
-            info!("Reloaded the changed {ports}* files; new connections use the new certificates");
-            context.remarks().iter().for_each(|remark| warn!("{remark}"));
+            info!("Reloaded the changed {prefix}* files; new connections use the new certificates");
+            log_remarks(context);
         }
         Reload::Failed(error) => {
             log!(

@@ -46,7 +46,7 @@ use std::thread::Thread;
 
 /// Sets of reactors are stored as `u64` bit masks.
 pub const MAX_REACTORS: usize = 64;
-/// Bytes from the leader that may wait for this learner's disk.
+/// A learner stops reading from the leader while more than this waits for its disk.
 const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
 /// Replies of one batch that the applying thread sends for all sleeping reactors together. More
 /// would delay the next log fsync for longer than waking the reactors does.
@@ -74,21 +74,21 @@ pub struct Dispatcher {
     pub watermarks: InputWatermarks,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
-    /// Threads that wait to change the tree.
+    /// The number of threads that wait to change the tree.
     waiting_writers: AtomicUsize,
     /// Committed transactions in order. Pushed under the core lock, removed under the tree lock.
     commits: Mutex<Unapplied>,
     /// Threads that wait for the core or the tree.
     waiters: Waiters,
     /// See [`Dispatcher::register_tick_thread`].
-    ticker: OnceLock<Thread>,
+    tick_thread: OnceLock<Thread>,
     /// The shared part of each reactor's front.
     fronts: Vec<Arc<FrontShared>>,
     /// When the oldest unapplied commit became ready; 0 if there is none.
-    committed_ms: AtomicU64,
+    commit_ready_ms: AtomicU64,
     pub acks: AckLatencyTracker,
     /// Never contended, because it is only locked under the tree's write lock.
-    application: Mutex<ApplyRecorder>,
+    apply_recorder: Mutex<ApplyRecorder>,
 }
 
 /// The commits that wait to be applied.
@@ -134,18 +134,18 @@ impl<'a> LazyTreeGuard<'a> {
         Self { dispatcher, guard: None }
     }
 
-    /// Returns the tree. Calls `locked` first if the lock had to be acquired, since the tree may
+    /// Returns the tree. Calls `on_lock` first if the lock had to be acquired, since the tree may
     /// have changed.
-    pub fn get(&mut self, locked: impl FnOnce(&Tree)) -> &Tree {
+    pub fn get(&mut self, on_lock: impl FnOnce(&Tree)) -> &Tree {
         let dispatcher = self.dispatcher;
         self.guard.get_or_insert_with(|| {
             let tree = dispatcher.tree();
-            locked(&tree);
+            on_lock(&tree);
             tree
         })
     }
 
-    /// Unlocks the tree. Call this before anything that may take long, such as a line in the log.
+    /// Unlocks the tree. Call this before anything that may take long, such as logging.
     pub fn release(&mut self) {
         self.guard = None;
     }
@@ -171,17 +171,18 @@ impl Dispatcher {
         let now_ms = clock::now_ms();
         core.set_input_watermark(now_ms);
         core.set_keeper_extensions(services.extensions.clone());
+
         let ack_sample_interval = services
             .config
             .ensemble
             .as_ref()
             .map_or(0, |ensemble| ensemble.options.ack_logging_frequency);
         let dispatcher = Arc::new(Self {
-            committed_ms: AtomicU64::new(0),
+            commit_ready_ms: AtomicU64::new(0),
             acks: AckLatencyTracker::new(ack_sample_interval),
             watermarks: InputWatermarks::new(reactors.len(), links.is_some(), now_ms),
             waiters: Waiters::default(),
-            ticker: OnceLock::new(),
+            tick_thread: OnceLock::new(),
             core: Mutex::new(RecordedCore {
                 core,
                 preparation: PreparationRecorder::new(
@@ -190,7 +191,7 @@ impl Dispatcher {
                 ),
                 log_work: Vec::new(),
             }),
-            application: Mutex::new(ApplyRecorder::new(services.metrics.recorder())),
+            apply_recorder: Mutex::new(ApplyRecorder::new(services.metrics.recorder())),
             services,
             fronts: reactors.iter().map(|reactor| reactor.shared.clone()).collect(),
             reactors,
@@ -267,7 +268,7 @@ impl Dispatcher {
     /// Registers the current thread to be unparked when the core has deferred work. It must then
     /// send [`Input::Tick`].
     pub fn register_tick_thread(&self) {
-        let _ = self.ticker.set(std::thread::current());
+        let _ = self.tick_thread.set(std::thread::current());
     }
 
     /// Releases the spare capacity that a burst of writes has left in the queues.
@@ -276,10 +277,10 @@ impl Dispatcher {
         self.lock_commits().commits.shrink();
     }
 
-    /// Returns the links with other servers.
+    /// Returns the quorum connections.
     ///
     /// # Panics
-    /// On a standalone server, whose core has nothing for them.
+    /// On a standalone server, whose core never sends to another server.
     pub fn links(&self) -> &Arc<Links> {
         self.links.as_ref().expect("only the core of a member has outputs for links")
     }
@@ -302,9 +303,12 @@ impl Dispatcher {
     fn handle_slice(&self, now: Now, inputs: &mut impl Iterator<Item = Input>) -> bool {
         let mut after = AfterUnlock::default();
         let has_more = self.handle_locked(now, inputs, &mut after);
-        if after.has_work_left {
-            self.ticker.get().inspect(|ticker| ticker.unpark());
+        if after.has_work_left
+            && let Some(tick_thread) = self.tick_thread.get()
+        {
+            tick_thread.unpark();
         }
+
         // Proposals and acknowledgements go first: a quorum waits for them, and they take longer
         // than our own log. Commits for learners go after the replies to our own clients.
         let links_first = after.is_urgent || !after.has_waiting_client;
@@ -314,6 +318,7 @@ impl Dispatcher {
         if after.wakes_log {
             self.log.wake();
         }
+
         self.wake(now, after.fronts);
         if after.has_commits {
             self.apply(now, after.is_reactor);
@@ -321,6 +326,7 @@ impl Dispatcher {
         if !links_first && !after.links.is_empty() {
             self.links().flush(&after.links);
         }
+
         if after.needs_applied_zxid {
             let through = self.tree().last_zxid();
             self.handle(self.services.now(), [Input::Applied { through }]);
@@ -338,7 +344,10 @@ impl Dispatcher {
     ) -> bool {
         let (mut locked, start_ms) = self.core_since(read);
         let RecordedCore { core, preparation, log_work } = &mut *locked;
-        let (mut requests, mut count, mut has_more) = (0, 0, false);
+
+        let mut requests = 0;
+        let mut count = 0;
+        let mut has_more = false;
         {
             let tree = self.tree();
             let end = core.work() + SLICE as u64;
@@ -349,6 +358,7 @@ impl Dispatcher {
                 requests += u64::from(matches!(input, Input::Write(_) | Input::OpenSession { .. }));
                 count += 1;
                 core.handle(read, &tree, input);
+
                 // A reactor's batch is never split. Its turn bounds the size, and the core defers
                 // large writes after one slice. An fsync completing in between would start a new
                 // slice, so the reactor could end up processing all of them.
@@ -358,12 +368,15 @@ impl Dispatcher {
                 }
             }
         }
+
         after.has_work_left = core.has_work_left(start_ms);
         let handled_ms = if count > MIN_TIMED_INPUTS { clock::now_ms() } else { start_ms };
-        CoreEffects::new(self, core, clock::advance_to(read, handled_ms), log_work, after)
-            .execute_outputs();
+        let handled = clock::advance_to(read, handled_ms);
+        CoreEffects::new(self, core, handled, log_work, after).execute_outputs();
+
         if after.has_commits && self.links.is_some() {
-            let _ = self.committed_ms.compare_exchange(
+            // If earlier commits are still unapplied, their time stays.
+            let _ = self.commit_ready_ms.compare_exchange(
                 0,
                 handled_ms,
                 Ordering::Relaxed,
@@ -372,6 +385,8 @@ impl Dispatcher {
         }
         let times = BatchTimes { read_ms: read.mono_ms, start_ms, handled_ms };
         preparation.record(core, requests, &times);
+
+        // The log's work is queued under the core's lock, which keeps its order.
         if after.unwritten_bytes > 0 && self.links.is_some() {
             self.unwritten_bytes.fetch_add(after.unwritten_bytes, Ordering::Relaxed);
         }
@@ -416,6 +431,7 @@ impl Dispatcher {
             self.links.is_none(),
             "full-disk-withdraws: other servers may already have these proposals"
         );
+
         let now = self.services.now();
         {
             let mut core = self.core();
@@ -451,34 +467,40 @@ impl Dispatcher {
         }
         let leads = self.links.is_some() && role == Role::Leading;
         self.is_observing.store(role == Role::Observing, Ordering::Relaxed);
-        if let Some(unavailable_ms) =
-            self.services.health.service_changed(service.is_full(), now_ms)
+        self.record_service_change(service, leads, now_ms);
+
+        let refuses_clients = leads
+            && self.services.config.ensemble.as_ref().is_some_and(|own| !own.options.leader_serves);
+        self.services.status.set(match service {
+            Service::Full { .. } if refuses_clients => Status::LeadingWithoutClients,
+            Service::Full { .. } if leads => Status::Leading,
+            Service::Full { .. } => Status::Serving,
+            Service::ReadOnly | Service::Kept | Service::Waiting | Service::None => Status::Joining,
+        });
+
+        if service.is_full()
+            && let Some(milestones) = &*unpoisoned(self.milestones.lock())
         {
-            self.services.metrics.record(|recorder| {
+            let _ = milestones.send(());
+        }
+        if refuses_clients { Service::None } else { service }
+    }
+
+    fn record_service_change(&self, service: Service, leads: bool, now_ms: u64) {
+        let Services { health, metrics, .. } = &*self.services;
+        if let Some(unavailable_ms) = health.service_changed(service.is_full(), now_ms) {
+            metrics.record(|recorder| {
                 recorder.observe(Summary::UnavailableTime, unavailable_ms as i64);
                 if leads {
                     recorder.observe(Summary::LeaderUnavailableTime, unavailable_ms as i64);
                 }
             });
         }
+
         if service.is_full() {
             // The server may have joined without a snapshot after all.
-            self.services.health.disk_writes.set_leader_snapshot_error(None);
+            health.disk_writes.set_leader_snapshot_error(None);
         }
-        let leaves_clients = leads
-            && self.services.config.ensemble.as_ref().is_some_and(|own| !own.options.leader_serves);
-        self.services.status.set(match service {
-            Service::Full { .. } if leaves_clients => Status::LeadingWithoutClients,
-            Service::Full { .. } if leads => Status::Leading,
-            Service::Full { .. } => Status::Serving,
-            Service::ReadOnly | Service::Kept | Service::Waiting | Service::None => Status::Joining,
-        });
-        if service.is_full()
-            && let Some(milestones) = &*unpoisoned(self.milestones.lock())
-        {
-            let _ = milestones.send(());
-        }
-        if leaves_clients { Service::None } else { service }
     }
 
     /// Fills in `/zookeeper/config` in a freshly loaded tree.

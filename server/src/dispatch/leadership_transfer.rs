@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the transfer. The core normally gives up earlier, unless its lock is contended.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(8);
-const INTERVAL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The role requested for this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +37,14 @@ pub fn request(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
         if (requested == RequestedRole::Lead) == (peer.role() == Role::Leading) {
             return true;
         }
+
         let to = (requested == RequestedRole::Lead).then(|| peer.me());
         if !peer.can_transfer_leadership(to) {
             return false;
         }
         to
     };
+
     let direction = if requested == RequestedRole::Lead { "to" } else { "away from" };
     info!("Requesting a leadership transfer {direction} this server");
     dispatcher.handle(
@@ -63,7 +65,8 @@ pub fn set_stopping(dispatcher: &Dispatcher, is_stopping: bool) {
 pub fn before_stop(dispatcher: &Dispatcher) {
     set_stopping(dispatcher, true);
     dispatcher.services.start_draining();
-    dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
+    dispatcher.wake_reactors();
+
     let has_clients = || {
         dispatcher
             .reactors
@@ -76,6 +79,7 @@ pub fn before_stop(dispatcher: &Dispatcher) {
              without a response"
         );
     }
+
     let leads = || dispatcher.services.status.get().leads_ensemble();
     if leads() {
         dispatcher.handle(
@@ -88,14 +92,14 @@ pub fn before_stop(dispatcher: &Dispatcher) {
     }
 }
 
-/// Returns whether it was done within the limit.
+/// Polls a condition, and returns whether it became true before the timeout.
 fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
     let started = Instant::now();
     while !is_done() {
         if started.elapsed() > timeout {
             return false;
         }
-        thread::sleep(INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
     true
 }

@@ -22,6 +22,7 @@ pub fn resign_if_behind(dispatcher: &Dispatcher) {
     if bytes <= max_bytes || services.config.ensemble.is_none() {
         return;
     }
+
     let must_resign = {
         let core = dispatcher.core();
         let peer = core.peer();

@@ -54,7 +54,9 @@ impl ReactorHandle {
     ) -> io::Result<Self> {
         let wakeup = Wakeup::for_poll(poll.registry(), WAKE)?;
         let shared = Arc::new(FrontShared::new(services.config.clients.multi_read));
-        let (schemes, limits) = (services.schemes.clone(), options.limits.clone());
+        let schemes = services.schemes.clone();
+        let limits = options.limits.clone();
+
         let mut front =
             Front::new(index as u16, shared.clone(), schemes, options, in_flight.clone());
         if services.audit.is_some() {
@@ -65,6 +67,7 @@ impl ReactorHandle {
         if let Some(latency_ms) = services.config.operator.slow_request_ms {
             front.set_slow_request_threshold(latency_ms.into());
         }
+
         Ok(Self {
             shared,
             front: Mutex::new(front),
@@ -104,21 +107,21 @@ impl ReactorHandle {
     }
 
     /// Records when the current turn began, or with `None` that it has ended.
-    pub fn set_turn_start(&self, began_ms: Option<u64>) {
-        self.turn_started_ms.store(began_ms.unwrap_or(0), Ordering::Relaxed);
+    pub fn set_turn_start(&self, started_ms: Option<u64>) {
+        self.turn_started_ms.store(started_ms.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Returns when the current turn began, or `None` while the reactor waits for events. Takes no
     /// lock.
     pub fn turn_started_ms(&self) -> Option<u64> {
-        Some(self.turn_started_ms.load(Ordering::Relaxed)).filter(|began_ms| *began_ms > 0)
+        Some(self.turn_started_ms.load(Ordering::Relaxed)).filter(|started_ms| *started_ms > 0)
     }
 
     /// Blocks until the current turn has finished. Taking the reactor's lock instead could starve,
     /// because a busy reactor relocks immediately.
     pub fn wait_for_end_of_turn(&self) {
-        let began_ms = self.turn_started_ms();
-        while began_ms.is_some() && self.turn_started_ms() == began_ms {
+        let started_ms = self.turn_started_ms();
+        while started_ms.is_some() && self.turn_started_ms() == started_ms {
             thread::sleep(POLL_INTERVAL);
         }
     }

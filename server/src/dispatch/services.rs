@@ -33,9 +33,9 @@ pub struct Services {
     /// If `audit.enable` is set.
     pub audit: Option<Arc<AuditLog>>,
     pub store: Arc<Mutex<Store>>,
-    /// The way to every file in the data directories, which may have been moved since startup.
+    /// Opens files in the data directories, even if those have been moved since startup.
     pub data: Arc<DataDirectories>,
-    /// Records for `oxkeeper history` being written to disk.
+    /// The queue of entries for `oxkeeper.sessions`, which `oxkeeper history` reads.
     pub session_notes: Arc<oxkeeper_store::session_log::Queue>,
     /// When the connections of the previous process count as ended. `None` after a reload, which
     /// keeps them, and for a standalone server, whose sessions cannot move.
@@ -49,18 +49,18 @@ pub struct Services {
     pub reports: Arc<SessionReportCounter>,
     /// Which flags of the ClickHouse Keeper extensions are offered.
     pub extensions: Arc<KeeperExtensions>,
-    /// Set by `stmk` and printed by `gtmk`, without another effect.
+    /// Set by `stmk` and printed by `gtmk`. It has no other effect.
     pub trace_mask: AtomicI64,
     /// The address of the plaintext client port, which a reconfiguration can move or close.
     client_address: Mutex<Option<SocketAddr>>,
-    /// The client port that takes TLS alone.
+    /// The TLS-only client port.
     pub secure_port: SecurePort,
     /// The state of `oxkeeper.autoReconfig`, if that is set.
     pub membership: Option<Arc<Mutex<Membership>>>,
     /// TLS handshakes of clients that are in progress.
     pub tls_handshakes: Arc<AtomicUsize>,
-    /// Whether the service manager knows that the server is ready. What the server shows of its
-    /// health comes later and would be replaced by that message.
+    /// Whether systemd has been notified of readiness. The health status is sent only after that,
+    /// because the notification would replace it.
     pub is_ready_notified: AtomicBool,
     serving_since_ms: AtomicU64,
     is_draining: AtomicBool,
@@ -151,19 +151,19 @@ impl Services {
         self.is_draining.load(Ordering::Relaxed)
     }
 
-    /// Begins a new period of service, with new statistics: Java has a new server object in each
-    /// term.
+    /// Resets the uptime and the statistics. ZooKeeper does so by creating a new server object
+    /// after each election.
     pub fn begin_service(&self, now_ms: u64) {
         self.serving_since_ms.store(now_ms, Ordering::Relaxed);
         self.metrics.reset_server_stats();
     }
 
-    /// Returns how long the present period of service has lasted.
+    /// Returns the time since the server last started serving.
     pub fn uptime_ms(&self) -> u64 {
         clock::now_ms().saturating_sub(self.serving_since_ms.load(Ordering::Relaxed))
     }
 
-    /// Moves paths from a log to the statistics of the busiest ones.
+    /// Moves sampled paths into the statistics of the busiest ones.
     pub fn record_paths(&self, now: Now, paths: &mut PathSampler) {
         if !paths.is_empty() {
             self.busy_paths.record(now.mono_ms, |add_sample| paths.drain(add_sample));
@@ -184,7 +184,7 @@ impl Services {
     }
 }
 
-/// The last slow sync of the transaction log, to explain slow requests.
+/// The last slow fsync of the transaction log, to explain slow requests.
 #[derive(Default)]
 pub struct SlowSync {
     ended_ms: AtomicU64,
@@ -197,7 +197,7 @@ impl SlowSync {
         self.duration_ms.store(duration_ms, Ordering::Relaxed);
     }
 
-    /// Returns the duration of the sync if it took most of a request that has just ended.
+    /// Returns the duration of the fsync if it accounts for most of a request that has just ended.
     pub fn delay_caused_ms(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
         let duration_ms = self.duration_ms.load(Ordering::Relaxed);
         let was_within = now_ms.saturating_sub(self.ended_ms.load(Ordering::Relaxed)) <= latency_ms;

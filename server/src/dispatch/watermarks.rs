@@ -20,7 +20,7 @@ const FULL_TURNS: u64 = 64;
 #[repr(align(128))]
 struct Watermark {
     through_ms: AtomicU64,
-    /// The beginning of a round that is not complete yet.
+    /// The start of the current round, which becomes the watermark when that round is complete.
     began_ms: AtomicU64,
     /// Turns of a reactor that have left events in its poll.
     full_turns: AtomicU64,
@@ -64,7 +64,9 @@ impl InputWatermarks {
 
     /// Records that the `QuorumPeer` thread has finished an iteration and starts the next.
     pub fn begin_peer_iteration(&self, now_ms: u64) {
-        self.peers.iter().for_each(|peers| peers.next_round(now_ms));
+        if let Some(peers) = &self.peers {
+            peers.next_round(now_ms);
+        }
     }
 
     /// Returns the lowest watermark. A sleeping thread's watermark does not advance until it is
@@ -95,7 +97,9 @@ mod tests {
     #[test]
     fn full_event_batches_delay_the_reactor_watermark() {
         let watermarks = InputWatermarks::new(1, false, 100);
-        (0..FULL_TURNS).for_each(|turn| watermarks.finish_reactor_turn(0, 200 + turn, true));
+        for turn in 0..FULL_TURNS {
+            watermarks.finish_reactor_turn(0, 200 + turn, true);
+        }
         assert_eq!(watermarks.through_ms(500), 100);
         watermarks.finish_reactor_turn(0, 300, true);
         assert_eq!(watermarks.through_ms(500), 200);

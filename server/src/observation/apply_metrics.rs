@@ -32,10 +32,12 @@ impl ApplyRecorder {
 pub struct ApplyMeter<'a> {
     pub recorder: &'a Recorder,
     pub paths: &'a mut PathSampler,
-    /// Bytes of the writes.
+    /// The bytes written to each namespace.
     pub written: &'a mut NamespaceBytes,
-    /// The latest propagation delay, and how many consecutive transactions had it.
-    pub delays: (i64, u64),
+    /// The propagation delay of the latest transaction.
+    pub delay_ms: i64,
+    /// How many consecutive transactions had that delay. They are recorded together.
+    pub delay_count: u64,
     /// Unix time.
     pub now_ms: i64,
     /// The transactions up to here are replayed history, whose age is no latency.
@@ -64,13 +66,12 @@ impl ApplyMeter<'_> {
     }
 
     fn record_delays(&mut self) {
-        let (delay_ms, times) = self.delays;
         // Skips transactions from the future: a clock was set back.
-        if delay_ms >= 0 {
+        if self.delay_ms >= 0 {
             let recorder = self.recorder.batch();
-            recorder.observe_repeated(Summary::PropagationLatency, delay_ms, times);
+            recorder.observe_repeated(Summary::PropagationLatency, self.delay_ms, self.delay_count);
             if let Some(latency) = self.latency {
-                recorder.observe_repeated(latency, delay_ms, times);
+                recorder.observe_repeated(latency, self.delay_ms, self.delay_count);
             }
         }
     }
@@ -98,16 +99,19 @@ impl Meter for ApplyMeter<'_> {
         if zxid <= self.replayed_through {
             return;
         }
+
         let delay_ms = self.now_ms.saturating_sub(time_ms);
         self.min_delay_ms =
             Some(self.min_delay_ms.map_or(delay_ms, |shortest_ms| shortest_ms.min(delay_ms)));
-        if delay_ms != self.delays.0 {
-            if self.delays.1 > 0 {
+
+        if delay_ms != self.delay_ms {
+            if self.delay_count > 0 {
                 self.record_delays();
             }
-            self.delays = (delay_ms, 0);
+            self.delay_ms = delay_ms;
+            self.delay_count = 0;
         }
-        self.delays.1 += 1;
+        self.delay_count += 1;
     }
 
     fn ephemeral_deleted(&mut self, session: SessionId, path: &str) {
@@ -150,7 +154,8 @@ mod tests {
             recorder: &state.recorder,
             paths: &mut state.paths,
             written: &mut state.written,
-            delays: (0, 0),
+            delay_ms: 0,
+            delay_count: 0,
             now_ms: 1_000,
             replayed_through: Zxid(1),
             latency: None,

@@ -44,8 +44,7 @@ pub fn record_proposal(
     observe_latency(recorder, Summary::ProposalAckCreationLatency, now.wall_ms - txn_time_ms);
 }
 
-/// A batch of commits that is applied in one go. ZooKeeper's commit processor takes them one by
-/// one.
+/// Commits that are applied together. ZooKeeper's commit processor takes them one by one.
 pub struct CommitBatch {
     start_ms: u64,
     txns: u64,
@@ -56,21 +55,22 @@ pub struct CommitBatch {
 }
 
 impl CommitBatch {
-    /// Records the queueing metrics of a batch whose first commit was ready at `since_ms`. As in
+    /// Records the queueing metrics of a batch whose first commit was ready at `ready_ms`. As in
     /// ZooKeeper, a leader counts all writes as local.
     pub fn begin(
         recorder: &Recorder,
         commits: &[Commit],
         is_leading: bool,
-        since_ms: u64,
+        ready_ms: u64,
         now: Now,
     ) -> Self {
-        let waited_ms = now.mono_ms.saturating_sub(since_ms) as i64;
-        let mut round = Self { start_ms: now.mono_ms, txns: 0, reads: 0, sessions: 0 };
-        let mut last = SessionId::NONE;
+        let waited_ms = now.mono_ms.saturating_sub(ready_ms) as i64;
+        let mut batch = Self { start_ms: now.mono_ms, txns: 0, reads: 0, sessions: 0 };
+        let mut last_session = SessionId::NONE;
+
         for commit in commits.iter().filter(|commit| matches!(commit.outcome, Outcome::Txn { .. }))
         {
-            round.txns += 1;
+            batch.txns += 1;
             let Some(origin) = &commit.origin else {
                 let time = if is_leading {
                     Summary::LocalWriteCommittedTime
@@ -80,6 +80,7 @@ impl CommitBatch {
                 recorder.observe(time, waited_ms);
                 continue;
             };
+
             let reads = origin.before.len() as u64;
             recorder.observe(Summary::LocalWriteCommittedTime, waited_ms);
             recorder.observe(
@@ -88,16 +89,17 @@ impl CommitBatch {
             );
             recorder.observe(Summary::RequestsInSessionQueue, reads as i64 + 1);
             recorder.observe(Summary::ReadsAfterWriteInSessionQueue, reads as i64);
-            round.reads += reads;
-            round.sessions +=
-                u64::from(std::mem::replace(&mut last, origin.session) != origin.session);
+            batch.reads += reads;
+            batch.sessions += u64::from(last_session != origin.session);
+            last_session = origin.session;
         }
-        if round.txns > 0 {
-            recorder.add(Counter::RequestCommitQueued, round.txns);
-            recorder.observe(Summary::CommitCommitProcRequestQueued, round.txns as i64);
-            recorder.observe(Summary::ReadCommitProcRequestQueued, round.reads as i64);
+
+        if batch.txns > 0 {
+            recorder.add(Counter::RequestCommitQueued, batch.txns);
+            recorder.observe(Summary::CommitCommitProcRequestQueued, batch.txns as i64);
+            recorder.observe(Summary::ReadCommitProcRequestQueued, batch.reads as i64);
         }
-        round
+        batch
     }
 
     /// Records how long it took to apply them.
@@ -105,6 +107,7 @@ impl CommitBatch {
         if self.txns == 0 {
             return;
         }
+
         let took_ms = now_ms.saturating_sub(self.start_ms) as i64;
         recorder.observe(Summary::WriteBatchTimeInCommitProcessor, took_ms);
         recorder.observe(Summary::CommitProcessTime, took_ms);
@@ -119,8 +122,9 @@ impl CommitBatch {
     }
 }
 
-/// Limit on timed proposals, and the time for which their acknowledgements count.
+/// The limit on proposals that are timed at once.
 const MAX_TIMED: usize = 8;
+/// How long the acknowledgements of a timed proposal count.
 const MAX_AGE_MS: i64 = 60_000;
 
 /// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
@@ -128,12 +132,12 @@ const MAX_AGE_MS: i64 = 60_000;
 pub struct AckLatencyTracker {
     /// The sampling interval; 0 disables sampling.
     sample_interval: i64,
-    timed: Mutex<VecDeque<Timed>>,
+    timed: Mutex<VecDeque<TimedProposal>>,
     /// The length of `timed`, readable without the lock.
     count: AtomicUsize,
 }
 
-struct Timed {
+struct TimedProposal {
     zxid: Zxid,
     txn_time_ms: i64,
     acknowledged: Vec<Sid>,
@@ -148,21 +152,22 @@ impl AckLatencyTracker {
         }
     }
 
-    /// Records a proposal.
+    /// Starts timing a proposal, if it is among the sampled ones.
     pub fn record_proposal(&self, zxid: Zxid, payload: &[u8]) {
         if self.sample_interval == 0 || zxid.0 % self.sample_interval != 0 {
             return;
         }
         let Some(txn_time_ms) = txn_time_ms(payload) else { return };
+
         let mut timed = unpoisoned(self.timed.lock());
         if timed.len() >= MAX_TIMED {
             timed.pop_front();
         }
-        timed.push_back(Timed { zxid, txn_time_ms, acknowledged: Vec::new() });
+        timed.push_back(TimedProposal { zxid, txn_time_ms, acknowledged: Vec::new() });
         self.count.store(timed.len(), Ordering::Relaxed);
     }
 
-    /// Whether an acknowledgement may be of interest.
+    /// Returns whether any proposal is being timed.
     pub fn is_running(&self) -> bool {
         self.count.load(Ordering::Relaxed) > 0
     }
@@ -170,19 +175,21 @@ impl AckLatencyTracker {
     /// Records that a voter has acknowledged everything through this zxid.
     pub fn record_ack(&self, recorder: &Recorder, voter: Sid, through: Zxid, now_ms: i64) {
         let mut timed = unpoisoned(self.timed.lock());
-        for one in
-            timed.iter_mut().filter(|one| one.zxid <= through && !one.acknowledged.contains(&voter))
+        for proposal in timed
+            .iter_mut()
+            .filter(|proposal| proposal.zxid <= through && !proposal.acknowledged.contains(&voter))
         {
-            one.acknowledged.push(voter);
-            if now_ms >= one.txn_time_ms {
+            proposal.acknowledged.push(voter);
+            if now_ms >= proposal.txn_time_ms {
                 recorder.observe_for_key(
                     SummarySet::AckLatency,
                     &voter.0.to_string(),
-                    now_ms - one.txn_time_ms,
+                    now_ms - proposal.txn_time_ms,
                 );
             }
         }
-        timed.retain(|one| now_ms - one.txn_time_ms < MAX_AGE_MS);
+
+        timed.retain(|proposal| now_ms - proposal.txn_time_ms < MAX_AGE_MS);
         self.count.store(timed.len(), Ordering::Relaxed);
     }
 }

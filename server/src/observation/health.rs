@@ -63,7 +63,7 @@ pub struct HealthObservations {
     commits: Mutex<CommitProgress>,
     /// The transactions up to this zxid are replayed history, and not traffic.
     replayed_through: AtomicI64,
-    /// Until then transactions may arrive late for other reasons than a wrong clock.
+    /// Until this time, a backlog explains late transactions, so they do not indicate clock skew.
     backlog_until_ms: AtomicU64,
     service: Mutex<ServiceLog>,
     contacts: Mutex<BTreeMap<Sid, PeerContact>>,
@@ -74,8 +74,8 @@ pub struct HealthObservations {
     file_corruption: Mutex<Option<FileCorruption>>,
     directory_problem: Mutex<Option<DirectoryProblem>>,
     /// 0 while no fsync is running.
-    sync_began_ms: AtomicU64,
-    syncs: Mutex<FsyncFacts>,
+    fsync_started_ms: AtomicU64,
+    slow_fsyncs: Mutex<FsyncFacts>,
     fsync_median: Mutex<FsyncMedian>,
     clock: Mutex<ClockLog>,
     learner_lags: Mutex<LagTracker>,
@@ -120,8 +120,8 @@ impl HealthObservations {
             disk_full_since_ms: AtomicU64::new(0),
             file_corruption: Mutex::default(),
             directory_problem: Mutex::default(),
-            sync_began_ms: AtomicU64::new(0),
-            syncs: Mutex::default(),
+            fsync_started_ms: AtomicU64::new(0),
+            slow_fsyncs: Mutex::default(),
             fsync_median: Mutex::default(),
             clock: Mutex::default(),
             learner_lags: Mutex::default(),
@@ -132,8 +132,13 @@ impl HealthObservations {
         }
     }
 
-    /// Returns the facts about the ensemble, for a member that was started with `at_start`.
-    pub fn ensemble(&self, at_start: &EnsembleConfig, peer: &Peer, now_ms: u64) -> EnsembleFacts {
+    /// Returns the facts about the ensemble, for a member that was started with `startup_config`.
+    pub fn ensemble(
+        &self,
+        startup_config: &EnsembleConfig,
+        peer: &Peer,
+        now_ms: u64,
+    ) -> EnsembleFacts {
         let learners = peer.learners();
         let last_sent =
             if peer.role() == Role::Leading { peer.last_proposed() } else { peer.last_committed() };
@@ -151,10 +156,10 @@ impl HealthObservations {
         EnsembleFacts {
             me: peer.me(),
             role: peer.role(),
-            is_unlisted_observer: at_start.is_observer && !has_served_as_member,
-            has_auto_reconfig: at_start.static_config.is_some(),
+            is_unlisted_observer: startup_config.is_observer && !has_served_as_member,
+            has_auto_reconfig: startup_config.static_config.is_some(),
             leader: peer.upstream(),
-            config: self.with_known_hosts(at_start, peer.config()),
+            config: self.with_known_hosts(startup_config, peer.config()),
             pending_config: (last_seen.version > peer.config().version).then(|| last_seen.clone()),
             last_leader_contact_ms: load_time(&self.last_leader_contact_ms)
                 .filter(|_| matches!(peer.role(), Role::Following | Role::Observing)),
@@ -205,12 +210,12 @@ impl HealthObservations {
         let threshold_ms = config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs();
         let is_median_slow = !config.storage.is_fsync_threshold_set
             && unpoisoned(self.fsync_median.lock()).is_slow(now_ms);
-        let running_since_ms = load_time(&self.sync_began_ms);
+        let running_since_ms = load_time(&self.fsync_started_ms);
         FsyncFacts {
             threshold_ms,
             running_since_ms,
             is_median_slow,
-            ..*unpoisoned(self.syncs.lock())
+            ..*unpoisoned(self.slow_fsyncs.lock())
         }
     }
 
@@ -252,28 +257,30 @@ impl HealthObservations {
         assess(facts, &mut unpoisoned(self.history.lock()))
     }
 
-    fn with_known_hosts(&self, at_start: &EnsembleConfig, config: &Config) -> Config {
+    /// Replaces the wildcard addresses of a configuration with the hosts of earlier ones.
+    fn with_known_hosts(&self, startup_config: &EnsembleConfig, config: &Config) -> Config {
         let mut resolved_config = unpoisoned(self.resolved_config.lock());
         let now = resolved_config.as_ref().map_or_else(
-            || at_start.copy.with_known_hosts(config),
+            || startup_config.copy.with_known_hosts(config),
             |before| config.with_hosts_from(&[before]),
         );
         resolved_config.insert(now).clone()
     }
 
-    /// Records that the server serves from now on, or no longer. Returns how long it had not served
-    /// before.
+    /// Records that the server starts or stops serving. When it starts, returns how long it was
+    /// unavailable.
     pub fn service_changed(&self, is_serving: bool, now_ms: u64) -> Option<u64> {
         let mut service = unpoisoned(self.service.lock());
         if is_serving == service.is_serving {
             return None;
         }
+
         let lasted_ms = now_ms.saturating_sub(std::mem::replace(&mut service.since_ms, now_ms));
         service.is_serving = is_serving;
         is_serving.then_some(lasted_ms)
     }
 
-    /// Records that a member begins or ceases to serve. Call it before the status changes.
+    /// Records that a member starts or stops serving. Call it before the status changes.
     ///
     /// What is in its log at that moment was made before it joined, perhaps long before, and is
     /// applied only now. Such transactions say nothing about clocks or latencies.
@@ -291,8 +298,8 @@ impl HealthObservations {
     /// instability, so they are ignored.
     fn leader_found(&self, epoch: i64, cause: ElectionCause, now_ms: u64) {
         let mut service = unpoisoned(self.service.lock());
-        let is_another = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
-        if is_another && cause != ElectionCause::LeadershipTransfer {
+        let is_new_epoch = service.epoch.replace(epoch).is_some_and(|before| before != epoch);
+        if is_new_epoch && cause != ElectionCause::LeadershipTransfer {
             if service.leader_changes_ms.len() >= MAX_LEADER_CHANGES {
                 service.leader_changes_ms.remove(0);
             }
@@ -329,13 +336,7 @@ impl HealthObservations {
         for input in inputs {
             match input {
                 Input::Packet { link, .. } if link.0 & LinkId::OUTGOING_BIT != 0 => {
-                    // Only one thread writes this. After a pause of this process or of the network,
-                    // the packets of that time come first.
-                    let before_ms = self.last_leader_contact_ms.load(Ordering::Relaxed);
-                    self.last_leader_contact_ms.store(now_ms, Ordering::Relaxed);
-                    if now_ms > before_ms + STALL_MS && before_ms > 0 {
-                        self.expect_backlog(now_ms);
-                    }
+                    self.record_leader_contact(now_ms);
                 }
                 Input::Packet { link, packet } if packet.kind == PacketKind::PING => {
                     unpoisoned(self.learner_lags.lock()).record_ping_reply(*link, packet.zxid);
@@ -348,23 +349,43 @@ impl HealthObservations {
                 }
                 Input::SnapshotReceived { .. } => self.disk_writes.set_leader_snapshot_error(None),
                 Input::ElectionLink { peer, is_up } => {
-                    let mut contacts = unpoisoned(self.contacts.lock());
-                    let contact = contacts.entry(*peer).or_default();
-                    (contact.is_connected, contact.changed_ms) = (*is_up, now_ms);
-                    contact.last_contact_ms =
-                        if *is_up { Some(now_ms) } else { contact.last_contact_ms };
+                    self.record_election_link(*peer, *is_up, now_ms);
                 }
                 Input::Notification { from, message } => {
-                    let announced = Notification::decode(message)
-                        .ok()
-                        .and_then(|notification| notification.config?.ok());
-                    let mut contacts = unpoisoned(self.contacts.lock());
-                    let contact = contacts.entry(*from).or_default();
-                    contact.last_contact_ms = Some(now_ms);
-                    contact.config = announced.as_ref().map(AnnouncedConfig::new);
+                    self.record_notification(*from, message, now_ms);
                 }
                 _ => {}
             }
+        }
+    }
+
+    fn record_election_link(&self, peer: Sid, is_up: bool, now_ms: u64) {
+        let mut contacts = unpoisoned(self.contacts.lock());
+        let contact = contacts.entry(peer).or_default();
+        contact.is_connected = is_up;
+        contact.changed_ms = now_ms;
+        if is_up {
+            contact.last_contact_ms = Some(now_ms);
+        }
+    }
+
+    fn record_notification(&self, from: Sid, message: &[u8], now_ms: u64) {
+        let announced = Notification::decode(message).ok().and_then(|it| it.config?.ok());
+
+        let mut contacts = unpoisoned(self.contacts.lock());
+        let contact = contacts.entry(from).or_default();
+        contact.last_contact_ms = Some(now_ms);
+        contact.config = announced.as_ref().map(AnnouncedConfig::new);
+    }
+
+    fn record_leader_contact(&self, now_ms: u64) {
+        // Only one thread writes this, so it needs no atomic swap.
+        let before_ms = self.last_leader_contact_ms.load(Ordering::Relaxed);
+        self.last_leader_contact_ms.store(now_ms, Ordering::Relaxed);
+
+        // After a pause of this process or of the network, the packets of that time come first.
+        if now_ms > before_ms + STALL_MS && before_ms > 0 {
+            self.expect_backlog(now_ms);
         }
     }
 
@@ -375,23 +396,27 @@ impl HealthObservations {
 
     /// Records the start of an fsync.
     pub fn fsync_started(&self, now_ms: u64) {
-        self.sync_began_ms.store(now_ms, Ordering::Relaxed);
+        self.fsync_started_ms.store(now_ms, Ordering::Relaxed);
     }
 
     /// Records the end of an fsync; `slow_ms` is its duration if it was slow.
     pub fn fsync_finished(&self, now_ms: u64, slow_ms: Option<u64>) {
-        let began_ms = self.sync_began_ms.swap(0, Ordering::Relaxed);
-        unpoisoned(self.fsync_median.lock()).record(now_ms, now_ms.saturating_sub(began_ms));
+        let started_ms = self.fsync_started_ms.swap(0, Ordering::Relaxed);
+        unpoisoned(self.fsync_median.lock()).record(now_ms, now_ms.saturating_sub(started_ms));
 
         // Ignore an fsync that only seems slow because the process was paused.
         let was_awake = |slow_ms: &u64| self.pause_tracker.since_ms(now_ms) + slow_ms <= now_ms;
         let Some(slow_ms) = slow_ms.filter(was_awake) else { return };
-        let mut syncs = unpoisoned(self.syncs.lock());
-        if syncs.slow_count == 0 || now_ms.saturating_sub(syncs.last_ms) > MAX_SLOW_FSYNC_GAP_MS {
-            *syncs = FsyncFacts { first_ms: now_ms, ..FsyncFacts::default() };
+
+        let mut slow_fsyncs = unpoisoned(self.slow_fsyncs.lock());
+        if slow_fsyncs.slow_count == 0
+            || now_ms.saturating_sub(slow_fsyncs.last_ms) > MAX_SLOW_FSYNC_GAP_MS
+        {
+            *slow_fsyncs = FsyncFacts { first_ms: now_ms, ..FsyncFacts::default() };
         }
-        (syncs.slow_count, syncs.last_ms, syncs.longest_ms) =
-            (syncs.slow_count + 1, now_ms, syncs.longest_ms.max(slow_ms));
+        slow_fsyncs.slow_count += 1;
+        slow_fsyncs.last_ms = now_ms;
+        slow_fsyncs.longest_ms = slow_fsyncs.longest_ms.max(slow_ms);
     }
 
     /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
@@ -404,6 +429,7 @@ impl HealthObservations {
     }
 }
 
+/// Reads a time for which 0 means none.
 fn load_time(at_ms: &AtomicU64) -> Option<u64> {
     Some(at_ms.load(Ordering::Relaxed)).filter(|at_ms| *at_ms > 0)
 }
@@ -488,15 +514,15 @@ mod tests {
         let monitor = HealthObservations::new(0, true);
         for (at_ms, slow_ms) in [(1_500, Some(1_200)), (2_000, None), (50_000, Some(3_000))] {
             monitor.fsync_started(at_ms - 1);
-            assert_eq!(load_time(&monitor.sync_began_ms), Some(at_ms - 1));
+            assert_eq!(load_time(&monitor.fsync_started_ms), Some(at_ms - 1));
             monitor.fsync_finished(at_ms, slow_ms);
         }
-        let recorded = *unpoisoned(monitor.syncs.lock());
+        let recorded = *unpoisoned(monitor.slow_fsyncs.lock());
         assert_eq!(
             (recorded.slow_count, recorded.first_ms, recorded.last_ms, recorded.longest_ms),
             (2, 1_500, 50_000, 3_000)
         );
         monitor.fsync_finished(200_000, Some(1_100));
-        assert_eq!(unpoisoned(monitor.syncs.lock()).slow_count, 1);
+        assert_eq!(unpoisoned(monitor.slow_fsyncs.lock()).slow_count, 1);
     }
 }

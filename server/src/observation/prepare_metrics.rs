@@ -14,7 +14,7 @@ pub const MIN_TIMED_INPUTS: u64 = 16;
 /// Interval between warnings about one quota that stays exceeded.
 const QUOTA_WARNING_INTERVAL_MS: u64 = 1000;
 
-/// The stages of one batch of inputs, milliseconds of the monotonic clock.
+/// When a batch of inputs reached each stage, on the monotonic clock.
 pub struct BatchTimes {
     /// The batch was read from its connections.
     pub read_ms: u64,
@@ -29,14 +29,14 @@ pub struct PreparationRecorder {
     metrics: Metrics,
     is_member: bool,
     recorder: Recorder,
-    before: OwnCounts,
+    before: WriteCounts,
     peer_before: PeerCounts,
     quota_warning: Option<QuotaWarning>,
 }
 
 /// The core's counters, without the Zab counters that a standalone server does not need.
 #[derive(Clone, Copy, Default, PartialEq)]
-struct OwnCounts {
+struct WriteCounts {
     prepared: u64,
     closes: u64,
     expired: u64,
@@ -44,7 +44,7 @@ struct OwnCounts {
     changes_removed: u64,
 }
 
-impl OwnCounts {
+impl WriteCounts {
     fn of(core: &Core) -> Self {
         let CoreCounts { prepared, closes, expired, changes_queued, changes_removed, .. } =
             core.counts();
@@ -66,19 +66,20 @@ impl PreparationRecorder {
             metrics: metrics.clone(),
             is_member,
             recorder: metrics.recorder(),
-            before: OwnCounts::default(),
+            before: WriteCounts::default(),
             peer_before: PeerCounts::default(),
             quota_warning: None,
         }
     }
 
-    /// Records a batch with this number of requests.
+    /// Records a batch of inputs, of which `requests` came from clients.
     pub fn record(&mut self, core: &mut Core, requests: u64, times: &BatchTimes) {
-        let after = OwnCounts::of(core);
+        let after = WriteCounts::of(core);
         let is_member = self.is_member;
         if requests == 0 && after == self.before && !is_member {
             return;
         }
+
         let recorder = self.recorder.batch();
         let ms = |from: u64, to: u64| to.saturating_sub(from) as i64;
         let BatchTimes { read_ms, start_ms, handled_ms } = *times;
@@ -97,6 +98,7 @@ impl PreparationRecorder {
                 }
             }
         }
+
         let before = std::mem::replace(&mut self.before, after);
         let prepared = after.prepared - before.prepared;
         if prepared > 0 {
@@ -114,6 +116,7 @@ impl PreparationRecorder {
             ms(start_ms, handled_ms),
             after.closes - before.closes,
         );
+
         recorder.add(Counter::StaleSessionsExpired, after.expired - before.expired);
         recorder
             .add(Counter::OutstandingChangesQueued, after.changes_queued - before.changes_queued);
@@ -121,6 +124,7 @@ impl PreparationRecorder {
             Counter::OutstandingChangesRemoved,
             after.changes_removed - before.changes_removed,
         );
+
         if is_member {
             self.record_peer(core);
         }
@@ -144,12 +148,14 @@ impl PreparationRecorder {
         if excesses.is_empty() {
             return;
         }
+
         for excess in excesses {
             if excess.is_hard
                 && let Some(name) = namespace(&excess.name)
             {
                 self.metrics.add_for_key(CounterSet::QuotaExceededErrorPerNamespace, name, 1);
             }
+
             let is_repeated = self.quota_warning.as_ref().is_some_and(|warning| {
                 warning.path == excess.root
                     && warning.is_byte_quota == excess.is_byte_quota
@@ -190,6 +196,7 @@ fn record_peer(recorder: &Recorder, before: &PeerCounts, after: &PeerCounts) {
         Counter::QuitLeadingDueToDisloyalVoter,
         after.disloyal_voters - before.disloyal_voters,
     );
+
     for _ in before.elections..after.elections {
         recorder.observe(Summary::ElectionTime, after.last_election_ms as i64);
     }

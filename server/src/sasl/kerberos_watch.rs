@@ -17,7 +17,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Locked while files are read, so the health checks must not wait for it.
 static CONFIGURATION: Mutex<Option<Configuration>> = Mutex::new(None);
@@ -27,7 +27,7 @@ static WATCHED: LazyLock<Mutex<Watched>> = LazyLock::new(Mutex::default);
 struct Watched {
     acceptors: Vec<Weak<Acceptor>>,
     tickets: Weak<PeerTickets>,
-    /// Of the active configuration.
+    /// What the active configuration provides, and a changed one must still provide.
     essentials: Essentials,
     file_problems: Vec<KerberosProblem>,
     has_thread: bool,
@@ -84,6 +84,7 @@ pub fn export() -> Value {
     if !watched.has_thread {
         return Value::Null;
     }
+
     json!({
         "keytabs": keytabs,
         "files": watched.essentials.files,
@@ -176,7 +177,7 @@ fn watch_files() {
         if let Some(tickets) = tickets().filter(|_| has_changed) {
             tickets.on_files_changed();
         }
-        thread::sleep(INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

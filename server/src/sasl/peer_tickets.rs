@@ -19,13 +19,14 @@ use std::time::Duration;
 /// The host in a service principal that stands for that of the dialled server.
 pub const ANY_HOST: &str = "_HOST";
 
+/// How often the scheduler looks for renewals that are due.
 const TICK: Duration = Duration::from_millis(500);
 /// The minimum interval of the renewals that connecting peers cause.
 const RECONNECT_INTERVAL_MS: u64 = 10_000;
 /// The minimum interval at which a failed fetch of a service ticket replaces the TGT.
 const RELOGIN_INTERVAL_MS: u64 = 60_000;
 
-/// `quorum.auth.kerberos.servicePrincipal`: the name under which the other members accept logins.
+/// `quorum.auth.kerberos.servicePrincipal`: the principal of the other members.
 pub struct ServicePrincipal {
     service: String,
     host: String,
@@ -87,6 +88,7 @@ impl PeerTickets {
         if self.scheduler.get().is_some() {
             return Ok(());
         }
+
         let tickets = Arc::downgrade(self);
         let scheduler = Builder::new().name("TicketRenewal".to_owned()).spawn(move || {
             while let Some(tickets) = tickets.upgrade() {

@@ -62,10 +62,12 @@ impl SaslRegistry {
     pub fn export(&self, ids: &BTreeSet<&str>) -> Value {
         let describe = |name: &String| {
             let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
-            Some(json!({"name": name, "id": id, "is_super": is_super, "password": self.hash(name)}))
+            let password = self.password_hash(name);
+            Some(json!({"name": name, "id": id, "is_super": is_super, "password": password}))
         };
         let logins: Vec<Value> =
             unpoisoned(self.names.lock()).iter().filter_map(describe).collect();
+
         let keytab = match &self.credentials {
             CredentialSource::Keytab { principal, keys } => {
                 json!({"principal": principal, "bytes": keys.len(), "hash": hash(keys)})
@@ -82,6 +84,7 @@ impl SaslRegistry {
         // Versions before 0.3.0 send none.
         let replay_cache = exported["replay_cache"].as_str().unwrap_or_default();
         oxkeeper_kerberos::import_replay_cache(&STANDARD.decode(replay_cache).unwrap_or_default());
+
         let keytab_reason = self.keytab_close_reason(&exported["keytab"]);
         let mut verdicts = BTreeMap::new();
         for login in exported["logins"].as_array().into_iter().flatten() {
@@ -121,13 +124,14 @@ impl SaslRegistry {
     }
 
     fn close_reason(&self, name: &str, login: &Value) -> Option<&'static str> {
-        match (login["password"].as_str(), self.hash(name)) {
+        match (login["password"].as_str(), self.password_hash(name)) {
             (Some(_), None) => return Some("its SASL user has been removed"),
             (Some(before), Some(now)) if before != now => {
                 return Some("the password of its SASL user has changed");
             }
             _ => {}
         }
+
         match self.rights_of(name) {
             Some((id, is_super)) if login["id"] == *id => {
                 (login["is_super"] != is_super).then_some("superUser has changed for this user")
@@ -143,7 +147,7 @@ impl SaslRegistry {
     }
 
     /// Returns the hash of a user's password.
-    fn hash(&self, name: &str) -> Option<String> {
+    fn password_hash(&self, name: &str) -> Option<String> {
         let CredentialSource::Passwords(users) = &self.credentials else { return None };
         users.password(name).map(|password| hash(password.as_bytes()))
     }
@@ -201,7 +205,7 @@ mod tests {
         CredentialSource::Keytab { principal: principal.to_owned(), keys: keys.into() }
     }
 
-    /// Returns the objection of the second book to a login in the first.
+    /// Returns why the second registry rejects a user of the first.
     fn close_reason(before: &SaslRegistry, name: &str, after: &SaslRegistry) -> &'static str {
         before.names.lock().expect("no panic").insert(name.to_owned());
         let (id, _) = before.rights_of(name).expect("an id");

@@ -20,7 +20,7 @@ pub fn now() -> Now {
 #[derive(Default)]
 pub struct CachedClock {
     /// When the wall clock was read last.
-    read: Now,
+    last_read: Now,
 }
 
 /// A change of the wall clock is seen after this time.
@@ -31,11 +31,11 @@ impl CachedClock {
     #[inline]
     pub fn now(&mut self) -> Now {
         let mono_ms = now_ms();
-        if mono_ms.saturating_sub(self.read.mono_ms) < WALL_CLOCK_AGE_MS {
-            return advance_to(self.read, mono_ms);
+        if mono_ms.saturating_sub(self.last_read.mono_ms) < WALL_CLOCK_AGE_MS {
+            return advance_to(self.last_read, mono_ms);
         }
-        self.read = now();
-        self.read
+        self.last_read = now();
+        self.last_read
     }
 }
 

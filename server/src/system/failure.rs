@@ -13,7 +13,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure that has no exit code of its own in Java.
+    /// A failure that has no exit code of its own in ZooKeeper.
     pub fn unexpected(message: impl Into<String>) -> Self {
         Self { exit_code: EXIT_UNEXPECTED_ERROR, message: message.into() }
     }

@@ -11,12 +11,12 @@ use std::panic::Location;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What is held.
+/// What is measured.
 #[derive(Clone, Copy)]
 pub enum Lock {
     Core,
     Tree,
-    /// A reactor, for one turn.
+    /// One iteration of a reactor's event loop.
     Turn,
 }
 
@@ -28,7 +28,7 @@ type Hold = (u64, &'static Location<'static>);
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 static MAX_HOLDS: Mutex<[Option<Hold>; 3]> = Mutex::new([None; 3]);
 
-/// Begins to measure if the environment asks for it.
+/// Starts measuring if the environment asks for it.
 pub fn enable_if_requested() {
     if std::env::var_os("OXKEEPER_MEASURE_HOLDS").is_some_and(|value| value == "1") {
         IS_ENABLED.store(true, Ordering::Relaxed);
@@ -41,13 +41,19 @@ pub fn reset() {
 
 /// Returns the lines for `mntr`; none unless holds are measured.
 pub fn mntr_lines() -> String {
+    if !IS_ENABLED.load(Ordering::Relaxed) {
+        return String::new();
+    }
+
     let longest = *unpoisoned(MAX_HOLDS.lock());
     let lines = NAMES.iter().zip(longest).map(|(name, hold)| {
-        let (us, at) = hold
-            .map_or((0, "-".to_owned()), |(us, at)| (us, format!("{}:{}", at.file(), at.line())));
+        let (us, at) = match hold {
+            Some((us, at)) => (us, format!("{}:{}", at.file(), at.line())),
+            None => (0, "-".to_owned()),
+        };
         format!("zk_oxkeeper_longest_{name}_us\t{us}\nzk_oxkeeper_longest_{name}_at\t{at}\n")
     });
-    if IS_ENABLED.load(Ordering::Relaxed) { lines.collect() } else { String::new() }
+    lines.collect()
 }
 
 #[cold]

@@ -30,7 +30,7 @@ pub fn assert_tree_not_locked() {
     );
 }
 
-/// A guard of the tree.
+/// A guard of the tree lock. In debug builds, it records that this thread holds the tree.
 pub struct TreeGuard<G>(Timed<G>);
 
 impl<G> TreeGuard<G> {
@@ -79,9 +79,9 @@ pub struct Waiters {
 impl Waiters {
     /// Limit on yielding, because the waiters may be blocked by a third thread.
     const MAX_YIELD: Duration = Duration::from_millis(20);
-    const INTERVAL: Duration = Duration::from_micros(20);
+    const POLL_INTERVAL: Duration = Duration::from_micros(20);
 
-    /// Calls `lock`, which blocks.
+    /// Calls `lock`, and counts this thread as waiting until it returns.
     #[cold]
     pub fn wait<G>(&self, lock: impl FnOnce() -> G) -> G {
         self.started.fetch_add(1, Ordering::Relaxed);
@@ -97,7 +97,7 @@ impl Waiters {
         if has_waiters() {
             let since = Instant::now();
             while has_waiters() && since.elapsed() < Self::MAX_YIELD {
-                std::thread::sleep(Self::INTERVAL);
+                std::thread::sleep(Self::POLL_INTERVAL);
             }
         }
     }

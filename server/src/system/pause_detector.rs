@@ -13,12 +13,12 @@ pub struct PauseDetector {
 
 impl PauseDetector {
     /// The thread calls [`Self::tick`] at least every `interval_ms`. A delay of half a tick counts
-    /// as a suspension.
+    /// as a pause.
     pub fn new(now_ms: u64, interval_ms: u64, tick_ms: u64) -> Self {
         Self { last_ms: now_ms, max_gap_ms: interval_ms + tick_ms / 2 }
     }
 
-    /// Returns the input for the core if the process was suspended. The core must handle it before
+    /// Returns the input for the core if the process was paused. The core must handle it before
     /// any other.
     pub fn tick(&mut self, now_ms: u64) -> Option<Input> {
         let since_ms = std::mem::replace(&mut self.last_ms, now_ms);

@@ -13,8 +13,10 @@ pub enum ShutdownStage {
     Maintenance,
     FourLetterCommands,
     Log,
+    /// The threads that write the small files: the last committed zxid, sessions and membership.
     Milestones,
     Snapshots,
+    /// Preallocation for the transaction log.
     LogSpace,
     HugePages,
 }
@@ -63,6 +65,7 @@ impl ThreadGroup {
                  limit (TasksMax, pids.max or ulimit -u)"
             ))
         })?;
+
         let handle = thread.thread().clone();
         self.members.push(Member { stage, thread, stop: Box::new(stop) });
         Ok(handle)

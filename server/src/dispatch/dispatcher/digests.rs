@@ -18,13 +18,13 @@ impl Dispatcher {
         }
         drop(core);
 
-        let mut application = unpoisoned(self.application.lock());
+        let mut apply_recorder = unpoisoned(self.apply_recorder.lock());
         for mismatch in &mismatches {
-            application.mismatches.report(*mismatch, now.mono_ms);
+            apply_recorder.mismatches.report(*mismatch, now.mono_ms);
         }
         mismatches.retain(|mismatch| !mismatch.is_excusable);
-        application.recorder.add(Counter::DigestMismatchesCount, mismatches.len() as u64);
-        drop(application);
+        apply_recorder.recorder.add(Counter::DigestMismatchesCount, mismatches.len() as u64);
+        drop(apply_recorder);
 
         if let Some(last) = mismatches.last()
             && self.links.is_some()

@@ -21,7 +21,7 @@ use oxkeeper_replica::request::Now;
 use oxkeeper_zab::{ConfigStep, DiskStep, PacketKind, PeerStep, Role};
 use std::sync::{Arc, MutexGuard};
 
-/// The outputs of one batch of inputs.
+/// Executes the outputs of one batch of inputs.
 pub struct CoreEffects<'a> {
     dispatcher: &'a Dispatcher,
     core: &'a mut Core,
@@ -29,9 +29,8 @@ pub struct CoreEffects<'a> {
     commits: Option<MutexGuard<'a, Unapplied>>,
     /// When the core had handled the batch.
     handled: Now,
-    /// Gets the work for the log, in order.
+    /// Collects the work for the log, in order.
     log: &'a mut Vec<LogWork>,
-    /// Gets what remains to be done.
     after: &'a mut AfterUnlock,
 }
 
@@ -44,7 +43,7 @@ pub struct AfterUnlock {
     pub has_work_left: bool,
     /// The transaction writer has new work.
     pub wakes_log: bool,
-    /// Bytes of the transactions for it.
+    /// The size of the transactions in that work.
     pub unwritten_bytes: usize,
     /// Links with queued packets.
     pub links: Vec<Arc<Link>>,
@@ -103,6 +102,7 @@ impl Effects for CoreEffects<'_> {
                 services
                     .metrics
                     .record(|recorder| recorder.observe(Summary::InflightSnapCount, running));
+
                 let snapshot_size_factor = services
                     .config
                     .ensemble
@@ -140,6 +140,7 @@ impl Effects for CoreEffects<'_> {
             let health = &self.dispatcher.services.health;
             health.role_changed(self.core.peer(), service.is_full(), self.handled.mono_ms);
         }
+
         let service =
             self.dispatcher.change_service(service, self.core.peer().role(), self.handled.mono_ms);
         for front in 0..self.dispatcher.reactors.len() {

@@ -74,10 +74,12 @@ impl ClockLog {
         let delays = &mut self.delays;
         let elapsed_ms = |sample: Sample| now_ms.saturating_sub(sample.at_ms);
         let growth_ms = |sample: Sample| delay_ms.saturating_sub(sample.delay_ms);
+
         // Lag cannot grow faster than time passes, so a clock was set.
         if delays.last.is_some_and(|last| growth_ms(last) > elapsed_ms(last) as i64 + MIN_JUMP_MS) {
             *delays = Delays::default();
         }
+
         delays.rotate_period(now_ms);
         delays.current_ms = Some(delays.current_ms.map_or(delay_ms, |min_ms| min_ms.min(delay_ms)));
         delays.last = Some(Sample { at_ms: now_ms, delay_ms });
@@ -128,6 +130,7 @@ impl ClockLog {
             self.jump = Some((jump_ms, now.mono_ms));
             self.delays = Delays::default();
         }
+
         let ahead_ms = match self.delays.current_ms.into_iter().chain(self.delays.before_ms).min() {
             // A slow answer makes the measurement too low, so it cannot show a clock to be behind.
             Some(min_ms) if min_ms > ClockFacts::MAX_DELAY_MS => {

@@ -44,6 +44,7 @@ impl LagTracker {
         learners: &[LearnerView],
     ) -> BTreeMap<Sid, LearnerLag> {
         self.record_sent(now_ms, last_sent);
+
         let mut known = std::mem::take(&mut self.links);
         let mut lags = BTreeMap::new();
         for learner in learners.iter().filter(|learner| learner.is_synced) {
@@ -52,6 +53,7 @@ impl LagTracker {
             lags.extend(self.lag(now_ms, learner, &progress).map(|lag| (learner.sid, lag)));
             self.links.insert(learner.link, progress);
         }
+
         if self.links.is_empty() {
             self.sent = VecDeque::new();
         }
@@ -74,6 +76,7 @@ impl LagTracker {
             let next = self.sent.partition_point(|(zxid, _)| *zxid <= position);
             self.sent.get(next).map(|(_, at_ms)| link.joined_ms.max(*at_ms))
         };
+
         let confirmed = if learner.is_observer { link.received } else { learner.acknowledged };
         let position = confirmed.max(link.joined_at);
         let unreceived_ms = next_sent_ms(link.received.max(confirmed));
@@ -81,6 +84,7 @@ impl LagTracker {
             .into_iter()
             .flatten()
             .min()?;
+
         let is_log_slow = link.received > confirmed
             && unreceived_ms.is_none_or(|at_ms| at_ms > since_ms.midpoint(now_ms));
         Some(LearnerLag { position, since_ms, is_log_slow })

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 /// How long a large request or response stays reported.
 const FRAME_RETENTION_MS: u64 = 600_000;
-/// Limit on remembered frames. The shortest one makes room for another.
+/// The limit on remembered frames. The smallest one makes room for another.
 const MAX_FRAMES: usize = 32;
 
 /// Usage of operating system resources.
@@ -24,7 +24,7 @@ pub struct Resources {
 #[derive(Default)]
 pub struct LimitObservations {
     resources: Mutex<Resources>,
-    /// The last long frame of each kind, path and client's host, and when it was seen.
+    /// The last large frame of each kind, path and client's host, and when it was seen.
     frames: Mutex<Vec<(LargeFrame, u64)>>,
 }
 
@@ -37,7 +37,7 @@ impl LimitObservations {
         *unpoisoned(self.resources.lock()) = resources;
     }
 
-    /// Returns the long frames of the last minutes, the longest first.
+    /// Returns the large frames of the last minutes, the largest first.
     pub fn large_frames(&self, now_ms: u64) -> Vec<LargeFrame> {
         let mut frames = unpoisoned(self.frames.lock());
         frames.retain(|(_, at_ms)| now_ms < at_ms + FRAME_RETENTION_MS);

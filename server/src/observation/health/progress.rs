@@ -37,9 +37,10 @@ impl PauseTracker {
     /// woken from it, so oversleeping counts as a pause. Being late while awake does not: the
     /// thread is then blocked on a lock or on logging, and that stall must be reported.
     pub fn since_ms(&self, now_ms: u64) -> u64 {
-        match self.is_asleep.load(Ordering::SeqCst) && self.is_late(now_ms) {
-            true => now_ms,
-            false => self.since_ms.load(Ordering::SeqCst),
+        if self.is_asleep.load(Ordering::SeqCst) && self.is_late(now_ms) {
+            now_ms
+        } else {
+            self.since_ms.load(Ordering::SeqCst)
         }
     }
 
