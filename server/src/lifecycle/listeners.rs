@@ -10,10 +10,11 @@ use crate::tls::ClientContext;
 use log::info;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_net::{ConnectionLimits, Listener};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The client ports.
+/// The listening sockets of the client ports.
 pub struct Listeners {
     pub plain: Option<Listener>,
     /// The TLS-only port.
@@ -24,10 +25,12 @@ pub struct Listeners {
     pub limits: Arc<ConnectionLimits>,
 }
 
+/// Returns whether there is a plaintext client port. Port 0 lets the system choose one, unless the
+/// configuration has only a TLS port, or is a member's without any.
 pub fn has_plain_port(config: &ServerConfig) -> bool {
-    let has_none = config.security.is_secure_only
+    let is_absent = config.security.is_secure_only
         || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.has_client_port);
-    config.clients.client_port != 0 || !has_none
+    config.clients.client_port != 0 || !is_absent
 }
 
 impl Listeners {
@@ -38,15 +41,16 @@ impl Listeners {
         client_tls: &ClientContext,
         sockets: &mut Sockets,
     ) -> Result<Self, Failure> {
-        let plain = if !has_plain_port(config) {
-            None
-        } else {
+        let plain = if has_plain_port(config) {
             let display_address = match config.clients.client_port_address {
                 Some(_) => config.client_address().to_string(),
                 None => format!("0.0.0.0/0.0.0.0:{}", config.clients.client_port),
             };
             Some(bind(config, sockets, config.client_address(), &display_address, CLIENTS)?)
+        } else {
+            None
         };
+
         let secure = config.security.secure_client_address;
         let secure = secure
             .map(|address| bind(config, sockets, address, &address.to_string(), SECURE_CLIENTS))
@@ -55,6 +59,7 @@ impl Listeners {
             Ok(of_line) => (secure.or(of_line), None),
             Err(failure) => (secure, Some(failure)),
         };
+
         Ok(Self { plain, secure, secure_failure, limits: connection_limits(config) })
     }
 
@@ -107,30 +112,33 @@ fn bind(
         return Listener::adopt(inherited)
             .map_err(Failure::with_context("cannot reuse a listening socket after the reload"));
     }
+
     info!("binding to port {display_address}");
     Listener::bind(address, config.clients.client_port_listen_backlog).map_err(|error| {
-        let remedy = match error.kind() {
-            std::io::ErrorKind::AddrInUse => {
-                format!("; stop the process that listens on this port, or change {option}")
-            }
-            std::io::ErrorKind::AddrNotAvailable if config.ensemble.is_some() => format!(
-                "; the address is not assigned to this machine, so check {option}Address, myid \
-                 and the server.N line that myid selects"
-            ),
-            std::io::ErrorKind::AddrNotAvailable => {
-                format!("; the address is not assigned to this machine, so check {option}Address")
-            }
-            std::io::ErrorKind::PermissionDenied => {
-                format!(
-                    "; ports below 1024 require CAP_NET_BIND_SERVICE, so grant it or change \
-                     {option}"
-                )
-            }
-            _ => String::new(),
-        };
+        let remedy = bind_remedy(config, option, error.kind());
         Failure::unexpected(format!(
             "Unexpected exception, exiting abnormally: cannot bind to {display_address}: \
              {error}{remedy}"
         ))
     })
+}
+
+/// Returns the advice to append to a bind error, which may be empty.
+fn bind_remedy(config: &ServerConfig, option: &str, error: ErrorKind) -> String {
+    match error {
+        ErrorKind::AddrInUse => {
+            format!("; stop the process that listens on this port, or change {option}")
+        }
+        ErrorKind::AddrNotAvailable if config.ensemble.is_some() => format!(
+            "; the address is not assigned to this machine, so check {option}Address, myid and \
+             the server.N line that myid selects"
+        ),
+        ErrorKind::AddrNotAvailable => {
+            format!("; the address is not assigned to this machine, so check {option}Address")
+        }
+        ErrorKind::PermissionDenied => format!(
+            "; ports below 1024 require CAP_NET_BIND_SERVICE, so grant it or change {option}"
+        ),
+        _ => String::new(),
+    }
 }

@@ -25,13 +25,14 @@ const MAX_SLEEP_MS: u64 = 50;
 const SEARCH_BATCH_SIZE: usize = 8192;
 /// Znodes to delete per acquisition of the core lock. Each deletion is logged.
 const DELETE_BATCH_SIZE: usize = 256;
+const MINUTE_MS: f64 = 60_000.0;
 
 pub struct Maintenance {
     dispatcher: Arc<Dispatcher>,
     reaper: Reaper,
     next_purge_ms: u64,
-    /// The last purge, on a thread of its own: it may read gigabytes, and sessions must expire in
-    /// time.
+    /// The last purge. It has its own thread because it may read gigabytes, and sessions must
+    /// expire on time.
     purge: Option<JoinHandle<()>>,
     trimmer: MemoryTrimmer,
     free_memory: FreeMemory,
@@ -64,6 +65,7 @@ impl Maintenance {
             next_search_ms,
             next_deletion_ms: 0.0,
         };
+
         Self {
             free_memory: FreeMemory::new(&dispatcher),
             dispatcher,
@@ -80,12 +82,13 @@ impl Maintenance {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
         dispatcher.register_tick_thread();
-        let longest_ms = MAX_SLEEP_MS.min(self.reaper.search_interval_ms);
+        let max_sleep_ms = MAX_SLEEP_MS.min(self.reaper.search_interval_ms);
         let mut pause_detector = PauseDetector::new(
             services.now().mono_ms,
             MAX_SLEEP_MS,
             u64::from(services.config.tick_time_ms),
         );
+
         while !services.is_stopping() {
             let now = services.now();
             services.health.pause_tracker.record_wakeup(now.mono_ms);
@@ -95,21 +98,26 @@ impl Maintenance {
             if let Some(pause) = pause_detector.tick(now.mono_ms) {
                 dispatcher.handle(now, [pause]);
             }
-            let sleep_ms = self.tick(now).min(longest_ms);
+
+            let sleep_ms = self.tick(now).min(max_sleep_ms);
             let is_reaping = self.reaper.run(&dispatcher, now);
             let is_trimming = self.trimmer.run(&dispatcher, now.mono_ms);
             self.free_memory.report_if_due(&dispatcher, now.mono_ms);
             self.purge_if_due(now.mono_ms);
             log_lag::resign_if_behind(&dispatcher);
             self.health.poll(&dispatcher, now.mono_ms);
+
             services.health.pause_tracker.record_sleep();
             dispatcher.yield_to_waiters();
             if sleep_ms > 0 && !is_reaping && !is_trimming {
                 std::thread::park_timeout(Duration::from_millis(sleep_ms));
             }
         }
+
         // A purge stops soon after the server, and holds the data directory lock until then.
-        self.purge.take().map(JoinHandle::join);
+        if let Some(purge) = self.purge.take() {
+            let _ = purge.join();
+        }
     }
 
     /// Runs one slice of session expiry and deferred writes. Returns how many milliseconds this
@@ -123,18 +131,22 @@ impl Maintenance {
             core.set_input_watermark(watermark_ms);
             (core.next_work_ms(), core.next_deadline_ms())
         };
+
         let mut sleep_ms = MAX_SLEEP_MS;
         match deadline_ms {
             Some(at_ms) if at_ms > now.mono_ms => sleep_ms = at_ms - now.mono_ms,
             // A ping may still be unprocessed. Wake the I/O threads, because only a completed
             // iteration advances their watermarks.
             Some(at_ms) if at_ms > watermark_ms => {
-                dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
-                dispatcher.links.iter().for_each(|links| links.wakeup.wake());
+                dispatcher.wake_reactors();
+                if let Some(links) = &dispatcher.links {
+                    links.wakeup.wake();
+                }
                 sleep_ms = (now.mono_ms - at_ms).max(1);
             }
             _ => {}
         }
+
         // The core ignores deadlines after `watermark_ms`, so any work that it reports is due.
         if work_ms.is_some() {
             dispatcher.handle(dispatcher.services.now(), [Input::Tick]);
@@ -151,10 +163,12 @@ impl Maintenance {
         if now_ms < self.next_purge_ms {
             return;
         }
+
         self.next_purge_ms = now_ms + interval_ms;
         if self.purge.as_ref().is_some_and(|purge| !purge.is_finished()) {
             return;
         }
+
         let dispatcher = self.dispatcher.clone();
         match std::thread::Builder::new()
             .name("PurgeTask".to_owned())
@@ -167,40 +181,43 @@ impl Maintenance {
 }
 
 impl Reaper {
-    /// Takes a step of the search, or deletes the nodes whose time has come. Returns whether
-    /// another step follows at once.
+    /// Continues the search, and deletes the znodes that are due. Returns whether more work follows
+    /// at once.
     fn run(&mut self, dispatcher: &Dispatcher, now: Now) -> bool {
         let max_never_used_ms = self.options.max_never_used_interval_ms.map_or(0, |ms| ms as i64);
         if self.due.is_empty() {
-            if self.search.is_none()
-                && now.mono_ms >= self.next_search_ms
-                && dispatcher.orders_writes()
-            {
-                self.next_search_ms = now.mono_ms + self.search_interval_ms;
-                self.search = Some(ReapCursor::FIRST);
-            }
-            if let Some(from) = self.search {
-                let times = (now.wall_ms, max_never_used_ms);
-                self.search = dispatcher.tree().search_reapable(
-                    from,
-                    SEARCH_BATCH_SIZE,
-                    times,
-                    &mut self.due,
-                );
-                self.due.reverse();
-                self.next_deletion_ms = self.next_deletion_ms.max(now.mono_ms as f64);
-            }
+            self.search_batch(dispatcher, now, max_never_used_ms);
         }
+
         let mut inputs = Vec::new();
         while self.next_deletion_ms <= now.mono_ms as f64 && inputs.len() < DELETE_BATCH_SIZE {
             let Some(path) = self.due.pop() else { break };
             inputs.push(Input::Reap { path, max_never_used_ms });
-            self.next_deletion_ms += 60_000.0 / f64::from(self.options.max_per_minute.max(1));
+            self.next_deletion_ms += MINUTE_MS / f64::from(self.options.max_per_minute.max(1));
         }
+
         let has_more = inputs.len() == DELETE_BATCH_SIZE;
         if !inputs.is_empty() {
             dispatcher.handle(now, inputs);
         }
         has_more || (self.due.is_empty() && self.search.is_some())
+    }
+
+    /// Examines the next znodes, if a search is running or due. As in ZooKeeper, only a leader or a
+    /// standalone server starts one.
+    fn search_batch(&mut self, dispatcher: &Dispatcher, now: Now, max_never_used_ms: i64) {
+        if self.search.is_none() && now.mono_ms >= self.next_search_ms && dispatcher.orders_writes()
+        {
+            self.next_search_ms = now.mono_ms + self.search_interval_ms;
+            self.search = Some(ReapCursor::FIRST);
+        }
+        let Some(from) = self.search else { return };
+
+        let times = (now.wall_ms, max_never_used_ms);
+        self.search =
+            dispatcher.tree().search_reapable(from, SEARCH_BATCH_SIZE, times, &mut self.due);
+        self.due.reverse();
+        // An idle period allows no burst of deletions.
+        self.next_deletion_ms = self.next_deletion_ms.max(now.mono_ms as f64);
     }
 }

@@ -68,13 +68,13 @@ const PURPOSES: &[(&str, &str)] = &[
 /// The signal cannot be caught, or a thread cannot be spawned.
 pub fn handle_sigquit() -> io::Result<()> {
     let mut signals = Signals::new([SIGQUIT])?;
-    let answer = move || {
+    let print_dumps = move || {
         for _ in signals.forever() {
             // Without standard output there is nothing to report to.
             let _ = io::stdout().lock().write_all(dump().as_bytes());
         }
     };
-    thread::Builder::new().name("Signal Dispatcher".to_owned()).spawn(answer).map(drop)
+    thread::Builder::new().name("Signal Dispatcher".to_owned()).spawn(print_dumps).map(drop)
 }
 
 /// Sets the server that a dump describes.
@@ -90,11 +90,13 @@ fn dump() -> String {
         version::ZOOKEEPER,
         process::id()
     );
+
     let threads = threads::all();
     if threads.is_empty() {
         text.push_str("\nListing threads is not supported on this platform.\n");
     }
     text.extend(threads.iter().map(describe));
+
     let server = unpoisoned(SERVER.lock()).upgrade();
     let state =
         server.map_or_else(|| "starting or shutting down".to_owned(), |server| server.summary());

@@ -13,7 +13,7 @@ const INTERVAL_MS: u64 = 1000;
 const MIN_LOSS_BYTES: u64 = 4 << 20;
 const MIN_LOSS_DIVISOR: u64 = 8;
 /// Trimming locks the allocator, so wait this multiple of its duration before the next check.
-const PAUSES_PER_TRIM: u64 = 20;
+const TRIM_PAUSE_FACTOR: u64 = 20;
 
 pub struct MemoryTrimmer {
     was_serving: bool,
@@ -40,36 +40,48 @@ impl MemoryTrimmer {
     /// Takes a step if one is due. Returns whether another one follows at once.
     pub fn run(&mut self, dispatcher: &Dispatcher, now_ms: u64) -> bool {
         let is_serving = dispatcher.services.status.get().is_serving();
-        if !std::mem::replace(&mut self.was_serving, is_serving) && is_serving {
+        if is_serving && !self.was_serving {
             // The transactions of a replay or a synchronisation are applied by then.
-            (self.peak_bytes, self.next_check_ms) = (None, now_ms + INTERVAL_MS);
+            self.next_check_ms = now_ms + INTERVAL_MS;
+            self.peak_bytes = None;
         }
-        if let Some(step) = self.shrinking {
-            self.shrinking = dispatcher.tree_for_writing().shrink(step);
+        self.was_serving = is_serving;
+
+        if let Some(cursor) = self.shrinking {
+            self.shrinking = dispatcher.tree_for_writing().shrink(cursor);
             if self.shrinking.is_none() {
                 self.trim(dispatcher);
             }
-            return self.shrinking.is_some();
-        }
-        let (bytes, has_view) = {
-            let tree = dispatcher.tree();
-            (tree_bytes(&tree), tree.has_view())
-        };
-        if self.awaits_snapshot && !has_view {
-            self.awaits_snapshot = false;
-            (self.peak_bytes, self.next_check_ms) =
-                (None, self.next_check_ms.max(now_ms + INTERVAL_MS));
-        }
-        self.peak_bytes = self.peak_bytes.map(|peak| peak.max(bytes));
-        if now_ms >= self.next_check_ms {
-            self.next_check_ms = now_ms + INTERVAL_MS;
-            let has_lost = |peak| peak - bytes >= MIN_LOSS_BYTES.max(peak / MIN_LOSS_DIVISOR);
-            if self.peak_bytes.is_none_or(has_lost) {
-                (self.peak_bytes, self.shrinking) = (Some(bytes), Some(ShrinkCursor::FIRST));
-                self.awaits_snapshot = has_view;
-            }
+        } else {
+            self.check_size(dispatcher, now_ms);
         }
         self.shrinking.is_some()
+    }
+
+    /// Tracks the peak size of the tree, and starts shrinking it if enough has been deleted.
+    fn check_size(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
+        let tree = dispatcher.tree();
+        let bytes = tree_bytes(&tree);
+        let has_view = tree.has_view();
+        drop(tree);
+
+        if self.awaits_snapshot && !has_view {
+            self.awaits_snapshot = false;
+            self.peak_bytes = None;
+            self.next_check_ms = self.next_check_ms.max(now_ms + INTERVAL_MS);
+        }
+        self.peak_bytes = self.peak_bytes.map(|peak| peak.max(bytes));
+        if now_ms < self.next_check_ms {
+            return;
+        }
+
+        self.next_check_ms = now_ms + INTERVAL_MS;
+        let has_shrunk = |peak| peak - bytes >= MIN_LOSS_BYTES.max(peak / MIN_LOSS_DIVISOR);
+        if self.peak_bytes.is_none_or(has_shrunk) {
+            self.peak_bytes = Some(bytes);
+            self.shrinking = Some(ShrinkCursor::FIRST);
+            self.awaits_snapshot = has_view;
+        }
     }
 
     fn trim(&mut self, dispatcher: &Dispatcher) {
@@ -77,6 +89,6 @@ impl MemoryTrimmer {
         let start_ms = clock::now_ms();
         oxkeeper_kernel::return_freed_memory();
         let now_ms = clock::now_ms();
-        self.next_check_ms = now_ms + INTERVAL_MS.max((now_ms - start_ms) * PAUSES_PER_TRIM);
+        self.next_check_ms = now_ms + INTERVAL_MS.max((now_ms - start_ms) * TRIM_PAUSE_FACTOR);
     }
 }

@@ -28,14 +28,14 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, ExitStatus};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 /// Prefix of the output line that holds the verdict.
 const VERDICT_PREFIX: &str = "oxkeeper-reload-verdict ";
 /// The child may have to wait for a name server and a KDC.
 const TIMEOUT: Duration = Duration::from_secs(20);
-const INTERVAL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// How much of the child's output to quote if it has no verdict.
 const QUOTED_CHARACTERS: usize = 300;
@@ -77,7 +77,7 @@ fn immutable_settings(config: &ServerConfig) -> Value {
     ])
 }
 
-/// What a binary that has passed the check says about itself.
+/// What a binary that has passed the check reports about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capabilities {
     /// Releases up to 0.3.0 scan the whole log in which the snapshot ends.
@@ -93,18 +93,11 @@ pub fn run_new_binary(
     let broken = |problem: String| {
         Refusal::Broken(format!("the binary {} {problem}", binary.path.display()))
     };
-    let prepare = || {
-        let (mut input, output) = (memory_file()?, memory_file()?);
-        input.write_all(check_input.to_string().as_bytes())?;
-        input.rewind()?;
-        let mut command = binary.check_command();
-        command.stdin(input).stdout(output.try_clone()?).stderr(output.try_clone()?);
-        io::Result::Ok((command, output))
-    };
-    let (mut command, mut output) = prepare()
+    let (mut command, mut output) = prepare_command(binary, check_input)
         .map_err(|error| Refusal::Restart(format!("cannot create an in-memory file: {error}")))?;
     let spawned = command.process_group(0).spawn();
     let mut child = spawned.map_err(|error| exec_refusal(binary.path, &error))?;
+
     let exit_result = wait(&mut child, &output, signal_requests);
     if exit_result.is_err() {
         // Kill the whole group, in case the binary is a wrapper script.
@@ -112,16 +105,30 @@ pub fn run_new_binary(
         let _ = child.wait();
     }
     let status = exit_result.map_err(|problem| problem.map_or(Refusal::Stopped, broken))?;
+
     let mut bytes = Vec::new();
     let _ = output.rewind().and_then(|()| output.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes));
     read_verdict(&String::from_utf8_lossy(&bytes), status).map_err(|problem| match problem {
-        Verdict::Refusal(refusal) => refusal,
-        Verdict::ReloadUnsupported => Refusal::Restart(format!(
+        CheckFailure::Refusal(refusal) => refusal,
+        CheckFailure::ReloadUnsupported => Refusal::Restart(format!(
             "the binary {} is Oxkeeper 0.1.0, which does not support reloads",
             binary.path.display()
         )),
-        Verdict::None(problem) => broken(problem),
+        CheckFailure::NoVerdict(problem) => broken(problem),
     })
+}
+
+/// Returns the child's command, and the file that gets its output. Unlike pipes, files cannot block
+/// either process.
+fn prepare_command(binary: &Executable<'_>, check_input: &Value) -> io::Result<(Command, File)> {
+    let mut input = memory_file()?;
+    let output = memory_file()?;
+    input.write_all(check_input.to_string().as_bytes())?;
+    input.rewind()?;
+
+    let mut command = binary.check_command();
+    command.stdin(input).stdout(output.try_clone()?).stderr(output.try_clone()?);
+    Ok((command, output))
 }
 
 /// Waits for the child and returns its exit status, if known. The error describes its misbehaviour,
@@ -138,6 +145,7 @@ fn wait(
             // The status is lost if this process was started with SIGCHLD ignored.
             exit_result => return Ok(exit_result.ok().flatten()),
         }
+
         if signal_requests.stop_reason().is_some() {
             return Err(None);
         }
@@ -150,21 +158,21 @@ fn wait(
         if output.metadata().is_ok_and(|file| file.len() > MAX_OUTPUT_BYTES) {
             return Err(Some("printed too much output during the pre-reload check".to_owned()));
         }
-        std::thread::sleep(INTERVAL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Why a child's output does not allow the reload.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum CheckFailure {
     Refusal(Refusal),
     /// The binary is Oxkeeper 0.1.0, which does not support reloads.
     ReloadUnsupported,
     /// The child printed no verdict. The text describes what happened instead.
-    None(String),
+    NoVerdict(String),
 }
 
-fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities, Verdict> {
+fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities, CheckFailure> {
     let line = output.lines().rev().find_map(|line| line.strip_prefix(VERDICT_PREFIX));
     let verdict: Value = line.and_then(|line| serde_json::from_str(line).ok()).unwrap_or_default();
     let reason = || verdict["reason"].as_str().unwrap_or_default().to_owned();
@@ -172,20 +180,22 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities
         Some("good") => {
             return Ok(Capabilities { skips_covered_log: verdict["skips_covered_log"] == true });
         }
-        Some("broken") => return Err(Verdict::Refusal(Refusal::Broken(reason()))),
-        Some(_) => return Err(Verdict::Refusal(Refusal::Restart(reason()))),
+        Some("broken") => return Err(CheckFailure::Refusal(Refusal::Broken(reason()))),
+        Some(_) => return Err(CheckFailure::Refusal(Refusal::Restart(reason()))),
         None => {}
     }
+
     // 0.1.0 prints the second form when it is invoked as the container's `zkServer.sh`.
     let usages =
         [&format!("oxkeeper: Invalid arguments: unknown option {CHECK_FLAG}"), "Usage: zkS"];
     if usages.iter().any(|usage| output.starts_with(usage)) {
-        return Err(Verdict::ReloadUnsupported);
+        return Err(CheckFailure::ReloadUnsupported);
     }
+
     let status = status.map_or(String::new(), |status| format!(" ({status})"));
     let quoted: String = output.trim().chars().take(QUOTED_CHARACTERS).collect();
     let quoted = if quoted.is_empty() { quoted } else { format!(": {quoted:?}") };
-    Err(Verdict::None(format!(
+    Err(CheckFailure::NoVerdict(format!(
         "is corrupt or is not Oxkeeper: the pre-reload check returned no result{status}{quoted}"
     )))
 }
@@ -209,8 +219,14 @@ fn validate(mut request: Request, check_input: &Value) -> Result<(), Refusal> {
     if check_input["are_files_verified"] != true {
         verify_files(check_input).map_err(Refusal::Broken)?;
     }
+
     // Report startup errors first, because the refusals below recommend a restart.
     check_start(&config, check_input).map_err(Refusal::Broken)?;
+    check_state_format(check_input)?;
+    check_immutable_settings(&config, check_input)
+}
+
+fn check_state_format(check_input: &Value) -> Result<(), Refusal> {
     let version = |name: &str| check_input[name].as_u64().and_then(|number| number.try_into().ok());
     if !version("state").is_some_and(reload::supports_version)
         || version("parcel") != Some(handoff::VERSION)
@@ -220,11 +236,16 @@ fn validate(mut request: Request, check_input: &Value) -> Result<(), Refusal> {
             check_input["state"], check_input["parcel"]
         )));
     }
-    let now = immutable_settings(&config);
-    let pairs = handoff::as_array(&check_input["fixed"]).iter().zip(handoff::as_array(&now));
-    let Some((before, now)) = pairs.into_iter().find(|(before, now)| before != now) else {
+    Ok(())
+}
+
+fn check_immutable_settings(config: &ServerConfig, check_input: &Value) -> Result<(), Refusal> {
+    let now = immutable_settings(config);
+    let mut pairs = handoff::as_array(&check_input["fixed"]).iter().zip(handoff::as_array(&now));
+    let Some((before, now)) = pairs.find(|(before, now)| before != now) else {
         return Ok(());
     };
+
     let name = now[0].as_str().unwrap_or_default();
     Err(Refusal::Restart(format!(
         "{name} has changed from {} to {}, which requires a restart",
@@ -243,14 +264,16 @@ fn verify_files(check_input: &Value) -> Result<(), String> {
     })
 }
 
+/// Runs the checks of a startup, as far as they can run beside the running server.
 fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String> {
     let port = |port: &Value| Some((port[0].as_str()?.to_owned(), port[1].as_str()?.parse().ok()?));
-    let mut bound_ports: Vec<(String, SocketAddr)> =
+    let bound_ports: Vec<(String, SocketAddr)> =
         handoff::as_array(&check_input["ports"]).iter().filter_map(port).collect();
     // An ensemble member can start without its AdminServer, but a reload must not lose a working
     // one.
     let needs_admin =
         config.ensemble.is_none() || bound_ports.iter().any(|(option, _)| option == ADMIN);
+
     config.check_directories().map_err(|error| error.message)?;
     kerberos_watch::check_reload(config, &check_input["kerberos"])?;
     check_audit_file(config)?;
@@ -262,9 +285,23 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
         }
     }
     certificates::check(config, &check_input["quorum_chains"])?;
+
+    check_ports(config, check_input, bound_ports, needs_admin)?;
+    ensemble::check_leader(config, &check_input["leader"])
+}
+
+/// Checks that the new binary can bind its ports. `bound_ports` are those of the running server.
+fn check_ports(
+    config: &ServerConfig,
+    check_input: &Value,
+    mut bound_ports: Vec<(String, SocketAddr)>,
+    needs_admin: bool,
+) -> Result<(), String> {
     let mut wanted = ports::configured_ports(config);
     wanted.retain(|wanted| wanted.option != ADMIN || needs_admin);
-    // The same holds for the TLS port of a `server.N` line.
+
+    // A server can start without the TLS port of its `server.N` line, but a reload must not lose a
+    // working one.
     if bound_ports.iter().any(|(option, _)| option == SECURE_CLIENTS)
         && let Some(prepared) =
             line_ports::prepare_configured_port(config, &ClientContext::default())
@@ -274,18 +311,19 @@ fn check_start(config: &ServerConfig, check_input: &Value) -> Result<(), String>
         })?;
         wanted.push(ports::ConfiguredPort { option: SECURE_CLIENTS, address });
     }
+
     bound_ports.extend(ensemble::bound_election_ports(check_input));
     match &config.ensemble {
-        Some(ensemble) => ensemble::check_ports(ensemble, &wanted, &bound_ports)?,
-        None => ports::check_bindable(&wanted, &bound_ports)?,
+        Some(ensemble) => ensemble::check_ports(ensemble, &wanted, &bound_ports),
+        None => ports::check_bindable(&wanted, &bound_ports),
     }
-    ensemble::check_leader(config, &check_input["leader"])
 }
 
-/// Checks that the audit log can be opened, without making it.
+/// Checks that the audit log can be opened, without creating it.
 fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
     let file = config.operator.audit_file.as_deref().filter(|_| config.operator.audit);
     let Some(file) = file else { return Ok(()) };
+
     let found = file.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let access = match (found == file, found.is_dir()) {
         (true, true) => Err(rustix::io::Errno::ISDIR),
@@ -309,16 +347,19 @@ mod tests {
         for (output, status) in
             [(&*good, crash), ("", success), (VERDICT_PREFIX, success), ("hi", None)]
         {
-            assert!(matches!(read_verdict(output, status), Err(Verdict::None(_))), "{output}");
+            assert!(
+                matches!(read_verdict(output, status), Err(CheckFailure::NoVerdict(_))),
+                "{output}"
+            );
         }
         let later = format!("{VERDICT_PREFIX}{{\"verdict\":\"unheard of\",\"reason\":\"why\"}}");
         let refusal = Refusal::Restart("why".to_owned());
-        assert_eq!(read_verdict(&later, success), Err(Verdict::Refusal(refusal)));
+        assert_eq!(read_verdict(&later, success), Err(CheckFailure::Refusal(refusal)));
         for earlier in [
             "oxkeeper: Invalid arguments: unknown option --check-reload\nUsage: oxkeeper",
             "Usage: zkServer.sh {start-foreground|status|version} [zoo.cfg]",
         ] {
-            assert_eq!(read_verdict(earlier, crash), Err(Verdict::ReloadUnsupported));
+            assert_eq!(read_verdict(earlier, crash), Err(CheckFailure::ReloadUnsupported));
         }
     }
 }

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 const GREETING: &str = "ready for SIGUSR2\n";
 /// Prefix of the result line that names the binary. The command parses it, also across versions.
 const BINARY_LINE_PREFIX: &str = "The server runs ";
-/// Limit on the callers that wait. A new one replaces the oldest.
+/// The limit on waiting callers. A new one replaces the oldest.
 const MAX_WAITING: usize = 32;
 /// Pause after a failed accept or call.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -33,7 +33,7 @@ const EXIT_NO_RESULT: u8 = 5;
 /// The result of a reload.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The exit code of `oxkeeper reload`: 0 if it is done.
+    /// The exit code of `oxkeeper reload`: 0 after a successful reload.
     pub exit_code: u8,
     /// The result or the reason, for the operator.
     pub text: String,
@@ -106,10 +106,12 @@ impl ControlSocket {
         let (listener, waiting) = inherited.unzip();
         let listener = listener.or_else(|| exec::bind_control_socket().ok()).map(Arc::new);
         let waiting = Arc::new(Mutex::new(waiting.unwrap_or_default()));
+
         let listener = listener.filter(|listener| {
-            let (listener, waiting) = (listener.clone(), waiting.clone());
+            let listener = listener.clone();
+            let waiting = waiting.clone();
             let builder = thread::Builder::new().name("ReloadControl".to_owned());
-            builder.spawn(move || greet(&listener, &waiting)).is_ok()
+            builder.spawn(move || greet_callers(&listener, &waiting)).is_ok()
         });
         Self { listener, waiting }
     }
@@ -129,12 +131,13 @@ impl ControlSocket {
     }
 }
 
-fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
+fn greet_callers(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
     loop {
         let Ok((mut stream, _)) = listener.accept() else {
             thread::sleep(RETRY_PAUSE);
             continue;
         };
+
         // Anybody can connect, and the reason for a refusal may quote the configuration.
         let users = [0, geteuid().as_raw()];
         if !exec::peer_credentials(&stream).is_ok_and(|peer| users.contains(&peer.user)) {
@@ -142,6 +145,7 @@ fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
             send_outcome(vec![stream], &Outcome::no_process(text));
             continue;
         }
+
         let mut waiting = unpoisoned(waiting.lock());
         waiting.retain(|caller| oxkeeper_net::peek(caller, &mut [0]).is_some());
         if waiting.len() >= MAX_WAITING {
@@ -153,7 +157,7 @@ fn greet(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
     }
 }
 
-/// Tells callers the outcome, without waiting for them.
+/// Sends callers the outcome, without blocking.
 pub fn send_outcome(callers: Vec<UnixStream>, outcome: &Outcome) {
     let text = format!("{}\n{}", outcome.exit_code, outcome.text);
     for mut caller in callers {
@@ -167,6 +171,7 @@ pub fn request_reload(process: u32, check_only: bool, timeout: Duration) -> Outc
     let Some(pid) = i32::try_from(process).ok().and_then(Pid::from_raw) else {
         return Outcome::no_process(format!("Invalid process id: {process}"));
     };
+
     let started = Instant::now();
     let error = loop {
         if let Err(error) = test_kill_process(pid) {
@@ -178,6 +183,7 @@ pub fn request_reload(process: u32, check_only: bool, timeout: Duration) -> Outc
                 ),
             });
         }
+
         match call(pid, check_only, timeout.saturating_sub(started.elapsed())) {
             Ok(Some(outcome)) => return outcome,
             Ok(None) if started.elapsed() < timeout => thread::sleep(RETRY_PAUSE),
@@ -185,6 +191,11 @@ pub fn request_reload(process: u32, check_only: bool, timeout: Duration) -> Outc
             Err(error) => break error,
         }
     };
+    call_failure(process, timeout, &error)
+}
+
+/// Explains why the control socket has delivered no result.
+fn call_failure(process: u32, timeout: Duration, error: &io::Error) -> Outcome {
     let (exit_code, text) = match error.kind() {
         ErrorKind::ConnectionRefused | ErrorKind::Unsupported => (
             EXIT_RESTART,
@@ -219,12 +230,16 @@ fn call(pid: Pid, check_only: bool, timeout: Duration) -> io::Result<Option<Outc
     let process = pid.as_raw_nonzero().get().unsigned_abs();
     let stream = exec::connect_control_socket(process)?;
     stream.set_read_timeout(Some(timeout.max(RETRY_PAUSE)))?;
-    let (mut reader, mut line) = (BufReader::new(stream), String::new());
+
+    let mut reader = BufReader::new(stream);
+    let mut line = String::new();
     match reader.read_line(&mut line) {
         Ok(0) => return Ok(None),
         Err(error) if error.kind() == ErrorKind::ConnectionReset => return Ok(None),
         read => read?,
     };
+
+    // A caller without permission gets its result instead of the greeting.
     if line == GREETING {
         if check_only {
             let text = format!("Process {process} can be reloaded");
@@ -234,9 +249,11 @@ fn call(pid: Pid, check_only: bool, timeout: Duration) -> io::Result<Option<Outc
         line.clear();
         reader.read_line(&mut line)?;
     }
+
     let exit_code = line.trim_end().parse().map_err(|_| ErrorKind::UnexpectedEof)?;
     let mut text = String::new();
     reader.read_to_string(&mut text)?;
+
     let own = this_binary();
     if text
         .lines()

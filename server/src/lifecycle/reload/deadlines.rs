@@ -19,8 +19,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 const MAGIC: [u8; 8] = *b"OXSOCKET";
+/// A descriptor and a deadline.
 const ROW_BYTES: usize = 12;
-const THREAD: &str = "ReloadDeadlines";
+const THREAD_NAME: &str = "ReloadDeadlines";
 
 /// The descriptor and the deadline of each connection of a state.
 pub struct DeadlineTable(Vec<(RawFd, u64)>);
@@ -35,14 +36,19 @@ impl DeadlineTable {
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         out.write_all(&MAGIC)?;
         out.write_all(&((self.0.len() * ROW_BYTES) as u64).to_be_bytes())?;
-        self.0.iter().try_for_each(|row| out.write_all(&handoff::encode_socket(row.0, row.1)))
+        for (fd, deadline_ms) in &self.0 {
+            out.write_all(&handoff::encode_socket(*fd, *deadline_ms))?;
+        }
+        Ok(())
     }
 
     /// Reads the table, leaving the file positioned at the state. Oxkeeper 0.2.0 writes no table.
     pub fn read(mut file: &File) -> io::Result<Option<Self>> {
-        let (mut head, mut rows) = ([[0; 8]; 2], Vec::new());
+        let mut head = [[0; 8]; 2];
         file.read_exact(head.as_flattened_mut())?;
         let [MAGIC, length] = head else { return file.rewind().map(|()| None) };
+
+        let mut rows = Vec::new();
         file.take(u64::from_be_bytes(length)).read_to_end(&mut rows)?;
         Ok(Some(Self(rows.chunks(ROW_BYTES).filter_map(handoff::decode_socket).collect())))
     }
@@ -74,7 +80,7 @@ pub fn enforce_during<T>(
 ) -> io::Result<T> {
     thread::scope(|scope| {
         let (_running, stop) = channel();
-        let thread = thread::Builder::new().name(THREAD.to_owned());
+        let thread = thread::Builder::new().name(THREAD_NAME.to_owned());
         thread.spawn_scoped(scope, move || enforce(sockets, &stop))?;
         Ok(work())
     })
@@ -91,8 +97,10 @@ impl GuardedSockets {
     pub fn inherit(DeadlineTable(rows): DeadlineTable) -> io::Result<Self> {
         let take = |(fd, deadline_ms)| Ok((inherit(fd)?.into(), deadline_ms));
         let sockets = Arc::new(rows.into_iter().map(take).collect::<io::Result<Vec<_>>>()?);
-        let ((running, stop), shared) = (channel(), sockets.clone());
-        let thread = thread::Builder::new().name(THREAD.to_owned());
+
+        let (running, stop) = channel();
+        let shared = sockets.clone();
+        let thread = thread::Builder::new().name(THREAD_NAME.to_owned());
         Ok(Self { sockets, running, thread: thread.spawn(move || enforce(&shared, &stop))? })
     }
 
@@ -100,7 +108,7 @@ impl GuardedSockets {
         &self.sockets[index].0
     }
 
-    /// Ends the thread. Only a socket whose deadline has passed by then may have been closed.
+    /// Stops the thread. Only a socket whose deadline has passed by then may have been closed.
     pub fn release(self) -> impl Iterator<Item = TcpStream> {
         drop(self.running);
         let _ = self.thread.join();

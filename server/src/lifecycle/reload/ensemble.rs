@@ -33,8 +33,9 @@ pub fn describe_leader(members: &Config, leader: Sid) -> Value {
 
 /// Returns the election ports of the running server.
 pub fn bound_election_ports(check_input: &Value) -> impl Iterator<Item = (String, SocketAddr)> {
-    handoff::as_array(&check_input["election_ports"]).iter().filter_map(|bound_ports| {
-        let (host, port) = (bound_ports[0].as_str()?, bound_ports[1].as_u64()?.try_into().ok()?);
+    handoff::as_array(&check_input["election_ports"]).iter().filter_map(|bound| {
+        let host = bound[0].as_str()?;
+        let port = bound[1].as_u64()?.try_into().ok()?;
         // The port is held even if its host name no longer resolves.
         let anywhere = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         Some((ELECTION.to_owned(), probe::own_address(host, port).unwrap_or(anywhere)))
@@ -66,6 +67,7 @@ pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String>
     if ensemble.is_observer && ensemble.options.observer_master_port.is_some() {
         return Ok(());
     }
+
     let connect = |to: HostPort, security| {
         probe::connect(&to, security)
             .map_err(|error| format!("cannot join the leader, server {id}, at {to}: {error}"))
@@ -76,6 +78,7 @@ pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String>
     }
     let security = LinkSecurity::open(config).map_err(|failure| failure.message)?;
     any_of(quorum, |to| connect(to, security.as_deref()))?;
+
     // Only a changed election port is tried: an ensemble can work with one direction blocked.
     any_of(addresses(&ensemble.dialable_configs().0, Sid(id)), |address| {
         let is_same =
@@ -84,12 +87,17 @@ pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String>
     })
 }
 
-/// One of a member's addresses is enough. Returns the last error if all fail.
+/// Succeeds if any address works, or if there is none. Otherwise returns the last error.
 fn any_of<T>(
     addresses: impl IntoIterator<Item = T>,
     attempt: impl Fn(T) -> Result<(), String>,
 ) -> Result<(), String> {
-    let mut addresses = addresses.into_iter();
-    let first = addresses.next().map_or(Ok(()), &attempt);
-    addresses.fold(first, |outcome, address| outcome.or_else(|_| attempt(address)))
+    let mut outcome = Ok(());
+    for address in addresses {
+        outcome = attempt(address);
+        if outcome.is_ok() {
+            break;
+        }
+    }
+    outcome
 }

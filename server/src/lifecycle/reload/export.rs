@@ -40,11 +40,11 @@ use std::sync::{Arc, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const INTERVAL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Attempts before a busy server refuses. Concurrent reloads of several servers interfere with each
 /// other, and the alternative is a restart.
 const MAX_ATTEMPTS: usize = 3;
-/// Limit for a thread that should answer at once.
+/// Timeout for a thread that should respond at once.
 const THREAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for an election, a leadership transfer, or the return of servers that the quorum needs.
 const ENSEMBLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,13 +78,16 @@ pub fn hand_off(
     callers: &[UnixStream],
 ) -> Result<Infallible, Refusal> {
     let config = &server.dispatcher.services.config;
-    let (mut before, start_ms) = (Baseline::default(), clock::now_ms());
-    before.record(&server.dispatcher);
+    let mut baseline = Baseline::default();
+    let start_ms = clock::now_ms();
+    baseline.record(&server.dispatcher);
+
     // This comes first, because other refusals advise a restart.
     let files = unpoisoned(server.files.lock());
     files.check_and_repair(CheckDepth::Quick).map_err(unusable_files)?;
     check_directories(&server.dispatcher)?;
     let slowdown = preparation::verify_files(&files)?;
+
     let binary = reloader.launch_context.open_binary()?;
     info!("Reload: checking {}", binary.path.display());
     let content = read_configuration(config)?;
@@ -95,6 +98,7 @@ pub fn hand_off(
     let members = server.dispatcher.core().peer().config().clone();
     let check_input = check::build_input(config, &members, content.as_deref(), &bound_ports);
     let capabilities = check::run_new_binary(&binary, &check_input, signal_requests)?;
+
     let exec = Exec {
         reloader,
         server,
@@ -109,14 +113,15 @@ pub fn hand_off(
         slowdown,
     };
     exec.shorten_replay(signal_requests)?;
+
     for _ in 1..MAX_ATTEMPTS {
-        match exec.round(&mut before, signal_requests) {
+        match exec.try_reload(&mut baseline, signal_requests) {
             Err(Refusal::Busy(reason)) => info!("Reload: retrying because {reason}"),
             outcome => return outcome,
         }
         sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
     }
-    exec.round(&mut before, signal_requests)
+    exec.try_reload(&mut baseline, signal_requests)
 }
 
 /// The baseline for the reported result, accumulated from the start of the reload.
@@ -146,16 +151,18 @@ fn sleep_unless_stopped(
     signal_requests: &mut SignalRequests,
     time: Duration,
 ) -> Result<(), Refusal> {
-    signal_requests
-        .stop_reason()
-        .map_or(Ok(()), |_| Err(Refusal::Stopped))
-        .map(|()| thread::sleep(time))
+    if signal_requests.stop_reason().is_some() {
+        return Err(Refusal::Stopped);
+    }
+    thread::sleep(time);
+    Ok(())
 }
 
 /// Polls a condition, and returns whether it became true before the timeout.
 fn wait_until(
     signal_requests: &mut SignalRequests,
-    (limit, interval): (Duration, Duration),
+    limit: Duration,
+    interval: Duration,
     mut is_true: impl FnMut() -> bool,
 ) -> Result<bool, Refusal> {
     let started = Instant::now();
@@ -194,16 +201,18 @@ impl RunningServer {
     /// Runs a step on all reactors. Returns `None` if one does not respond.
     pub(super) fn step(&self, step: ReloadStep) -> Option<PendingWork> {
         let (report, reports) = mpsc::channel();
-        let push = |tasks: &Arc<oxkeeper_net::Queue<_>>| {
+        for tasks in self.tasks.iter() {
             // The queue is full only while its reactor is far behind.
             while tasks.push(ReactorTask::Reload(step, report.clone())).is_err() {
-                thread::sleep(INTERVAL);
+                thread::sleep(POLL_INTERVAL);
             }
-        };
-        self.tasks.iter().for_each(push);
-        self.tasks.iter().try_fold(PendingWork::default(), |all, _| {
-            Some(all.merge(reports.recv_timeout(THREAD_TIMEOUT).ok()?))
-        })
+        }
+
+        let mut pending_work = PendingWork::default();
+        for _ in 0..self.tasks.len() {
+            pending_work = pending_work.merge(reports.recv_timeout(THREAD_TIMEOUT).ok()?);
+        }
+        Some(pending_work)
     }
 
     /// Returns the session that tolerates the shortest pause.
@@ -221,10 +230,10 @@ impl RunningServer {
                 || services.config.read_only_mode_enabled
                 || self.pause_limit().is_none()
         };
-        wait_until(signal_requests, (ENSEMBLE_TIMEOUT, 10 * INTERVAL), is_settled).map(drop)
+        wait_until(signal_requests, ENSEMBLE_TIMEOUT, 10 * POLL_INTERVAL, is_settled).map(drop)
     }
 
-    /// Lets a follower take over if this member leads, and waits until it follows that one.
+    /// Transfers the leadership if this member has it, and waits until it follows the new leader.
     fn transfer_leadership(&self, signal_requests: &mut SignalRequests) -> Result<(), Refusal> {
         let dispatcher = &self.dispatcher;
         let status = || dispatcher.services.status.get();
@@ -232,12 +241,11 @@ impl RunningServer {
         if !status().leads_ensemble() || dispatcher.core().peer().config().voters().count() == 1 {
             return Ok(());
         }
+
         info!("Reload: transferring leadership");
-        let limits = (ENSEMBLE_TIMEOUT, INTERVAL);
         // A follower that has just joined can take over only when it has caught up.
-        if !wait_until(signal_requests, limits, || {
-            leadership_transfer::request(dispatcher, RequestedRole::Follow)
-        })? {
+        let request = || leadership_transfer::request(dispatcher, RequestedRole::Follow);
+        if !wait_until(signal_requests, ENSEMBLE_TIMEOUT, POLL_INTERVAL, request)? {
             if !status().leads_ensemble() {
                 return Err(Refusal::Busy(Busy::Election.to_string()));
             }
@@ -248,6 +256,7 @@ impl RunningServer {
                     .to_owned(),
             ));
         }
+
         let follows = || {
             // A transfer fails while all followers are in reloads of their own.
             if !dispatcher.core().peer().is_transferring_leadership() {
@@ -255,7 +264,7 @@ impl RunningServer {
             }
             status().is_serving() && !status().leads_ensemble()
         };
-        if !wait_until(signal_requests, limits, follows)? {
+        if !wait_until(signal_requests, ENSEMBLE_TIMEOUT, POLL_INTERVAL, follows)? {
             let limit_s = ENSEMBLE_TIMEOUT.as_secs();
             let reason = format!("the leadership transfer timed out after {limit_s} s");
             return Err(Refusal::Busy(reason));
@@ -293,30 +302,33 @@ impl TrafficPause<'_> {
     /// Stops accepting connections, and waits for work that cannot survive the exec.
     fn stop_accepting(
         &self,
-        before: &mut Baseline,
+        baseline: &mut Baseline,
         signal_requests: &mut SignalRequests,
     ) -> Result<(), Refusal> {
-        let (services, started) = (&self.server.dispatcher.services, Instant::now());
-        self.server
-            .http_ports
-            .iter()
-            .for_each(|(_, port)| oxkeeper_net::set_backlog(port, i32::MAX));
+        let services = &self.server.dispatcher.services;
+        let started = Instant::now();
+        // New HTTP connections wait in the backlog until the reload is over.
+        for (_, listener) in &self.server.http_ports {
+            oxkeeper_net::set_backlog(listener, i32::MAX);
+        }
+
         loop {
             // This step closes TLS connections.
-            before.record(&self.server.dispatcher);
+            baseline.record(&self.server.dispatcher);
             let pending_work = self.step(ReloadStep::StopAccepting)?;
+
             let has_handshakes = services.tls_handshakes.load(Ordering::Relaxed) > 0;
-            let limit = match () {
-                () if pending_work.sasl_steps || pending_work.four_letter_commands => SASL_TIMEOUT,
-                () if pending_work.tls || has_handshakes || !self.http.is_drained() => {
-                    DRAIN_TIMEOUT
-                }
-                () => Duration::ZERO,
+            let limit = if pending_work.sasl_steps || pending_work.four_letter_commands {
+                SASL_TIMEOUT
+            } else if pending_work.tls || has_handshakes || !self.http.is_drained() {
+                DRAIN_TIMEOUT
+            } else {
+                Duration::ZERO
             };
             if started.elapsed() >= limit {
                 return Ok(());
             }
-            sleep_unless_stopped(signal_requests, INTERVAL)?;
+            sleep_unless_stopped(signal_requests, POLL_INTERVAL)?;
         }
     }
 }
@@ -346,17 +358,18 @@ struct Exec<'a> {
 
 impl Exec<'_> {
     /// Makes one reload attempt. If it returns, clients are being served again.
-    fn round(
+    fn try_reload(
         &self,
-        before: &mut Baseline,
+        baseline: &mut Baseline,
         signal_requests: &mut SignalRequests,
     ) -> Result<Infallible, Refusal> {
         let server = self.server;
         self.files.check_and_repair(CheckDepth::Quick).map_err(unusable_files)?;
         server.wait_for_leader(signal_requests)?;
         let limit = self.check_pause(signal_requests)?;
+
         leadership_transfer::set_stopping(&server.dispatcher, true);
-        let refusal = self.pause(limit, before, signal_requests);
+        let refusal = self.pause(limit, baseline, signal_requests);
         leadership_transfer::set_stopping(&server.dispatcher, false);
         refusal
     }
@@ -365,15 +378,19 @@ impl Exec<'_> {
     fn pause(
         &self,
         limit: Duration,
-        before: &mut Baseline,
+        baseline: &mut Baseline,
         signal_requests: &mut SignalRequests,
     ) -> Result<Infallible, Refusal> {
-        let (server, services) = (self.server, &self.server.dispatcher.services);
+        let server = self.server;
+        let services = &server.dispatcher.services;
         server.transfer_leadership(signal_requests)?;
         self.check_leader(signal_requests)?;
+
         let traffic_pause = TrafficPause { server, http: Pause::begin() };
-        traffic_pause.stop_accepting(before, signal_requests)?;
-        let (paused_ms, started) = (clock::now_ms(), Instant::now());
+        traffic_pause.stop_accepting(baseline, signal_requests)?;
+
+        let paused_ms = clock::now_ms();
+        let started = Instant::now();
         services.set_reading_paused(true);
         let mut is_transfer_requested = false;
         loop {
@@ -383,20 +400,22 @@ impl Exec<'_> {
                 is_transfer_requested = true;
                 leadership_transfer::request(&server.dispatcher, RequestedRole::Follow);
             }
+
             let is_drained =
                 !(pending_work.requests || pending_work.four_letter_commands || pending_work.tls);
             if is_drained || started.elapsed() >= GRACE_PERIOD {
                 // An attempt would wait for these writes too, but lock out the reactor before it
                 // has sent their replies, which the new binary cannot encrypt.
-                let busy = match pending_work.tls_writes {
-                    true => Busy::Requests,
-                    false => self.attempt(paused_ms, limit, before, signal_requests)?,
+                let busy = if pending_work.tls_writes {
+                    Busy::Requests
+                } else {
+                    self.attempt(paused_ms, limit, baseline, signal_requests)?
                 };
                 if started.elapsed() >= limit {
                     return Err(Refusal::Busy(format!("{busy} (waited {} ms)", limit.as_millis())));
                 }
             }
-            sleep_unless_stopped(signal_requests, INTERVAL)?;
+            sleep_unless_stopped(signal_requests, POLL_INTERVAL)?;
         }
     }
 
@@ -411,13 +430,16 @@ impl Exec<'_> {
                 peer.leader().filter(|leader| peer.is_serving() && *leader != peer.me())?;
             Some(ensemble::describe_leader(peer.config(), leader))
         };
-        let (Some(probed), started) = (leader(), Instant::now()) else { return Ok(()) };
+        let Some(probed) = leader() else { return Ok(()) };
+
+        let started = Instant::now();
         let mut check_input = self.check_input.clone();
         check_input["leader"] = probed;
         let Err(refusal) = check::run_new_binary(&self.binary, &check_input, signal_requests)
         else {
             return Ok(());
         };
+
         // The leader may have just stepped down for a reload of its own.
         sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
         let has_rejoined =

@@ -20,12 +20,13 @@ pub struct HandoffState {
     pub zoo_cfg: Option<Vec<u8>>,
     /// The wall clock time at which the process started, before any reload.
     pub started_ms: i64,
-    /// Since when no request has been read, by the monotonic clock.
+    /// When the server stopped reading requests, on the monotonic clock.
     pub paused_ms: u64,
     /// Whether the server has served, so that the new one is expected to.
     pub was_serving: bool,
     /// Listening sockets, by option.
     pub ports: Vec<(String, RawFd)>,
+    /// The lock files of the data directories.
     pub locks: Vec<RawFd>,
     /// The socket for `oxkeeper reload`.
     pub listener: Option<RawFd>,
@@ -67,11 +68,13 @@ impl HandoffState {
         ports.chain(dropped).chain(own).copied()
     }
 
+    /// The keys are read by other releases, so they must not be renamed.
     pub fn encode(&self) -> Vec<u8> {
         let dropped =
             self.dropped.iter().map(|it| json!([it.fd, it.session.0, it.peer.to_string()]));
         let replaced =
             self.replaced_data.as_ref().map(|it| (it.replaced_ms, it.mismatch.0, &it.set_aside));
+
         let handoff_state = json!({
             "version": VERSION,
             "content": self.zoo_cfg.as_deref().map(to_base64),
@@ -95,7 +98,7 @@ impl HandoffState {
         handoff_state.to_string().into_bytes()
     }
 
-    /// Returns `None` for anything that [`Self::encode`] has not made.
+    /// Returns `None` for corrupt input, or for another version.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut handoff_state: Value = serde_json::from_slice(bytes).ok()?;
         let handoff_state = handoff_state
@@ -106,6 +109,7 @@ impl HandoffState {
                 serde_json::from_value(handoff_state.remove($name).unwrap_or_default()).ok()?
             };
         }
+
         let dropped: Vec<(RawFd, i64, SocketAddr)> = field!("left");
         let dropped = dropped.into_iter().map(|(fd, id, peer)| DroppedConnection {
             fd,
@@ -119,6 +123,7 @@ impl HandoffState {
             mismatch: Zxid(mismatch),
             set_aside,
         });
+
         Some(Self {
             zoo_cfg: from_base64(&field!("content")),
             started_ms: field!("started_ms"),

@@ -9,9 +9,11 @@ use super::{Outcome, RunningServer, SignalRequests, control_socket, ports};
 use crate::clients::connection::Accepted;
 use crate::clients::reactor::InheritedConnection;
 use crate::clients::tasks::ReloadStep;
+use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::reactor_handle::ReactorHandle;
 use crate::dispatch::services::Services;
-use crate::lifecycle::listeners::Listeners;
+use crate::lifecycle::listeners::{Listeners, address_of};
+use crate::observation::health::HealthObservations;
 use crate::sasl::SaslRegistry;
 use crate::system::clock;
 use crate::system::failure::Failure;
@@ -22,9 +24,9 @@ use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::exec::inherit;
 use oxkeeper_monitor::admin::http::pause::Pause;
 use oxkeeper_monitor::four_letter::JavaAddress;
-use oxkeeper_monitor::health::{FileCorruption, Repair};
+use oxkeeper_monitor::health::{FileCorruption, Repair, ReplacedData};
 use oxkeeper_monitor::service_manager::{self, Notifier};
-use oxkeeper_net::{Admission, DescriptorHeadroom, Refusal, Stream, mio};
+use oxkeeper_net::{Admission, ConnectionLimits, DescriptorHeadroom, Refusal, Stream, mio};
 use oxkeeper_proto::{Milestone, SessionId};
 use oxkeeper_replica::core::Core;
 use oxkeeper_replica::front::Front;
@@ -43,13 +45,14 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-const INTERVAL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How long new connections wait in the listen backlog for this server to rejoin. After that they
 /// are accepted, and find it not serving.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(2);
 /// The result waits up to `initLimit` for the rejoin, clamped to this range. systemd allows a
 /// reload 90 s.
-const RESULT_TIMEOUT_RANGE_MS: (u64, u64) = (10_000, 60_000);
+const MIN_RESULT_TIMEOUT_MS: u64 = 10_000;
+const MAX_RESULT_TIMEOUT_MS: u64 = 60_000;
 /// Limit on the input that is discarded before a connection is closed.
 const MAX_DISCARDED_BYTES: u64 = 4 << 20;
 
@@ -70,12 +73,25 @@ pub struct InheritedState {
 pub struct PendingReload {
     handoff_state: HandoffState,
     /// Connections that have been half-closed.
-    closed: Vec<(TcpStream, SessionId, SocketAddr)>,
+    closed: Vec<ClosedConnection>,
     kept: Vec<(ConnId, SessionId)>,
     callers: Vec<UnixStream>,
     http: Pause,
     watchdog: Notifier,
     has_lost_state: bool,
+}
+
+struct ClosedConnection {
+    socket: TcpStream,
+    session: SessionId,
+    peer: SocketAddr,
+}
+
+impl ClosedConnection {
+    fn half_close(socket: TcpStream, session: SessionId, peer: SocketAddr) -> Self {
+        shutdown_write(&socket);
+        Self { socket, session, peer }
+    }
 }
 
 fn inherit_as<T: From<OwnedFd>>(fd: RawFd) -> io::Result<T> {
@@ -100,33 +116,42 @@ impl InheritedState {
     }
 
     fn read(state: RawFd) -> io::Result<Self> {
-        let (mut file, mut bytes) = (inherit_as::<File>(state)?, Vec::new());
+        let mut file = inherit_as::<File>(state)?;
         let sockets = DeadlineTable::read(&file)?.map(GuardedSockets::inherit).transpose()?;
+
+        let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
+        // The file is in memory, so this frees its pages.
         file.set_len(0)?;
         let state = State::decode(&bytes).map_err(io::Error::other)?;
-        let sockets = sockets
-            .map_or_else(|| GuardedSockets::inherit(DeadlineTable::from_state(&state)?), Ok)?;
+        let sockets = match sockets {
+            Some(sockets) => sockets,
+            None => GuardedSockets::inherit(DeadlineTable::from_state(&state)?)?,
+        };
+
         let corrupt = || io::Error::other("its list of file descriptors is corrupt");
         let handoff_state = HandoffState::decode(&state.extra).ok_or_else(corrupt)?;
         let close_dropped = |DroppedConnection { fd, session, peer }: &DroppedConnection| {
-            Ok((inherit_as(*fd).inspect(|it: &TcpStream| shutdown_write(it))?, *session, *peer))
+            Ok(ClosedConnection::half_close(inherit_as(*fd)?, *session, *peer))
         };
         let closed = handoff_state.dropped.iter().map(close_dropped).collect::<io::Result<_>>()?;
+
         let port = |(option, fd): &(String, _)| Ok((option.clone(), inherit_as(*fd)?));
         let ports = handoff_state.ports.iter().map(port).collect::<io::Result<_>>()?;
         let locks = inherit_all(&handoff_state.locks)?.into_iter().map(Arc::new).collect();
         let listener = handoff_state.listener.map(inherit_as).transpose()?;
-        let (callers, later) =
-            (inherit_all(&handoff_state.callers[0])?, inherit_all(&handoff_state.callers[1])?);
-        let (http, watchdog) = (Pause::begin(), service_manager::ping_watchdog_while_loading());
+        let callers = inherit_all(&handoff_state.callers[0])?;
+        let later_callers = inherit_all(&handoff_state.callers[1])?;
+
+        let http = Pause::begin();
+        let watchdog = service_manager::ping_watchdog_while_loading();
         Ok(Self {
             state,
             sockets,
             admissions: Vec::new(),
             ports,
             locks,
-            later_callers: listener.map(|listener| (listener, later)),
+            later_callers: listener.map(|listener| (listener, later_callers)),
             pending_reload: PendingReload {
                 handoff_state,
                 closed,
@@ -187,35 +212,23 @@ impl InheritedState {
             schemes,
             sasl_registry,
         );
-        let bound = listeners.plain.as_ref().and_then(|listener| listener.local_address().ok());
-        let admit = |socket: &TcpStream, connection: &reload::Connection| {
-            let local =
-                socket.local_addr().map_err(|_| "it was an internal connection of the server")?;
-            let local = SocketAddr::new(local.ip().to_canonical(), local.port());
-            if !bound.is_some_and(|bound| ports::reaches(local, bound)) {
-                return Err("its client port was removed, has moved, or now requires TLS");
-            }
-            if connection.session != SessionId::NONE {
-                revalidator
-                    .close_reason(&connection.identities, connection.is_sasl_finished)
-                    .map_or(Ok(()), Err)?;
-            }
-            listeners.limits.admit(connection.peer.ip()).map_err(|refusal| match refusal {
-                Refusal::PerAddress(_) => "its IP address exceeds maxClientCnxns",
-                Refusal::Total(_) => "the total number of connections exceeds maxCnxns",
-            })
-        };
+
         // If a connection limit was lowered, the oldest connections stay.
         let mut order: Vec<usize> = (0..self.state.connections.len()).collect();
         order.sort_by_key(|at| start_ms(&self.state.connections[*at]));
         self.admissions.resize_with(order.len(), || None);
+
+        let bound = address_of(listeners.plain.as_ref());
         for at in order {
-            let (socket, connection) = (self.sockets.get(at), &self.state.connections[at]);
-            let refuse = |reason: &&str| {
-                log_closing(connection.session, connection.peer, reason);
-                shutdown_write(socket);
-            };
-            self.admissions[at] = admit(socket, connection).inspect_err(refuse).ok();
+            let socket = self.sockets.get(at);
+            let connection = &self.state.connections[at];
+            match readmit(socket, connection, bound, &revalidator, &listeners.limits) {
+                Ok(admission) => self.admissions[at] = Some(admission),
+                Err(reason) => {
+                    log_closing(connection.session, connection.peer, reason);
+                    shutdown_write(socket);
+                }
+            }
         }
     }
 
@@ -230,22 +243,29 @@ impl InheritedState {
     ) -> InstalledConnections {
         let Self { mut state, sockets, admissions, mut pending_reload, .. } = self;
         let now = clock::now();
-        let mut is_permission_denied = admissions.iter().map(Option::is_none);
-        let denied =
-            state.connections.extract_if(.., |_| is_permission_denied.next() == Some(true));
+
+        let mut is_denied = admissions.iter().map(Option::is_none);
+        let denied = state.connections.extract_if(.., |_| is_denied.next() == Some(true));
         let mut denied = denied.collect::<Vec<_>>().into_iter();
+
         let mut fronts: Vec<_> = reactors.iter().map(|it| unpoisoned(it.front.lock())).collect();
         let mut fronts: Vec<&mut Front> = fronts.iter_mut().map(|front| &mut **front).collect();
         let is_member = services.config.ensemble.is_some();
         // A member gets what it lacks from its leader.
         pending_reload.has_lost_state = !is_member && tail.is_none();
         let ids = reload::adopt(now, tree, core, &mut fronts, &state, tail);
+
         if is_member && pending_reload.handoff_state.members != Some(reload::config_node_text(tree))
         {
             let shared: Vec<_> = reactors.iter().map(|reactor| reactor.shared.clone()).collect();
             reload::fire_config_watches(tree, &shared, &services.schemes);
         }
-        state.connections.iter_mut().for_each(|it| it.watches = Vec::new());
+        // The fronts have the watches now.
+        for connection in &mut state.connections {
+            connection.watches = Vec::new();
+        }
+
+        // Restore the original order, which is that of the sockets.
         let mut admitted = state.connections.into_iter().zip(ids);
         let kept_connection = |admission: Option<Admission>| match admission {
             Some(_) => admitted.next().map(|(connection, id)| (connection, admission, id)),
@@ -257,6 +277,34 @@ impl InheritedState {
             pending_reload,
         }
     }
+}
+
+/// Admits an inherited connection under the new configuration, or returns the reason to close it.
+/// `bound` is the address of the plaintext client port.
+fn readmit(
+    socket: &TcpStream,
+    connection: &reload::Connection,
+    bound: Option<SocketAddr>,
+    revalidator: &Revalidator<'_>,
+    limits: &Arc<ConnectionLimits>,
+) -> Result<Admission, &'static str> {
+    let local = socket.local_addr().map_err(|_| "it was an internal connection of the server")?;
+    let local = SocketAddr::new(local.ip().to_canonical(), local.port());
+    if !bound.is_some_and(|bound| ports::reaches(local, bound)) {
+        return Err("its client port was removed, has moved, or now requires TLS");
+    }
+
+    if connection.session != SessionId::NONE
+        && let Some(reason) =
+            revalidator.close_reason(&connection.identities, connection.is_sasl_finished)
+    {
+        return Err(reason);
+    }
+
+    limits.admit(connection.peer.ip()).map_err(|refusal| match refusal {
+        Refusal::PerAddress(_) => "its IP address exceeds maxClientCnxns",
+        Refusal::Total(_) => "the total number of connections exceeds maxCnxns",
+    })
 }
 
 /// Returns when a connection was accepted, by the monotonic clock.
@@ -284,6 +332,7 @@ impl InstalledConnections {
         let sockets = sockets.release();
         // Read after the watchdog has stopped, so that every socket it closed counts as late.
         let now = clock::now();
+
         let mut adopted: Vec<Vec<InheritedConnection>> =
             (0..reactors).map(|_| Vec::new()).collect();
         for ((connection, admission, id), socket) in connections.into_iter().zip(sockets) {
@@ -293,6 +342,7 @@ impl InstalledConnections {
                 let other = "its session cannot be resumed on this server";
                 log_closing(session, peer, if is_late { TOO_LATE } else { other });
             }
+
             let Some((admission, id)) = admission.zip(id) else {
                 pending_reload.close(socket, &connection);
                 continue;
@@ -304,45 +354,55 @@ impl InstalledConnections {
             } else {
                 pending_reload.kept.push((id, session));
             }
-            // The reserve is sized by the lowest number that a connection has had.
-            DescriptorHeadroom::at(&socket);
-            let stream = Stream::from(mio::net::TcpStream::from_std(socket));
-            let _ = stream.set_client_options(services.config.clients.client_tcp_keep_alive);
-            let (limits_after_handshake, is_on_secure_port, identities) = (None, false, Vec::new());
-            adopted[usize::from(id.front)].push(InheritedConnection {
-                slot: id.slot,
-                accepted: Accepted {
-                    stream,
-                    peer,
-                    admission,
-                    limits_after_handshake,
-                    is_on_secure_port,
-                    identities,
-                },
-                start_ms: start_ms(&connection),
-                unread: connection.unread,
-                unsent: connection.unsent,
-                shared_parts: connection.shared_parts,
-            });
+
+            let inherited = prepare_for_reactor(services, socket, connection, admission, id);
+            adopted[usize::from(id.front)].push(inherited);
         }
-        for (_, session, peer) in
-            pending_reload.closed.iter().filter(|closed| closed.1 != SessionId::NONE)
-        {
-            let activity = SessionActivity::Disconnected(*peer);
+
+        for closed in pending_reload.closed.iter().filter(|it| it.session != SessionId::NONE) {
             services.session_notes.push(&SessionLogEntry {
-                session: *session,
+                session: closed.session,
                 time_ms: now.wall_ms,
-                activity,
+                activity: SessionActivity::Disconnected(closed.peer),
             });
         }
         (adopted, pending_reload)
     }
 }
 
+fn prepare_for_reactor(
+    services: &Services,
+    socket: TcpStream,
+    connection: reload::Connection,
+    admission: Admission,
+    id: ConnId,
+) -> InheritedConnection {
+    // The descriptor reserve is sized by the lowest number that a connection has had, which this
+    // call records.
+    DescriptorHeadroom::at(&socket);
+    let stream = Stream::from(mio::net::TcpStream::from_std(socket));
+    let _ = stream.set_client_options(services.config.clients.client_tcp_keep_alive);
+
+    InheritedConnection {
+        slot: id.slot,
+        accepted: Accepted {
+            stream,
+            peer: connection.peer,
+            admission,
+            limits_after_handshake: None,
+            is_on_secure_port: false,
+            identities: Vec::new(),
+        },
+        start_ms: start_ms(&connection),
+        unread: connection.unread,
+        unsent: connection.unsent,
+        shared_parts: connection.shared_parts,
+    }
+}
+
 impl PendingReload {
     fn close(&mut self, socket: TcpStream, connection: &reload::Connection) {
-        shutdown_write(&socket);
-        self.closed.push((socket, connection.session, connection.peer));
+        self.closed.push(ClosedConnection::half_close(socket, connection.session, connection.peer));
         self.handoff_state.closed_count += 1;
     }
 
@@ -351,40 +411,31 @@ impl PendingReload {
         let Self { handoff_state, closed, kept, callers, http, watchdog, has_lost_state } = self;
         watchdog.disarm();
         let Services { status, config, health, .. } = &*server.dispatcher.services;
+
         let started = Instant::now();
         let mut serves_within = |limit| {
             while handoff_state.was_serving && !status.get().is_serving() {
                 if started.elapsed() > limit || signal_requests.stop_reason().is_some() {
                     return false;
                 }
-                thread::sleep(INTERVAL);
+                thread::sleep(POLL_INTERVAL);
             }
             true
         };
+
         serves_within(BACKLOG_TIMEOUT);
         server.step(ReloadStep::Resume);
         drop(http);
         server.client_admin.import_terminations(&handoff_state.session_terminations);
-        let ticks = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.options.init_limit);
-        let limit_ms = u64::from(ticks) * u64::from(config.tick_time_ms);
-        let limit = Duration::from_millis(
-            limit_ms.clamp(RESULT_TIMEOUT_RANGE_MS.0, RESULT_TIMEOUT_RANGE_MS.1),
-        );
-        let failure = match serves_within(limit) {
-            false => Some("this server has not rejoined the ensemble. Do not reload other servers"),
-            true => has_lost_state.then_some(
-                "the data recovered from disk does not match the data before the reload",
-            ),
+
+        let failure = if !serves_within(result_timeout(config)) {
+            Some("this server has not rejoined the ensemble. Do not reload other servers")
+        } else if has_lost_state {
+            Some("the data recovered from disk does not match the data before the reload")
+        } else {
+            None
         };
-        let is_closed = |(id, session): &&(ConnId, SessionId)| {
-            let front = unpoisoned(server.dispatcher.reactors[usize::from(id.front)].front.lock());
-            let is_served = front.is_open(id.slot) && front.session(id.slot) == *session;
-            *session != SessionId::NONE && !is_served
-        };
-        // A member closes them if its leader answers too late, or sends a snapshot.
-        let closed_count =
-            server.dispatcher.links.as_ref().map(|_| kept.iter().filter(is_closed).count());
-        let closed_count = closed_count.unwrap_or(0);
+        let closed_count = count_closed_since(&server.dispatcher, &kept);
         let pause_ms = clock::now_ms().saturating_sub(handoff_state.paused_ms);
         let mut outcome = Outcome::reloaded(
             failure,
@@ -393,24 +444,59 @@ impl PendingReload {
             handoff_state.closed_count + closed_count,
         );
         let level = if failure.is_some() { Level::Error } else { Level::Info };
-        outcome.text.lines().for_each(|line| log!(level, "{line}"));
-        if let Some(replaced) = handoff_state.replaced_data {
-            health.replacements.inherit(replaced);
+        for line in outcome.text.lines() {
+            log!(level, "{line}");
         }
-        if let Some((message, since_ms)) = handoff_state.last_repair {
-            let corruption = FileCorruption { message, since_ms, repair: Repair::Done };
-            if corruption.is_reported(clock::now_ms()) && health.file_corruption().is_none() {
-                health.set_file_corruption(corruption);
-            }
-        }
+
+        inherit_findings(health, handoff_state.replaced_data, handoff_state.last_repair);
         for warning in handoff_state.warnings {
             warn!("Reload: {warning}");
             outcome.text += &format!("\n{warning}");
         }
-        for (socket, ..) in closed {
+
+        for ClosedConnection { socket, .. } in closed {
             // Unread input would cause a reset.
             let _ = io::copy(&mut socket.take(MAX_DISCARDED_BYTES), &mut io::sink());
         }
         control_socket::send_outcome(callers, &outcome);
+    }
+}
+
+fn result_timeout(config: &ServerConfig) -> Duration {
+    let ticks = config.ensemble.as_ref().map_or(0, |ensemble| ensemble.options.init_limit);
+    let limit_ms = u64::from(ticks) * u64::from(config.tick_time_ms);
+    Duration::from_millis(limit_ms.clamp(MIN_RESULT_TIMEOUT_MS, MAX_RESULT_TIMEOUT_MS))
+}
+
+/// Counts the kept connections that have been closed after all. A member closes them if its leader
+/// answers too late, or sends a snapshot.
+fn count_closed_since(dispatcher: &Dispatcher, kept: &[(ConnId, SessionId)]) -> usize {
+    if dispatcher.links.is_none() {
+        return 0;
+    }
+
+    let is_closed = |(id, session): &&(ConnId, SessionId)| {
+        let front = unpoisoned(dispatcher.reactors[usize::from(id.front)].front.lock());
+        let is_served = front.is_open(id.slot) && front.session(id.slot) == *session;
+        *session != SessionId::NONE && !is_served
+    };
+    kept.iter().filter(is_closed).count()
+}
+
+/// Keeps the health findings about the data from before the reload, unless there are newer ones.
+fn inherit_findings(
+    health: &HealthObservations,
+    replaced_data: Option<ReplacedData>,
+    last_repair: Option<(String, u64)>,
+) {
+    if let Some(replaced) = replaced_data {
+        health.replacements.inherit(replaced);
+    }
+
+    if let Some((message, since_ms)) = last_repair {
+        let corruption = FileCorruption { message, since_ms, repair: Repair::Done };
+        if corruption.is_reported(clock::now_ms()) && health.file_corruption().is_none() {
+            health.set_file_corruption(corruption);
+        }
     }
 }

@@ -22,7 +22,7 @@ const STATE_VARIABLE: &str = "OXKEEPER_RELOAD_STATE";
 const PATH_VARIABLE: &str = "OXKEEPER_RELOAD_PROGRAM";
 
 pub struct LaunchContext {
-    /// A relative one stays valid, since a server never changes its directory.
+    /// The path of the binary. A relative one stays valid, since the server never calls `chdir`.
     path: Option<PathBuf>,
     arguments: Vec<OsString>,
     variables: Vec<(OsString, OsString)>,
@@ -36,17 +36,19 @@ impl LaunchContext {
     pub fn capture() -> Self {
         let state_fd = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
         let started_as = exec::invocation_path();
-        let first = state_fd.and_then(|_| std::env::var_os(PATH_VARIABLE)).map(PathBuf::from);
-        if let Some(name) = first.as_deref().and_then(Path::file_name)
+        let original_path =
+            state_fd.and_then(|_| std::env::var_os(PATH_VARIABLE)).map(PathBuf::from);
+        if let Some(name) = original_path.as_deref().and_then(Path::file_name)
             && started_as.as_deref().is_some_and(exec::is_proc_fd_path)
         {
             // The kernel has named the process after the descriptor.
             exec::set_process_name(name);
         }
+
         let variables =
             std::env::vars_os().filter(|(name, _)| name != STATE_VARIABLE && name != PATH_VARIABLE);
         Self {
-            path: first.or(started_as),
+            path: original_path.or(started_as),
             arguments: std::env::args_os().collect(),
             variables: variables.collect(),
             state_fd,
@@ -59,7 +61,9 @@ impl LaunchContext {
 
     /// Whether a start script such as `zkServer.sh` built the command line.
     pub(super) fn is_from_script(&self) -> bool {
-        self.arguments.iter().any(|word| word.as_encoded_bytes().starts_with(b"org.apache."))
+        self.arguments
+            .iter()
+            .any(|argument| argument.as_encoded_bytes().starts_with(b"org.apache."))
     }
 
     /// Opens the binary that is now at the original path.
@@ -67,12 +71,14 @@ impl LaunchContext {
         let unknown =
             || Refusal::Restart("cannot determine the path of the server binary".to_owned());
         let path = self.path.as_deref().ok_or_else(unknown)?;
+
         let open = || {
             // Without the flag, opening a pipe would wait for a writer.
             let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
             let mut magic = [0; 4];
             file.read_exact_at(&mut magic, 0)
                 .map_err(|_| io::Error::other("not an executable file"))?;
+
             // A script may locate other files relative to its own path, so it must be run by that
             // path.
             let runs_as = exec::proc_fd_path(&file).filter(|_| magic == *b"\x7fELF");
@@ -104,14 +110,14 @@ pub struct Executable<'a> {
     launch_context: &'a LaunchContext,
     pub path: &'a Path,
     runs_as: PathBuf,
-    stamp: Stamp,
+    stamp: FileStamp,
     _file: File,
 }
 
 /// Inode, length and time of the last write.
-type Stamp = (u64, u64, i64, i64);
+type FileStamp = (u64, u64, i64, i64);
 
-fn stamp(file: &Metadata) -> Stamp {
+fn stamp(file: &Metadata) -> FileStamp {
     (file.ino(), file.size(), file.mtime(), file.mtime_nsec())
 }
 

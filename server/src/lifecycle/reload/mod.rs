@@ -106,6 +106,7 @@ impl Reloader {
         let blocked =
             Receiver::block().map_err(Failure::with_context("cannot set up signal handling"))?;
         let mut inherited_state = launch_context.state_fd.map(InheritedState::take).transpose()?;
+
         if let Err(error) = thread_dump::handle_sigquit() {
             eprintln!(
                 "oxkeeper: cannot handle SIGQUIT, so it will kill the server instead of printing \
@@ -118,6 +119,7 @@ impl Reloader {
         let receiver = blocked
             .spawn_receiver()
             .map_err(Failure::with_context("cannot set up signal handling"))?;
+
         let callers =
             ControlSocket::listen(inherited_state.as_mut().and_then(InheritedState::take_callers));
         let started_ms =
@@ -125,7 +127,7 @@ impl Reloader {
         Ok((Self { launch_context, receiver, callers, started_ms, signals }, inherited_state))
     }
 
-    /// Catches the signals for one server.
+    /// Starts catching the signals for one server instance. A restore creates another one.
     ///
     /// # Errors
     /// A signal handler cannot be installed.
@@ -142,6 +144,7 @@ impl Reloader {
         service_manager::notify_reloading(
             rustix::time::clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default(),
         );
+
         let Err(refusal) = export::hand_off(self, server, signal_requests, &callers);
         warn!("Reload refused: {refusal}");
         service_manager::notify_reload_aborted();

@@ -10,6 +10,7 @@ use oxkeeper_tree::Tree;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 
+// The baseline cost of loading each item.
 const NODE_NS: u64 = 500;
 const DATA_BYTE_NS: u64 = 1;
 const TXN_NS: u64 = 2000;
@@ -17,12 +18,14 @@ const TXN_BYTE_NS: u64 = 2;
 const COVERED_BYTE_NS: u64 = 1;
 const CONNECTION_NS: u64 = 10_000;
 const WATCH_NS: u64 = 1000;
+
 /// Closing the log, the exec, and reading the configuration.
 const START_MS: u64 = 50;
 /// Finding the leader, and catching up with it.
 const JOINING_MS: u64 = 100;
 /// A startup with a lower baseline cost is too short for calibration.
 const MIN_CALIBRATION_NS: u64 = 50_000_000;
+/// However fast a startup was, the estimate is at least this share of the baseline.
 const MIN_PERCENT: u64 = 50;
 /// A shorter replay is not worth a snapshot.
 const MAX_REPLAY_MS: u64 = 100;
@@ -104,23 +107,25 @@ fn cpu_time(clock: ClockId) -> Duration {
 pub struct RecoverySpeed(u64);
 
 impl RecoverySpeed {
-    /// Times a recovery, whose size `load_of` returns.
+    /// Times a recovery, whose size `state_size` returns.
     pub fn measure<T, E>(
         recover: impl FnOnce() -> Result<T, E>,
-        load_of: impl FnOnce(&T) -> StateSize,
+        state_size: impl FnOnce(&T) -> StateSize,
     ) -> Result<(T, Self), E> {
         let used = || cpu_time(ClockId::ProcessCPUTime);
-        let (started, used_before) = (Instant::now(), used());
+        let started = Instant::now();
+        let used_before = used();
         let recovered = recover()?;
+
         // The time spent waiting for a cold disk does not count: a reload reads the files before
         // the pause.
         let took = started.elapsed().min(used().saturating_sub(used_before));
-        let speed = Self::after(&load_of(&recovered), took);
+        let speed = Self::calibrate(&state_size(&recovered), took);
         Ok((recovered, speed))
     }
 
-    fn after(load: &StateSize, took: Duration) -> Self {
-        match load.baseline_ns() {
+    fn calibrate(size: &StateSize, took: Duration) -> Self {
+        match size.baseline_ns() {
             ..MIN_CALIBRATION_NS => Self(100),
             baseline_ns => {
                 // The fixed startup cost must not scale with the tree.
@@ -130,16 +135,16 @@ impl RecoverySpeed {
         }
     }
 
-    pub fn estimate_pause_ms(self, load: &StateSize, slowdown: Slowdown, is_member: bool) -> u64 {
-        slowdown.scale(START_MS + self.to_ms(load.baseline_ns()))
+    pub fn estimate_pause_ms(self, size: &StateSize, slowdown: Slowdown, is_member: bool) -> u64 {
+        slowdown.scale(START_MS + self.to_ms(size.baseline_ns()))
             + u64::from(is_member) * JOINING_MS
     }
 
     /// Whether the replay would take longer than both 100 ms and loading the tree.
-    pub fn is_snapshot_worthwhile(self, load: &StateSize, slowdown: Slowdown) -> bool {
-        load.backlog.txns > 0
-            && load.replay_ns() > load.tree_ns()
-            && slowdown.scale(self.to_ms(load.replay_ns())) > MAX_REPLAY_MS
+    pub fn is_snapshot_worthwhile(self, size: &StateSize, slowdown: Slowdown) -> bool {
+        size.backlog.txns > 0
+            && size.replay_ns() > size.tree_ns()
+            && slowdown.scale(self.to_ms(size.replay_ns())) > MAX_REPLAY_MS
     }
 
     fn to_ms(self, baseline_ns: u64) -> u64 {
@@ -186,7 +191,7 @@ mod tests {
     fn pause_estimate_is_calibrated_only_by_a_long_startup() {
         let load = |nodes| StateSize { nodes, ..StateSize::default() };
         let speed =
-            |nodes, took_ms| RecoverySpeed::after(&load(nodes), Duration::from_millis(took_ms));
+            |nodes, took_ms| RecoverySpeed::calibrate(&load(nodes), Duration::from_millis(took_ms));
         assert_eq!(
             speed(1_000_000, START_MS + 2000).estimate_pause_ms(&load(3_000_000), IDLE, false),
             START_MS + 6000

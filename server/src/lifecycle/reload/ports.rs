@@ -10,7 +10,7 @@ use oxkeeper_net::Listener;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 
-/// A port that a configuration asks for.
+/// A port that a configuration needs.
 #[derive(Clone, Copy, Debug)]
 pub struct ConfiguredPort {
     pub option: &'static str,
@@ -27,9 +27,11 @@ pub fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
         (SECURE_CLIENTS, config.security.secure_client_address),
         (ADMIN, config.operator.admin.as_ref().map(|admin| at(admin.address, admin.port))),
     ];
+
     if let MetricsProvider::Prometheus { address, port, .. } = config.operator.metrics {
         let secured = config.operator.metrics_tls.as_ref();
         let has_plain = secured.is_none_or(|secured| !secured.is_only_port && secured.port != port);
+
         ports.push((METRICS, has_plain.then(|| at(address, port))));
         ports.push((SECURE_METRICS, secured.map(|secured| at(address, secured.port))));
     }
@@ -49,14 +51,14 @@ impl ConfiguredPort {
     /// Returns whether the socket bound for `option` can be reused. Port 0 reuses the socket of the
     /// same option.
     fn is_served_by(self, option: &str, bound: SocketAddr) -> bool {
-        let is_same_host = match self.address.ip().is_unspecified() {
-            true => {
-                bound.ip().is_unspecified() && !(oxkeeper_net::is_ipv4_only() && bound.is_ipv6())
-            }
-            false => self.address.ip().to_canonical() == bound.ip().to_canonical(),
+        let is_same_host = if self.address.ip().is_unspecified() {
+            bound.ip().is_unspecified() && !(oxkeeper_net::is_ipv4_only() && bound.is_ipv6())
+        } else {
+            self.address.ip().to_canonical() == bound.ip().to_canonical()
         };
         let port = self.address.port();
-        is_same_host && if port == 0 { option == self.option } else { port == bound.port() }
+        let is_same_port = if port == 0 { option == self.option } else { port == bound.port() };
+        is_same_host && is_same_port
     }
 }
 
@@ -105,6 +107,7 @@ pub fn check_bindable(
         if bound_ports.iter().any(|(option, bound)| new.is_served_by(option, *bound)) {
             continue;
         }
+
         // The running server holds this port until the exec, so only the address can be tested.
         if bound_ports.iter().any(|(_, bound)| collide(*bound, address)) {
             address.set_port(0);

@@ -28,7 +28,8 @@ pub fn auth_settings(
 }
 
 fn options(config: &ServerConfig, schemes: &Schemes) -> Value {
-    let (access, security) = (&config.access, &config.security);
+    let access = &config.access;
+    let security = &config.security;
     json!({
         "digest": access.digest_auth_enabled.then_some(&access.digest_algorithm),
         "super_digest": access.super_digest.as_ref().map(|digest| digest.reveal()),
@@ -73,44 +74,62 @@ impl<'a> Revalidator<'a> {
         identities: &[Identity],
         is_sasl_finished: bool,
     ) -> Option<&'static str> {
-        let has_changed = |name: &str| self.before[name] != self.now[name];
-        if has_changed("session_secret") {
+        if self.has_changed("session_secret") {
             return Some(
                 "oxkeeper.session.secretFile has changed, which invalidates the session password",
             );
         }
+
+        let reason = self
+            .digest_close_reason(identities)
+            .or_else(|| self.sasl_close_reason(identities, is_sasl_finished));
+        if reason.is_some() {
+            return reason;
+        }
+
+        // Under unchanged rules it is a new client, which is about to authenticate.
+        (self.has_changed("enforced") && !self.schemes.admits(identities))
+            .then_some("it has not authenticated with a scheme that is now required")
+    }
+
+    fn digest_close_reason(&self, identities: &[Identity]) -> Option<&'static str> {
         for id in ids_of("digest", identities) {
-            if has_changed("digest") {
+            if self.has_changed("digest") {
                 return Some("digest authentication was disabled, or its algorithm has changed");
             }
             if (self.before["super_digest"] == id) != (self.now["super_digest"] == id) {
                 return Some("superDigest has changed for this user");
             }
         }
-        let has_sasl_identity = ids_of("sasl", identities).next().is_some();
+        None
+    }
+
+    fn sasl_close_reason(
+        &self,
+        identities: &[Identity],
+        is_sasl_finished: bool,
+    ) -> Option<&'static str> {
         for id in ids_of("sasl", identities) {
-            let close_reason = *self
-                .sasl_close_reasons
-                .get(id)
-                .unwrap_or(&Some("its SASL identity cannot be revalidated"));
-            if close_reason.is_some() {
-                return close_reason;
+            match self.sasl_close_reasons.get(id) {
+                Some(None) => {}
+                Some(reason) => return *reason,
+                None => return Some("its SASL identity cannot be revalidated"),
             }
         }
-        if has_sasl_identity
-            && has_changed("has_sasl_provider")
-            && self.now["has_sasl_provider"] == false
-        {
-            return Some("the new configuration has no SASL authProvider");
+
+        if ids_of("sasl", identities).next().is_some() {
+            let has_lost_provider =
+                self.has_changed("has_sasl_provider") && self.now["has_sasl_provider"] == false;
+            has_lost_provider.then_some("the new configuration has no SASL authProvider")
+        } else {
+            let refuses_failed = self.schemes.sasl().is_some_and(|it| !it.allows_failed_clients);
+            (is_sasl_finished && refuses_failed)
+                .then_some("its SASL authentication failed, and allowSaslFailedClients is disabled")
         }
-        let refuses_failed = |sasl: &oxkeeper_auth::Sasl| !sasl.allows_failed_clients;
-        if is_sasl_finished && !has_sasl_identity && self.schemes.sasl().is_some_and(refuses_failed)
-        {
-            return Some("its SASL authentication failed, and allowSaslFailedClients is disabled");
-        }
-        // Under unchanged rules it is a new client, which is about to authenticate.
-        (has_changed("enforced") && !self.schemes.admits(identities))
-            .then_some("it has not authenticated with a scheme that is now required")
+    }
+
+    fn has_changed(&self, setting: &str) -> bool {
+        self.before[setting] != self.now[setting]
     }
 }
 

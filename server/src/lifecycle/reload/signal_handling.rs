@@ -20,7 +20,7 @@ const SIGNALS: [i32; 5] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR2];
 #[derive(Clone, Copy)]
 pub enum StopReason {
     Signal(i32),
-    /// A staged snapshot replaces its history.
+    /// The server restarts within the process, to restore a staged snapshot.
     Restore,
 }
 
@@ -49,12 +49,12 @@ impl Receiver {
         Ok(BlockedSignals(is_reload_requested))
     }
 
-    /// Adds SIGUSR2 to the signals that end a server.
+    /// Adds SIGUSR2 to the shutdown signals, so that one wait covers all.
     pub fn signal_requests(&self, signals: Signals) -> io::Result<SignalRequests> {
         signals.add_signal(SIGUSR2)?;
         Ok(SignalRequests {
             signals,
-            end: None,
+            stop_reason: None,
             is_reload_requested: self.is_reload_requested.clone(),
         })
     }
@@ -65,6 +65,7 @@ impl Receiver {
         let (sender, hold) = sync_channel(0);
         let _ = self.holds.send(hold);
         let _ = sender.send(());
+
         // Raise a reload request again that arrived during this reload, so that the new binary gets
         // it.
         if self.is_reload_requested.swap(false, Ordering::SeqCst) {
@@ -82,7 +83,7 @@ impl BlockedSignals {
             block_signals(&SIGNALS, false);
             for hold in hold_requests {
                 block_signals(&SIGNALS, true);
-                hold.iter().for_each(drop);
+                while hold.recv().is_ok() {}
                 block_signals(&SIGNALS, false);
             }
         })?;
@@ -93,7 +94,7 @@ impl BlockedSignals {
 /// Pending shutdown, restore and reload requests.
 pub struct SignalRequests {
     signals: Signals,
-    end: Option<StopReason>,
+    stop_reason: Option<StopReason>,
     is_reload_requested: Arc<AtomicBool>,
 }
 
@@ -107,8 +108,8 @@ impl SignalRequests {
     pub fn stop_reason(&mut self) -> Option<StopReason> {
         let signal = self.signals.pending().find(|signal| *signal != SIGUSR2);
         let restore = self.signals.is_closed().then_some(StopReason::Restore);
-        self.end = self.end.or(signal.map(StopReason::Signal)).or(restore);
-        self.end
+        self.stop_reason = self.stop_reason.or(signal.map(StopReason::Signal)).or(restore);
+        self.stop_reason
     }
 
     /// Blocks until a shutdown or a reload is requested. Returns `None` for a reload.
@@ -116,9 +117,9 @@ impl SignalRequests {
         while self.stop_reason().is_none()
             && !self.is_reload_requested.swap(false, Ordering::SeqCst)
         {
-            self.end =
+            self.stop_reason =
                 self.signals.wait().find(|signal| *signal != SIGUSR2).map(StopReason::Signal);
         }
-        self.end
+        self.stop_reason
     }
 }

@@ -2,8 +2,8 @@
 //! meanwhile.
 
 use super::{
-    ENSEMBLE_INTERVAL, ENSEMBLE_TIMEOUT, Exec, INTERVAL, THREAD_TIMEOUT, stuck_log, unusable_files,
-    wait_until,
+    ENSEMBLE_INTERVAL, ENSEMBLE_TIMEOUT, Exec, POLL_INTERVAL, THREAD_TIMEOUT, stuck_log,
+    unusable_files, wait_until,
 };
 use crate::disk::integrity::{CheckDepth, IntegrityChecker};
 use crate::disk::transaction_writer::PausedWriter;
@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 
 /// Minimum and maximum wait for outstanding requests. Within this range, the wait is whatever the
 /// session timeouts allow beyond the estimated pause.
-const QUIESCING_MS: (u64, u64) = (200, 3000);
+const MIN_QUIESCE_MS: u64 = 200;
+const MAX_QUIESCE_MS: u64 = 3000;
 /// How long a reload waits for snapshots. systemd allows it 90 s in total.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The free space that a reload's snapshot must leave for the transaction log.
@@ -51,12 +52,13 @@ impl Exec<'_> {
         let started = Instant::now();
         let mut wait_for_snapshot = || {
             let timeout = SNAPSHOT_TIMEOUT.saturating_sub(started.elapsed());
-            wait_until(signal_requests, (timeout, INTERVAL), || {
+            wait_until(signal_requests, timeout, POLL_INTERVAL, || {
                 // Whatever is written until it finishes has to be replayed.
                 snapshots.raise_urgency();
                 !snapshots.is_running()
             })
         };
+
         // A running snapshot may make ours unnecessary.
         if wait_for_snapshot()? && is_worthwhile() {
             if snapshots.begin_optional(&self.server.dispatcher, LOG_SPACE_BYTES) {
@@ -75,32 +77,36 @@ impl Exec<'_> {
         let dispatcher = &self.server.dispatcher;
         // Another member may be in its own reload.
         let has_quorum_without_self =
-            wait_until(signal_requests, (ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL), || {
+            wait_until(signal_requests, ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL, || {
                 !dispatcher.services.status.get().is_serving()
                     || !self.server.client_admin.is_needed_for_quorum()
             })?;
+
         self.flush_log()?;
-        let mut load = self.state_size();
+        let mut size = self.state_size();
         for reactor in &dispatcher.reactors {
-            load.connections += unpoisoned(reactor.front.lock()).connection_count() as u64;
-            load.watches += reactor.shared.watches().watch_count() as u64;
+            size.connections += unpoisoned(reactor.front.lock()).connection_count() as u64;
+            size.watches += reactor.shared.watches().watch_count() as u64;
         }
         let pause_ms =
-            self.server.speed.estimate_pause_ms(&load, self.slowdown, dispatcher.links.is_some());
-        let busy = match self.slowdown > Slowdown::NEGLIGIBLE {
-            true => format!(
+            self.server.speed.estimate_pause_ms(&size, self.slowdown, dispatcher.links.is_some());
+
+        let busy = if self.slowdown > Slowdown::NEGLIGIBLE {
+            format!(
                 " on this busy machine ({:.1} times slower; a later reload may succeed)",
                 self.slowdown.factor()
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         };
         let refuse = |reason: String| {
             Err(Refusal::Restart(format!(
                 "clients would be paused for about {pause_ms} ms to load {} znodes and replay {} \
                  transactions{busy}. {reason}",
-                load.nodes, load.backlog.txns
+                size.nodes, size.backlog.txns
             )))
         };
+
         let pause_limit = self.server.pause_limit();
         if let Some(PauseLimit { pause_ms: max_pause_ms, session, timeout_ms }) = pause_limit
             && pause_ms > max_pause_ms
@@ -110,6 +116,7 @@ impl Exec<'_> {
                  timeout of {timeout_ms} ms, which allows a pause of {max_pause_ms} ms"
             ));
         }
+
         if !has_quorum_without_self {
             if pause_ms > ISOLATION_GRACE_MS {
                 return refuse(format!(
@@ -120,8 +127,9 @@ impl Exec<'_> {
             }
             warn!("Reload: the quorum depends on this server, so the whole ensemble will pause");
         }
+
         let spare_ms = pause_limit.map_or(u64::MAX, |pause_limit| pause_limit.pause_ms - pause_ms);
-        Ok(Duration::from_millis(spare_ms.clamp(QUIESCING_MS.0, QUIESCING_MS.1)))
+        Ok(Duration::from_millis(spare_ms.clamp(MIN_QUIESCE_MS, MAX_QUIESCE_MS)))
     }
 
     fn flush_log(&self) -> Result<(), Refusal> {

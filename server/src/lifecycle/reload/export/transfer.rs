@@ -3,7 +3,7 @@
 //! `execve` with the sockets left open.
 
 use super::{
-    Baseline, Exec, GRACE_PERIOD, INTERVAL, read_configuration, stuck_log, unusable_files,
+    Baseline, Exec, GRACE_PERIOD, POLL_INTERVAL, read_configuration, stuck_log, unusable_files,
     wait_until,
 };
 use crate::clients::reactor::Reactor;
@@ -59,24 +59,28 @@ impl Exec<'_> {
         &self,
         paused_ms: u64,
         timeout: Duration,
-        before: &mut Baseline,
+        baseline: &mut Baseline,
         signal_requests: &mut SignalRequests,
     ) -> Result<Busy, Refusal> {
         let dispatcher = &*self.server.dispatcher;
         let services = &dispatcher.services;
+
         let _signals = self.reloader.receiver.hold();
         let writer = PausedWriter::acquire(dispatcher, timeout).ok_or_else(stuck_log)?;
         let mut reactors: Vec<_> = self.reactors.iter().map(|reactor| reactor.lock()).collect();
         let mut fronts: Vec<_> =
             dispatcher.reactors.iter().map(|reactor| unpoisoned(reactor.front.lock())).collect();
         let core = dispatcher.core();
+
         // The thread that queued commits applies them without the core lock. Keep the wait short,
         // because connection deadlines are not enforced yet.
         let is_applied = || !dispatcher.has_unapplied();
-        if !wait_until(signal_requests, (GRACE_PERIOD, INTERVAL), is_applied)? {
+        if !wait_until(signal_requests, GRACE_PERIOD, POLL_INTERVAL, is_applied)? {
             return Ok(Busy::Work);
         }
-        let (tree, now) = (dispatcher.tree(), clock::now());
+
+        let tree = dispatcher.tree();
+        let now = clock::now();
         let mut is_done = true;
         for (reactor, front) in reactors.iter_mut().zip(&mut fronts) {
             is_done &= reactor.process_inbox(now, front, &tree);
@@ -84,6 +88,7 @@ impl Exec<'_> {
         if !is_done {
             return Ok(Busy::Work);
         }
+
         let fronts: Vec<&Front> = fronts.iter().map(|front| &**front).collect();
         let exported = reload::export_connections(now, &tree, &core, &fronts, |id, connection| {
             let socket = reactors[usize::from(id.front)].socket(id.slot);
@@ -95,6 +100,7 @@ impl Exec<'_> {
             Ok(exported) => exported,
             Err(busy) => return Ok(busy),
         };
+
         let locked = Locked { reactors: &reactors, fronts: &fronts, tree: &tree, ids };
         let sockets: Vec<_> =
             locked.sockets().zip(state.connections.iter().map(|it| it.deadline_ms)).collect();
@@ -103,10 +109,10 @@ impl Exec<'_> {
             if !writer.close_log(timeout) {
                 return Ok(Busy::Work);
             }
-            wait_until(signal_requests, (SESSION_LOG_TIMEOUT, INTERVAL), || {
+            wait_until(signal_requests, SESSION_LOG_TIMEOUT, POLL_INTERVAL, || {
                 services.session_notes.is_written()
             })?;
-            Err(self.transfer(&locked, state, paused_ms, before, signal_requests))
+            Err(self.transfer(&locked, state, paused_ms, baseline, signal_requests))
         };
         deadlines::enforce_during(&sockets, finish)
             .map_err(|error| Refusal::Restart(format!("cannot start a thread: {error}")))?
@@ -118,7 +124,7 @@ impl Exec<'_> {
         locked: &Locked<'_>,
         mut state: State,
         paused_ms: u64,
-        before: &mut Baseline,
+        baseline: &mut Baseline,
         signal_requests: &mut SignalRequests,
     ) -> Refusal {
         let Locked { reactors, fronts, tree, ids } = locked;
@@ -131,9 +137,10 @@ impl Exec<'_> {
             dispatcher.log.is_empty(),
             "resume-needs-same-tree: the log queue is not flushed"
         );
+
         reload::export_watches(fronts, ids, &mut state);
-        for (id, it) in ids.iter().zip(&mut state.connections) {
-            reactors[usize::from(id.front)].copy_buffers(id.slot, it);
+        for (id, connection) in ids.iter().zip(&mut state.connections) {
+            reactors[usize::from(id.front)].copy_buffers(id.slot, connection);
         }
         let unsent_bytes = state.unsent_bytes();
         if unsent_bytes > MAX_UNSENT_BYTES {
@@ -142,17 +149,21 @@ impl Exec<'_> {
                  preserve at most {MAX_UNSENT_BYTES}"
             ));
         }
+
         let kept_fds: BTreeSet<_> = locked.sockets().map(|socket| socket.as_raw_fd()).collect();
         let later_callers = self.reloader.callers.lock();
         let mut handoff_state =
             self.build_handoff_state(paused_ms, &state, &reactors[0], &later_callers);
-        fronts.iter().for_each(|front| before.record_clients(front));
+        for front in *fronts {
+            baseline.record_clients(front);
+        }
         handoff_state.dropped = list_dropped(reactors, fronts, &kept_fds);
         handoff_state.closed_count =
-            before.clients.difference(&ids.iter().copied().collect()).count();
-        handoff_state.was_serving |= before.was_serving;
+            baseline.clients.difference(&ids.iter().copied().collect()).count();
+        handoff_state.was_serving |= baseline.was_serving;
         handoff_state.members = Some(reload::config_node_text(tree));
         state.extra = handoff_state.encode();
+
         let kept_fds: Vec<RawFd> =
             kept_fds.into_iter().chain(handoff_state.descriptors()).collect();
         // Signals are blocked by now, so no shutdown request can slip in after this check.
@@ -173,6 +184,7 @@ impl Exec<'_> {
             )));
         }
         super::check_directories(&self.server.dispatcher)?;
+
         let config = &services.config;
         let changed = match config.config_file.as_deref() {
             Some(path) if read_configuration(config)? != self.content => path,
@@ -190,15 +202,18 @@ impl Exec<'_> {
         first: &Reactor,
         later_callers: &[UnixStream],
     ) -> HandoffState {
-        let (server, services) = (self.server, &self.server.dispatcher.services);
+        let server = self.server;
+        let services = &server.dispatcher.services;
         let fds = |callers: &[UnixStream]| callers.iter().map(UnixStream::as_raw_fd).collect();
         let ports = server.ports(first).into_iter();
+
         let corruption = services.health.file_corruption();
         let mut warnings = self.unread_settings(&services.config);
         let repaired_now = corruption.as_ref().filter(|it| it.since_ms >= self.start_ms);
         warnings.extend(
             repaired_now.map(|it| format!("The data files were repaired ({})", it.message)),
         );
+
         let logs = unpoisoned(services.store.lock()).log_handoff();
         HandoffState {
             logs,
@@ -226,7 +241,7 @@ impl Exec<'_> {
         }
     }
 
-    /// Returns a remark on each changed file that only a start script reads.
+    /// Returns a warning for each changed file that only a start script reads.
     fn unread_settings(&self, config: &ServerConfig) -> Vec<String> {
         let zoo_cfg =
             config.config_file.as_deref().filter(|_| self.reloader.launch_context.is_from_script());
@@ -241,6 +256,7 @@ impl Exec<'_> {
         paths.filter(|path| is_newer(path).unwrap_or(false)).map(warning).collect()
     }
 
+    /// Executes the new binary, which inherits `kept_fds`. Returns only if that fails.
     fn replace(&self, state: &State, kept_fds: &[RawFd]) -> Refusal {
         let path = self.binary.path.display();
         let file = match write_state(state) {
@@ -251,13 +267,19 @@ impl Exec<'_> {
                 ));
             }
         };
+
         info!("Reload: handing {} connections over to {path}", state.connections.len());
         let audit = &self.server.dispatcher.services.audit;
-        audit.iter().for_each(|audit| audit.log_server_stop());
+        if let Some(audit) = audit {
+            audit.log_server_stop();
+        }
         // A thread dump that is being printed holds this lock.
         let _output = io::stdout().lock();
         let error = self.binary.exec(file.as_raw_fd(), kept_fds);
-        audit.iter().for_each(|audit| audit.log_server_start(true));
+
+        if let Some(audit) = audit {
+            audit.log_server_start(true);
+        }
         exec_refusal(self.binary.path, &error)
     }
 }
@@ -286,9 +308,10 @@ fn list_dropped(
         for (slot, socket) in reactor.sockets().filter(|(_, it)| !kept_fds.contains(&it.fd)) {
             let session = front.session(slot);
             if session != SessionId::NONE && !socket.is_closing {
-                let reason = match front.is_authenticating(slot) {
-                    true => "its SASL authentication did not finish in time",
-                    false => "it cannot be preserved across a reload",
+                let reason = if front.is_authenticating(slot) {
+                    "its SASL authentication did not finish in time"
+                } else {
+                    "it cannot be preserved across a reload"
                 };
                 import::log_closing(session, socket.peer, reason);
             }
