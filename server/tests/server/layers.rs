@@ -1,9 +1,16 @@
 //! Tests that each module of the server depends only on lower layers.
 
-const LAYERS: [&str; 11] = [
+const LAYERS: &[&str] = &[
     "system",
     "tls",
     "sasl",
+    "peers::timers",
+    "peers::host",
+    "peers::socket",
+    "peers::handshake",
+    "peers::election",
+    "peers::quorum",
+    "peers::peer_thread",
     "peers",
     "observation",
     "dispatch",
@@ -16,5 +23,5 @@ const LAYERS: [&str; 11] = [
 
 #[test]
 fn modules_depend_only_on_lower_layers() {
-    oxkeeper_testkit::assert_layers(env!("CARGO_MANIFEST_DIR"), &LAYERS);
+    oxkeeper_testkit::assert_layers(env!("CARGO_MANIFEST_DIR"), LAYERS);
 }
