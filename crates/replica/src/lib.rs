@@ -22,6 +22,7 @@ pub mod effects;
 pub mod flow;
 pub mod frame;
 pub mod front;
+mod handoff;
 pub mod inbox;
 pub mod java_address;
 pub mod limits;

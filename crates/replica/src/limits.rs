@@ -2,9 +2,13 @@
 //! byte budgets for requests in progress. All fronts share them, and each front enforces them on
 //! its connections. [`Budget`] is the budget for replies, and [`rates`] the rate limits.
 
+pub(crate) mod budget;
+pub(crate) mod large_requests;
 pub mod rates;
 
-use crate::flow::{Budget, LargeRequestPool};
+pub use budget::{Budget, Pressure};
+
+use large_requests::LargeRequestPool;
 use oxkeeper_auth::Identity;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::OpCode;

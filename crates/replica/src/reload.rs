@@ -10,11 +10,10 @@
 //! The caller transfers the sockets and handles the files. `docs/internals/reload.md` has the
 //! invariants.
 
-mod format;
-mod state;
-
-pub use format::{FormatError, VERSION, supports_version};
-pub use state::{Connection, ExportedRead, Paths, Serving, State, TrackedSession};
+pub use crate::handoff::{
+    Busy, Connection, ExportedRead, FormatError, Paths, PauseLimit, Serving, State, TrackedSession,
+    VERSION, supports_version,
+};
 
 use crate::apply::{Commit, Outcome, apply};
 use crate::core::Core;
@@ -27,39 +26,6 @@ use oxkeeper_tree::Tree;
 use oxkeeper_zab::Tail;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Why a server cannot be exported at this moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Busy {
-    /// Requests are in flight.
-    #[error("client requests are still in flight")]
-    Requests,
-    /// Commits, outputs or items of an inbox have not been handled.
-    #[error("committed transactions are still being processed")]
-    Work,
-    /// An election or a leadership transfer is in progress.
-    #[error("a leader election or leadership transfer is in progress")]
-    Election,
-    /// The member's lease is not fresh.
-    #[error("this server has had no recent contact with the quorum")]
-    NoQuorumContact,
-    /// A change of the ensemble is logged and not committed.
-    #[error("a reconfiguration of the ensemble is in progress")]
-    Reconfiguration,
-}
-
-/// The longest reload pause that a session tolerates. The minimum over all sessions limits the
-/// reload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PauseLimit {
-    /// From the moment at which its connection is no longer read until the new process serves with
-    /// a leader, milliseconds.
-    pub pause_ms: u64,
-    /// The session.
-    pub session: SessionId,
-    /// Its timeout, milliseconds.
-    pub timeout_ms: i32,
-}
 
 /// Captures the state of a quiesced server without changing it, so that it can continue if the
 /// reload fails (`failed-reload-continues`).

@@ -6,8 +6,8 @@
 //! the session can expire.
 
 use super::{Core, LocalSessions, Role};
+use crate::handoff::{Busy, Connection, PauseLimit, Serving, State, TrackedSession};
 use crate::inbox::Service;
-use crate::reload::{Busy, Connection, PauseLimit, Serving, State, TrackedSession};
 use crate::request::{ConnId, Now};
 use crate::sessions::{Owner, SessionTracker};
 use log::warn;

@@ -2,7 +2,7 @@
 //! not their client takes them, so each read reserves its size first. A read that gets no
 //! reservation makes its pipeline drain.
 
-use super::Budget;
+use crate::limits::Budget;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -14,7 +14,7 @@
 //! high threshold, and lowers it for as long as the pressure stays urgent.
 
 use super::output::Retained;
-use super::{Budget, Pressure};
+use crate::limits::{Budget, Pressure};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Every connection may retain this much, such as one TLS record.

@@ -9,20 +9,16 @@
 //! | `growth` | how much unanswered writes enlarge those replies |
 //! | `throttle` | requests that a rate limit delays |
 //! | `liveness` | whether a throttled client is still alive |
-//! | `large_requests` | the memory of large ClickHouse requests |
 //! | `output` | the pending output of a connection |
-//! | `budget` | the server's memory budget for that output |
 //! | `review` | the periodic check of waiting connections |
-//! | `eviction` | which of them are closed over the budget |
+//! | `eviction` | which of them are closed when the server's [`Budget`] for output is exceeded |
 //! | `time_slice` | time slices |
 //! | `cost` | the cost of a request before it runs |
 
 mod allowance;
-mod budget;
 pub(crate) mod cost;
 mod eviction;
 mod growth;
-mod large_requests;
 mod liveness;
 mod output;
 mod pipeline;
@@ -30,21 +26,21 @@ mod review;
 mod throttle;
 pub(crate) mod time_slice;
 
-pub use budget::{Budget, Pressure};
+// TEMPORARY PATH
+pub use crate::limits::{Budget, Pressure};
 pub use eviction::Eviction;
-pub(crate) use large_requests::LargeRequestPool;
 pub use output::{Output, OutputAccount, Retained, Sent};
 pub(crate) use pipeline::Pipeline;
 pub use review::{Action, SendAttempt};
 pub(crate) use throttle::{Client, DelayedRequest};
 pub use time_slice::SLICE_US;
 
+use crate::limits::budget::{ORDINARY_REPLY_BYTES, ReplyPacer};
+use crate::limits::large_requests::{self, LargeRequest};
 use crate::limits::{Limits, Load};
 use crate::request::QueuedRead;
 use allowance::Allowance;
-use budget::{ORDINARY_REPLY_BYTES, ReplyPacer};
 use eviction::Stall;
-use large_requests::LargeRequest;
 use oxkeeper_proto::{OpCode, ReadKind, SessionId};
 use oxkeeper_tree::Tree;
 use review::ReviewSchedule;

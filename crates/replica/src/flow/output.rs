@@ -2,8 +2,8 @@
 //! reference, between the connection's own bytes. A [`OutputAccount`] charges the memory of many
 //! such buffers to the server-wide budget.
 
-use super::Budget;
 use crate::frame::SharedPart;
+use crate::limits::Budget;
 use oxkeeper_tree::shared::{MemoryAccount, Shared};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};

@@ -8,7 +8,8 @@
 use super::eviction::{Eviction, EvictionPolicy, Stall, URGENT_INTERVAL_MS};
 use super::liveness::Liveness;
 use super::output::Retained;
-use super::{Budget, ConnectionFlow, FlowControl, Pressure};
+use super::{ConnectionFlow, FlowControl};
+use crate::limits::{Budget, Pressure};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The interval is this fraction of the minimum session timeout, up to this maximum.

@@ -8,8 +8,8 @@
 use super::{Connection, ConnectionOutputs, ConnectionStats, Front, LENGTH_BYTES, Latency, Stage};
 use crate::core::{Core, Input};
 use crate::frame;
+use crate::handoff::{self, Busy, ExportedRead, Paths, PauseLimit, Serving, State};
 use crate::inbox::Service;
-use crate::reload::{self, Busy, ExportedRead, Paths, PauseLimit, Serving, State};
 use crate::request::{ConnId, Now, QueuedRead};
 use oxkeeper_proto::clickhouse::Features;
 use oxkeeper_proto::{OpCode, OpKind, SessionId, Zxid, mutant};
@@ -80,7 +80,7 @@ impl Front {
     /// Adds the watches of these connections, and each watched path once.
     pub(crate) fn export_watches<'a>(
         &self,
-        connections: impl Iterator<Item = (ConnId, &'a mut reload::Connection)>,
+        connections: impl Iterator<Item = (ConnId, &'a mut handoff::Connection)>,
         paths: &mut Paths,
     ) {
         let (watches, mut indexes) = (self.shared.watches(), Vec::new());
@@ -95,12 +95,12 @@ impl Front {
     }
 
     /// Returns the connections that can be exported, without watches and what the core knows.
-    pub(crate) fn export(&self) -> impl Iterator<Item = (ConnId, reload::Connection)> {
+    pub(crate) fn export(&self) -> impl Iterator<Item = (ConnId, handoff::Connection)> {
         let slots = (0..self.slot_count()).filter(|slot| self.is_exportable(*slot));
         slots.map(|slot| (self.id(slot), self.export_connection(slot)))
     }
 
-    fn export_connection(&self, slot: u32) -> reload::Connection {
+    fn export_connection(&self, slot: u32) -> handoff::Connection {
         debug_assert!(
             !self.is_in_flight(slot) || mutant!(ReloadedInFlight),
             "no-requests-in-handoff: an exported connection has a request in flight"
@@ -136,7 +136,7 @@ impl Front {
             body: read.body.clone(),
             received_ms: read.received_ms,
         });
-        reload::Connection {
+        handoff::Connection {
             peer,
             session,
             timeout_ms: if stage == Stage::Open { timeout_ms } else { 0 },
@@ -207,7 +207,7 @@ impl Front {
         &mut self,
         now: Now,
         tree: &Tree,
-        exported: &reload::Connection,
+        exported: &handoff::Connection,
         paths: &Paths,
     ) -> Option<ConnId> {
         let features = Features(u8::try_from(exported.keeper_features).ok()?);

@@ -6,11 +6,11 @@
 
 use super::{ConnectionOutputs, Context, Flow, Front, HEADER_BYTES, Stage};
 use crate::core::Input;
-use crate::flow::Pressure;
 use crate::flow::time_slice::{BYTES_PER_COST_UNIT, CLOCK_CHECK_COST};
 use crate::frame;
 use crate::inbox::{AnsweredRequest, Service};
 use crate::java_address::JavaAddress;
+use crate::limits::Pressure;
 use crate::read::{ReadContext, WatchesAccess, shared_part_bytes, split_off_watches};
 use crate::request::{Identities, Now, QueuedRead, Write};
 use bytes::Bytes;

@@ -5,7 +5,8 @@ use super::*;
 use oxkeeper_proto::records::Id;
 use oxkeeper_replica::clickhouse::KeeperExtensions;
 use oxkeeper_replica::commits::Commits;
-use oxkeeper_replica::flow::{Budget, Output as Unsent, OutputAccount};
+use oxkeeper_replica::flow::{Output as Unsent, OutputAccount};
+use oxkeeper_replica::limits::Budget;
 
 const MIB: usize = 1 << 20;
 

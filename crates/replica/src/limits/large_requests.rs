@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 /// Any connection may buffer this much, as under the default `jute.maxbuffer`.
-pub(super) const EXEMPT_BYTES: usize = 1 << 20;
+pub(crate) const EXEMPT_BYTES: usize = 1 << 20;
 /// How often a waiting request checks whether another front has made room.
 const RETRY_MS: u64 = 10;
 
@@ -33,7 +33,7 @@ enum Stage {
 }
 
 /// One request's share of the pool, which is released when it is dropped.
-pub(super) struct LargeRequest {
+pub(crate) struct LargeRequest {
     pool: LargeRequestPool,
     max_total_bytes: usize,
     bytes: usize,

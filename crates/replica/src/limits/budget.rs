@@ -15,7 +15,7 @@ const MIN_DEFAULT_BYTES: usize = 4 << 20;
 /// Usage hovers around the budget under pressure, so a shorter dip does not end an overrun.
 const MAX_DIP_MS: u64 = 2000;
 /// A longer reply exceeds the default `jute.maxbuffer`.
-pub(super) const ORDINARY_REPLY_BYTES: usize = 1 << 20;
+pub(crate) const ORDINARY_REPLY_BYTES: usize = 1 << 20;
 /// The rate at which a front builds long replies far over the budget.
 const PACED_BYTES_PER_MS: usize = 2 << 10;
 
@@ -46,17 +46,17 @@ pub struct Budget {
     free_bytes: AtomicUsize,
     /// See [`Self::scaled_down`].
     shift: u32,
-    pub(super) account: Arc<MemoryAccount>,
+    pub(crate) account: Arc<MemoryAccount>,
     /// Pending runs of events, by the hash of their content.
     interned: Mutex<HashMap<u64, SharedCache>>,
     /// Number of connections whose output waits, as of each front's last review.
-    pub(super) stalled: AtomicUsize,
+    pub(crate) stalled: AtomicUsize,
     /// Size of all requests that rate limits delay, and the number of their connections.
-    pub(super) delayed_bytes: AtomicUsize,
-    pub(super) delay_queues: AtomicUsize,
+    pub(crate) delayed_bytes: AtomicUsize,
+    pub(crate) delay_queues: AtomicUsize,
     /// What reads between writes have reserved, as of each front's last report.
-    pub(super) reserved_bytes: AtomicUsize,
-    pub(super) evictions: AtomicU64,
+    pub(crate) reserved_bytes: AtomicUsize,
+    pub(crate) evictions: AtomicU64,
     /// The first and the last time of the latest overrun.
     overrun_ms: Mutex<Option<(u64, u64)>>,
 }
@@ -115,13 +115,13 @@ impl Budget {
     }
 
     /// Returns whether the reader ceiling follows the free memory.
-    pub(super) fn is_derived(&self) -> bool {
+    pub(crate) fn is_derived(&self) -> bool {
         self.free_bytes.load(Relaxed) > 0
     }
 
     /// Returns whether another very long reply risks the memory limit. Replies whose waits end
     /// together are built faster than reviews close their readers.
-    pub(super) fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.is_derived() && self.used_bytes() > self.reader_ceiling_bytes() / 4 * 5
     }
 
@@ -155,23 +155,23 @@ impl Budget {
         (now_ms < last_ms + MAX_DIP_MS).then_some(first_ms)
     }
 
-    pub(super) fn record_exceeded(&self, now_ms: u64) {
+    pub(crate) fn record_exceeded(&self, now_ms: u64) {
         let first_ms = self.exceeded_since_ms(now_ms).unwrap_or(now_ms);
         *unpoisoned(self.overrun_ms.lock()) = Some((first_ms, now_ms));
     }
 
     /// Returns the size of the budget before [`Self::scaled_down`].
-    pub(super) fn unscaled_bytes(&self) -> usize {
+    pub(crate) fn unscaled_bytes(&self) -> usize {
         self.max_bytes << self.shift
     }
 
-    pub(super) fn scaled(&self, bytes: usize) -> usize {
+    pub(crate) fn scaled(&self, bytes: usize) -> usize {
         bytes >> self.shift
     }
 
     /// Returns the pending bytes above which a connection is not read. The limit falls as the
     /// pressure rises, so the heaviest connections are paused first.
-    pub(super) fn pause_threshold_bytes(&self, pressure: Pressure) -> usize {
+    pub(crate) fn pause_threshold_bytes(&self, pressure: Pressure) -> usize {
         self.scaled(match pressure {
             Pressure::Low | Pressure::Raised => 1 << 20,
             Pressure::High => 64 << 10,
@@ -180,7 +180,7 @@ impl Budget {
     }
 
     /// Returns the length above which a reply needs the consent of [`ReplyPacer`].
-    pub(super) fn max_reply_bytes(&self, pressure: Pressure) -> Option<usize> {
+    pub(crate) fn max_reply_bytes(&self, pressure: Pressure) -> Option<usize> {
         match pressure {
             Pressure::Low | Pressure::Raised | Pressure::High => None,
             Pressure::Over => Some(self.scaled(ORDINARY_REPLY_BYTES)),
@@ -208,7 +208,7 @@ impl Budget {
 /// Paces a front's long replies while the budget is exceeded. A single client gets its reply at
 /// once. Many clients get theirs one by one, so that memory use stays below the ceiling.
 #[derive(Default)]
-pub(super) struct ReplyPacer {
+pub(crate) struct ReplyPacer {
     next_ms: u64,
 }
 
