@@ -111,6 +111,10 @@ pub struct ApplyResult {
 /// Number of watcher lists cached for reuse within a batch: a znode's and its parent's, for each of
 /// a few fronts.
 const RECENT_LISTS: usize = 16;
+/// A list of up to this many watchers is copied for each event, without a search in that cache.
+const MAX_UNSHARED_WATCHERS: usize = 16;
+
+const DECODE_INVARIANT: &str = "a committed payload is a transaction";
 
 /// Access to the fronts while a batch is applied. Locks only those that the batch affects.
 struct Fronts<'a> {
@@ -120,7 +124,7 @@ struct Fronts<'a> {
     inbox: Option<(usize, MutexGuard<'a, Inbox>)>,
     /// Fronts with new items, one bit each.
     touched: u64,
-    /// The lists of watchers of the last events.
+    /// The watcher lists of the latest events, newest first.
     recent: Vec<Arc<[u32]>>,
     /// Session that the current transaction closes.
     closing: Option<SessionId>,
@@ -145,6 +149,7 @@ impl ChangeSink for Fronts<'_> {
         if let (Some(session), Change::Deleted { path, .. }) = (self.closing, change) {
             self.meter.ephemeral_deleted(session, path);
         }
+
         // Watchers notified of each kind of event, over all fronts.
         let mut notified = [(EventType::NodeCreated, 0); 4];
         let Self { shared, watch_locks, inbox, touched, recent, .. } = self;
@@ -168,6 +173,7 @@ impl ChangeSink for Fronts<'_> {
                 });
             });
         }
+
         for (kind, watchers) in notified.into_iter().filter(|(_, watchers)| *watchers > 0) {
             self.meter.notified(kind, watchers);
         }
@@ -181,6 +187,7 @@ impl ChangeSink for Fronts<'_> {
     #[inline]
     fn part_applied(&mut self, part: &OpSummary<'_>, stat: Option<&Stat>) {
         record_write(self.meter, part);
+
         let Some(Answer { front, op, is_multi, .. }) = self.answer else { return };
         let out = self.reply_buffer(front);
         if is_multi {
@@ -194,12 +201,13 @@ impl ChangeSink for Fronts<'_> {
 /// Returns a list of watchers for an event. Thousands of events of one multi may have the same
 /// thousands of persistent watchers, and then share one list.
 fn share_watchers(recent: &mut Vec<Arc<[u32]>>, watchers: &[u32]) -> Arc<[u32]> {
-    if watchers.len() <= RECENT_LISTS {
+    if watchers.len() <= MAX_UNSHARED_WATCHERS {
         return watchers.into();
     }
     if let Some(list) = recent.iter().find(|list| ***list == *watchers) {
         return list.clone();
     }
+
     recent.truncate(RECENT_LISTS - 1);
     recent.insert(0, watchers.into());
     recent[0].clone()
@@ -217,8 +225,9 @@ pub fn apply(
     max_length: i32,
     meter: &mut dyn Meter,
 ) -> ApplyResult {
-    let mut effects = ApplyResult::default();
-    let (ttl_before, keeper_flags_before) = (tree.ttl_changes(), tree.keeper_flags_changes());
+    let mut result = ApplyResult::default();
+    let ttl_before = tree.ttl_changes();
+    let keeper_flags_before = tree.keeper_flags_changes();
     let mut fronts = Fronts {
         shared: fronts,
         watch_locks: WatchLocks::new(fronts),
@@ -229,14 +238,16 @@ pub fn apply(
         answer: None,
         meter,
     };
+
     for commit in commits {
         if let Some(origin) = &mut commit.origin {
             run_queued_reads(tree, &mut fronts, origin, schemes, max_length);
         }
+
         let origin = commit.origin.as_ref();
         match commit.outcome {
             Outcome::Txn { zxid, ref payload, ref plan } => {
-                apply_txn(tree, &mut fronts, &mut effects, (zxid, payload, plan.as_ref()), origin);
+                apply_txn(tree, &mut fronts, &mut result, zxid, payload, plan.as_ref(), origin);
             }
             Outcome::Answer(err) => {
                 if let Some(origin) = origin {
@@ -252,8 +263,7 @@ pub fn apply(
             Outcome::EarlierWritesApplied { connection } => {
                 fronts.push(connection.front, Item::EarlierWritesApplied { connection })
             }
-            Outcome::AdmitWaiting => (0..fronts.shared.len())
-                .for_each(|front| fronts.push(front as u16, Item::AdmitWaiting)),
+            Outcome::AdmitWaiting => fronts.push_to_all(|| Item::AdmitWaiting),
             Outcome::Config { version, ref text, time_ms } => {
                 tree.set_config_node_if_newer(text, version, time_ms, &mut fronts)
             }
@@ -269,55 +279,56 @@ pub fn apply(
                 }
             }
         }
+
         if let Some(connection) = commit.close {
             fronts.push(connection.front, Item::Close { connection });
         }
     }
+
     let ttl = tree.ttl_changes();
     if ttl != ttl_before {
         fronts.meter.ttl_nodes(ttl.created - ttl_before.created, ttl.deleted - ttl_before.deleted);
     }
+
     if tree.keeper_flags_changes() != keeper_flags_before && has_flags_znode(tree) {
-        (0..fronts.shared.len())
-            .for_each(|front| fronts.push(front as u16, Item::FlagsZnodeCreated));
+        fronts.push_to_all(|| Item::FlagsZnodeCreated);
     }
-    effects.fronts = fronts.touched;
-    effects
+
+    result.fronts = fronts.touched;
+    result
 }
 
 /// Applies a transaction from its [`Plan`] if possible, and otherwise with all lookups and checks.
 fn apply_txn(
     tree: &mut Tree,
     fronts: &mut Fronts<'_>,
-    effects: &mut ApplyResult,
-    (zxid, payload, plan): (Zxid, &Bytes, Option<&Plan>),
+    result: &mut ApplyResult,
+    zxid: Zxid,
+    payload: &Bytes,
+    plan: Option<&Plan>,
     origin: Option<&Origin>,
 ) {
     let (header, parts) = txn::summarize(payload).expect(DECODE_INVARIANT);
     fronts.meter.applied(zxid, header.time);
+
     let needs_request = origin.is_some_and(|origin| origin.request.is_some());
     let Some(plan) = plan.filter(|plan| !needs_request && tree.can_apply_plan(plan, zxid)) else {
-        return apply_in_full(tree, fronts, effects, (zxid, payload, parts), origin);
+        return apply_in_full(tree, fronts, result, zxid, payload, parts, origin);
     };
+
     // The answer is written while the parts are applied. All of them succeed.
     let answer = origin.map(|origin| {
-        let (front, op) = (usize::from(origin.connection.front), origin.op);
+        let front = usize::from(origin.connection.front);
         let is_multi = parts.is_multi();
-        (
-            origin,
-            Answer {
-                front,
-                op,
-                is_multi,
-                start: frame::begin(fronts.reply_buffer(front), origin.xid, zxid.0, ErrorCode::OK),
-            },
-        )
+        let start = frame::begin(fronts.reply_buffer(front), origin.xid, zxid.0, ErrorCode::OK);
+        (origin, Answer { front, op: origin.op, is_multi, start })
     });
     fronts.answer = answer.map(|(_, answer)| answer);
     let mismatch = tree.apply_planned(payload, (&header, parts), plan, fronts);
     if let Some(mismatch) = mismatch {
-        effects.digest_mismatches.push(mismatch);
+        result.digest_mismatches.push(mismatch);
     }
+
     if let Some((origin, Answer { front, is_multi, start, .. })) = answer {
         let out = fronts.reply_buffer(front);
         if is_multi {
@@ -328,39 +339,43 @@ fn apply_txn(
     }
 }
 
-const DECODE_INVARIANT: &str = "a committed payload is a transaction";
-
 /// Applies a transaction that comes from another server, or that the tree has to check.
 #[inline(never)]
 fn apply_in_full(
     tree: &mut Tree,
     fronts: &mut Fronts<'_>,
-    effects: &mut ApplyResult,
-    (zxid, payload, parts): (Zxid, &Bytes, OpSummaries<'_>),
+    result: &mut ApplyResult,
+    zxid: Zxid,
+    payload: &Bytes,
+    parts: OpSummaries<'_>,
     origin: Option<&Origin>,
 ) {
     let txn = LoggedTxn::read(payload).expect(DECODE_INVARIANT);
+
     fronts.answer = None;
     fronts.closing =
         matches!(txn.txn, Txn::CloseSession(_)).then_some(SessionId(txn.header.client_id));
     let applied = tree.apply(&txn, fronts);
     fronts.closing = None;
-    effects.digest_mismatches.extend(applied.digest_mismatch);
+    result.digest_mismatches.extend(applied.digest_mismatch);
+
     if applied.err == ErrorCode::OK {
         record_writes(fronts.meter, &txn.txn, parts.clone());
     }
+
     let Some(origin) = origin else { return };
     // A failed ClickHouse Keeper write gets an ordinary ZooKeeper error reply.
     if origin.op.is_keepers()
         && let (Txn::Multi(txns), OpResult::Multi(results)) = (&txn.txn, &applied.result)
         && !txns.iter().any(|entry| matches!(entry, Txn::Error(_)))
     {
-        let (connection, entries) =
-            (origin.connection, Entries { txns, summaries: parts, results });
+        let connection = origin.connection;
+        let entries = Entries { txns, summaries: parts, results };
         fronts.push(connection.front, Item::Logged { connection, payload: payload.clone() });
         return fronts.reply(origin, zxid.0, |out| write_reply(out, origin, zxid, entries));
     }
-    answer(fronts, origin, zxid, (&txn.txn, parts), &applied);
+
+    answer(fronts, origin, zxid, &txn.txn, parts, &applied);
 }
 
 impl Fronts<'_> {
@@ -375,6 +390,13 @@ impl Fronts<'_> {
         self.inbox(usize::from(front)).items.push(item);
     }
 
+    fn push_to_all(&mut self, item: impl Fn() -> Item) {
+        for front in 0..self.shared.len() {
+            self.push(front as u16, item());
+        }
+    }
+
+    /// Queues a reply with the frame that `fill` writes.
     fn reply(&mut self, origin: &Origin, zxid: i64, fill: impl FnOnce(&mut Vec<u8>)) {
         let out = self.reply_buffer(usize::from(origin.connection.front));
         let start = out.len();
@@ -382,7 +404,7 @@ impl Fronts<'_> {
         self.add_reply(origin, zxid, start);
     }
 
-    /// Returns where the answers of a front are written.
+    /// Returns the buffer for the replies of a front.
     #[inline]
     fn reply_buffer(&mut self, front: usize) -> &mut Vec<u8> {
         &mut self.inbox(front).bytes
@@ -426,7 +448,7 @@ fn switch_inbox<'a>(
     locked: &mut Option<(usize, MutexGuard<'a, Inbox>)>,
     front: usize,
 ) {
-    // Releases the other one first.
+    // Releases the previous inbox first, so that two are never locked at once.
     *locked = None;
     *locked = Some((front, shared[front].lock_inbox()));
 }
@@ -442,18 +464,22 @@ fn run_queued_reads(
     if origin.before.is_empty() {
         return;
     }
+
     let connection = origin.connection;
     let index = usize::from(connection.front);
     let Fronts { shared, watch_locks, inbox, touched, meter, .. } = fronts;
     let watches = watch_locks.lock(index, || *inbox = None);
-    let (mut shared_parts, parent_cache) = (Vec::new(), RefCell::default());
+    let mut shared_parts = Vec::new();
+    let parent_cache = RefCell::default();
+
     for read in std::mem::take(&mut origin.before) {
         if watches.is_closed(connection.slot, connection.generation) {
             // The connection is closed. A watch set now would leak to the next user of its slot.
             break;
         }
+
         *touched |= 1 << index;
-        let mut reading = ReadContext {
+        let mut context = ReadContext {
             tree,
             watches: WatchesAccess::Held(watches),
             watcher: connection.slot,
@@ -466,6 +492,7 @@ fn run_queued_reads(
             multi_read_limits: &shared[index].multi_read_limits,
             exceeded_limit: None,
         };
+
         let zxid = tree.last_zxid().0;
         let answered = AnsweredRequest {
             xid: read.xid,
@@ -476,39 +503,40 @@ fn run_queued_reads(
         };
         let inbox = lock_inbox(shared, inbox, index);
         inbox.reply(connection, answered, |out| {
-            reading.serve(read.xid, read.op, &read.body, max_length, out)
+            context.serve(read.xid, read.op, &read.body, max_length, out)
         });
-        inbox.items.extend(
-            reading
-                .exceeded_limit
-                .map(|exceeded_limit| Item::ExceededLimit { connection, exceeded_limit }),
-        );
+        if let Some(exceeded_limit) = context.exceeded_limit {
+            inbox.items.push(Item::ExceededLimit { connection, exceeded_limit });
+        }
         inbox.shared_parts.extend(shared_parts.drain(..));
     }
+
     if !watches.is_empty() {
         watch_locks.activate(index);
     }
 }
 
+/// Answers the write that a transaction has executed.
 fn answer(
     fronts: &mut Fronts<'_>,
     origin: &Origin,
     zxid: Zxid,
-    (txn, mut parts): (&Txn<'_>, OpSummaries<'_>),
+    txn: &Txn<'_>,
+    mut parts: OpSummaries<'_>,
     applied: &Applied,
 ) {
     if let Txn::CreateSession(txn) = txn {
-        let (session, created_ms) = (origin.session, Some(origin.received_ms));
         let item = Item::Session {
             connection: origin.connection,
-            session,
+            session: origin.session,
             timeout_ms: txn.time_out,
-            created_ms,
+            created_ms: Some(origin.received_ms),
             waits: false,
         };
         fronts.push(origin.connection.front, item);
         return;
     }
+
     let err = applied.err;
     fronts.reply(origin, zxid.0, |out| match &applied.result {
         // A failed multi has a result for each part.
@@ -542,5 +570,6 @@ fn write_multi(out: &mut Vec<u8>, parts: OpSummaries<'_>, results: &[SubResult],
             part.write_multi_reply(out, result.stat.as_ref());
         }
     }
+
     end_multi(out);
 }

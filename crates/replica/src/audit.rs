@@ -4,7 +4,8 @@
 mod clickhouse;
 
 use crate::request::{
-    ConnId, CreateKind, Identities, MultiRequest, WriteRequest, create_flags, read_multi,
+    ConnId, CreateKind, Identities, KeeperWrite, MultiRequest, WriteRequest, create_flags,
+    read_multi,
 };
 use bytes::Bytes;
 use core::net::IpAddr;
@@ -17,8 +18,8 @@ use std::sync::Arc;
 
 /// Length of a frame's length field.
 const LENGTH_BYTES: usize = 4;
-/// Bound on the user names in the further lines of a multi, whose log would otherwise grow with the
-/// product of names and operations.
+/// Maximum length of the user names in each line of a multi after the first. The log would
+/// otherwise grow with the product of names and operations.
 const MAX_REPEATED_USER_BYTES: usize = 512;
 
 /// One line. Fields that are `None` are left out.
@@ -42,12 +43,12 @@ pub struct AuditLine {
     pub success: bool,
 }
 
-/// Keeps writes until their replies come, and then their lines until the server takes them. The
+/// Keeps each write until its reply arrives, and then its lines until the server takes them. The
 /// back-pressure on connections bounds both.
 #[derive(Debug, Default)]
 pub struct Auditor {
-    /// Writes of each connection in order. They stay after the end of the connection, since their
-    /// replies still come.
+    /// Writes of each connection in order. They outlive the connection, since their replies still
+    /// arrive.
     waiting: HashMap<ConnId, VecDeque<PendingWrite>>,
     /// Finished lines, oldest first.
     pub lines: Vec<AuditLine>,
@@ -96,6 +97,7 @@ impl Auditor {
         if queue.is_empty() {
             self.waiting.remove(&connection);
         }
+
         if let Some(write) = write {
             write.finish(frame.get(LENGTH_BYTES..).unwrap_or_default(), &mut self.lines);
         }
@@ -128,6 +130,7 @@ impl PendingWrite {
         if !self.op.is_write() {
             return;
         }
+
         let mut request = Reader::with_max_length(&self.body, i32::MAX);
         if self.op == OpCode::MULTI {
             return self.finish_multi(&mut request, success, &mut reply, lines);
@@ -135,6 +138,7 @@ impl PendingWrite {
         if self.op == OpCode::RECONFIG {
             return lines.push(self.line("reconfig", success));
         }
+
         let Ok(request) = WriteRequest::read(self.op, &mut request) else { return };
         match request {
             WriteRequest::Create { request, .. } => {
@@ -166,23 +170,27 @@ impl PendingWrite {
                     ..self.line("setAcl", success)
                 });
             }
-            WriteRequest::Keeper(request) => {
-                let whole = self.line("multiOperation", true);
-                let users = whole.users.as_ref().map(shortened);
-                let line = |operation, success| AuditLine {
-                    operation,
-                    success,
-                    users: users.clone(),
-                    ..whole.clone()
-                };
-                let mut parts = clickhouse::lines(&request, self.payload.as_deref(), line);
-                if let Some(first) = parts.first_mut() {
-                    first.users = whole.users;
-                }
-                lines.append(&mut parts);
-            }
+            WriteRequest::Keeper(request) => self.finish_keeper_write(&request, lines),
             WriteRequest::Check(_) | WriteRequest::Reconfig(_) | WriteRequest::Multi(_) => {}
         }
+    }
+
+    /// Appends the lines of a ClickHouse Keeper write.
+    fn finish_keeper_write(&self, request: &KeeperWrite<'_>, lines: &mut Vec<AuditLine>) {
+        let whole = self.line("multiOperation", true);
+        let users = whole.users.as_ref().map(truncate_users);
+        let line = |operation, success| AuditLine {
+            operation,
+            success,
+            users: users.clone(),
+            ..whole.clone()
+        };
+
+        let mut parts = clickhouse::lines(request, self.payload.as_deref(), line);
+        if let Some(first) = parts.first_mut() {
+            first.users = whole.users;
+        }
+        lines.append(&mut parts);
     }
 
     /// Appends a line for each part of a multi, or a single one if it has failed.
@@ -194,10 +202,12 @@ impl PendingWrite {
         lines: &mut Vec<AuditLine>,
     ) {
         let Ok(MultiRequest::Writes(writes)) = read_multi(request) else { return };
+
         let mut parts = Vec::new();
         let whole = self.line("multiOperation", true);
-        let repeated = whole.users.as_ref().map(shortened);
+        let repeated = whole.users.as_ref().map(truncate_users);
         let line = |operation| AuditLine { operation, users: repeated.clone(), ..whole.clone() };
+
         for write in &writes {
             let header = MultiHeader::read(reply);
             if !success
@@ -205,6 +215,7 @@ impl PendingWrite {
             {
                 return lines.push(self.line("multiOperation", false));
             }
+
             match write {
                 WriteRequest::Create { op, request } => {
                     let path = reply.ustring().ok().flatten().map(Into::into);
@@ -236,6 +247,7 @@ impl PendingWrite {
                 }
             }
         }
+
         if let Some(first) = parts.first_mut() {
             first.users = whole.users;
         }
@@ -243,7 +255,8 @@ impl PendingWrite {
     }
 }
 
-fn shortened(users: &Arc<str>) -> Arc<str> {
+/// Truncates user names to [`MAX_REPEATED_USER_BYTES`].
+fn truncate_users(users: &Arc<str>) -> Arc<str> {
     if users.len() <= MAX_REPEATED_USER_BYTES {
         return Arc::clone(users);
     }
@@ -263,13 +276,13 @@ fn mode_in_multi(op: CreateKind, flags: i32) -> Option<&'static str> {
 
 fn create_mode(flags: i32) -> Option<&'static str> {
     Some(match flags {
-        0 => "persistent",
-        1 => "ephemeral",
-        2 => "persistent_sequential",
-        3 => "ephemeral_sequential",
-        4 => "container",
-        5 => "persistent_with_ttl",
-        6 => "persistent_sequential_with_ttl",
+        create_flags::PERSISTENT => "persistent",
+        create_flags::EPHEMERAL => "ephemeral",
+        create_flags::PERSISTENT_SEQUENTIAL => "persistent_sequential",
+        create_flags::EPHEMERAL_SEQUENTIAL => "ephemeral_sequential",
+        create_flags::CONTAINER => "container",
+        create_flags::PERSISTENT_WITH_TTL => "persistent_with_ttl",
+        create_flags::PERSISTENT_SEQUENTIAL_WITH_TTL => "persistent_sequential_with_ttl",
         _ => return None,
     })
 }
@@ -282,6 +295,7 @@ fn acl_text(acl: &[Acl<'_>]) -> String {
         text.push(':');
         text.push_str(entry.id.id.as_deref().unwrap_or("null"));
         text.push(':');
+
         let letters = [
             (perms::CREATE, 'c'),
             (perms::DELETE, 'd'),

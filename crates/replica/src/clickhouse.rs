@@ -25,9 +25,9 @@ use oxkeeper_proto::clickhouse::{FLAGS_PATH, Features};
 use oxkeeper_tree::Tree;
 use std::sync::Mutex;
 
-/// The most bytes of deletes in a transaction: half of the default `jute.maxbuffer`. It does not
-/// grow with that option, because a learner may have kept the default, and because it also bounds
-/// how long a removal holds the core and the tree.
+/// The maximum size of the deletes in a transaction: half of the default `jute.maxbuffer`. It does
+/// not grow with that option, because a learner may have kept the default, and because it also
+/// bounds how long a removal holds the core and the tree.
 pub(crate) const MAX_REMOVAL_BYTES: usize = 512 << 10;
 
 /// The maximum length of a multi-read, unless `jute.maxbuffer` is larger. ClickHouse sends up to
@@ -35,8 +35,8 @@ pub(crate) const MAX_REMOVAL_BYTES: usize = 512 << 10;
 /// the reasons for `jute.maxbuffer` do not apply.
 pub const MAX_MULTI_READ_BYTES: usize = 32 << 20;
 
-/// Returns the most bytes of deletes that the removals of one request may log. `max_length_bytes`
-/// is `jute.maxbuffer` with its extra, which is as much again by default.
+/// Returns the maximum size of the deletes that the removals of one request may log.
+/// `max_length_bytes` is `jute.maxbuffer` plus its `extrasize`, which doubles it by default.
 pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
     MAX_REMOVAL_BYTES.min(max_length_bytes / 4)
 }
@@ -46,7 +46,7 @@ pub(crate) fn max_removal_bytes(max_length_bytes: usize) -> usize {
 #[derive(Debug, Default)]
 pub struct KeeperExtensions {
     is_enabled: bool,
-    /// The writes that the present or last leader knows. `None` before the first leader, and in
+    /// The writes that the current or last leader supports. `None` before the first leader, and in
     /// read-only mode.
     leader_features: Mutex<Option<Features>>,
 }

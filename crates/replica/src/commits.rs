@@ -27,7 +27,7 @@ impl Commits {
         if self.0.is_empty() { self.swap(new) } else { self.0.extend(new.drain(..)) }
     }
 
-    /// Moves the first commits to the empty `slice`: until they change `znodes` znodes, and at
+    /// Moves the first commits to the empty `slice`, until their work reaches `znodes`. Takes at
     /// least one.
     #[inline]
     pub fn take(&mut self, tree: &Tree, znodes: usize, slice: &mut Vec<Commit>) {
@@ -36,7 +36,9 @@ impl Commits {
             work += weight(tree, commit);
             work >= znodes
         };
-        match if self.0.len() > 1 { self.0.iter().position(is_last) } else { None } {
+
+        let last = if self.0.len() > 1 { self.0.iter().position(is_last) } else { None };
+        match last {
             Some(last) => slice.extend(self.0.drain(..=last)),
             None => self.swap(slice),
         }
@@ -57,27 +59,28 @@ impl Commits {
 /// Estimates the work of a commit in znodes, without decoding it.
 #[inline]
 fn weight(tree: &Tree, commit: &Commit) -> usize {
-    let mut own = 1;
+    let mut base = 1;
     if let Some(origin) = &commit.origin {
         for read in &origin.before {
-            own += 1 + read.reply_bytes / REPLY_BYTES_PER_ZNODE;
+            base += 1 + read.reply_bytes / REPLY_BYTES_PER_ZNODE;
         }
     }
 
-    let Outcome::Txn { payload, .. } = &commit.outcome else { return own };
+    let Outcome::Txn { payload, .. } = &commit.outcome else { return base };
+
     // The header begins with the session and ends with the type. A multi continues with its length.
     let Some(head) = payload.first_chunk::<{ txn::HEADER_LENGTH + 4 }>() else {
-        return own + payload.first_chunk().map_or(0, |id| ephemerals(tree, id));
+        return base + payload.first_chunk().map_or(0, |id| ephemeral_count(tree, id));
     };
     let int = |at: usize| i32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-    own + payload.len() / BYTES_PER_ZNODE
-        + match OpCode(int(txn::HEADER_LENGTH - 4)) {
-            OpCode::MULTI => int(txn::HEADER_LENGTH).unsigned_abs() as usize,
-            OpCode::CLOSE_SESSION => head.first_chunk().map_or(0, |id| ephemerals(tree, id)),
-            _ => 0,
-        }
+    let znodes = match OpCode(int(txn::HEADER_LENGTH - 4)) {
+        OpCode::MULTI => int(txn::HEADER_LENGTH).unsigned_abs() as usize,
+        OpCode::CLOSE_SESSION => head.first_chunk().map_or(0, |id| ephemeral_count(tree, id)),
+        _ => 0,
+    };
+    base + payload.len() / BYTES_PER_ZNODE + znodes
 }
 
-fn ephemerals(tree: &Tree, session: &[u8; 8]) -> usize {
+fn ephemeral_count(tree: &Tree, session: &[u8; 8]) -> usize {
     tree.ephemeral_count_and_bytes(SessionId(i64::from_be_bytes(*session))).0
 }

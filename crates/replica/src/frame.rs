@@ -11,12 +11,12 @@ pub const NOTIFICATION_XID: i32 = -1;
 /// xid of replies to pings.
 pub const PING_XID: i32 = -2;
 
-/// Position of the error in a reply, behind length, xid and zxid.
+/// Position of the error code in a reply, after the length, xid and zxid.
 pub const ERROR: std::ops::Range<usize> = 16..20;
 
-/// Length of the longest frame without its length field, which is a signed number of 32 bits.
+/// Maximum length of a frame without its length field, which is an `i32`.
 pub const MAX_BYTES: usize = i32::MAX as usize;
-/// Data and events of this length are shared by the replies that carry them.
+/// Data and events of at least this length are shared by the replies that carry them.
 pub const MIN_SHARED_BYTES: usize = 8 << 10;
 
 /// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.
@@ -60,7 +60,7 @@ pub fn end(out: &mut Vec<u8>, start: usize) {
 #[inline]
 pub fn end_with_shared_parts(out: &mut Vec<u8>, start: usize, shared_part_bytes: usize) -> bool {
     let Ok(length) = i32::try_from(out.len() - start - 4 + shared_part_bytes) else {
-        refuse(out, start);
+        replace_with_error(out, start);
         return false;
     };
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
@@ -68,7 +68,7 @@ pub fn end_with_shared_parts(out: &mut Vec<u8>, start: usize, shared_part_bytes:
 }
 
 #[cold]
-fn refuse(out: &mut Vec<u8>, start: usize) {
+fn replace_with_error(out: &mut Vec<u8>, start: usize) {
     out.truncate(start + ERROR.start);
     out.int(ErrorCode::MARSHALLING_ERROR.0);
     end(out, start);

@@ -107,7 +107,7 @@ pub enum Item {
         /// the session are not applied yet.
         waits: bool,
     },
-    /// Let a client read that has resumed its session: the earlier writes of the session are
+    /// Let a client that has resumed its session read: the earlier writes of the session are
     /// applied.
     EarlierWritesApplied {
         /// Connection of the client.
@@ -256,7 +256,7 @@ impl FrontShared {
     }
 }
 
-/// Watches that may be changed. Records at the end whether there are any.
+/// The locked watches of a front. Updates [`FrontShared::is_watched`] when it is dropped.
 pub(crate) struct WatchesGuard<'a> {
     is_watched: &'a AtomicBool,
     watches: MutexGuard<'a, Watches>,

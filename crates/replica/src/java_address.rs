@@ -15,11 +15,10 @@ impl fmt::Display for JavaAddress {
             IpAddr::V6(ip) => {
                 let [a, b, c, d, e, g, h, i] = ip.segments();
                 write!(f, "/[{a:x}:{b:x}:{c:x}:{d:x}:{e:x}:{g:x}:{h:x}:{i:x}")?;
-                match self.0 {
-                    SocketAddr::V6(address) if address.scope_id() != 0 => {
-                        write!(f, "%{}", address.scope_id())?
-                    }
-                    _ => {}
+                if let SocketAddr::V6(address) = self.0
+                    && address.scope_id() != 0
+                {
+                    write!(f, "%{}", address.scope_id())?;
                 }
                 write!(f, "]:{}", self.0.port())
             }

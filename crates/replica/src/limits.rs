@@ -32,7 +32,7 @@ pub struct ThrottleOptions {
     pub fill_time_ms: u64,
     /// Tokens added by a refill.
     pub fill_count: u64,
-    /// Least time between changes of the drop probability, milliseconds. `None` disables random
+    /// Minimum time between changes of the drop probability, milliseconds. `None` disables random
     /// drops.
     pub freeze_time_ms: Option<u64>,
     /// Increase of the drop probability while the bucket is empty.
@@ -63,24 +63,24 @@ pub struct Throttle {
     tokens: u64,
     filled_ms: u64,
     frozen_ms: u64,
-    drop: f64,
+    drop_chance: f64,
     /// State of a xorshift generator, which must not be 0.
     random: u64,
 }
 
 impl Throttle {
     /// Creates a throttle with a full bucket.
-    pub fn new(options: ThrottleOptions, now_ms: u64, seed: u64) -> Self {
-        let mut options = options;
+    pub fn new(mut options: ThrottleOptions, now_ms: u64, seed: u64) -> Self {
         if let Some(Weights { global, .. }) = options.weights {
             options.tokens *= global;
             options.fill_count *= global;
         }
+
         Self {
             tokens: options.tokens,
             filled_ms: now_ms,
             frozen_ms: now_ms,
-            drop: 0.0,
+            drop_chance: 0.0,
             random: seed | 1,
             options,
         }
@@ -92,6 +92,7 @@ impl Throttle {
             .options
             .weights
             .map_or(1, |weights| if renewal { weights.renewal } else { weights.fresh });
+
         let elapsed_ms = now_ms.saturating_sub(self.filled_ms);
         if elapsed_ms > self.options.fill_time_ms {
             let refill = elapsed_ms.saturating_mul(self.options.fill_count)
@@ -99,12 +100,14 @@ impl Throttle {
             self.tokens = self.tokens.saturating_add(refill).min(self.options.tokens);
             self.filled_ms = now_ms;
         }
+
         if let Some(freeze_ms) = self.options.freeze_time_ms {
             self.adapt(now_ms, freeze_ms);
-            if self.next_fraction() < self.drop {
+            if self.next_fraction() < self.drop_chance {
                 return false;
             }
         }
+
         if self.tokens < need {
             return false;
         }
@@ -112,23 +115,25 @@ impl Throttle {
         true
     }
 
+    /// Raises or lowers the drop probability, at most once in `freeze_ms`.
     fn adapt(&mut self, now_ms: u64, freeze_ms: u64) {
         if now_ms.saturating_sub(self.frozen_ms) <= freeze_ms {
             return;
         }
+
         let used = self.options.tokens - self.tokens;
         let threshold = (self.options.tokens as f64 * self.options.decrease_ratio).round() as u64;
-        if self.tokens == 0 && self.drop < 1.0 {
-            self.drop = (self.drop + self.options.drop_increase).min(1.0);
-        } else if used <= threshold && self.drop > 0.0 {
-            self.drop = (self.drop - self.options.drop_decrease).max(0.0);
+        if self.tokens == 0 && self.drop_chance < 1.0 {
+            self.drop_chance = (self.drop_chance + self.options.drop_increase).min(1.0);
+        } else if used <= threshold && self.drop_chance > 0.0 {
+            self.drop_chance = (self.drop_chance - self.options.drop_decrease).max(0.0);
         }
         self.frozen_ms = now_ms;
     }
 
     /// Returns the probability that a connect request is dropped although there are tokens.
     pub fn drop_chance(&self) -> f64 {
-        self.drop
+        self.drop_chance
     }
 
     /// Returns the number of tokens missing from a full bucket.
@@ -153,10 +158,11 @@ pub struct Limits {
     large_threshold: usize,
     /// Budget for large frames in progress, bytes. One that exceeds it closes its connection.
     large_limit: usize,
+    /// Bytes of the large and of the heavy requests in progress.
     large: AtomicUsize,
     heavy: AtomicUsize,
     pub(crate) large_requests: LargeRequestPool,
-    /// The budget for what waits to be sent.
+    /// The memory budget for pending output.
     pub unsent: Budget,
     /// The rate limits.
     pub rates: Rates,
@@ -213,6 +219,7 @@ impl Limits {
             }
             load.large = length;
         }
+
         if length >= MIN_HEAVY_BYTES {
             self.heavy.fetch_add(length, Ordering::Relaxed);
             load.heavy = length;
@@ -231,11 +238,14 @@ impl Limits {
         body: &[u8],
         identities: &[Identity],
     ) {
+        // The scheme `auth` as an ACL encodes it.
         const AUTH: &[u8] = b"\0\0\0\x04auth";
+
         // A single identity is the `ip` one, which every connection has.
         if identities.len() < 2 {
             return;
         }
+
         // Data that looks like the scheme counts, too, which at worst delays the connections with
         // requests in progress.
         let expansions = if op == OpCode::SET_DATA {
@@ -243,6 +253,7 @@ impl Limits {
         } else {
             body.windows(AUTH.len()).filter(|bytes| *bytes == AUTH).count()
         };
+
         let bytes = identities
             .iter()
             .map(Identity::length)

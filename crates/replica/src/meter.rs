@@ -65,7 +65,8 @@ impl PathSampler {
     /// Sets the rate: on average one of this many uses is sampled, 1 for all, 0 for none.
     pub fn set_sample_interval(&mut self, sample_interval: u32) {
         if self.sample_interval != sample_interval {
-            (self.sample_interval, self.skip) = (sample_interval, 0);
+            self.sample_interval = sample_interval;
+            self.skip = 0;
         }
     }
 
@@ -77,7 +78,7 @@ impl PathSampler {
         }
     }
 
-    /// Does the same for a path as a transaction has it.
+    /// Like [`Self::record`], with the path as a transaction encodes it.
     #[inline]
     pub fn record_encoded(&mut self, path: &[u8], access: PathUse) {
         if self.is_due() {
@@ -105,6 +106,7 @@ impl PathSampler {
             // From 0 to 2 (n - 1), which is n - 1 on average.
             self.skip = random % (2 * self.sample_interval - 1);
         }
+
         let end = (0..=path.len().min(MAX_PATH_BYTES))
             .rev()
             .find(|end| path.is_char_boundary(*end))
@@ -130,31 +132,32 @@ impl PathSampler {
     }
 }
 
-/// Numbers of bytes by namespace that the metrics have not counted yet, in runs of equal ones. It
-/// reuses its memory.
+/// Bytes per namespace that the metrics have not counted yet, run-length encoded. It reuses its
+/// memory.
 #[derive(Clone, Debug, Default)]
 pub struct NamespaceBytes {
-    /// Each with a slash in front.
+    /// The namespaces, concatenated, each with a slash in front.
     names: String,
     /// Where the last namespace begins, which is usually the next one, too.
     last: usize,
-    /// Tells paths of the last namespace without a search, if its name is short.
-    head: Option<Head>,
+    /// Recognises paths of the last namespace with one comparison, if its name is short.
+    prefix: Option<Prefix>,
     runs: Vec<Run>,
 }
 
 /// The first bytes of a path: a namespace between two slashes.
 #[derive(Clone, Copy, Debug)]
-struct Head {
+struct Prefix {
     bytes: u64,
     /// The bits that count.
     mask: u64,
 }
 
-impl Head {
+impl Prefix {
     fn new(namespace: &str) -> Option<Self> {
         let length = namespace.len() + 1;
-        let (mut bytes, mut mask) = ([0; 8], [0; 8]);
+        let mut bytes = [0; 8];
+        let mut mask = [0; 8];
         bytes.get_mut(..length)?[..length - 1].copy_from_slice(namespace.as_bytes());
         bytes[length - 1] = b'/';
         mask[..length].fill(u8::MAX);
@@ -162,6 +165,7 @@ impl Head {
     }
 }
 
+/// Consecutive requests with the same namespace and size.
 #[derive(Clone, Copy, Debug)]
 struct Run {
     /// Beginning and end of the namespace in [`NamespaceBytes::names`].
@@ -171,8 +175,8 @@ struct Run {
 }
 
 impl NamespaceBytes {
-    /// Records a request with this path and so many further bytes. As in Java, the length of the
-    /// path counts, too.
+    /// Records a request with this path and `bytes` of payload. As in Java, the length of the path
+    /// counts, too.
     #[inline]
     pub fn record(&mut self, path: &[u8], bytes: u64) {
         let length = if java_string::is_ascii(path) {
@@ -181,7 +185,8 @@ impl NamespaceBytes {
             java_string::decode(path).encode_utf16().count()
         };
         let bytes = length as u64 + bytes;
-        if !self.is_in_last(path) && !self.begin(path) {
+
+        if !self.is_in_last_namespace(path) && !self.begin_namespace(path) {
             return;
         }
         match self.runs.last_mut() {
@@ -191,9 +196,9 @@ impl NamespaceBytes {
     }
 
     #[inline]
-    fn is_in_last(&self, path: &[u8]) -> bool {
-        if let (Some(head), Some(bytes)) = (self.head, path.first_chunk()) {
-            return u64::from_ne_bytes(*bytes) & head.mask == head.bytes;
+    fn is_in_last_namespace(&self, path: &[u8]) -> bool {
+        if let (Some(prefix), Some(bytes)) = (self.prefix, path.first_chunk()) {
+            return u64::from_ne_bytes(*bytes) & prefix.mask == prefix.bytes;
         }
         let last = &self.names[self.last..];
         !last.is_empty() && matches!(path.strip_prefix(last.as_bytes()), Some([] | [b'/', ..]))
@@ -201,18 +206,19 @@ impl NamespaceBytes {
 
     /// Makes the namespace of a path the last one. Returns false for the root, which has none.
     #[inline(never)]
-    fn begin(&mut self, path: &[u8]) -> bool {
+    fn begin_namespace(&mut self, path: &[u8]) -> bool {
         let path = java_string::decode(path);
         let Some(name) = namespace(&path) else { return false };
+
         self.last = self.names.len();
         self.names.push('/');
         self.names.push_str(name);
-        self.head = Head::new(&self.names[self.last..]);
+        self.prefix = Prefix::new(&self.names[self.last..]);
         true
     }
 
-    /// Removes all runs, and passes each one on: its namespace, the number of bytes, and how often
-    /// it was noted.
+    /// Removes all runs, and passes each one on: its namespace, the number of bytes, and the number
+    /// of requests.
     pub fn drain(&mut self, mut each: impl FnMut(&str, u64, u64)) {
         for Run { name: (start, end), bytes, count } in &self.runs {
             each(&self.names[start + 1..*end], *bytes, *count);
@@ -255,9 +261,15 @@ pub(crate) fn record_writes(meter: &mut dyn Meter, txn: &Txn<'_>, parts: OpSumma
     if let Txn::CloseSession(closed) = txn {
         let paths =
             closed.iter().flat_map(|closed| closed.paths2_delete.iter().flatten().flatten());
-        return paths.for_each(|path| meter.written(path, 0));
+        for path in paths {
+            meter.written(path, 0);
+        }
+        return;
     }
-    parts.flatten().for_each(|part| record_write(meter, &part));
+
+    for part in parts.flatten() {
+        record_write(meter, &part);
+    }
 }
 
 /// Reports a part of a transaction that was applied.
@@ -307,7 +319,9 @@ mod tests {
             "/apples/1234567",
             "/apple",
         ];
-        paths.iter().for_each(|path| log.bytes.record(path.as_bytes(), 100 - path.len() as u64));
+        for path in paths {
+            log.bytes.record(path.as_bytes(), 100 - path.len() as u64);
+        }
         let mut seen = Vec::new();
         log.bytes.drain(|name, bytes, count| seen.push((name.to_owned(), bytes, count)));
         let expected = [("app", 2), ("application", 1), ("apple", 1), ("apples", 3), ("apple", 1)];

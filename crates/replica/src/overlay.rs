@@ -165,7 +165,7 @@ pub enum PendingOwner {
 
 /// All pending changes, and the digest that the tree will have after them.
 pub struct Overlay {
-    /// The checks of permissions that the multi in preparation has made; `None` outside a multi.
+    /// Caches the ACL checks of the multi that is being prepared; `None` outside a multi.
     pub(crate) permissions: Option<PermissionCache>,
     /// The changes, oldest first. They are numbered from 1 on.
     changes: VecDeque<Change>,
@@ -174,11 +174,11 @@ pub struct Overlay {
     /// The newest change of each chain. Numbers before `first` end a search.
     heads: Vec<u64>,
     hasher: SeededState,
-    /// Number of changes that are found by path.
-    named: usize,
+    /// Number of changes with a [`Key::Path`].
+    path_key_count: usize,
     /// Their paths, concatenated.
     names: String,
-    /// Length of the paths that were removed in front of them.
+    /// Total length of the paths that were removed from the front of `names`.
     names_start: u64,
     /// Creations of nodes with an owner, by owner, oldest first. Closing a session needs them, and
     /// many may close at once.
@@ -200,7 +200,7 @@ pub struct Overlay {
     /// Counters of changes added, and of changes applied or rolled back.
     pub queued: u64,
     pub removed: u64,
-    /// Nodes that recursive removals have looked at since the core took this count last.
+    /// Nodes that recursive removals have visited since the core last took this count.
     pub visited_nodes: u64,
     /// Writes that have exceeded a quota and are not reported yet.
     pub over_quota: Vec<OverQuota>,
@@ -209,14 +209,17 @@ pub struct Overlay {
     /// Ephemeral nodes of other sessions that the current transaction deletes: the session, and the
     /// bytes that its budget regains.
     pub freed_ephemeral_bytes: Vec<(SessionId, usize)>,
-    /// The parent of the node that was taken from the tree last.
+    /// Speeds up successive lookups below the same parent.
     parent_cache: RefCell<ParentCache>,
 }
 
-/// Number of chains at the beginning.
+/// Initial number of hash chains.
 const MIN_HEADS: usize = 64;
-/// Number of nodes whose chains are next to each other.
+/// Number of consecutive nodes whose chains are next to each other.
 const NEIGHBOURS: u32 = 64;
+/// Paths of applied changes are removed only from a buffer above this size, since that moves the
+/// rest.
+const MAX_UNUSED_BYTES: usize = 64 << 10;
 
 impl Overlay {
     /// Creates an empty overlay on a tree.
@@ -228,7 +231,7 @@ impl Overlay {
             first: 1,
             heads: vec![0; MIN_HEADS],
             hasher: SeededState::default(),
-            named: 0,
+            path_key_count: 0,
             names: String::new(),
             names_start: 0,
             owned: HashMap::default(),
@@ -259,7 +262,7 @@ impl Overlay {
     pub fn take_plan(&mut self, tree: &Tree, is_multi: bool) -> Option<Plan> {
         let change = self.digest.wrapping_sub(self.digest_before);
         if !is_multi {
-            return self.planned_ops.pop().map(|planned_ops| Plan::new(tree, change, planned_ops));
+            return self.planned_ops.pop().map(|op| Plan::new(tree, change, op));
         }
         (!self.planned_ops.is_empty())
             .then(|| Plan::for_multi(tree, change, std::mem::take(&mut self.planned_ops)))
@@ -278,19 +281,21 @@ impl Overlay {
     pub fn roll_back(&mut self) {
         self.freed_ephemeral_bytes.clear();
         self.planned_ops.clear();
+
         while self.end() > self.begin.max(self.first) {
             let change = self.changes.pop_back().expect("the queue has changes of the transaction");
             let chain = self.chain(change.hash);
             self.heads[chain] = change.before;
             if let Key::Path { at, .. } = change.key {
                 self.names.truncate((at - self.names_start) as usize);
-                self.named -= 1;
+                self.path_key_count -= 1;
             }
             if let Some(owner) = change.created_for() {
                 self.remove_owned(owner, VecDeque::pop_back);
             }
             self.removed += 1;
         }
+
         self.indexed = self.indexed.min(self.end());
         self.digest = self.digest_before;
     }
@@ -301,7 +306,7 @@ impl Overlay {
         self.get_by(tree, path, Tree::id_cached)
     }
 
-    /// Does the same, and is faster for the parent of several new nodes.
+    /// Like [`Self::get`], but faster for the parent of several new nodes.
     pub fn get_parent(&self, tree: &Tree, path: &str) -> Option<Record> {
         self.get_by(tree, path, Tree::parent_id_cached)
     }
@@ -316,10 +321,12 @@ impl Overlay {
         if let Some(change) = self.find_path(path) {
             return self.record(change);
         }
+
         let id = find(tree, path, &mut self.parent_cache.borrow_mut())?;
         if let Some(change) = self.find(self.hash_of_node(id), |key| key == Key::Node(id)) {
             return self.record(change);
         }
+
         let node = tree.get_by_id(id);
         let stat = node.persisted();
         Some(Record {
@@ -360,12 +367,15 @@ impl Overlay {
                 Some(Vacancy { hash: self.hash_of_path(path), key: None })
             };
         };
-        let (hash, key) = (self.hash_of_path(path), tree.child_key(parent, path, slash));
-        let change = if self.named == 0 {
+
+        let hash = self.hash_of_path(path);
+        let key = tree.child_key(parent, path, slash);
+        let change = if self.path_key_count == 0 {
             None
         } else {
             self.find(hash, |key| self.name(key) == Some(path))
         };
+
         let exists =
             change.map_or_else(|| tree.has_child(key, path), |change| change.record.is_some());
         if exists { None } else { Some(Vacancy { hash, key: Some(key) }) }
@@ -384,7 +394,7 @@ impl Overlay {
     fn add_name(&mut self, path: &str) -> Key {
         let at = self.names_start + self.names.len() as u64;
         self.names.push_str(path);
-        self.named += 1;
+        self.path_key_count += 1;
         Key::Path { at, length: path.len() as u32 }
     }
 
@@ -406,18 +416,20 @@ impl Overlay {
         let mut count = 0;
         while let Some(change) = self.changes.get(count).filter(|change| change.zxid <= through) {
             if let Key::Path { .. } = change.key {
-                self.named -= 1;
+                self.path_key_count -= 1;
             }
             if let Some(owner) = change.created_for() {
                 self.remove_owned(owner, VecDeque::pop_front);
             }
             count += 1;
         }
+
         // All at once, which moves none of them.
         self.changes.drain(..count);
         self.first += count as u64;
         self.removed += count as u64;
-        if self.named == 0 {
+
+        if self.path_key_count == 0 {
             self.names_start += self.names.len() as u64;
             self.names.clear();
         } else if self.names.len() > MAX_UNUSED_BYTES {
@@ -427,14 +439,16 @@ impl Overlay {
 
     /// Removes all changes, since they were withdrawn.
     pub fn reset(&mut self, tree: &Tree) {
-        let (queued, removed) = (self.queued, self.removed + self.changes.len() as u64);
+        let queued = self.queued;
+        let removed = self.removed + self.changes.len() as u64;
         *self = Self { queued, removed, ..Self::new(tree) };
     }
 
     /// Frees the spare capacity that a large transaction has left, if nothing is pending.
     pub fn shrink(&mut self) {
         if self.changes.is_empty() {
-            (self.changes, self.heads) = (VecDeque::new(), vec![0; MIN_HEADS]);
+            self.changes = VecDeque::new();
+            self.heads = vec![0; MIN_HEADS];
             self.names.shrink_to_fit();
             self.children.clear();
         }
@@ -454,13 +468,13 @@ impl Overlay {
         })
     }
 
-    /// Prepares [`Overlay::pending_children`]. Each change is looked at a few times in all, however
-    /// often this is called.
+    /// Builds the index for [`Overlay::pending_children`], in amortised constant time per change.
     pub fn index_children(&mut self) {
         if self.children.len() > 2 * self.changes.len() {
             self.children.clear();
             self.indexed = 0;
         }
+
         for number in self.indexed.max(self.first)..self.end() {
             if let Some((parent, _)) = self.creation(number) {
                 let hash = self.hash_of_path(parent);
@@ -500,10 +514,6 @@ impl Overlay {
     }
 }
 
-/// Paths of applied changes are removed only from a buffer above this size, since that moves the
-/// rest.
-const MAX_UNUSED_BYTES: usize = 64 << 10;
-
 impl Change {
     /// Returns the owner of the node if the change creates one.
     #[inline]
@@ -530,7 +540,8 @@ impl Overlay {
     fn hash_of_node(&self, id: NodeId) -> u32 {
         // Neighbours in the tree, which are often written together, get chains in the same cache
         // lines.
-        let (group, place) = (id.number() / NEIGHBOURS, id.number() % NEIGHBOURS);
+        let group = id.number() / NEIGHBOURS;
+        let place = id.number() % NEIGHBOURS;
         self.hasher.hash_one(group) as u32 ^ place
     }
 
@@ -540,8 +551,11 @@ impl Overlay {
             hasher.write(path.as_bytes());
             return hasher.finish() as u32;
         };
+
         let (words, _) = path.as_bytes().as_chunks::<8>();
-        words.iter().for_each(|word| hasher.write_u64(u64::from_le_bytes(*word)));
+        for word in words {
+            hasher.write_u64(u64::from_le_bytes(*word));
+        }
         // The last word may contain bytes of the one before it.
         hasher.write_u64(u64::from_le_bytes(*last) ^ (path.len() as u64) << 56);
         hasher.finish() as u32
@@ -573,7 +587,7 @@ impl Overlay {
 
     #[inline]
     fn find_path(&self, path: &str) -> Option<&Change> {
-        if self.named == 0 {
+        if self.path_key_count == 0 {
             return None;
         }
         self.find(self.hash_of_path(path), |key| self.name(key) == Some(path))
@@ -584,6 +598,7 @@ impl Overlay {
         if self.changes.len() >= self.heads.len() / 2 {
             self.grow();
         }
+
         let number = self.end();
         let (before, next) = self.link(key, hash, number);
         if let Some(owner) = creation_owner(self.zxid, key, record.as_ref()) {
@@ -600,6 +615,7 @@ impl Overlay {
         if before < self.first {
             return (before, before);
         }
+
         let newest = &self.changes[(before - self.first) as usize];
         // A node that changes often, such as the parent of many new nodes, would otherwise make its
         // chain long.
@@ -616,7 +632,8 @@ impl Overlay {
             let Change { key, hash, .. } = self.changes[at];
             let (before, next) = self.link(key, hash, self.first + at as u64);
             let change = &mut self.changes[at];
-            (change.before, change.next) = (before, next);
+            change.before = before;
+            change.next = next;
         }
     }
 

@@ -37,6 +37,9 @@ const QUOTA_LIMITS_OF_THE_ROOT: &str = "/zookeeper/quota/zookeeper_limits";
 /// Data version of the node `/zookeeper/config`. The version of the configuration is in its text.
 pub const CONFIG_VERSION: i32 = -1;
 
+/// The expected version that matches any version.
+const ANY_VERSION: i32 = -1;
+
 /// Options of the checks.
 #[derive(Clone, Debug)]
 pub struct PrepareOptions {
@@ -123,20 +126,8 @@ impl PrepareContext<'_> {
 
     fn create(&mut self, op: CreateKind, request: &CreateFields<'_>) -> Result<(), ErrorCode> {
         let CreateFields { ref path, data, encoded, ref acl, flags, ttl } = *request;
-        if !(0..=create_flags::LAST).contains(&flags) {
-            return Err(ErrorCode::BAD_ARGUMENTS);
-        }
-        self.check_ttl(op, flags, ttl)?;
-        if create_flags::is_ephemeral(flags)
-            && let Some(refusal) = self.ephemeral_create_error
-        {
-            // In Java, the other operations with such a flag do not upgrade a session.
-            return Err(if matches!(op, CreateKind::Create | CreateKind::Create2) {
-                refusal
-            } else {
-                ErrorCode::SESSION_EXPIRED
-            });
-        }
+        self.check_create_mode(op, flags, ttl)?;
+
         let name = path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
         // A valid name has no null character, for which Java looks first.
         let is_valid = path::validate(name).is_ok();
@@ -145,10 +136,12 @@ impl PrepareContext<'_> {
             .ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent_path = &name[..slash];
         let acl = self.fix_acl(acl.as_deref(), RejectionReason::AclOfCreate)?;
+
         // Modified in place, since it is large.
         let mut found = self.overlay.get_parent(self.tree, parent_path);
         let Some(parent) = &mut found else { return Err(ErrorCode::NO_NODE) };
         self.check_permission(parent, perms::CREATE)?;
+
         let (name, is_valid): (Cow<'_, str>, bool) = if create_flags::is_sequential(flags) {
             let name = format!("{name}{:010}", parent.next_child);
             let is_valid = path::validate(&name).is_ok();
@@ -159,6 +152,7 @@ impl PrepareContext<'_> {
         if !is_valid {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
+
         let vacancy = self
             .overlay
             .vacancy(self.tree, &name, slash, parent.node)
@@ -166,46 +160,26 @@ impl PrepareContext<'_> {
         if matches!(self.owner_kind(parent.stat.ephemeral_owner), OwnerKind::Ephemeral(_)) {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
+
         let data_length = data.map_or(0, <[u8]>::len);
         self.check_quota(&name, data_length as i64, 1)?;
         if *name == *QUOTA_LIMITS_OF_THE_ROOT {
             return Err(self.refuse(RejectionReason::QuotaOfRoot));
         }
+
         let ephemeral = create_flags::is_ephemeral(flags)
             && matches!(op, CreateKind::Create | CreateKind::Create2);
         if ephemeral {
-            // The id may look like the owner of a container or TTL node. The node would then
-            // outlive its session, or be unreadable for Java's servers.
-            if !matches!(self.owner_kind(self.session.0), OwnerKind::Ephemeral(_)) {
-                return Err(self.refuse(RejectionReason::SessionLikeOwner));
-            }
-            // Java has no such limit, and then cannot read the transaction that closes the session.
-            let left = self.ephemeral_budget.checked_sub(ephemeral_cost(&name));
-            *self.ephemeral_budget =
-                left.ok_or_else(|| self.refuse(RejectionReason::Ephemerals))?;
+            self.charge_ephemeral(&name)?;
         }
-        // The operation decides the kind of node, as it does when the transaction is applied. Java
-        // computes its digest from the flag, which is wrong where the two differ.
-        let ephemeral_owner = match op {
-            CreateKind::Container => CONTAINER_OWNER,
-            CreateKind::Ttl => ttl_owner(ttl).ok_or(ErrorCode::BAD_ARGUMENTS)?,
-            CreateKind::Create | CreateKind::Create2 if ephemeral => self.session.0,
-            CreateKind::Create | CreateKind::Create2 => 0,
-        };
-        let stat = StatPersisted {
-            czxid: self.zxid.0,
-            mzxid: self.zxid.0,
-            ctime: self.time_ms,
-            mtime: self.time_ms,
-            pzxid: self.zxid.0,
-            ephemeral_owner,
-            ..StatPersisted::default()
-        };
+        let stat = self.initial_stat(op, ephemeral, ttl)?;
+
         let before = parent.previous_state();
         let parent_c_version = self.count_child(parent_path, parent);
         let digest = self.tree.digest_of(&name, data, &stat);
         self.overlay.planned_ops.push(PlannedOp::create(vacancy.key, digest, parent.digest));
         self.overlay.set(parent_path, before, found);
+
         // The fields of `CreateTxn`, `CreateContainerTxn` and `CreateTtlTxn`.
         match name {
             Cow::Borrowed(name) => self.copy_encoded(encoded, name, data),
@@ -222,11 +196,77 @@ impl PrepareContext<'_> {
         if op == CreateKind::Ttl {
             self.out.long(ttl);
         }
+
         self.overlay.create(&name, &vacancy, Record::for_new_node(stat, acl, digest, data_length));
         Ok(())
     }
 
-    /// `too_long` is the reason for an ACL that does not fit into a transaction.
+    /// Checks that the flags and the TTL of a create are valid, and that the session may use them.
+    #[inline(always)]
+    fn check_create_mode(&mut self, op: CreateKind, flags: i32, ttl: i64) -> Result<(), ErrorCode> {
+        if !(0..=create_flags::LAST).contains(&flags) {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        self.check_ttl(op, flags, ttl)?;
+
+        if create_flags::is_ephemeral(flags)
+            && let Some(refusal) = self.ephemeral_create_error
+        {
+            // In Java, the other operations with such a flag do not upgrade a session.
+            return Err(if matches!(op, CreateKind::Create | CreateKind::Create2) {
+                refusal
+            } else {
+                ErrorCode::SESSION_EXPIRED
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the Stat of a new node.
+    #[inline(always)]
+    fn initial_stat(
+        &self,
+        op: CreateKind,
+        ephemeral: bool,
+        ttl: i64,
+    ) -> Result<StatPersisted, ErrorCode> {
+        // The operation decides the kind of node, as it does when the transaction is applied. Java
+        // computes its digest from the flag, which is wrong where the two differ.
+        let ephemeral_owner = match op {
+            CreateKind::Container => CONTAINER_OWNER,
+            CreateKind::Ttl => ttl_owner(ttl).ok_or(ErrorCode::BAD_ARGUMENTS)?,
+            CreateKind::Create | CreateKind::Create2 if ephemeral => self.session.0,
+            CreateKind::Create | CreateKind::Create2 => 0,
+        };
+
+        Ok(StatPersisted {
+            czxid: self.zxid.0,
+            mzxid: self.zxid.0,
+            ctime: self.time_ms,
+            mtime: self.time_ms,
+            pzxid: self.zxid.0,
+            ephemeral_owner,
+            ..StatPersisted::default()
+        })
+    }
+
+    /// Checks that the session may own another ephemeral node, and charges it to its budget.
+    #[inline]
+    fn charge_ephemeral(&mut self, name: &str) -> Result<(), ErrorCode> {
+        // The id may look like the owner of a container or TTL node. The node would then outlive
+        // its session, or be unreadable for Java's servers.
+        if !matches!(self.owner_kind(self.session.0), OwnerKind::Ephemeral(_)) {
+            return Err(self.refuse(RejectionReason::SessionLikeOwner));
+        }
+
+        // Java has no such limit, and then cannot read the transaction that closes the session.
+        let left = self.ephemeral_budget.checked_sub(ephemeral_cost(name));
+        *self.ephemeral_budget = left.ok_or_else(|| self.refuse(RejectionReason::Ephemerals))?;
+        Ok(())
+    }
+
+    /// Validates an ACL and expands its `auth` entries. `too_long` is the rejection reason if the
+    /// result does not fit into a transaction.
     #[inline]
     fn fix_acl(
         &mut self,
@@ -250,13 +290,14 @@ impl PrepareContext<'_> {
         }
     }
 
-    /// Counts a new child of a node. Returns the counter for the transaction.
+    /// Updates the parent of a new node. Returns the `parentCVersion` for the transaction.
     #[inline]
     fn count_child(&self, parent_path: &str, parent: &mut Record) -> i32 {
         let stat = parent.stat;
         let counter = parent.next_child.wrapping_add(1);
         parent.child_count += 1;
         parent.next_child = counter;
+
         // The tree never decreases this counter, so it stays at its maximum.
         if counter > parent.stat.cversion {
             parent.stat.cversion = counter;
@@ -274,9 +315,11 @@ impl PrepareContext<'_> {
             }
             return ttl_owner(ttl).map(|_| ()).ok_or(ErrorCode::BAD_ARGUMENTS);
         }
+
         if ttl >= 0 {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
+
         // A createTTL without a TTL flag crashes a Java server, and again whenever it reads its
         // log.
         if op == CreateKind::Ttl {
@@ -292,10 +335,12 @@ impl PrepareContext<'_> {
         let parent = self.record(parent_path)?;
         self.check_permission(&parent, perms::DELETE)?;
         let node = self.record(name)?;
+
         check_version(node.stat.version, request.version)?;
         if node.child_count > 0 {
             return Err(ErrorCode::NOT_EMPTY);
         }
+
         let parent_digest = self.remove(parent_path, parent, name, &node);
         self.overlay.planned_ops.push(PlannedOp::delete(node.node, parent_digest));
         DeleteTxn { path: Some(name.into()) }.write(self.out);
@@ -314,6 +359,7 @@ impl PrepareContext<'_> {
         if node.child_count > 0 {
             return Err(ErrorCode::NOT_EMPTY);
         }
+
         let idle_ms = self.time_ms.saturating_sub(node.stat.mtime);
         let kind = self.owner_kind(node.stat.ephemeral_owner);
         // The node was found due in the committed tree. A write that was proposed since may have
@@ -324,6 +370,7 @@ impl PrepareContext<'_> {
         if !is_due {
             return Err(ErrorCode::BAD_VERSION);
         }
+
         let parent = self.record(parent_path)?;
         self.remove(parent_path, parent, name, &node);
         DeleteTxn { path: Some(name.into()) }.write(self.out);
@@ -345,8 +392,10 @@ impl PrepareContext<'_> {
         parent.digest =
             self.tree.digest_after_stat_change(parent_path, parent.digest, &stat, &parent.stat);
         let digest = parent.digest;
+
         self.overlay.set(parent_path, before, Some(parent));
         self.overlay.set(name, node.previous_state(), None);
+
         if node.stat.ephemeral_owner == self.session.0 {
             *self.ephemeral_budget = self.ephemeral_budget.saturating_add(ephemeral_cost(name));
         } else if let OwnerKind::Ephemeral(owner) = self.owner_kind(node.stat.ephemeral_owner) {
@@ -362,6 +411,7 @@ impl PrepareContext<'_> {
         let mut found = self.overlay.get(self.tree, name);
         let Some(node) = &mut found else { return Err(ErrorCode::NO_NODE) };
         self.check_permission(node, perms::WRITE)?;
+
         let data_length = request.data.map_or(0, <[u8]>::len);
         self.check_quota(name, data_length as i64 - node.data_length as i64, 0)?;
         let version = check_version(node.stat.version, request.version)?;
@@ -369,10 +419,13 @@ impl PrepareContext<'_> {
         if is_quota_usage(name) && StatsTrack::from_data(request.data).is_err() {
             return Err(self.refuse(RejectionReason::QuotaUsage));
         }
-        let (id, before) = (node.node, node.previous_state());
+
+        let id = node.node;
+        let before = node.previous_state();
         let digest = self.change_data(name, node, request.data, version);
         self.overlay.set(name, before, found);
         self.overlay.planned_ops.push(PlannedOp::set(id, digest));
+
         // The fields of `SetDataTxn`.
         self.copy_encoded(request.encoded, name, request.data);
         self.out.int(version);
@@ -385,13 +438,17 @@ impl PrepareContext<'_> {
         let mut node = self.record(name)?;
         self.check_permission(&node, perms::ADMIN)?;
         let version = check_version(node.stat.aversion, request.version)?;
-        let (before, stat) = (node.previous_state(), node.stat);
+
+        let before = node.previous_state();
+        let stat = node.stat;
         node.stat.aversion = version;
         node.digest = self.tree.digest_after_stat_change(name, node.digest, &stat, &node.stat);
+
         // The fields of `SetAclTxn`.
         self.out.ustring(Some(name));
         acl::write(self.out, &acl);
         self.out.int(version);
+
         node.new_acl = Some(acl);
         self.overlay.set(name, before, Some(node));
         Ok(())
@@ -413,6 +470,7 @@ impl PrepareContext<'_> {
         if !self.options.reconfig_enabled {
             return Err(ErrorCode::RECONFIG_DISABLED);
         }
+
         let change = Change {
             joining: request.joining_servers.as_deref(),
             leaving: request.leaving_servers.as_deref(),
@@ -428,11 +486,15 @@ impl PrepareContext<'_> {
                 Refusal::Unreadable => ErrorCode::MARSHALLING_ERROR,
                 Refusal::NoQuorum => ErrorCode::NEW_CONFIG_NO_QUORUM,
             })?;
+
         let mut node = self.record(path::CONFIG)?;
         self.check_permission(&node, perms::WRITE)?;
-        let (text, before) = (config.to_text(), node.previous_state());
+
+        let text = config.to_text();
+        let before = node.previous_state();
         self.change_data(path::CONFIG, &mut node, Some(text.as_bytes()), CONFIG_VERSION);
         self.overlay.set(path::CONFIG, before, Some(node));
+
         SetDataTxn {
             path: Some(path::CONFIG.into()),
             data: Some(text.as_bytes()),
@@ -442,7 +504,7 @@ impl PrepareContext<'_> {
         Ok(())
     }
 
-    /// Writes a valid path and data as the client has encoded them, since there is no other
+    /// Copies the path and data from the request. That is safe because a valid path has only one
     /// encoding.
     #[inline]
     fn copy_encoded(&mut self, encoded: &[u8], name: &str, data: Option<&[u8]>) {
@@ -481,18 +543,21 @@ impl PrepareContext<'_> {
         if requests.iter().any(|request| !request.has_path()) {
             return Err(ErrorCode::MARSHALLING_ERROR);
         }
+
         let mut failed = false;
-        let budget = *self.ephemeral_budget;
+        let budget_before = *self.ephemeral_budget;
         self.overlay.planned_ops.reserve_exact(requests.len());
         self.out.int(requests.len() as i32);
+
         for request in requests {
             let start = self.out.len();
             txn::begin_part(self.out, request.txn_type());
             let prepared =
                 if failed { Err(ErrorCode::RUNTIME_INCONSISTENCY) } else { self.write(request) };
+
             match prepared {
                 Err(ErrorCode::MARSHALLING_ERROR) => {
-                    *self.ephemeral_budget = budget;
+                    *self.ephemeral_budget = budget_before;
                     return Err(ErrorCode::MARSHALLING_ERROR);
                 }
                 Err(error) => {
@@ -504,16 +569,18 @@ impl PrepareContext<'_> {
                 Ok(()) => {}
             }
             txn::end_part(self.out, start);
+
             // Each part may expand `auth` to the length of a whole transaction, so the size is
             // checked after each.
             if self.out.len() > self.schemes.max_length_bytes() {
-                *self.ephemeral_budget = budget;
+                *self.ephemeral_budget = budget_before;
                 return Err(self.refuse(RejectionReason::Transaction));
             }
         }
+
         if failed {
             self.overlay.roll_back();
-            *self.ephemeral_budget = budget;
+            *self.ephemeral_budget = budget_before;
         }
         Ok(())
     }
@@ -525,13 +592,14 @@ impl PrepareContext<'_> {
         let paths = self.ephemerals(session);
         for name in &paths {
             let Some((parent_path, _)) = path::split(name) else { continue };
-            let (node, parent) =
-                (self.overlay.get(self.tree, name), self.overlay.get(self.tree, parent_path));
+            let node = self.overlay.get(self.tree, name);
+            let parent = self.overlay.get(self.tree, parent_path);
             // In a history of other software, ephemeral nodes may have children. The parent's
             // deletion has removed those.
             let (Some(node), Some(parent)) = (node, parent) else { continue };
             self.remove(parent_path, parent, name, &node);
         }
+
         let Some(mut left_bytes) = list_bytes else { return };
         // A session has more than fits if it got its nodes under another leader or other options.
         // No server could read a transaction with all of them. The list matters only for a replay
@@ -549,6 +617,7 @@ impl PrepareContext<'_> {
         if mutant!(PendingEphemeralsOverlooked) {
             return committed.collect();
         }
+
         // A create that is proposed and not applied would leave a node without a session. A node
         // that is being deleted may belong to another session by the time this one is closed.
         let is_still_owned = |path: &String| match self.overlay.owner(path) {
@@ -607,24 +676,28 @@ impl PrepareContext<'_> {
         count: i64,
     ) -> Result<(), ErrorCode> {
         let Some(root) = self.tree.quota_root(name) else { return Ok(()) };
-        let track = |kind: &str| {
+
+        let read_stats = |kind: &str| {
             let node = self.tree.get(&format!("{}{root}/{kind}", path::QUOTA));
             node.map(|node| {
                 StatsTrack::from_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)
             })
             .transpose()
         };
-        let Some(limit) = track(QUOTA_LIMITS)? else { return Ok(()) };
+
+        let Some(limit) = read_stats(QUOTA_LIMITS)? else { return Ok(()) };
         let count_limit = Limit::of(limit.count(), limit.count_hard_limit()).filter(|_| count != 0);
         let byte_limit = Limit::of(limit.bytes(), limit.byte_hard_limit()).filter(|_| bytes != 0);
         if count_limit.is_none() && byte_limit.is_none() {
             return Ok(());
         }
-        let Some(usage) = track(QUOTA_USAGE)? else { return Ok(()) };
+
+        let Some(usage) = read_stats(QUOTA_USAGE)? else { return Ok(()) };
         let checks = [
             (false, count_limit, usage.count().wrapping_add(count)),
             (true, byte_limit, usage.bytes().wrapping_add(bytes)),
         ];
+
         for (is_byte_quota, limit, usage) in checks {
             let Some(Limit { is_hard, value: limit }) = limit.filter(|limit| usage > limit.value)
             else {
@@ -663,8 +736,8 @@ impl Limit {
     }
 }
 
-/// Returns the error with which the ACLs of the committed tree refuse a write before it is ordered.
-/// Everything else passes: parts of a multi, missing nodes, and what cannot be decoded.
+/// Checks a write against the ACLs of the committed tree before it is ordered, and returns the
+/// error if they refuse it. Parts of a multi, missing nodes and malformed requests pass.
 pub fn check_acl_eagerly(
     tree: &Tree,
     schemes: &Schemes,
@@ -697,6 +770,7 @@ pub fn check_acl_eagerly(
         )
         | None => return None,
     }
+
     let parent = |name: &str| Some(path::split(name)?.0.to_owned());
     let is_invalid =
         |acl: Option<&[Acl<'_>]>| schemes.fix_acl(acl, identities) == Err(ErrorCode::INVALID_ACL);
@@ -704,19 +778,20 @@ pub fn check_acl_eagerly(
         // It needs the permissions of a delete, whether or not the node exists.
         WriteRequest::Keeper(mut write) => match write.parts.pop()? {
             Part::RemoveRecursive(request) => {
-                WriteRequest::Delete(DeleteRequest { path: request.path, version: -1 })
+                WriteRequest::Delete(DeleteRequest { path: request.path, version: ANY_VERSION })
             }
             Part::Plain(_) | Part::CheckNotExists(_) | Part::CreateIfNotExists(_) => return None,
         },
         request => request,
     };
-    let (place, perm) = match request {
+
+    let (acl_path, perm) = match request {
         WriteRequest::Create { request, .. } => {
-            let place = parent(&request.path?)?;
+            let acl_path = parent(&request.path?)?;
             if is_invalid(request.acl.as_deref()) {
                 return Some(ErrorCode::INVALID_ACL);
             }
-            (place, perms::CREATE)
+            (acl_path, perms::CREATE)
         }
         WriteRequest::Delete(request) => (parent(&request.path?)?, perms::DELETE),
         WriteRequest::SetData(request) => (request.path?.into_owned(), perms::WRITE),
@@ -731,7 +806,8 @@ pub fn check_acl_eagerly(
         | WriteRequest::Multi(_)
         | WriteRequest::Keeper(_) => return None,
     };
-    let node = tree.get(&place)?;
+
+    let node = tree.get(&acl_path)?;
     (!schemes.permits(node.acl(), perm, identities)).then_some(ErrorCode::NO_AUTH)
 }
 
@@ -749,6 +825,7 @@ fn is_quota_usage(name: &str) -> bool {
         .is_some_and(|root| root.starts_with('/') && root.ends_with('/'))
 }
 
+/// Returns the parent of a path. The root and the system nodes cannot be deleted.
 fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     let special = matches!(name, "/" | path::SYSTEM | path::QUOTA | path::CONFIG);
     let (parent, _) = path::split(name)
@@ -760,7 +837,7 @@ fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
 /// Returns the next version if the current one is the expected one. A version that has wrapped
 /// around skips -1, which a client cannot expect because it means "any".
 fn check_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
-    if expected != -1 && expected != current {
+    if expected != ANY_VERSION && expected != current {
         return Err(ErrorCode::BAD_VERSION);
     }
     Ok(if current == -2 { 0 } else { current.wrapping_add(1) })

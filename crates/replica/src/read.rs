@@ -28,6 +28,9 @@ use std::cell::RefCell;
 
 /// Lists are shared from a smaller size than data, because encoding costs more than copying.
 const MIN_SHARED_LIST_BYTES: usize = 4 << 10;
+/// The modes of `addWatch`.
+const PERSISTENT_MODE: i32 = 0;
+const PERSISTENT_RECURSIVE_MODE: i32 = 1;
 
 /// The watches of the connection's front.
 pub enum WatchesAccess<'a> {
@@ -64,7 +67,8 @@ pub struct ReadContext<'a> {
     pub meter: &'a mut dyn Meter,
     /// The parent of the node that was read last.
     pub parent_cache: &'a RefCell<ParentCache>,
-    /// Gets the large parts of the reply, which are left out of its buffer. Empty before each read.
+    /// Receives the large parts of the reply, which are left out of its buffer. Empty before each
+    /// read.
     pub shared_parts: &'a mut Vec<SharedPart>,
     /// The configured limits of a multiRead.
     pub multi_read_limits: &'a MultiReadLimits,
@@ -121,6 +125,7 @@ impl<'a> ReadContext<'a> {
             frame::header(out, xid, zxid, err);
             return;
         }
+
         let xid = if op == ReadKind::Ping { frame::PING_XID } else { xid };
         let start = frame::begin(out, xid, zxid, ErrorCode::OK);
         match self.answer(op, &mut r, out) {
@@ -133,6 +138,7 @@ impl<'a> ReadContext<'a> {
                 out[start..][frame::ERROR].copy_from_slice(&code.0.to_be_bytes())
             }
         }
+
         if !frame::end_with_shared_parts(out, start, shared_part_bytes(self.shared_parts)) {
             self.shared_parts.clear();
             self.exceeded_limit = Some(ExceededLimit::Frame);
@@ -209,7 +215,7 @@ impl<'a> ReadContext<'a> {
             ReadKind::KeeperMultiRead => self.keeper_multi_read(r, out)?,
             ReadKind::FilteredList => self.filtered_list(r, out)?,
             ReadKind::SetWatches | ReadKind::SetWatches2 => {
-                unreachable!("Reading::serve handles it")
+                unreachable!("ReadContext::serve handles it")
             }
         }
         Ok(())
@@ -221,10 +227,13 @@ impl<'a> ReadContext<'a> {
         if path.contains('\0') {
             return Err(ErrorCode::BAD_ARGUMENTS.into());
         }
+
         let node = self.tree.get_cached(path, &mut self.parent_cache.borrow_mut());
         if let Some(node) = node {
             self.check_permission(node, perms::READ)?;
         }
+
+        // A missing node is watched, too: the event reports its creation.
         if request.watch {
             self.watch(path, Mode::Standard, Table::Data);
         }
@@ -240,6 +249,7 @@ impl<'a> ReadContext<'a> {
         let node = self.node(request.path.as_deref())?;
         self.check_permission(node, perms::READ)
             .or_else(|_| self.check_permission(node, perms::ADMIN))?;
+
         let shown = match self.check_permission(node, perms::ADMIN) {
             Ok(()) => node.acl().clone(),
             Err(_) => self.schemes.mask_digests(node.acl(), self.identities),
@@ -252,10 +262,11 @@ impl<'a> ReadContext<'a> {
     fn add_watch(&mut self, r: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), ReadError> {
         let request = AddWatchRequest::read(r)?;
         let is_recursive = match request.mode {
-            0 => false,
-            1 => true,
+            PERSISTENT_MODE => false,
+            PERSISTENT_RECURSIVE_MODE => true,
             _ => return Err(ErrorCode::MARSHALLING_ERROR.into()),
         };
+
         let watcher = self.watcher;
         // Java accepts a null path, for which no event ever comes.
         if let Some(path) = request.path.as_deref() {
@@ -271,6 +282,7 @@ impl<'a> ReadContext<'a> {
         let kind = WatcherType::from_wire(request.kind).ok_or(ErrorCode::MARSHALLING_ERROR)?;
         // As in Java, a null path has no watchers.
         let path = request.path.as_deref().ok_or(ErrorCode::NO_WATCHER)?;
+
         let watcher = self.watcher;
         let found = self.watches.with(|w| {
             if op == ReadKind::CheckWatches {
@@ -320,11 +332,14 @@ impl<'a> ReadContext<'a> {
                 return Err(ErrorCode::MARSHALLING_ERROR.into());
             }
         };
-        let (start, shared_bytes) = (out.len(), shared.as_ref().map_or(0, |list| list.len()));
+
+        let start = out.len();
+        let shared_bytes = shared.as_ref().map_or(0, |list| list.len());
         match shared {
             Some(list) => self.shared_parts.push((start, list)),
             None => node.write_children(out),
         }
+
         // Only names count, without the length of the list and of each name.
         let bytes = out.len() - start + shared_bytes;
         self.meter.read(path, bytes.saturating_sub(4 + 4 * node.child_count()));
@@ -339,27 +354,14 @@ impl<'a> ReadContext<'a> {
         r: &mut Reader<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorCode> {
-        let bad = |_| ErrorCode::MARSHALLING_ERROR;
-        let mut request = if op == ReadKind::SetWatches {
-            let SetWatches { relative_zxid, data_watches, exist_watches, child_watches } =
-                SetWatches::read(r).map_err(bad)?;
-            let (persistent_watches, persistent_recursive_watches) =
-                (Some(Vec::new()), Some(Vec::new()));
-            SetWatches2 {
-                relative_zxid,
-                data_watches,
-                exist_watches,
-                child_watches,
-                persistent_watches,
-                persistent_recursive_watches,
-            }
-        } else {
-            SetWatches2::read(r).map_err(bad)?
-        };
-        let (tree, watcher, relative_zxid) = (self.tree, self.watcher, request.relative_zxid);
+        let mut request = read_set_watches(op, r).map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
         let is_truncated = truncate_at_null(&mut request);
-        let missed =
-            self.watches.with(|w| w.set_watches(tree, &request, watcher, Zxid(relative_zxid)));
+
+        let tree = self.tree;
+        let watcher = self.watcher;
+        let relative_zxid = Zxid(request.relative_zxid);
+        let missed = self.watches.with(|w| w.set_watches(tree, &request, watcher, relative_zxid));
+
         // As in ZooKeeper 3.9.6, an event that the client may not see uses up its watch, and a
         // deleted node has no ACL to ask.
         let mut permissions = PermissionCache::default();
@@ -370,6 +372,7 @@ impl<'a> ReadContext<'a> {
                 frame::notification(out, -1, event.kind, event.path);
             }
         }
+
         if is_truncated { Err(ErrorCode::MARSHALLING_ERROR) } else { Ok(()) }
     }
 
@@ -402,6 +405,24 @@ pub(crate) fn shared_part_bytes(shared_parts: &[SharedPart]) -> usize {
     if shared_parts.is_empty() { 0 } else { shared_parts.iter().map(|(_, part)| part.len()).sum() }
 }
 
+/// Decodes either version of SetWatches. The first has no persistent watches.
+fn read_set_watches<'a>(op: ReadKind, r: &mut Reader<'a>) -> Result<SetWatches2<'a>, JuteError> {
+    if op != ReadKind::SetWatches {
+        return SetWatches2::read(r);
+    }
+
+    let SetWatches { relative_zxid, data_watches, exist_watches, child_watches } =
+        SetWatches::read(r)?;
+    Ok(SetWatches2 {
+        relative_zxid,
+        data_watches,
+        exist_watches,
+        child_watches,
+        persistent_watches: Some(Vec::new()),
+        persistent_recursive_watches: Some(Vec::new()),
+    })
+}
+
 /// Cuts the first paths off the body of a SetWatches, about `part_bytes` of them, and returns them
 /// as a body of their own. `None` if the body is no longer than that, or is malformed there.
 pub(crate) fn split_off_watches(
@@ -414,15 +435,20 @@ pub(crate) fn split_off_watches(
     let number_at = |body: &[u8], at: usize| {
         usize::try_from(i32::from_be_bytes(*body.get(at..)?.first_chunk()?)).ok()
     };
+
     let mut at = ZXID_BYTES;
     for list in 0..lists {
-        let (count_at, count) = (at, number_at(body, at)?);
+        let count_at = at;
+        let count = number_at(body, at)?;
         at += 4;
         for taken in 0..count {
             if at > part_bytes {
+                // The part ends within this list, and its later lists are empty.
                 let mut part = body.get(..at)?.to_vec();
                 part[count_at..count_at + 4].copy_from_slice(&(taken as i32).to_be_bytes());
                 part.resize(at + 4 * (lists - list - 1), 0);
+
+                // The rest begins within this list, and its earlier lists are empty.
                 let mut counts = vec![0; 4 * list];
                 counts.int((count - taken) as i32);
                 body.splice(ZXID_BYTES..at, counts);
@@ -444,6 +470,7 @@ fn truncate_at_null(request: &mut SetWatches2<'_>) -> bool {
         &mut request.persistent_watches,
         &mut request.persistent_recursive_watches,
     ];
+
     let mut is_truncated = false;
     for list in lists {
         match list {

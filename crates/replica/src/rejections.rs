@@ -97,12 +97,13 @@ struct ReasonLog {
     sessions: Vec<SessionId>,
 }
 
-/// The log of refusals.
+/// Logs rejected writes, with a rate limit for each reason.
 #[derive(Default)]
 pub struct RejectionLog([ReasonLog; RejectionReason::COUNT]);
 
 impl RejectionLog {
-    /// Logs a refusal, unless this or too many other sessions were named for it recently.
+    /// Logs a rejection, unless this session or too many others were logged for the same reason
+    /// recently.
     #[cold]
     pub fn log(
         &mut self,
@@ -115,7 +116,7 @@ impl RejectionLog {
         warn!("Rejected a request of session {session}: {}{suppressed}", reason.text(limit_bytes));
     }
 
-    /// Returns the number of refusals that were left out, if this one gets a line.
+    /// Returns the number of suppressed rejections if this one is to be logged.
     fn admit(
         &mut self,
         now_ms: u64,
@@ -126,12 +127,14 @@ impl RejectionLog {
         if !limiter.is_suppressing(now_ms) {
             sessions.clear();
         }
+
         if sessions.len() == MAX_SESSIONS || sessions.contains(&session) {
             limiter.add_suppressed(1);
             return None;
         }
+
         sessions.push(session);
-        // The first session begins the interval, and the next few are named in spite of it.
+        // The first session begins the interval. The next few are logged although it is running.
         if sessions.len() == 1 { limiter.pass(now_ms) } else { Some(limiter.take_suppressed()) }
     }
 }

@@ -1,7 +1,8 @@
 //! Hot reload: transfers sessions, connections and watches to a new server process, so that the
 //! binary can be replaced without disconnecting clients.
 //!
-//! 1. The old process calls [`Front::quiesce`], stops reading, and waits for [`Front::is_quiesced`].
+//! 1. The old process calls [`Front::quiesce`], stops reading, and waits for
+//!    [`Front::is_quiesced`].
 //! 2. [`export`] captures the sessions and connections in a [`State`], which [`State::encode`]
 //!    turns into bytes.
 //! 3. The new process recovers its tree up to [`State::applied`] and calls [`adopt`]. From there on
@@ -60,8 +61,12 @@ pub fn export_connections(
     fronts: &[&Front],
     mut attach: impl FnMut(ConnId, &mut Connection) -> bool,
 ) -> Result<(State, Vec<ConnId>), Busy> {
-    let (mut state, mut ids) = (core.export(now, tree)?, Vec::new());
-    fronts.iter().try_for_each(|front| front.check_stopped(now, &state))?;
+    let mut state = core.export(now, tree)?;
+    for front in fronts {
+        front.check_stopped(now, &state)?;
+    }
+
+    let mut ids = Vec::new();
     for front in fronts {
         for (id, mut connection) in front.export() {
             let is_exportable = connection.session == SessionId::NONE
@@ -72,6 +77,7 @@ pub fn export_connections(
             }
         }
     }
+
     let bans: BTreeMap<_, _> = fronts.iter().flat_map(|front| front.bans()).collect();
     state.bans = bans.into_iter().collect();
     Ok((state, ids))
@@ -102,8 +108,11 @@ pub fn adopt(
     tail: Option<Tail>,
 ) -> Vec<Option<ConnId>> {
     let service = core.import_state(now, tree, state, tail);
-    fronts.iter_mut().for_each(|front| front.import_state(now, service, &state.bans));
-    let place = |(index, connection): (usize, &Connection)| {
+    for front in fronts.iter_mut() {
+        front.import_state(now, service, &state.bans);
+    }
+
+    let adopt_one = |(index, connection): (usize, &Connection)| {
         let has_session = connection.session != SessionId::NONE;
         if has_session && !(service.is_some() && core.may_adopt(now, tree, connection)) {
             return None;
@@ -115,7 +124,7 @@ pub fn adopt(
         }
         Some(id)
     };
-    state.connections.iter().enumerate().map(place).collect()
+    state.connections.iter().enumerate().map(adopt_one).collect()
 }
 
 /// Returns the content of `/zookeeper/config`.
@@ -127,7 +136,10 @@ pub fn config_node_text(tree: &Tree) -> String {
 /// Fires the adopted watches on `/zookeeper/config`, which a start sets without a transaction.
 pub fn fire_config_watches(tree: &mut Tree, fronts: &[Arc<FrontShared>], schemes: &Schemes) {
     let Some(stat) = tree.get(path::CONFIG).map(|node| node.stat()) else { return };
-    let (text, version, time_ms) = (config_node_text(tree), Zxid(stat.mzxid), stat.mtime);
+    let text = config_node_text(tree);
+    let version = Zxid(stat.mzxid);
+    let time_ms = stat.mtime;
+
     // Clears the znode first, because setting the same version again is otherwise ignored.
     tree.set_config_node("", version, time_ms);
     let outcome = Outcome::Config { version, text, time_ms };

@@ -109,7 +109,7 @@ pub struct CreateFields<'a> {
     pub acl: Option<Cow<'a, [Acl<'a>]>>,
     /// See [`create_flags`].
     pub flags: i32,
-    /// Time to live in milliseconds. Only `createTTL` has another one than -1.
+    /// Time to live in milliseconds; -1 except for `createTTL`.
     pub ttl: i64,
 }
 
@@ -182,9 +182,11 @@ fn read_create<'a, E: From<JuteError>>(
     r: &mut Reader<'a>,
 ) -> Result<WriteRequest<'a>, E> {
     let rest = r.rest();
-    let (path, data) = (r.ustring()?, r.buffer()?);
+    let path = r.ustring()?;
+    let data = r.buffer()?;
     let encoded = consumed_bytes(rest, r);
-    let (acl, flags) = (acl::read(r)?, r.int()?);
+    let acl = acl::read(r)?;
+    let flags = r.int()?;
     let ttl = if op == CreateKind::Ttl { r.long()? } else { -1 };
     Ok(WriteRequest::Create { op, request: CreateFields { path, data, encoded, acl, flags, ttl } })
 }
@@ -192,11 +194,12 @@ fn read_create<'a, E: From<JuteError>>(
 #[inline(always)]
 fn read_set_data<'a>(r: &mut Reader<'a>) -> Result<SetDataFields<'a>, JuteError> {
     let rest = r.rest();
-    let (path, data) = (r.ustring()?, r.buffer()?);
+    let path = r.ustring()?;
+    let data = r.buffer()?;
     Ok(SetDataFields { path, data, encoded: consumed_bytes(rest, r), version: r.int()? })
 }
 
-/// Returns what was read of these bytes.
+/// Returns the part of `bytes` that the reader has consumed.
 #[inline]
 fn consumed_bytes<'a>(bytes: &'a [u8], r: &Reader<'a>) -> &'a [u8] {
     &bytes[..bytes.len() - r.rest().len()]
@@ -211,7 +214,7 @@ impl<'a> WriteRequest<'a> {
         Self::read_with_error(op, r)
     }
 
-    /// Does the same for any kind of error. To convert the error of the result would copy the
+    /// Like [`Self::read`], for any error type. Converting the error afterwards would copy the
     /// request.
     #[inline]
     pub(crate) fn read_with_error<E: From<JuteError>>(
@@ -316,6 +319,7 @@ impl WriteRequest<'_> {
         if matches!(txn, Txn::Error(_)) {
             return true;
         }
+
         let is_same_data = |requested: Option<&[u8]>, logged: Option<&[u8]>| {
             requested.unwrap_or_default() == logged.unwrap_or_default()
         };
@@ -357,47 +361,55 @@ pub enum MultiRequest<'a> {
     Reads(Vec<ReadRequest<'a>>),
 }
 
-/// The flags of a create, which name the kind of node.
+/// The flags of a create, which name the kind of node (ZooKeeper's `CreateMode`).
 pub mod create_flags {
-    /// The largest valid flag.
-    pub const LAST: i32 = 6;
-    /// A container.
+    pub(crate) const PERSISTENT: i32 = 0;
+    pub(crate) const EPHEMERAL: i32 = 1;
+    pub(crate) const PERSISTENT_SEQUENTIAL: i32 = 2;
+    pub(crate) const EPHEMERAL_SEQUENTIAL: i32 = 3;
     pub const CONTAINER: i32 = 4;
+    pub(crate) const PERSISTENT_WITH_TTL: i32 = 5;
+    pub(crate) const PERSISTENT_SEQUENTIAL_WITH_TTL: i32 = 6;
+    /// The largest valid flag.
+    pub const LAST: i32 = PERSISTENT_SEQUENTIAL_WITH_TTL;
 
     /// Returns whether the node is deleted with its session.
     pub fn is_ephemeral(flags: i32) -> bool {
-        flags == 1 || flags == 3
+        flags == EPHEMERAL || flags == EPHEMERAL_SEQUENTIAL
     }
 
     /// Returns whether the server appends a number to the name.
     pub fn is_sequential(flags: i32) -> bool {
-        matches!(flags, 2 | 3 | 6)
+        matches!(
+            flags,
+            PERSISTENT_SEQUENTIAL | EPHEMERAL_SEQUENTIAL | PERSISTENT_SEQUENTIAL_WITH_TTL
+        )
     }
 
     /// Returns whether the node has a time to live.
     pub fn is_ttl(flags: i32) -> bool {
-        flags == 5 || flags == 6
+        flags == PERSISTENT_WITH_TTL || flags == PERSISTENT_SEQUENTIAL_WITH_TTL
     }
 }
 
-/// Operations of a multi for which memory is reserved at once.
-const MAX_RESERVED: usize = 128;
+/// Maximum number of a multi's operations for which memory is reserved in advance, or kept.
+const MAX_RESERVED_OPS: usize = 128;
 
 /// Reusable buffer for the writes of the next multi.
 #[derive(Default)]
 pub(crate) struct MultiBuffer(Vec<WriteRequest<'static>>);
 
 impl MultiBuffer {
-    /// Takes the memory.
+    /// Returns an empty vector with the recycled allocation.
     #[inline]
     pub fn take<'a>(&mut self) -> Vec<WriteRequest<'a>> {
         emptied(std::mem::take(&mut self.0))
     }
 
-    /// Drops the writes, and keeps their memory unless it is unusually much.
+    /// Drops the writes, and keeps their allocation unless it is unusually large.
     #[inline]
     pub fn recycle(&mut self, writes: Vec<WriteRequest<'_>>) {
-        if writes.capacity() <= MAX_RESERVED {
+        if writes.capacity() <= MAX_RESERVED_OPS {
             self.0 = emptied(writes);
         }
     }
@@ -420,18 +432,20 @@ pub fn read_multi<'a>(r: &mut Reader<'a>) -> Result<MultiRequest<'a>, BadMulti> 
     read_multi_into(Vec::new(), r)
 }
 
-/// Does the same in the memory of `writes`, which is empty.
+/// Like [`read_multi`], and reuses the allocation of the empty `writes`.
 pub(crate) fn read_multi_into<'a>(
     mut writes: Vec<WriteRequest<'a>>,
     r: &mut Reader<'a>,
 ) -> Result<MultiRequest<'a>, BadMulti> {
     let mut reads = Vec::new();
+
     let length = r.rest().len();
     loop {
         let header = MultiHeader::read(r)?;
         if header.done {
             break;
         }
+
         let op = OpCode(header.kind);
         let write = match op.kind() {
             Some(OpKind::Write(
@@ -475,13 +489,15 @@ pub(crate) fn read_multi_into<'a>(
             )
             | None => return Err(BadMulti::Unreadable),
         };
+
         if writes.is_empty() {
             // The other operations probably have the length of the first one.
             let left = r.rest().len();
-            writes.reserve((length / (length - left)).min(MAX_RESERVED));
+            writes.reserve((length / (length - left)).min(MAX_RESERVED_OPS));
         }
         writes.push(write);
     }
+
     match (writes.is_empty(), reads.is_empty()) {
         (_, true) => Ok(MultiRequest::Writes(writes)),
         (true, false) => Ok(MultiRequest::Reads(reads)),
@@ -493,16 +509,20 @@ pub(crate) fn read_multi_into<'a>(
 /// ends early in a body that cannot be read, which is refused when it is decoded.
 #[inline]
 pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
+    /// Size of a `MultiHeader`: the operation, whether it is the last, and an error code.
+    const PART_HEADER_BYTES: usize = 9;
+
     /// Skips `before` bytes, and then a string or buffer.
     #[inline]
     fn skip(bytes: &[u8], before: usize) -> Option<&[u8]> {
         let (length, rest) = bytes.get(before..)?.split_first_chunk()?;
         rest.get(i32::from_be_bytes(*length).max(0) as usize..)
     }
-    /// A part has its type, whether it is the last, an error code, and then its path.
+
+    /// Skips a part. Each begins with its header and its path.
     #[inline(always)]
     fn skip_part(op: OpCode, bytes: &[u8]) -> Option<&[u8]> {
-        let rest = skip(bytes, 9)?;
+        let rest = skip(bytes, PART_HEADER_BYTES)?;
         let skip_create = |after_acl: usize| {
             let (entries, mut rest) = skip(rest, 0)?.split_first_chunk()?;
             for _ in 0..i32::from_be_bytes(*entries) {
@@ -510,6 +530,7 @@ pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
             }
             rest.get(after_acl..)
         };
+
         match op.kind()? {
             OpKind::Write(kind) => match kind {
                 WriteKind::SetData => skip(rest, 0)?.get(4..),
@@ -530,8 +551,10 @@ pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
             OpKind::Read(_) | OpKind::Control(_) | OpKind::Internal(_) => None,
         }
     }
+
     /// Unlike `from_fn`, this is inlined whichever codegen unit its caller is in.
     struct Ops<'a>(&'a [u8]);
+
     impl Iterator for Ops<'_> {
         type Item = OpCode;
 
@@ -542,6 +565,7 @@ pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
             Some(op)
         }
     }
+
     Ops(body)
 }
 
@@ -594,6 +618,7 @@ pub(crate) fn read_create_in_multi<'a>(
     else {
         unreachable!("{op:?} creates")
     };
+
     let op = match op {
         CreateKind::Create | CreateKind::Create2 | CreateKind::Container => {
             if !(0..=create_flags::LAST).contains(&request.flags)
@@ -614,6 +639,7 @@ pub(crate) fn read_create_in_multi<'a>(
             _ => CreateKind::Create,
         },
     };
+
     if op != CreateKind::Ttl {
         request.ttl = -1;
     }

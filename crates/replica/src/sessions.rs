@@ -39,8 +39,10 @@ impl RecentlyClosed {
         if self.known.insert(id) {
             self.in_order.push_back(id);
         }
-        if self.in_order.len() > Self::MAX_ENTRIES {
-            self.in_order.pop_front().map(|oldest| self.known.remove(&oldest));
+        if self.in_order.len() > Self::MAX_ENTRIES
+            && let Some(oldest) = self.in_order.pop_front()
+        {
+            self.known.remove(&oldest);
         }
     }
 
@@ -141,6 +143,7 @@ impl SessionTracker {
             has_peer_closed: false,
             location,
         };
+
         if let Some(old) = self.sessions.insert(id, session) {
             self.leave_bucket(id, old.deadline);
         }
@@ -167,6 +170,7 @@ impl SessionTracker {
         if session.closing {
             return false;
         }
+
         session.location.touch(now_ms, timeout_ms.unsigned_abs().into(), learner);
         // Reports of two connections may arrive in either order, so the deadline never moves back.
         if deadline > session.deadline {
@@ -190,7 +194,9 @@ impl SessionTracker {
     /// unless the deadline is later.
     pub fn touch_kept(&mut self, now_ms: u64, id: SessionId, timeout_ms: i32) {
         self.touch(now_ms, id, timeout_ms);
-        self.sessions.entry(id).and_modify(|session| session.resumed_ms = timeout_ms);
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.resumed_ms = timeout_ms;
+        }
     }
 
     /// Returns a session.
@@ -281,6 +287,7 @@ impl SessionTracker {
             let restarted_ms = self.deadline(outage_ms.end + timeout_ms, 0);
             (!session.closing && restarted_ms > deadline_ms).then_some((id, restarted_ms))
         };
+
         for (id, deadline_ms) in self.all().filter_map(restarted).collect::<Vec<_>>() {
             self.move_to(id, deadline_ms);
         }

@@ -13,6 +13,7 @@ pub(crate) fn matches_txn(op: OpCode, body: &[u8], payload: &[u8]) -> bool {
     if matches!(txn, Txn::Error(_)) {
         return true;
     }
+
     // The limit that `jute.maxbuffer` sets was checked before the request was sent.
     let mut r = Reader::with_max_length(body, i32::MAX);
     match op.kind() {

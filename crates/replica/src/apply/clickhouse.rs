@@ -24,6 +24,7 @@ pub(super) fn write_reply(out: &mut Vec<u8>, origin: &Origin, zxid: Zxid, entrie
     if write_body(out, origin, entries).is_some() {
         return frame::end(out, start);
     }
+
     // A tree from other software may have a znode whose path cannot be logged. The delete of such a
     // znode then names another path than its request.
     out.truncate(start);
@@ -34,18 +35,20 @@ fn write_body(out: &mut Vec<u8>, origin: &Origin, entries: Entries<'_>) -> Optio
     let mut body = Reader::with_max_length(origin.request.as_deref()?, i32::MAX);
     let request = KeeperWrite::read(origin.op, &mut body).ok()?;
     let counts = request.count_entries(entries.txns)?;
+
     let mut applied = entries.summaries.zip(entries.results);
     for (part, count) in request.parts.iter().zip(counts) {
-        let (outline, result) = applied.nth(count - 1)?;
+        let (summary, result) = applied.nth(count - 1)?;
         let op = match part {
             Part::Plain(_) => {
-                outline.ok()?.write_multi_reply(out, result.stat.as_ref());
+                summary.ok()?.write_multi_reply(out, result.stat.as_ref());
                 continue;
             }
             Part::CheckNotExists(_) => OpCode::CHECK_NOT_EXISTS,
             Part::CreateIfNotExists(_) => OpCode::CREATE_IF_NOT_EXISTS,
             Part::RemoveRecursive(_) => OpCode::REMOVE_RECURSIVE,
         };
+
         if request.is_multi {
             MultiHeader { kind: op.0, done: false, err: 0 }.write(out);
         }
@@ -53,6 +56,7 @@ fn write_body(out: &mut Vec<u8>, origin: &Origin, entries: Entries<'_>) -> Optio
             out.ustring(part.path());
         }
     }
+
     if request.is_multi {
         end_multi(out);
     }

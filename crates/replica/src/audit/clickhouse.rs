@@ -14,12 +14,15 @@ pub(super) fn lines(
 ) -> Vec<AuditLine> {
     let logged = payload.and_then(|payload| LoggedTxn::read(payload).ok());
     let Some(LoggedTxn { txn: Txn::Multi(entries), .. }) = logged else {
-        return failure(request, line).into_iter().collect();
+        return failure_line(request, line).into_iter().collect();
     };
+
+    // A recursive removal has one entry for each deleted znode.
     let counts = request.count_entries(&entries).unwrap_or_default();
     let parts = request.parts.iter().zip(counts);
     let parts = parts.flat_map(|(part, count)| std::iter::repeat_n(part, count));
-    let of_entry = |(part, entry): (&Part<'_>, &Txn<'_>)| {
+
+    let entry_line = |(part, entry): (&Part<'_>, &Txn<'_>)| {
         let (operation, path) = match entry {
             Txn::Delete(delete) => ("delete", delete.path.as_deref()),
             Txn::SetData(set) => ("setData", set.path.as_deref()),
@@ -27,16 +30,17 @@ pub(super) fn lines(
         };
         Some(AuditLine { path: path.map(Into::into), mode: mode(part), ..line(operation, true) })
     };
-    parts.zip(&entries).filter_map(of_entry).collect()
+    parts.zip(&entries).filter_map(entry_line).collect()
 }
 
-fn failure(
+fn failure_line(
     request: &KeeperWrite<'_>,
     line: impl Fn(&'static str, bool) -> AuditLine,
 ) -> Option<AuditLine> {
     if request.is_multi {
         return Some(line("multiOperation", false));
     }
+
     let part = request.parts.first()?;
     let operation = match part {
         Part::CreateIfNotExists(_) => "create",

@@ -73,7 +73,7 @@ impl Clients {
         self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms))
     }
 
-    /// Names all sessions with a connection in the next report.
+    /// Includes all sessions with a connection in the next report.
     pub fn touch_all(&mut self) {
         self.touched.extend(
             self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms)),
@@ -129,7 +129,9 @@ impl Clients {
 
     /// Restores [`Self::is_superseded`] after a reload.
     pub fn restore_superseded(&mut self, session: SessionId, is_superseded: bool) {
-        self.written_elsewhere.extend(is_superseded.then_some(session));
+        if is_superseded {
+            self.written_elsewhere.insert(session);
+        }
     }
 
     fn reset(&mut self, session: SessionId) {
@@ -163,6 +165,6 @@ impl Clients {
     /// Returns whether the session has moved, or has written elsewhere since it wrote here.
     pub fn is_superseded(&self, session: SessionId) -> bool {
         self.written_elsewhere.contains(&session)
-            || self.attached.get(&session).is_some_and(|it| it.has_moved)
+            || self.attached.get(&session).is_some_and(|attached| attached.has_moved)
     }
 }

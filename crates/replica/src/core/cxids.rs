@@ -65,7 +65,9 @@ impl Core {
         if !needs_own_cxid {
             return xid;
         }
+
         cxids.counter = cxids.counter.wrapping_add(1) % (1 << COUNTER_BITS);
+        // The sign bit, then eight bits of the server id, then the counter.
         i32::MIN + (i32::from(self.options.sid) << COUNTER_BITS) + cxids.counter.cast_signed()
     }
 }

@@ -52,11 +52,13 @@ impl<'a> Downgrade<'a> {
             if header.done {
                 break;
             }
+
             let kind = OpCode(header.kind);
             let Ok(part) = Part::read(kind, &mut r) else { return Self::Unchanged };
             if version == V3_4 && is_container(&part) {
                 return Self::Unsupported;
             }
+
             match kind {
                 _ if version.has_multi_part(kind) => {}
                 OpCode::CREATE2 => rewritten.to_mut()[start..start + 4]
@@ -64,6 +66,7 @@ impl<'a> Downgrade<'a> {
                 _ => return Self::Unsupported,
             }
         }
+
         match rewritten {
             Cow::Borrowed(_) => Self::Unchanged,
             Cow::Owned(_) => Self::Equivalent(op, rewritten),
@@ -89,11 +92,13 @@ impl Origin {
 impl Core {
     /// Returns what a learner sends in place of a write.
     ///
-    /// A leader on 3.4 is respected without the option, too: an unknown operation makes it close
-    /// the link, which would interrupt every client of this server.
+    /// A leader on 3.4 gets downgraded writes even without the option: an unknown operation makes
+    /// it close the link, which would interrupt every client of this server.
     #[inline]
     pub(super) fn downgrade_for_leader<'a>(&self, op: OpCode, body: &'a [u8]) -> Downgrade<'a> {
-        match if self.zab.is_upstream_3_4() { Some(V3_4) } else { self.options.compatible_with } {
+        let version =
+            if self.zab.is_upstream_3_4() { Some(V3_4) } else { self.options.compatible_with };
+        match version {
             Some(version) => Downgrade::of(version, op, body),
             None => Downgrade::Unchanged,
         }

@@ -63,6 +63,7 @@ impl Expiry {
             }
             left -= count;
         }
+
         self.has_more |= !self.reports.is_empty();
         (slice - left) as u64
     }
@@ -75,6 +76,7 @@ impl Expiry {
             self.confirmed_ms = None;
             return;
         }
+
         let base_ms = zab.lease_base_ms();
         let before_ms = self.confirmed_ms.unwrap_or(base_ms);
         // A revoked lease has the base 0.
@@ -117,14 +119,16 @@ impl Core {
     /// meanwhile is still unread. (Java expires them.)
     pub(super) fn postpone_expiry(&mut self, now: Now, since_ms: u64) {
         let ms = self.clock.record_pause(now, since_ms);
-        if ms > 0
-            && !(self.local.is_empty() && self.sessions().is_none_or(SessionTracker::is_empty))
-        {
-            info!("Process paused for {ms} ms; extending session deadlines by that time");
-            self.local.postpone(ms);
-            if let Role::Leading(leader) = &mut self.role {
-                leader.sessions.postpone(ms);
-            }
+        let has_sessions =
+            !self.local.is_empty() || self.sessions().is_some_and(|global| !global.is_empty());
+        if ms == 0 || !has_sessions {
+            return;
+        }
+
+        info!("Process paused for {ms} ms; extending session deadlines by that time");
+        self.local.postpone(ms);
+        if let Role::Leading(leader) = &mut self.role {
+            leader.sessions.postpone(ms);
         }
     }
 
@@ -157,16 +161,17 @@ impl Core {
         })
     }
 
-    /// Returns when a tick has something to do for expiries.
+    /// Returns when the next tick is due for an expiry or an unprocessed report.
     pub(super) fn next_expiry_ms(&self) -> Option<u64> {
         let leader = self.role.leader();
-        let expires = !self.zab.is_draining() && !self.is_expiry_waiting();
-        let global = leader.filter(|_| expires).and_then(|leader| {
+        let may_expire = !self.zab.is_draining() && !self.is_expiry_waiting();
+        let global = leader.filter(|_| may_expire).and_then(|leader| {
             leader
                 .sessions
                 .next_expiry_ms()
                 .filter(|at_ms| *at_ms <= leader.expiry.max_deadline_ms())
         });
+
         let deadlines = global.into_iter().chain(self.local.next_expiry_ms());
         deadlines
             .filter(|deadline_ms| *deadline_ms <= self.clock.input_watermark_ms)
@@ -197,8 +202,10 @@ impl Core {
         if self.zab.is_draining() {
             return;
         }
+
         leader.expiry.track_quorum(now, &self.zab, &mut leader.sessions);
         let through_ms = self.clock.expires_through_ms(now).min(leader.expiry.max_deadline_ms());
+
         let mut work = 0;
         while work < self.slices.slice
             && !self.is_expiry_waiting()
@@ -210,6 +217,7 @@ impl Core {
                 self.role.leading().sessions.reopen(now.mono_ms, session);
                 continue;
             }
+
             let earliest_ms = self
                 .role
                 .session(session)
@@ -217,26 +225,39 @@ impl Core {
             if earliest_ms > now.mono_ms {
                 // A member may still be answering the client. Its next report may decide that
                 // before its lease has run out.
-                self.role.leading().sessions.defer(
-                    session,
-                    earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4)),
-                );
+                let recheck_ms = earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4));
+                self.role.leading().sessions.defer(session, recheck_ms);
                 continue;
             }
+
             debug_assert!(
                 self.role.leader().is_some_and(|leader| leader.expiry.reports.is_empty()),
                 "disconnect-before-expiry: an unprocessed report may list session {session}"
             );
-            self.counts.expired += 1;
-            info!("Expiring session {session}, timeout of {timeout_ms}ms exceeded");
-            self.drop_applied_changes(tree);
-            let znodes = self.ephemeral_count(tree, session);
-            self.close_session(now, tree, session, 0, None);
-            let close = self.in_flight.back_mut().expect("it was proposed");
-            close.reservation = Some(self.role.leading().expiry.window.take(1 + znodes));
-            work += EXPIRY_WORK + znodes;
+
+            work += self.expire_session(now, tree, session, timeout_ms);
         }
+
         self.role.leading().expiry.has_more = work >= self.slices.slice || self.is_expiry_waiting();
+    }
+
+    /// Proposes to close a session that has timed out. Returns the work, in znodes.
+    fn expire_session(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        session: SessionId,
+        timeout_ms: i32,
+    ) -> usize {
+        self.counts.expired += 1;
+        info!("Expiring session {session}, timeout of {timeout_ms}ms exceeded");
+
+        self.drop_applied_changes(tree);
+        let znodes = self.ephemeral_count(tree, session);
+        self.close_session(now, tree, session, 0, None);
+        let close = self.in_flight.back_mut().expect("it was proposed");
+        close.reservation = Some(self.role.leading().expiry.window.take(1 + znodes));
+        EXPIRY_WORK + znodes
     }
 
     /// Returns the number of a session's ephemeral nodes, or more while changes of them are

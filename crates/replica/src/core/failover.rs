@@ -19,7 +19,7 @@ use super::role::Leader;
 use super::{Awaits, Core, InFlight, Input, Learning, Output, Role};
 use crate::apply::{Commit, Outcome};
 use crate::inbox::{Item, Service};
-use crate::request::{ConnId, Now, Write};
+use crate::request::{ConnId, Identities, Now, Write};
 use crate::sessions::{Owner, SessionTracker};
 use crate::txn_match;
 use bytes::Bytes;
@@ -100,9 +100,10 @@ impl Core {
     /// Keeps clients connected for up to `limit_ms` after a leader was last confirmed, and lets new
     /// ones wait for as long. With 0, the end of a role disconnects them, as in ZooKeeper.
     pub fn keep_clients(&mut self, now: Now, limit_ms: u64) {
-        (self.failover.limit_ms, self.failover.isolation_timeout_ms) =
-            (limit_ms, ISOLATION_GRACE_MS);
+        self.failover.limit_ms = limit_ms;
+        self.failover.isolation_timeout_ms = ISOLATION_GRACE_MS;
         self.zab.set_isolation_limit(limit_ms);
+
         if limit_ms > 0 && matches!(self.role, Role::Looking) {
             self.failover.until_ms = Some(now.mono_ms + limit_ms);
             self.outputs.push_back(Output::Serve(Service::Waiting));
@@ -149,10 +150,12 @@ impl Core {
                 }
             }
         }
+
         if self.failover.until_ms.take_if(|until_ms| *until_ms <= now.mono_ms).is_some() {
             info!("Disconnecting clients: timed out waiting for a leader");
             self.disconnect_all(Service::None);
         }
+
         let is_isolated = |_: &mut u64| {
             self.zab.isolated_for_ms(now.mono_ms) >= self.failover.isolation_timeout_ms
                 && !mutant!(WaitsWithoutProspect)
@@ -179,20 +182,24 @@ impl Core {
         if !matches!(self.role, Role::Looking) {
             info!("No longer serving clients: {reason}");
         }
+
         let mut role = std::mem::replace(&mut self.role, Role::Looking);
         if let Role::Leading(leader) = &mut role {
             self.accumulate_term_counts(&mut leader.preparer);
         }
+
         let confirmed_ms = self.zab.confirmed_ms();
         if matches!(role, Role::Leading(_) | Role::Learning(_)) {
             self.failover.cause = self.zab.election_cause();
         }
-        let limit_ms = match self.failover.is_transfer() {
-            true => self.zab.sync_limit_ms(),
-            false => self.failover.limit_ms,
+        let limit_ms = if self.failover.is_transfer() {
+            self.zab.sync_limit_ms()
+        } else {
+            self.failover.limit_ms
         };
         let until_ms = confirmed_ms + limit_ms;
         let is_in_time = limit_ms > 0 && until_ms > now.mono_ms;
+
         match role {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
             // deadlines that they have.
@@ -216,12 +223,14 @@ impl Core {
                 return self.disconnect_all(if waits { Service::Waiting } else { Service::None });
             }
         }
+
         self.keep_requests();
         self.failover.committed = self.zab.last_committed();
         self.failover.until_ms = Some(until_ms);
         if !self.zab.was_leased() {
             self.set_deadlines_without_lease(tree, confirmed_ms);
         }
+
         self.counts.kept += self.clients.len() as u64;
         self.zab.prefer_diff(self.clients.len() > 0 || !self.local.is_empty());
         self.outputs.push_back(Output::Serve(Service::Kept));
@@ -235,17 +244,11 @@ impl Core {
     /// is an election.
     fn set_deadlines_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
         for (session, connection_timeout_ms) in self.clients.sessions() {
-            let Some(timeout_ms) = tree
-                .session_timeout_ms(session)
-                .map(|ms| u64::from(ms.min(connection_timeout_ms).unsigned_abs()))
-            else {
-                continue;
-            };
-            self.failover
-                .disconnect_deadlines
-                .entry(confirmed_ms + timeout_ms * 2 / 3)
-                .or_default()
-                .push(session);
+            let Some(logged_ms) = tree.session_timeout_ms(session) else { continue };
+            let timeout_ms = u64::from(logged_ms.min(connection_timeout_ms).unsigned_abs());
+
+            let deadline_ms = confirmed_ms + timeout_ms * 2 / 3;
+            self.failover.disconnect_deadlines.entry(deadline_ms).or_default().push(session);
             self.failover.isolation_timeout_ms =
                 self.failover.isolation_timeout_ms.min(timeout_ms / 12);
         }
@@ -255,6 +258,7 @@ impl Core {
     fn hold_revalidations(&mut self, learning: Learning) {
         let mut revalidations: Vec<_> = learning.revalidations.into_iter().collect();
         revalidations.sort_by_key(|(session, _)| *session);
+
         for (session, waiting) in revalidations {
             let open = waiting.into_iter().filter(|request| !request.is_abandoned);
             let inputs = open.map(|request| Input::ReopenSession {
@@ -273,11 +277,13 @@ impl Core {
         for (session, connection, timeout_ms) in leader.sessions.connections() {
             self.clients.attach(session, connection, last, timeout_ms);
         }
+
         for entry in self.in_flight.iter_mut().filter(|entry| entry.opened_session.is_some()) {
             let time_out =
                 leader.sessions.get(entry.session).map_or(0, |session| session.timeout_ms);
             entry.body = CreateSessionTxn { time_out }.to_bytes().into();
         }
+
         // The next leader may know these sessions. Their clients lose their connections and ask
         // again.
         for reply in &leader.expired_replies {
@@ -285,6 +291,7 @@ impl Core {
                 self.close(connection);
             }
         }
+
         // Makes the fronts touch their sessions again, for the next leader.
         self.options.reports.begin();
     }
@@ -330,11 +337,13 @@ impl Core {
                 self.abandon_write(origin.connection);
             }
         }
+
         for (connection, held) in std::mem::take(&mut self.failover.held) {
-            held.iter().for_each(|_| self.abandon_write(connection));
+            self.abandon_held(connection, &held);
         }
         self.failover.session_requests.clear();
         self.failover.disconnect_deadlines.clear();
+
         self.clients = Default::default();
         self.zab.prefer_diff(false);
         // As in Java, local sessions end with the role. A client that resumes one learns that it
@@ -392,6 +401,7 @@ impl Core {
             self.abandon_write(connection);
             return self.close(connection);
         }
+
         let is_first = !self.failover.held.contains_key(&connection);
         self.failover.held.entry(connection).or_default().push(Held::Write {
             write,
@@ -429,13 +439,21 @@ impl Core {
         if let Role::Learning(learning) = &mut self.role {
             learning.abandon(session, connection);
         }
-        self.failover.session_requests.retain(
-            |request| !matches!(request, Input::ReopenSession { connection: of, .. } if *of == connection),
-        );
+
+        self.failover.session_requests.retain(|request| match request {
+            Input::ReopenSession { connection: requester, .. } => *requester != connection,
+            _ => true,
+        });
         if !self.failover.held.is_empty()
             && let Some(held) = self.failover.held.remove(&connection)
         {
-            held.iter().for_each(|_| self.abandon_write(connection));
+            self.abandon_held(connection, &held);
+        }
+    }
+
+    fn abandon_held(&mut self, connection: ConnId, held: &[Held]) {
+        for _ in held {
+            self.abandon_write(connection);
         }
     }
 }
@@ -451,9 +469,11 @@ impl Core {
         payload: &[u8],
     ) -> bool {
         self.failover.committed = zxid;
-        let is_open = |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(_) | Awaits::Forwarded);
-        let Some(at) = self.in_flight.iter().position(is_open) else { return false };
+        let is_undecided =
+            |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(_) | Awaits::Forwarded);
+        let Some(at) = self.in_flight.iter().position(is_undecided) else { return false };
         let entry = &self.in_flight[at];
+
         let is_its_txn = match entry.awaits {
             Awaits::Txn(proposed) => proposed == zxid,
             _ if mutant!(HandedOnThoughCommitted) => false,
@@ -464,11 +484,13 @@ impl Core {
                     && txn_match::matches_txn(entry.op(), &entry.body, payload)
             }
         };
+
         // The request went to the leader of one epoch. A lookalike in another epoch is a later
         // request of a client that has moved.
         if !is_its_txn || i64::from(zxid.epoch()) != self.failover.epoch {
             return false;
         }
+
         // The leader got each earlier `sync` before it proposed this write. So everything that
         // these wait for precedes the write, and is committed here by now.
         for sync in
@@ -488,6 +510,7 @@ impl Core {
         // here when the answer comes never will be.
         let is_same_leader =
             self.failover.until_ms.is_some() && self.zab.epoch() == self.failover.epoch;
+
         // A promoted observer is the exception: the link of its former master is still read, and
         // still owns its sessions.
         if is_same_leader
@@ -499,6 +522,7 @@ impl Core {
             let body = SyncRequest { path: Some("/".into()) }.to_bytes().into();
             return self.zab.request(SessionId::NONE, 0, OpCode::SYNC, body, None);
         }
+
         self.resolve_in_flight();
         self.serve_as_learner(now, tree);
     }
@@ -546,6 +570,7 @@ impl Core {
             "resubmit-after-uptodate: requests of epoch {} are unsettled",
             self.failover.epoch
         );
+
         self.failover.until_ms = None;
         self.failover.disconnect_deadlines.clear();
         self.failover.isolation_timeout_ms = ISOLATION_GRACE_MS;
@@ -553,6 +578,7 @@ impl Core {
         self.admit_waiting();
         self.failover.is_reloaded = false;
         self.clients.begin_term();
+
         // Requests in flight are older than those held during the election, so they go first.
         let later = std::mem::take(&mut self.failover.held);
         for entry in std::mem::take(&mut self.in_flight) {
@@ -565,6 +591,7 @@ impl Core {
             self.in_flight.is_empty(),
             "executed-at-most-once: a request is both held and in flight"
         );
+
         for request in std::mem::take(&mut self.failover.session_requests) {
             match request {
                 Input::OpenSession { connection, timeout_ms } => {
@@ -576,6 +603,7 @@ impl Core {
                 other => unreachable!("{other:?} asks for no session"),
             }
         }
+
         // A client may have closed its connection and moved on while the close is still unread.
         // Only its front can tell, so nothing is resubmitted before it has checked
         // (`newest-connection-writes`).
@@ -598,8 +626,10 @@ impl Core {
             let outcome = Outcome::EarlierWritesApplied { connection };
             return self.add_commit(Commit { outcome, origin: None, close: None });
         }
+
         let Some(origin) = &entry.origin else { return };
-        let (session, connection) = (origin.session, origin.connection);
+        let session = origin.session;
+        let connection = origin.connection;
         if origin.op == OpCode::CREATE_SESSION {
             self.clients.remove(session);
             if let Ok(CreateSessionTxn { time_out: timeout_ms }) =
@@ -609,9 +639,11 @@ impl Core {
             }
             return;
         }
+
         if !self.is_attached(session, connection) {
             return self.abandon_write(connection);
         }
+
         // `resubmitted-once`: the request may be the reason why the last leader has failed.
         // Resubmitted without a limit, it would bring down one leader after the other. A large one
         // is the most likely to cause a crash. It does not cause silence, since heartbeats bypass
@@ -634,6 +666,7 @@ impl Core {
             is_suspect || !was_resubmitted,
             "resubmitted-once: a failed leader is forgotten"
         );
+
         let held = match entry.awaits {
             Awaits::Txn(_) | Awaits::Forwarded if !may_resubmit => Held::Dropped,
             Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => {
@@ -652,6 +685,7 @@ impl Core {
         if !matches!(self.role, Role::Leading(_) | Role::Learning(_)) {
             return;
         }
+
         let is_dropped = |held: &Held| matches!(held, Held::Dropped);
         if self.failover.held.get(&connection).is_some_and(|held| held.iter().any(is_dropped)) {
             // The requests stay here until the connection has closed, so that none behind the
@@ -662,6 +696,7 @@ impl Core {
             );
             return self.close(connection);
         }
+
         let Some(held) = self.failover.held.remove(&connection) else { return };
         let session = held.first().and_then(|held| match held {
             Held::Write { write, .. } => Some(write.session),
@@ -669,14 +704,16 @@ impl Core {
             Held::Dropped => None,
         });
         let Some(session) = session else { return };
+
         // `newest-connection-writes`: during the election the client may have given up this
         // connection, moved to another server and written there. Its older writes here would undo
         // the newer ones.
         let is_superseded = self.clients.is_superseded(session) && !mutant!(StrayedClientWrites);
         if !self.is_attached(session, connection) || is_superseded {
-            held.iter().for_each(|_| self.abandon_write(connection));
+            self.abandon_held(connection, &held);
             return self.close(connection);
         }
+
         debug_assert!(
             self.failover.until_ms.is_none(),
             "resubmit-after-uptodate: the failover is not over"
@@ -687,6 +724,7 @@ impl Core {
             self.clients.remove(session);
             self.role.leading().sessions.attach(session, Some(Owner::Connection(connection)));
         }
+
         for held in held {
             match held {
                 Held::Write { write, is_resubmitted, is_suspect } => {
@@ -694,9 +732,9 @@ impl Core {
                     self.counts.resubmitted += u64::from(is_resubmitted);
                     let before = self.in_flight.len();
                     self.write_by_role(now, tree, write);
-                    self.in_flight
-                        .range_mut(before..)
-                        .for_each(|entry| entry.was_resubmitted = is_suspect);
+                    for entry in self.in_flight.range_mut(before..) {
+                        entry.was_resubmitted = is_suspect;
+                    }
                 }
                 Held::Dropped => unreachable!("the connection was closed"),
                 Held::Answer(entry) => self.in_flight.push_back(entry),
@@ -707,11 +745,12 @@ impl Core {
 
     /// Stores the request of the latest proposal, in case it must be resubmitted to a new leader.
     #[inline]
-    pub(super) fn remember_request(&mut self, body: Bytes, identities: crate::request::Identities) {
+    pub(super) fn remember_request(&mut self, body: Bytes, identities: Identities) {
         if !self.zab.is_standalone()
             && let Some(last) = self.in_flight.back_mut()
         {
-            (last.body, last.identities) = (body, Some(identities));
+            last.body = body;
+            last.identities = Some(identities);
         }
     }
 }

@@ -18,7 +18,8 @@ impl IdentityCache {
     pub fn encode(&mut self, identities: &Identities) -> AuthIds {
         self.encoded.take_if(|(last, _)| last != identities);
         let (_, ids) = self.encoded.get_or_insert_with(|| {
-            let pairs: Vec<_> = identities.iter().map(|it| (&*it.scheme, &*it.id)).collect();
+            let pairs: Vec<_> =
+                identities.iter().map(|identity| (&*identity.scheme, &*identity.id)).collect();
             (identities.clone(), AuthIds::new(&pairs))
         });
         ids.clone()

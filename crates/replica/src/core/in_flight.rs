@@ -54,14 +54,13 @@ pub(super) struct InFlight {
 impl InFlight {
     /// Creates an entry for which no client of this server waits.
     pub fn new(session: SessionId, awaits: Awaits) -> Self {
-        let (body, was_resubmitted) = (Bytes::new(), false);
         Self {
             session,
             awaits,
-            body,
+            body: Bytes::new(),
             identities: None,
             cxid: 0,
-            was_resubmitted,
+            was_resubmitted: false,
             origin: None,
             plan: None,
             opened_session: None,
@@ -78,11 +77,10 @@ impl InFlight {
         origin: Option<Origin>,
         plan: Option<Plan>,
     ) -> Self {
-        let (awaits, body) = (Awaits::Txn(zxid), Bytes::new());
         Self {
             session,
-            awaits,
-            body,
+            awaits: Awaits::Txn(zxid),
+            body: Bytes::new(),
             identities: None,
             cxid: 0,
             was_resubmitted: false,
@@ -96,7 +94,8 @@ impl InFlight {
 
     /// Creates an entry for which a client of this server waits.
     pub fn for_client(origin: Origin, awaits: Awaits) -> Self {
-        let (session, cxid) = (origin.session, origin.xid);
+        let session = origin.session;
+        let cxid = origin.xid;
         Self { origin: Some(origin), cxid, ..Self::new(session, awaits) }
     }
 

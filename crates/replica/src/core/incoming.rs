@@ -9,7 +9,7 @@ use oxkeeper_zab::Input as Zab;
 use oxkeeper_zab::{LinkId, Packet, PacketKind, PeerStep};
 use std::fmt;
 
-/// Checking so many bytes of a packet is one unit of [`Core::work`].
+/// Validating this many bytes of a packet is one unit of [`Core::work`].
 const CHECKED_BYTES: usize = 128;
 
 /// Why a transaction is refused.
@@ -37,6 +37,7 @@ impl Core {
     /// instead.
     pub(super) fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) {
         self.work += (packet.data.as_ref().map_or(0, |data| data.len()) / CHECKED_BYTES) as u64;
+
         let error = transaction(&packet).and_then(|payload| check(packet.zxid, payload).err());
         let Some(error) = error else {
             // One ACK or COMMIT can commit many transactions.
@@ -45,6 +46,7 @@ impl Core {
             self.work += u64::from(self.zab.last_committed().counter().saturating_sub(before));
             return;
         };
+
         warn!(
             "Closing the quorum connection after invalid transaction {}: {error}. Check that the \
              leader runs a supported version",
@@ -59,6 +61,7 @@ impl Core {
 fn transaction(packet: &Packet) -> Option<&[u8]> {
     /// INFORMANDACTIVATE has the next leader's server id before the transaction.
     const LEADER_BYTES: usize = 8;
+
     let data = packet.data.as_deref()?;
     match packet.kind {
         PacketKind::PROPOSAL | PacketKind::INFORM => Some(data),

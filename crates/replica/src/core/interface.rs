@@ -104,7 +104,7 @@ pub enum Input {
         /// Last durable zxid.
         through: Zxid,
     },
-    /// An fsync of the log took so long. Only for a member.
+    /// The duration of an fsync of the log. Only for a member.
     FsyncTimed {
         /// Its duration.
         duration_ms: u64,

@@ -27,6 +27,7 @@ impl Core {
             Input::StillOpen { .. } => !mutant!(ProposedDuringTransfer),
             _ => false,
         };
+
         // `Reap` can be dropped: the next leader finds the same container and TTL znodes.
         if !self.zab.is_draining() || !(is_held || matches!(input, Input::Reap { .. })) {
             return Some(input);

@@ -81,11 +81,13 @@ impl Core {
                 self.zab.session_timer_start_ms(now.mono_ms, timeout_ms.unsigned_abs().into());
             sessions.defer(session, sessions.deadline(from_ms, timeout_ms));
         }
+
         // A client that was kept here may have resumed its session with a longer timeout.
         for (session, timeout_ms) in self.clients.sessions() {
             sessions.touch_kept(now.mono_ms, session, timeout_ms);
         }
         self.clients.take_touched();
+
         debug_assert!(
             sessions.all().all(|(_, session, _)| session.owner.is_none()),
             "only-owner-writes: a session has an owner before its first write"
@@ -123,41 +125,46 @@ impl Core {
             waiting.push(request);
             return;
         }
+
         let Some(request) = self.defer_learner_during_transfer(request) else { return };
         match request {
-            LearnerRequest::Forwarded(request) => self.forwarded(now, tree, &request),
+            LearnerRequest::Forwarded(request) => self.handle_forwarded(now, tree, &request),
             LearnerRequest::Touch(learner, sessions) => {
                 self.receive_session_report(now, learner, sessions)
             }
             LearnerRequest::Revalidate(link, session, timeout_ms) => {
-                let is_alive = self.role.leading().sessions.touch_via(
-                    now.mono_ms,
-                    session,
-                    timeout_ms,
-                    self.zab.learner(link),
-                );
-                if is_alive {
-                    self.transfer_session(session, self.learner(link));
-                }
-                // A Java follower with observers of its own expects the answers in the order of its
-                // questions.
-                if is_alive
-                    && !self
-                        .role
-                        .leading()
-                        .expired_replies
-                        .iter()
-                        .any(|reply| reply.requester == Owner::Link(link))
-                {
-                    self.zab.answer_revalidate(link, session, true);
-                } else {
-                    self.reply_expired_when_confirmed(now, session, Owner::Link(link), is_alive);
-                }
+                self.revalidate_for_learner(now, link, session, timeout_ms)
             }
         }
     }
 
-    fn forwarded(&mut self, now: Now, tree: &Tree, request: &Forwarded) {
+    /// Answers a learner whose client wants to resume a session, and moves the session there.
+    fn revalidate_for_learner(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        session: SessionId,
+        timeout_ms: i32,
+    ) {
+        let learner = self.zab.learner(link);
+        let is_alive =
+            self.role.leading().sessions.touch_via(now.mono_ms, session, timeout_ms, learner);
+        if is_alive {
+            self.transfer_session(session, self.owner_of(link));
+        }
+
+        // A Java follower with observers of its own expects the answers in the order of its
+        // questions.
+        let requester = Owner::Link(link);
+        let pending = &self.role.leading().expired_replies;
+        if is_alive && !pending.iter().any(|reply| reply.requester == requester) {
+            self.zab.answer_revalidate(link, session, true);
+        } else {
+            self.reply_expired_when_confirmed(now, session, requester, is_alive);
+        }
+    }
+
+    fn handle_forwarded(&mut self, now: Now, tree: &Tree, request: &Forwarded) {
         let Forwarded { link, session, cxid, op, ref body, ref auth } = *request;
         match op.kind() {
             Some(OpKind::Control(ControlKind::Sync)) => {
@@ -213,12 +220,12 @@ impl Core {
         link: LinkId,
         session: SessionId,
     ) -> Result<(), ErrorCode> {
-        let learner = self.learner(link);
+        let learner = self.owner_of(link);
         match self.role.session(session) {
             None if self.may_be_local_to_learner(session) => {}
             None => return Err(ErrorCode::SESSION_EXPIRED),
-            Some(s) if s.closing => return Err(ErrorCode::SESSION_EXPIRED),
-            Some(s) if s.owner.is_some_and(|owner| owner != learner) => {
+            Some(known) if known.closing => return Err(ErrorCode::SESSION_EXPIRED),
+            Some(known) if known.owner.is_some_and(|owner| owner != learner) => {
                 return Err(ErrorCode::SESSION_MOVED);
             }
             Some(_) => {}
@@ -228,7 +235,7 @@ impl Core {
     }
 
     /// Returns the learner as the owner of sessions, which it remains after its link has broken.
-    fn learner(&self, link: LinkId) -> Owner {
+    fn owner_of(&self, link: LinkId) -> Owner {
         Owner::Link(self.zab.first_link(link))
     }
 
@@ -254,7 +261,9 @@ impl Core {
             );
             return self.propose_error(now, session, cxid, ErrorCode::MARSHALLING_ERROR, None);
         };
-        let (owner, sessions) = (self.learner(link), &mut self.role.leading().sessions);
+
+        let owner = self.owner_of(link);
+        let sessions = &mut self.role.leading().sessions;
         sessions.open(now.mono_ms, session, time_out, Some(owner));
         sessions.touch_via(now.mono_ms, session, time_out, self.zab.learner(link));
         self.propose_session(now, session, cxid, time_out, None);
@@ -268,6 +277,7 @@ impl Core {
             self.log_disk_full(now, SessionId::NONE);
             return self.close(connection);
         }
+
         let session =
             allocate_session_id(&mut self.next_session, |id| self.role.session(id).is_some());
         self.role.leading().sessions.open(
@@ -276,6 +286,7 @@ impl Core {
             timeout_ms,
             Some(Owner::Connection(connection)),
         );
+
         let origin = Origin {
             connection,
             session,
@@ -367,14 +378,13 @@ impl Core {
     ) {
         self.role.leading().sessions.set_closing(session);
         self.counts.closes += 1;
+
         let (preparer, next) = self.next_txn(now, session, cxid);
-        let (zxid, payload) = (next.zxid, preparer.close_session(&next, tree));
-        self.propose(
-            now,
-            zxid,
-            payload,
-            InFlight { origin, closes: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) },
-        );
+        let zxid = next.zxid;
+        let payload = preparer.close_session(&next, tree);
+        let entry =
+            InFlight { origin, closes: Some(session), ..InFlight::new(session, Awaits::Txn(zxid)) };
+        self.propose(now, zxid, payload, entry);
     }
 }
 
@@ -389,27 +399,28 @@ impl Core {
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
+
         match self.role.session(session).or_else(|| self.local.get(session)) {
-            Some(s) if s.owner != Some(Owner::Connection(connection)) => {
+            Some(known) if known.owner != Some(Owner::Connection(connection)) => {
                 // The session has moved to another connection, so this one is closed.
                 self.answer(ErrorCode::SESSION_MOVED, origin);
                 return self.close(connection);
             }
-            Some(s) if !s.closing => {}
+            Some(known) if !known.closing => {}
             _ => return self.answer(ErrorCode::SESSION_EXPIRED, origin),
         }
-        let origin = match self.local.is_empty() {
-            true => origin,
-            false => match self.handle_local_session(now, op, &body, origin) {
-                Some(origin) => origin,
-                None => return,
-            },
+
+        let origin = if self.local.is_empty() {
+            origin
+        } else {
+            let Some(origin) = self.handle_local_session(now, op, &body, origin) else { return };
+            origin
         };
+
         if self.is_disk_full() && op != OpCode::SYNC {
-            let close = op == OpCode::CLOSE_SESSION;
             self.log_disk_full(now, session);
             self.answer(ErrorCode::SYSTEM_ERROR, origin);
-            if close {
+            if op == OpCode::CLOSE_SESSION {
                 self.close(connection);
             }
             return;
@@ -417,6 +428,7 @@ impl Core {
         if let Some(error) = self.eager_acl_error(tree, op, &body, &identities) {
             return self.reject_eagerly(error, origin);
         }
+
         match op.kind() {
             Some(OpKind::Control(ControlKind::CloseSession)) => {
                 let cxid = self.cxid_of(connection, xid);
@@ -463,7 +475,10 @@ impl Core {
         mut origin: Option<Origin>,
     ) {
         let ClientWrite { session, cxid, .. } = *write;
-        let (equivalent, rewritten_body);
+
+        // Declared here, because `write` may come to refer to them.
+        let equivalent;
+        let rewritten_body;
         let mut write = write;
         if let Some(version) = self.options.compatible_with {
             match Downgrade::of(version, write.op, write.body) {
@@ -471,7 +486,9 @@ impl Core {
                 // A `create2` that is forwarded as such may come from a newer ZooKeeper, which
                 // cannot make its reply from a `create` transaction.
                 Downgrade::Equivalent(op, body) if origin.is_some() || op == write.op => {
-                    origin.iter_mut().for_each(|origin| origin.keep_request(write.body));
+                    if let Some(origin) = &mut origin {
+                        origin.keep_request(write.body);
+                    }
                     rewritten_body = body;
                     equivalent = ClientWrite { op, body: &rewritten_body, ..*write };
                     write = &equivalent;
@@ -482,6 +499,7 @@ impl Core {
                 }
             }
         }
+
         let ephemeral_create_error = self.ephemeral_create_error(session);
         let (preparer, next) = self.next_txn(now, session, cxid);
         let zxid = next.zxid;
@@ -525,8 +543,15 @@ impl Core {
         session: SessionId,
         cxid: i32,
     ) -> (&mut Preparer, NextTxn<'_>) {
-        let (options, schemes, peer) = (&self.options, &*self.schemes, &self.zab);
-        let next = NextTxn { now, zxid: peer.next_zxid(), session, cxid, options, schemes, peer };
+        let next = NextTxn {
+            now,
+            zxid: self.zab.next_zxid(),
+            session,
+            cxid,
+            options: &self.options,
+            schemes: &self.schemes,
+            peer: &self.zab,
+        };
         (&mut self.role.leading().preparer, next)
     }
 
@@ -547,17 +572,15 @@ impl Core {
         origin: Option<Origin>,
     ) {
         let (preparer, next) = self.next_txn(now, session, cxid);
-        let (zxid, payload) = (next.zxid, preparer.open_session(&next, time_out));
-        self.propose(
-            now,
-            zxid,
-            payload,
-            InFlight {
-                origin,
-                opened_session: Some(session),
-                ..InFlight::new(session, Awaits::Txn(zxid))
-            },
-        );
+        let zxid = next.zxid;
+        let payload = preparer.open_session(&next, time_out);
+
+        let entry = InFlight {
+            origin,
+            opened_session: Some(session),
+            ..InFlight::new(session, Awaits::Txn(zxid))
+        };
+        self.propose(now, zxid, payload, entry);
     }
 
     /// Proposes the refusal of a request that a learner has forwarded: the learner waits for a
@@ -571,13 +594,11 @@ impl Core {
         origin: Option<Origin>,
     ) {
         let (preparer, next) = self.next_txn(now, session, cxid);
-        let (zxid, payload) = (next.zxid, preparer.error(&next, error));
-        self.propose(
-            now,
-            zxid,
-            payload,
-            InFlight { origin, ..InFlight::new(session, Awaits::Txn(zxid)) },
-        );
+        let zxid = next.zxid;
+        let payload = preparer.error(&next, error);
+
+        let entry = InFlight { origin, ..InFlight::new(session, Awaits::Txn(zxid)) };
+        self.propose(now, zxid, payload, entry);
     }
 
     /// Applies what can be committed, now that the log is durable up to a zxid.
@@ -585,6 +606,7 @@ impl Core {
         let Role::Leading(leader) = &mut self.role else {
             return self.zab.handle(now.mono_ms, Zab::LogSynced { through });
         };
+
         let mut commits = std::mem::take(&mut leader.committed);
         self.zab.log_synced(now.mono_ms, through, &mut commits);
         loop {
@@ -604,6 +626,7 @@ impl Core {
             .zip(&*commits)
             .take_while(|(entry, (zxid, _))| entry.is_write(*zxid))
             .count();
+
         if count > 0 {
             let next = self.outputs.commits();
             next.reserve(count);
@@ -623,11 +646,13 @@ impl Core {
             .front()
             .is_some_and(|first| matches!(first.awaits, Awaits::Txn(at) if at == zxid));
         assert!(is_next, "{zxid} was committed out of order, or never proposed");
+
         let Some(InFlight { origin, plan, opened_session, closes, .. }) =
             self.in_flight.pop_front()
         else {
             return;
         };
+
         // The timeout of a new session begins now, however long the commit has taken: its client
         // could send nothing before.
         if let Some(session) = opened_session
@@ -636,6 +661,7 @@ impl Core {
             let timeout_ms = self.role.session(session).map_or(0, |session| session.timeout_ms);
             self.role.leading().sessions.touch(now.mono_ms, session, timeout_ms);
         }
+
         let close = closes.and_then(|session| {
             let connection = self.remove_session(session);
             // A client that has closed its session itself gets the reply before its connection is
@@ -662,6 +688,7 @@ impl Core {
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
         self.role.leading().is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });
+
         let is_withdrawn =
             |entry: &InFlight| matches!(entry.awaits, Awaits::Txn(zxid) if zxid >= from);
         let first = self.in_flight.iter().position(is_withdrawn).unwrap_or(self.in_flight.len());
@@ -670,22 +697,19 @@ impl Core {
                 self.role.leading().sessions.reopen(now.mono_ms, session);
             }
             if let Some(session) = entry.opened_session.take() {
-                if let Some(connection) = self
-                    .role
-                    .leading()
-                    .sessions
-                    .remove(session)
-                    .and_then(|session| session.connection())
-                {
+                let removed = self.role.leading().sessions.remove(session);
+                if let Some(connection) = removed.and_then(|session| session.connection()) {
                     self.close(connection);
                 }
                 continue;
             }
+
             if matches!(entry.awaits, Awaits::Txn(_)) {
                 entry.awaits = Awaits::Predecessors(ErrorCode::SYSTEM_ERROR);
             }
             self.in_flight.push_back(entry);
         }
+
         self.role.leading().preparer.reset(&self.options, tree);
     }
 

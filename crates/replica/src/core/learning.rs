@@ -65,6 +65,7 @@ impl Core {
         let session = allocate_session_id(&mut self.next_session, is_taken);
         self.clients.attach(session, connection, Zxid::ZERO, timeout_ms);
         self.clients.touch(session, timeout_ms);
+
         let mut body = Vec::new();
         CreateSessionTxn { time_out: timeout_ms }.write(&mut body);
         let origin = Origin {
@@ -110,6 +111,7 @@ impl Core {
         if !has_newer_connection {
             learning.revalidations.remove(&session);
         }
+
         if !is_valid {
             return self.reply_session_expired(connection);
         }
@@ -117,6 +119,7 @@ impl Core {
         if has_newer_connection {
             return self.close(connection);
         }
+
         let last = self.zab.last_logged();
         if let Some(old) = self
             .clients
@@ -149,6 +152,7 @@ impl Core {
                 }
             }
         }
+
         let touched: Vec<(SessionId, i32)> = self.clients.take_touched().into_iter().collect();
         match ping_zxid {
             Some(zxid) => self.zab.answer_ping(zxid, &touched),
@@ -169,6 +173,7 @@ impl Core {
         let Write { connection, session, xid, op, body, identities, before, received_ms } = write;
         let request = op.is_keepers().then(|| Box::new(body.clone()));
         let origin = Origin { connection, session, xid, op, before, received_ms, request };
+
         let attached = match self.local.get(session) {
             Some(local) => local.connection(),
             None => self.clients.connection(session),
@@ -178,6 +183,7 @@ impl Core {
             self.answer(ErrorCode::SESSION_MOVED, origin);
             return self.close(connection);
         }
+
         if op.is_keepers() && !self.leader_supports(op, &body) {
             return self.reject_unsupported(origin);
         }
@@ -185,6 +191,7 @@ impl Core {
             warn!("Failed to process a request of session {session}: malformed request");
             return self.answer(ErrorCode::MARSHALLING_ERROR, origin);
         }
+
         let Some(origin) = self.handle_local_session(now, op, &body, origin) else { return };
         if let Some(error) = self.eager_acl_error(tree, op, &body, &identities) {
             return self.reject_eagerly(error, origin);
@@ -205,6 +212,7 @@ impl Core {
             "extensions-need-leader-support: the leader does not support {:?}",
             origin.op
         );
+
         let (op, sent) = match self.downgrade_for_leader(origin.op, &body) {
             Downgrade::Unchanged => (origin.op, body.clone()),
             Downgrade::Equivalent(op, equivalent) => {
@@ -213,6 +221,7 @@ impl Core {
             }
             Downgrade::Unsupported => return self.answer(ErrorCode::UNIMPLEMENTED, origin),
         };
+
         let auth = identities.as_ref().map(|identities| self.identities.encode(identities));
         let cxid = self.cxid_of(origin.connection, origin.xid);
         self.zab.request(origin.session, cxid, op, sent, auth);
@@ -232,6 +241,7 @@ impl Core {
         let header = TxnHeader::read(&mut Reader::new(&payload))
             .expect("a committed payload is a transaction");
         let session = SessionId(header.client_id);
+
         let is_next = |entry: &InFlight| {
             matches!(entry.awaits, Awaits::Forwarded) && entry.txn_id() == (session, header.cxid)
         };
@@ -240,6 +250,7 @@ impl Core {
             _ => self.matches_undecided_write(zxid, &header, &payload),
         };
         let entry = if is_own_request { self.in_flight.pop_front() } else { None };
+
         let is_upgrade = entry.as_ref().is_some_and(|entry| entry.opened_session.is_some());
         let is_moved = is_session_moved(OpCode(header.kind), &payload);
         // A ZooKeeper server uses the client's xids as cxids even after the session has moved
@@ -247,16 +258,21 @@ impl Core {
         let is_mismatch = entry
             .as_ref()
             .is_some_and(|entry| !txn_match::matches_txn(entry.op(), &entry.body, &payload));
+
         let mut origin = entry.and_then(|entry| entry.origin);
         // As in ZooKeeper, a connection whose session has moved is closed without an answer.
         let mut close = origin.take_if(|_| is_moved || is_mismatch).map(|origin| origin.connection);
-        close.into_iter().for_each(|connection| self.abandon_write(connection));
+        if let Some(connection) = close {
+            self.abandon_write(connection);
+        }
+
         if !is_moved && header.cxid != 0 {
             match origin {
                 Some(_) => self.clients.record_local_write(session),
                 None => self.clients.record_remote_write(session, zxid),
             }
         }
+
         if header.kind == OpCode::CLOSE_SESSION.0 {
             self.clients.remove_touch(session);
             let attached = self.clients.remove(session);
@@ -266,6 +282,7 @@ impl Core {
         } else if is_upgrade && header.kind == OpCode::ERROR.0 {
             close = self.clients.remove(session);
         }
+
         self.add_commit(Commit {
             outcome: Outcome::Txn { zxid, payload, plan: None },
             origin,

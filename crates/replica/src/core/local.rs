@@ -29,6 +29,7 @@ impl Core {
         };
         let session = allocate_session_id(&mut self.next_session, is_taken);
         self.local.open(now.mono_ms, session, timeout_ms, Some(Owner::Connection(connection)));
+
         let item = Item::Session {
             connection,
             session,
@@ -70,7 +71,9 @@ impl Core {
     ) -> Option<Origin> {
         let session = origin.session;
         let Some(local) = self.local.get(session) else { return Some(origin) };
-        let (connection, timeout_ms) = (local.connection(), local.resumed_ms);
+        let connection = local.connection();
+        let timeout_ms = local.resumed_ms;
+
         if op == OpCode::CLOSE_SESSION {
             self.close_local(origin);
             return None;
@@ -78,6 +81,7 @@ impl Core {
         if !creates_ephemeral(op, body, self.options.max_length) {
             return Some(origin);
         }
+
         if self.options.local_sessions == LocalSessions::Upgraded {
             if self.is_disk_full() {
                 // The upgrade would need a transaction, so the session stays local.
@@ -85,11 +89,13 @@ impl Core {
                 self.answer(ErrorCode::SYSTEM_ERROR, origin);
                 return None;
             }
+
             info!("Upgrading session {session}");
             self.local.remove(session);
             self.upgrade(now, session, connection, timeout_ms);
             return Some(origin);
         }
+
         // A leader refuses it with a transaction, and a multi has an answer for each part.
         if matches!(self.role, Role::Leading(_)) || op == OpCode::MULTI {
             return Some(origin);
@@ -121,6 +127,7 @@ impl Core {
                     self.clients.attach(session, connection, self.zab.last_logged(), timeout_ms);
                 }
                 self.clients.touch(session, timeout_ms);
+
                 let mut body = Vec::new();
                 CreateSessionTxn { time_out: timeout_ms }.write(&mut body);
                 self.zab.request(session, 0, OpCode::CREATE_SESSION, body.into(), None);
@@ -166,6 +173,7 @@ impl Core {
         {
             return None;
         }
+
         let is_local_here = self.local.get(session).is_some();
         Some(if is_local_here {
             ErrorCode::EPHEMERAL_ON_LOCAL_SESSION

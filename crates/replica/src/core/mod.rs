@@ -170,8 +170,8 @@ impl Core {
     }
 
     /// Makes a member check the writes of its own clients against the ACLs of the committed tree
-    /// before they are ordered (`zookeeper.enableEagerACLCheck`). A standalone server of Java's
-    /// ignores the option.
+    /// before they are ordered (`zookeeper.enableEagerACLCheck`). A standalone ZooKeeper ignores
+    /// the option.
     pub fn check_acls_eagerly(&mut self, on: bool) {
         self.checks_acls_eagerly = on;
     }
@@ -351,7 +351,7 @@ impl Core {
 
     fn dispatch_any(&mut self, now: Now, tree: &Tree, input: Input) {
         use oxkeeper_zab::Input as Zab;
-        let at = now.mono_ms;
+        let now_ms = now.mono_ms;
         match input {
             Input::OpenSession { connection, timeout_ms } => {
                 self.open_by_role(now, tree, connection, timeout_ms)
@@ -361,19 +361,7 @@ impl Core {
             }
             Input::Write(write) => self.write_by_role(now, tree, write),
             Input::Touch { session, timeout_ms } => self.touch(now, session, timeout_ms),
-            Input::Detach { connection, session } => {
-                self.clients.detach(session, connection);
-                self.drop_held(session, connection);
-                self.cxids.forget(connection);
-                // The session's owner stays, so that an older write which is stuck at another
-                // server is still refused when it arrives.
-                if let Role::Leading(leader) = &mut self.role {
-                    leader.sessions.mark_disconnected(session, connection);
-                    if mutant!(OwnerForgotten) {
-                        leader.sessions.attach(session, None);
-                    }
-                }
-            }
+            Input::Detach { connection, session } => self.detach(connection, session),
             Input::StillOpen { connection } => self.resubmit_held(now, tree, connection),
             Input::LogSynced { through } => {
                 self.scheduler.begin_slice();
@@ -387,47 +375,52 @@ impl Core {
                     leader.preparer.applied(through);
                 }
             }
-            Input::Tick => {
-                self.expire(now, tree);
-                self.expire_local(now);
-                self.zab.handle(at, Zab::Tick);
-                self.poll_zab(now, tree);
-                self.disconnect_overdue(now);
-                // Requests queued during a leadership transfer are older than those in the
-                // scheduler.
-                self.finish_input(now, tree);
-                self.run_scheduled(now, tree);
-            }
+            Input::Tick => self.tick(now, tree),
             Input::Stalled { since_ms } => self.postpone_expiry(now, since_ms),
             Input::Reap { path, max_never_used_ms } => {
                 if matches!(self.role, Role::Leading(_)) {
                     self.reap(now, tree, &path, max_never_used_ms);
                 }
             }
-            Input::Done { step } => self.zab.handle(at, Zab::Done { step }),
+            Input::Done { step } => self.zab.handle(now_ms, Zab::Done { step }),
             Input::Notification { from, message } => {
-                self.zab.handle(at, Zab::Notification { from, message })
+                self.zab.handle(now_ms, Zab::Notification { from, message })
             }
             Input::ElectionLink { peer, is_up } => {
-                self.zab.handle(at, Zab::ElectionLink { peer, is_up })
+                self.zab.handle(now_ms, Zab::ElectionLink { peer, is_up })
             }
-            Input::LinkUp { link } => self.zab.handle(at, Zab::LinkUp { link }),
-            Input::Packet { link, packet } => self.packet(at, link, packet),
-            Input::SnapshotReceived { link } => self.zab.handle(at, Zab::SnapshotReceived { link }),
+            Input::LinkUp { link } => self.zab.handle(now_ms, Zab::LinkUp { link }),
+            Input::Packet { link, packet } => self.packet(now_ms, link, packet),
+            Input::SnapshotReceived { link } => {
+                self.zab.handle(now_ms, Zab::SnapshotReceived { link })
+            }
             Input::SnapshotNotStored { link, .. } => {
-                self.zab.handle(at, Zab::SnapshotNotStored { link })
+                self.zab.handle(now_ms, Zab::SnapshotNotStored { link })
             }
-            Input::Progress { link } => self.zab.handle(at, Zab::Progress { link }),
-            Input::DiskBlocked => self.zab.handle(at, Zab::DiskBlocked),
-            Input::TruncateRefused => self.zab.handle(at, Zab::TruncateRefused),
-            Input::Diverged { zxid, by } => self.zab.handle(at, Zab::Diverged { zxid, by }),
-            Input::LinkDown { link } => self.zab.handle(at, Zab::LinkDown { link }),
-            Input::Oracle { answer } => self.zab.handle(at, Zab::Oracle { answer }),
-            Input::Stopping(is_stopping) => self.zab.handle(at, Zab::Stopping(is_stopping)),
+            Input::Progress { link } => self.zab.handle(now_ms, Zab::Progress { link }),
+            Input::DiskBlocked => self.zab.handle(now_ms, Zab::DiskBlocked),
+            Input::TruncateRefused => self.zab.handle(now_ms, Zab::TruncateRefused),
+            Input::Diverged { zxid, by } => self.zab.handle(now_ms, Zab::Diverged { zxid, by }),
+            Input::LinkDown { link } => self.zab.handle(now_ms, Zab::LinkDown { link }),
+            Input::Oracle { answer } => self.zab.handle(now_ms, Zab::Oracle { answer }),
+            Input::Stopping(is_stopping) => self.zab.handle(now_ms, Zab::Stopping(is_stopping)),
             Input::TransferLeadership { departure, to } => {
-                self.zab.handle(at, Zab::TransferLeadership { departure, to })
+                self.zab.handle(now_ms, Zab::TransferLeadership { departure, to })
             }
         }
+    }
+
+    fn tick(&mut self, now: Now, tree: &Tree) {
+        self.expire(now, tree);
+        self.expire_local(now);
+
+        self.zab.handle(now.mono_ms, oxkeeper_zab::Input::Tick);
+        self.poll_zab(now, tree);
+        self.disconnect_overdue(now);
+
+        // Requests queued during a leadership transfer are older than those in the scheduler.
+        self.finish_input(now, tree);
+        self.run_scheduled(now, tree);
     }
 }
 
@@ -499,6 +492,22 @@ impl Core {
                 self.clients.touch(session, timeout_ms)
             }
             Role::ReadOnly => {}
+        }
+    }
+
+    /// Forgets a connection that has closed. Its session stays valid.
+    fn detach(&mut self, connection: ConnId, session: SessionId) {
+        self.clients.detach(session, connection);
+        self.drop_held(session, connection);
+        self.cxids.forget(connection);
+
+        // The session's owner stays, so that an older write which is stuck at another server is
+        // still refused when it arrives.
+        if let Role::Leading(leader) = &mut self.role {
+            leader.sessions.mark_disconnected(session, connection);
+            if mutant!(OwnerForgotten) {
+                leader.sessions.attach(session, None);
+            }
         }
     }
 
@@ -575,6 +584,7 @@ impl Core {
                 let waiting = std::mem::take(waiting);
                 self.begin_leading(now, tree, waiting);
             }
+
             let Some(output) = self.zab.poll() else { break };
             match output {
                 Zab::Append { zxid, payload } => {
@@ -621,9 +631,11 @@ impl Core {
                 self.learner_request(now, tree, LearnerRequest::Forwarded(request));
             }
             ClientEvent::Touched { from, sessions } => match &self.role {
-                Role::Learning(_) | Role::Rejoining => sessions
-                    .into_iter()
-                    .for_each(|(session, timeout_ms)| self.clients.touch(session, timeout_ms)),
+                Role::Learning(_) | Role::Rejoining => {
+                    for (session, timeout_ms) in sessions {
+                        self.clients.touch(session, timeout_ms);
+                    }
+                }
                 Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Leading(_) => {
                     self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
                 }
@@ -673,7 +685,8 @@ impl Core {
     /// changed it without a transaction.
     fn set_config_node(&mut self, now: Now) {
         let config = self.zab.config();
-        let (version, text) = (Zxid(config.version.cast_signed()), config.to_text());
+        let version = Zxid(config.version.cast_signed());
+        let text = config.to_text();
         let outcome = Outcome::Config { version, text, time_ms: now.wall_ms };
         self.add_commit(Commit { outcome, origin: None, close: None });
     }
@@ -698,6 +711,7 @@ impl Core {
                 Awaits::EarlierWrites(connection) => Outcome::EarlierWritesApplied { connection },
                 Awaits::Txn(_) | Awaits::Forwarded | Awaits::Sync => return,
             };
+
             let Some(entry) = self.in_flight.pop_front() else { return };
             debug_assert!(entry.closes.is_none(), "only a transaction closes a global session");
             self.add_commit(Commit { outcome, origin: entry.origin, close: None });
@@ -705,8 +719,8 @@ impl Core {
     }
 }
 
-/// Takes the next free session id. Ids begin with the time of the start, but clocks may be set
-/// back, so a living session may already have one of them.
+/// Takes the next free session id. Ids contain the server's start time, but clocks may be set back,
+/// so a live session may already have one of them.
 fn allocate_session_id(next: &mut SessionId, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
     while *next == SessionId::NONE || is_taken(*next) {
         *next = next.next();

@@ -52,7 +52,7 @@ pub(super) struct ClientWrite<'a> {
     pub identities: &'a [Identity],
 }
 
-/// Why the body of a write cannot be decoded. The difference is when Java notices.
+/// The body of a write cannot be decoded. The variants tell at which stage Java notices that.
 enum Undecodable {
     /// Before the write has a zxid: a client of this server gets the error without a transaction.
     Early,
@@ -170,6 +170,7 @@ impl Preparer {
             Err(Undecodable::Late) => self.error(next, ErrorCode::MARSHALLING_ERROR),
             Err(Undecodable::Early) => return None,
         };
+
         if let Some(reason) = self.overlay.refusal.take() {
             self.log_rejection(next, reason);
         }
@@ -181,6 +182,7 @@ impl Preparer {
             }
             _ => {}
         }
+
         Some((payload, self.overlay.take_plan(tree, write.op == OpCode::MULTI)))
     }
 
@@ -202,11 +204,13 @@ impl Preparer {
             ..self.prepare_context(next, tree, &mut budget)
         }
         .write(request)?;
+
         // A transaction that no server could read back must not reach a log (ZOOKEEPER-4306).
         let Some(payload) = self.finish(next, next.options.max_length as usize) else {
             self.overlay.refusal = Some(RejectionReason::Transaction);
             return Err(ErrorCode::BAD_ARGUMENTS);
         };
+
         if budget != budget_before {
             self.budgets.set(next.session, budget);
         }

@@ -15,6 +15,7 @@ impl Core {
     /// Starts to serve reads after long enough without a leader, and stops as soon as there is one.
     pub(super) fn update_read_only(&mut self, now: Now, tree: &Tree) {
         let Some(after_ms) = self.options.read_only_after_ms else { return };
+
         // Read-only mode disconnects the kept clients, which a short outage must not do.
         let keeps_clients = self.clients.len() > 0 && self.zab.is_in_silent_outage(now.mono_ms);
         if !self.zab.is_looking() || keeps_clients {
@@ -27,9 +28,10 @@ impl Core {
         if !matches!(self.role, Role::Looking) {
             return;
         }
+
         let at_ms = *self.read_only_at_ms.get_or_insert(now.mono_ms + after_ms);
         if now.mono_ms >= at_ms {
-            // Scripts wait for the beginning of this line, which is Java's.
+            // ZooKeeper logs the beginning of this line, and scripts wait for it.
             info!("Read-only server started: no leader for {after_ms} ms");
             self.read_only_at_ms = None;
             self.disconnect_kept_clients();
@@ -41,7 +43,7 @@ impl Core {
     }
 
     /// Resumes a session that is not global, as the front has checked. Without local sessions any
-    /// such session is taken up if its password is right, as in Java.
+    /// such session is accepted if its password is right, as in Java.
     pub(super) fn reopen_read_only(
         &mut self,
         now: Now,

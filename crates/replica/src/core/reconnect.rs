@@ -20,11 +20,13 @@ impl Core {
         timeout_ms: i32,
     ) {
         self.mark_resumed(connection);
+
         let last = self.in_flight.iter().rposition(|entry| entry.session == session);
         let may_have_writes = last.is_some() || tree.last_zxid() < self.zab.last_committed();
         let waits = may_have_writes && !mutant!(ReturnNotAwaited);
         let item = Item::Session { connection, session, timeout_ms, created_ms: None, waits };
         self.outputs.push_back(Output::Front { front: connection.front, item });
+
         match last {
             Some(at) if waits => self
                 .in_flight

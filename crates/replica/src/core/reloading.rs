@@ -28,6 +28,7 @@ impl Core {
         let timeout_ms = shorter_timeout_ms(tree, session, connection_timeout_ms);
         // An idle client pings after a third of its timeout, and gives up after two.
         let mut pause_ms = u64::from(timeout_ms.unsigned_abs()) / 3;
+
         if !self.zab.is_standalone() && !self.is_read_only() {
             pause_ms = pause_ms.min(self.zab.sync_limit_ms());
             if !self.zab.has_lease() && self.local.get(session).is_none() {
@@ -47,13 +48,16 @@ impl Core {
         if serving != Serving::NotServing {
             self.check_stopped(tree, serving)?;
         }
+
         let mut sessions: Vec<_> = tracked(now, &self.local, true).collect();
         if let (Serving::Standalone, Some(global)) = (serving, self.sessions()) {
             sessions.extend(tracked(now, global, false));
         }
         sessions.sort_unstable_by_key(|session| session.id);
+
         let mut touched_sessions: Vec<_> = self.clients.touched().collect();
         touched_sessions.sort_unstable();
+
         Ok(State {
             stopped_ms: now.mono_ms,
             server: self.zab.me().0,
@@ -96,14 +100,16 @@ impl Core {
         // A leader's proposals for other servers can stay uncommitted in its log, since the next
         // leader decides them. A standalone server has no next leader.
         let may_have_tail = serving != Serving::Standalone && matches!(self.role, Role::Leading(_));
-        let is_in_flight = self.in_flight.iter().any(|it| it.origin.is_some() || !may_have_tail);
+        let is_in_flight =
+            self.in_flight.iter().any(|entry| entry.origin.is_some() || !may_have_tail);
         if is_in_flight && !mutant!(ReloadedInFlight) {
             return Err(Busy::Requests);
         }
+
         if !self.outputs.is_empty() || tree.last_zxid() != self.zab.last_committed() {
             return Err(Busy::Work);
         }
-        // A start looks for the last proposed configuration in the tree, which would lack this one.
+        // Startup reads the last proposed configuration from the tree, which would lack this one.
         if self.zab.is_reconfiguring() { Err(Busy::Reconfiguration) } else { Ok(()) }
     }
 
@@ -120,11 +126,13 @@ impl Core {
         connection.since = self.clients.since(session).unwrap_or(self.zab.last_logged());
         connection.is_superseded = self.clients.is_superseded(session);
         connection.is_resumed = self.cxids.is_resumed(id);
+
         if let (Serving::Member(serving_state), None) = (state.serving, self.local.get(session)) {
             let timeout_ms = shorter_timeout_ms(tree, session, connection.timeout_ms);
             connection.deadline_ms = deadline_ms(serving_state, state.stopped_ms, timeout_ms)
                 .min(serving_state.confirmed_ms + self.zab.sync_limit_ms());
         }
+
         self.is_attached(session, id)
             || self.role.session(session).is_some_and(|known| known.connection() == Some(id))
     }
@@ -146,6 +154,7 @@ impl Core {
             self.next_session = self.next_session.max(state.next_session);
         }
         self.cxids.restore_counter(state.cxid_counter);
+
         // Files with a gap or a digest mismatch yield a different tree at the same zxid.
         let is_exact = tail.is_some()
             && tree.last_zxid() == state.last.zxid
@@ -153,10 +162,12 @@ impl Core {
         if let Some(tail) = tail {
             self.zab.restore_tail(state.last, tail);
         }
+
         let service = self
             .service_after(state, is_exact)
             .inspect_err(|reason| warn!("Closing client connections after the reload: {reason}"))
             .ok()??;
+
         match state.serving {
             Serving::Member(mut serving_state) => {
                 if mutant!(LeaseRestarted) {
@@ -167,11 +178,13 @@ impl Core {
                 self.clients.restore_touched(state.touched_sessions.iter().copied().collect());
             }
             Serving::ReadOnly => {
-                (self.role, self.read_only_at_ms) = (Role::ReadOnly, None);
+                self.role = Role::ReadOnly;
+                self.read_only_at_ms = None;
                 self.stop_waiting();
             }
             Serving::Standalone | Serving::NotServing => {}
         }
+
         if state.serving != Serving::Standalone {
             // The initial service of a new core would make the fronts close the connections.
             self.outputs.replace_service(service);
@@ -211,15 +224,20 @@ impl Core {
         let has_local = self.options.local_sessions != LocalSessions::Off || self.is_read_only();
         for session in sessions {
             let is_global = tree.session_timeout_ms(session.id).is_some();
-            let tracker = match session.is_local {
-                true if has_local => &mut self.local,
-                false if is_global && self.zab.is_standalone() => &mut self.role.leading().sessions,
-                true | false => continue,
+            let tracker = if session.is_local && has_local {
+                &mut self.local
+            } else if !session.is_local && is_global && self.zab.is_standalone() {
+                &mut self.role.leading().sessions
+            } else {
+                continue;
             };
+
             tracker.open(now.mono_ms, session.id, session.timeout_ms, None);
             tracker.renew(now.mono_ms, session.id, session.resumed_ms);
             tracker.defer(session.id, now.mono_ms + session.left_ms);
         }
+
+        // The deadlines count from now, so a pause reported later must not include the reload.
         self.clock.record_pause(now, now.mono_ms);
     }
 
@@ -237,6 +255,7 @@ impl Core {
         if connection.is_resumed {
             self.mark_resumed(id);
         }
+
         match state.serving {
             _ if self.local.get(session).is_some() => {
                 self.local.attach(session, Some(Owner::Connection(id)));

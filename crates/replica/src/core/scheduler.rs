@@ -51,8 +51,8 @@ const PART_BYTES: usize = 19;
 #[derive(Default)]
 pub(super) struct InFlightWindow(Arc<AtomicUsize>);
 
-/// One transaction's reservation in a [`InFlightWindow`]. It is released on drop, because a request
-/// can finish in many ways.
+/// One transaction's reservation in an [`InFlightWindow`]. It is released on drop, because a
+/// request can finish in many ways.
 pub(super) struct Reservation {
     window: Arc<AtomicUsize>,
     weight: usize,
@@ -142,6 +142,7 @@ impl Core {
         else {
             unreachable!("{input:?} never waits")
         };
+
         let scheduler = &self.scheduler;
         if scheduler.count == 0 || !scheduler.waiting.contains_key(&connection) {
             let weight = self.weight(tree, &input);
@@ -152,6 +153,7 @@ impl Core {
                 return self.handle_heavy(now, tree, input, weight);
             }
         }
+
         let scheduler = &mut self.scheduler;
         if scheduler.count == 0 {
             scheduler.since_ms = now.mono_ms;
@@ -202,6 +204,7 @@ impl Core {
     fn handle_heavy(&mut self, now: Now, tree: &Tree, input: Input, weight: usize) {
         self.scheduler.spent += weight;
         self.drop_applied_changes(tree);
+
         let before = self.in_flight.len();
         self.dispatch(now, tree, input);
         if self.in_flight.len() > before
@@ -221,21 +224,24 @@ impl Core {
     }
 
     fn weight(&self, tree: &Tree, input: &Input) -> usize {
-        let of_write = |write: &Write| {
-            let of_length = write.body.len() / BYTES_PER_ZNODE;
+        let write_weight = |write: &Write| {
+            let length_weight = write.body.len() / BYTES_PER_ZNODE;
             match WriteCost::of(write.op) {
-                WriteCost::Fixed => 1 + of_length,
-                WriteCost::Parts => 1 + multi_op_codes(&write.body).count() + of_length,
+                WriteCost::Fixed => 1 + length_weight,
+                WriteCost::Parts => 1 + multi_op_codes(&write.body).count() + length_weight,
                 // The request is tiny, so a front can submit many of them at once.
                 WriteCost::Ephemerals => 1 + 2 * self.ephemeral_count(tree, write.session),
                 WriteCost::KeeperParts => {
-                    clickhouse::weight(tree, write.op, &write.body) + of_length
+                    clickhouse::weight(tree, write.op, &write.body) + length_weight
                 }
             }
         };
+
         match input {
-            Input::Write(write) => of_write(write),
-            Input::StillOpen { connection } => self.held_writes(*connection).map(of_write).sum(),
+            Input::Write(write) => write_weight(write),
+            Input::StillOpen { connection } => {
+                self.held_writes(*connection).map(write_weight).sum()
+            }
             _ => 1,
         }
     }

@@ -10,8 +10,9 @@ use std::sync::atomic::Ordering::Relaxed;
 const MAX_CONNECTION_BYTES: usize = 2 << 20;
 /// Limit on those of a front, whose inbox holds the replies at once.
 const MAX_FRONT_BYTES: usize = 4 * MAX_CONNECTION_BYTES;
-/// Large reservations end when all fronts together hold this fraction of the budget. None is granted
-/// above the budget, so the replies stay below the usage at which lagging clients are closed.
+/// Large reservations end when all fronts together hold this fraction of the budget. None is
+/// granted above the budget, so the replies stay below the usage at which lagging clients are
+/// closed.
 const SERVER_FRACTION: usize = 2;
 /// A front reports changes of this fraction of the server's limit. Each report writes to a cache
 /// line that all reactors read.

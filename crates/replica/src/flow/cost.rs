@@ -45,7 +45,9 @@ pub(super) fn for_each_weighted_operation(
         && let Ok(reads) = decode_multi_read(&mut reader())
         && !reads.is_empty()
     {
-        reads.iter().for_each(|read| each(read.op, read.path.as_deref().unwrap_or_default(), 1));
+        for read in &reads {
+            each(read.op, read.path.as_deref().unwrap_or_default(), 1);
+        }
     } else {
         for_each_standard_operation(op, reader(), |op, path| each(op, path, 1));
     }
@@ -55,6 +57,7 @@ fn for_each_standard_operation(op: OpCode, mut r: Reader<'_>, mut each: impl FnM
     if op.has_path() {
         return each(op, r.ustring().ok().flatten().as_deref().unwrap_or_default());
     }
+
     match matches!(op, OpCode::MULTI | OpCode::MULTI_READ).then(|| read_multi(&mut r)) {
         Some(Ok(MultiRequest::Reads(reads))) if op == OpCode::MULTI_READ => {
             for read in &reads {
@@ -66,7 +69,9 @@ fn for_each_standard_operation(op: OpCode, mut r: Reader<'_>, mut each: impl FnM
             }
         }
         Some(Ok(MultiRequest::Writes(writes))) if op == OpCode::MULTI && !writes.is_empty() => {
-            writes.iter().for_each(|write| each(op, write.path().unwrap_or_default()));
+            for write in &writes {
+                each(op, write.path().unwrap_or_default());
+            }
         }
         _ => each(op, ""),
     }
@@ -130,6 +135,7 @@ pub(super) fn payload_bytes(tree: &Tree, op: OpCode, path: &str) -> usize {
     bytes.unwrap_or(0)
 }
 
+/// Returns the encoded size of an ACL entry: the permissions, and two strings with their lengths.
 pub(super) fn acl_entry_bytes(scheme: &str, id: &str) -> usize {
     12 + scheme.len() + id.len()
 }

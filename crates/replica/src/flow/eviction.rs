@@ -98,7 +98,8 @@ impl Stall {
         if (BACKLOG_BYTES..pending_bytes).contains(&self.pending_bytes) {
             self.grown_ms = Some(now_ms);
         }
-        (self.pending_bytes, self.is_blocked) = (pending_bytes, is_blocked);
+        self.pending_bytes = pending_bytes;
+        self.is_blocked = is_blocked;
         self.was_blocked |= is_blocked;
     }
 
@@ -117,7 +118,9 @@ impl Stall {
 
     /// Forgets the time so far, in which the server was not allowed to send.
     pub fn restart(&mut self, now_ms: u64) {
-        (self.since_ms, self.accepted_ms, self.attempted_ms) = (now_ms, now_ms, now_ms);
+        self.since_ms = now_ms;
+        self.accepted_ms = now_ms;
+        self.attempted_ms = now_ms;
     }
 
     pub fn record_attempt(&mut self, now_ms: u64, has_accepted: bool) {
@@ -145,7 +148,7 @@ pub(super) struct EvictionPolicy<'a> {
     exempt_bytes: usize,
     /// Half the mean share. The shares add up to the usage, so some connection always has more.
     min_share_bytes: usize,
-    /// The threshold, under urgent pressure.
+    /// The rank from which connections are closed. `Some` only from twice the budget on.
     min_rank: Option<usize>,
     budget: &'a Budget,
 }

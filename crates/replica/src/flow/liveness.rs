@@ -25,7 +25,8 @@ pub(super) struct Liveness {
 
 impl Liveness {
     pub fn confirm_alive(&mut self, now_ms: u64) {
-        (self.confirmed_ms, self.old_bytes) = (now_ms, 0);
+        self.confirmed_ms = now_ms;
+        self.old_bytes = 0;
     }
 
     pub fn received(&mut self, now_ms: u64, bytes: usize) {

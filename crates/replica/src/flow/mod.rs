@@ -52,7 +52,7 @@ use throttle::{DelayQueue, Throttle};
 
 /// A read below this size, together with its reply, always gets its reservation. The number of a
 /// connection's reads bounds these.
-const MIN_DRAINED_BYTES: usize = 1 << 10;
+const SMALL_READ_BYTES: usize = 1 << 10;
 /// How often a read that waits for memory is retried.
 const MEMORY_RETRY_MS: u64 = 50;
 
@@ -169,8 +169,11 @@ impl FlowControl {
             ..ConnectionFlow::default()
         };
         let ConnectionFlow { pipeline, delayed, .. } = std::mem::replace(flow, next);
+
         self.allowance.release(&self.limits.unsent, pipeline.reserved_bytes());
-        pipeline.into_loads().for_each(|load| self.limits.release(load));
+        for load in pipeline.into_loads() {
+            self.limits.release(load);
+        }
         if let Some(queue) = delayed {
             self.throttle.discard(*queue);
         }
@@ -255,14 +258,18 @@ impl FlowControl {
         while self.next_timer_ms() <= now_ms {
             let Reverse((_, slot, generation)) = self.timers.pop()?;
             let flow = &mut self.connections[slot as usize];
-            if flow.generation == generation {
-                flow.pipeline.wake();
-                flow.delayed.iter_mut().for_each(|queue| queue.wake());
-                if let Some(at_ms) = flow.large_request.as_mut().and_then(|it| it.retry(now_ms)) {
-                    self.set_timer(slot, at_ms);
-                }
-                return Some(slot);
+            if flow.generation != generation {
+                continue;
             }
+
+            flow.pipeline.wake();
+            if let Some(queue) = &mut flow.delayed {
+                queue.wake();
+            }
+            if let Some(at_ms) = flow.large_request.as_mut().and_then(|it| it.retry(now_ms)) {
+                self.set_timer(slot, at_ms);
+            }
+            return Some(slot);
         }
         None
     }
@@ -282,15 +289,21 @@ impl FlowControl {
             self.skipped_checks -= 1;
             return;
         }
+
         let is_paused = |slot: &&u32| self.connections[**slot as usize].is_paused;
         let paused = self.connections.iter().filter(|flow| flow.is_paused).count();
         assert_eq!(self.paused.iter().filter(is_paused).count(), paused, "each is listed once");
+
         let pipelines = self.connections.iter().map(|flow| &flow.pipeline);
-        pipelines.clone().for_each(Pipeline::assert_invariants);
+        for pipeline in pipelines.clone() {
+            pipeline.assert_invariants();
+        }
         let reserved_bytes: usize = pipelines.map(Pipeline::reserved_bytes).sum();
         assert_eq!(reserved_bytes, self.allowance.reserved_bytes());
+
         self.throttle
             .assert_invariants(self.connections.iter().filter_map(|flow| flow.delayed.as_deref()));
+
         let is_sleeping = |flow: &&ConnectionFlow| {
             flow.pipeline.is_sleeping()
                 || flow.delayed.as_ref().is_some_and(|queue| queue.is_sleeping())
@@ -299,9 +312,11 @@ impl FlowControl {
             self.connections.iter().filter(is_sleeping).count() <= self.timers.len(),
             "a timer is missing"
         );
+
         let is_forgotten =
             |flow: &ConnectionFlow| (flow.is_paused || flow.stall.is_some()) && !flow.is_reviewed;
         assert!(!self.connections.iter().any(is_forgotten), "a waiting connection is not reviewed");
+
         let size: usize =
             (0..self.connections.len() as u32).map(|slot| 1 + self.queued(slot)).sum();
         self.skipped_checks = size / 32;
@@ -406,8 +421,8 @@ impl FlowControl {
         }
     }
 
-    /// Queues later reads as if behind a write, until [`Self::remove_barrier`]. So many `replies`
-    /// to reads arrive before that.
+    /// Queues later reads as if behind a write, until [`Self::remove_barrier`]. `replies` is the
+    /// number of replies to reads that arrive before that.
     pub(crate) fn add_barrier(&mut self, slot: u32, replies: usize) {
         self.connections[slot as usize].pipeline.add_barrier(replies);
     }
@@ -445,7 +460,7 @@ impl FlowControl {
         read.reply_bytes = pipeline.estimate(tree, session, &read);
         let bytes = read.body.len() + read.reply_bytes;
         let budget = &self.limits.unsent;
-        let is_reserved = bytes < MIN_DRAINED_BYTES
+        let is_reserved = bytes < SMALL_READ_BYTES
             || (self.pressure < Pressure::Over
                 && self.allowance.has_room(budget, pipeline.reserved_bytes(), bytes));
 
@@ -519,6 +534,7 @@ impl FlowControl {
 
         let estimate = || self.long_reply_bytes(tree, client.session, read.op, &read.body);
         let reply_bytes = if is_limited { flow.huge_reply_bytes.or_else(estimate) } else { None };
+
         let huge_reply_bytes = reply_bytes.filter(|bytes| *bytes > ORDINARY_REPLY_BYTES);
         let waits = huge_reply_bytes.is_some()
             || reply_bytes.is_some_and(|it| may_wait && !self.pacer.admit(budget, now_ms, it));

@@ -1,5 +1,5 @@
 //! The send buffer of a client connection. Large payloads are shared with other connections by
-//! reference, between the connection's own bytes. A [`OutputAccount`] charges the memory of many
+//! reference, between the connection's own bytes. An [`OutputAccount`] charges the memory of many
 //! such buffers to the server-wide budget.
 
 use crate::frame::SharedPart;
@@ -83,8 +83,8 @@ pub struct Output {
     offset: usize,
     piece_bytes: usize,
     tail: Vec<u8>,
-    /// What it counts in the account besides its pieces.
-    counted: usize,
+    /// What it has charged to the account besides its pieces.
+    charged_bytes: usize,
 }
 
 /// What remains after [`Output::send`].
@@ -113,7 +113,8 @@ impl Output {
 
     /// Returns a copy of its own unsent bytes, and the shared parts as [`Self::splice`] takes them.
     pub fn export(&self) -> (Vec<u8>, Vec<SharedPart>) {
-        let (mut own, mut shared_parts) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut shared_parts = Vec::new();
         for (piece, unsent) in self.pieces.iter().zip(self.slices()) {
             match piece {
                 Piece::Own(_) => own.extend_from_slice(unsent),
@@ -134,7 +135,8 @@ impl Output {
 
     /// Returns what it counts in the budget, as of the last [`Self::settle`].
     pub fn retained(&self) -> Retained {
-        let own_bytes = self.counted + self.pieces.iter().map(Piece::own_bytes).sum::<usize>();
+        let own_bytes =
+            self.charged_bytes + self.pieces.iter().map(Piece::own_bytes).sum::<usize>();
         let mut retained = Retained { total_bytes: own_bytes, share_bytes: own_bytes };
         for piece in &self.pieces {
             if let Piece::Shared(part) = piece {
@@ -162,15 +164,16 @@ impl Output {
         if self.tail.len() >= PIECE_BYTES {
             self.end_tail(account);
         }
-        let counted = self.tail.len() + other_bytes;
-        account.bytes = account.bytes + counted - std::mem::replace(&mut self.counted, counted);
+        let charged_bytes = self.tail.len() + other_bytes;
+        account.bytes = account.bytes + charged_bytes - self.charged_bytes;
+        self.charged_bytes = charged_bytes;
     }
 
     /// Drops all bytes.
     pub fn clear(&mut self, account: &mut OutputAccount) {
         debug_assert_eq!(self.slices().map(<[u8]>::len).sum::<usize>(), self.pending_bytes());
-        let Self { pieces, counted, .. } = std::mem::take(self);
-        account.bytes -= counted + pieces.iter().map(Piece::own_bytes).sum::<usize>();
+        let Self { pieces, charged_bytes, .. } = std::mem::take(self);
+        account.bytes -= charged_bytes + pieces.iter().map(Piece::own_bytes).sum::<usize>();
     }
 
     /// Sends up to about `max_total_bytes` bytes, at most `max_write_bytes` with each call.
@@ -195,6 +198,7 @@ impl Output {
             } else {
                 self.write_pieces(stream, max_write_bytes)
             };
+
             match written {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(count) if self.piece_bytes == 0 && count == self.tail.len() => self.tail.clear(),
@@ -207,7 +211,11 @@ impl Output {
                 Err(error) => return Err(error),
             }
         }
-        if self.counted > 0 || self.tail.capacity() > KEPT_CAPACITY || self.pieces.capacity() > 0 {
+
+        if self.charged_bytes > 0
+            || self.tail.capacity() > KEPT_CAPACITY
+            || self.pieces.capacity() > 0
+        {
             self.clear(account);
         }
         Ok(Sent::All)
@@ -215,7 +223,8 @@ impl Output {
 
     #[inline(never)]
     fn write_pieces(&self, stream: &mut impl Write, mut max_bytes: usize) -> io::Result<usize> {
-        let (mut slices, mut count) = ([IoSlice::new(&[]); MAX_SLICES], 0);
+        let mut slices = [IoSlice::new(&[]); MAX_SLICES];
+        let mut count = 0;
         for part in self.slices().take(MAX_SLICES) {
             let part = &part[..part.len().min(max_bytes)];
             if part.is_empty() {
@@ -225,14 +234,17 @@ impl Output {
             count += 1;
             max_bytes -= part.len();
         }
+
         stream.write_vectored(&slices[..count])
     }
 
+    /// Drops the first `count` bytes, which have been sent.
     #[inline(never)]
     fn advance(&mut self, count: usize, account: &mut OutputAccount) {
         if count > self.piece_bytes {
             self.end_tail(account);
         }
+
         self.piece_bytes -= count;
         self.offset += count;
         while let Some(piece) =
@@ -244,6 +256,7 @@ impl Output {
         }
     }
 
+    /// Turns the tail into a piece.
     fn end_tail(&mut self, account: &mut OutputAccount) {
         let tail = std::mem::take(&mut self.tail);
         self.push_own(tail, account);
@@ -252,10 +265,9 @@ impl Output {
     fn push_own(&mut self, bytes: Vec<u8>, account: &mut OutputAccount) {
         // A long piece goes to the budget directly, which caps what a single reply counts.
         let is_long = bytes.len() >= PIECE_BYTES;
-        self.push(
-            if is_long { Piece::Shared(Shared::new(bytes)) } else { Piece::Own(bytes.into()) },
-            account,
-        );
+        let piece =
+            if is_long { Piece::Shared(Shared::new(bytes)) } else { Piece::Own(bytes.into()) };
+        self.push(piece, account);
     }
 
     fn push(&mut self, piece: Piece, account: &mut OutputAccount) {

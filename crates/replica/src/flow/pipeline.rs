@@ -115,7 +115,10 @@ impl Pipeline {
         if self.queued_reads.is_empty() {
             return Vec::new();
         }
-        (self.queued_read_bytes, self.must_drain, self.is_sleeping) = (0, false, false);
+
+        self.queued_read_bytes = 0;
+        self.must_drain = false;
+        self.is_sleeping = false;
         self.submitted_reads += self.queued_reads.len();
         self.reservations.submit(self.last_submitted);
         std::mem::take(&mut self.queued_reads).into()
@@ -232,6 +235,7 @@ impl Pipeline {
         let unanswered = self.last_answered + 1..=self.last_submitted;
         assert!(self.last_submitted - self.last_answered <= self.writes as u64);
         assert!(self.loads.iter().all(|(number, _)| unanswered.contains(number)));
+
         assert!(
             self.queued_read_bytes >= self.queued_reads.iter().map(|read| read.body.len()).sum()
         );
@@ -239,6 +243,7 @@ impl Pipeline {
             !self.queued_reads.is_empty()
                 || (self.queued_read_bytes == 0 && !self.must_drain && !self.is_sleeping)
         );
+
         let may_reserve = self.writes > 0 && self.reads() > 0;
         assert!(may_reserve || self.reserved_bytes() == 0, "a reservation has leaked");
     }

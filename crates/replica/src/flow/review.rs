@@ -63,8 +63,8 @@ impl FlowControl {
     pub(crate) fn refresh_pressure(&mut self) {
         let pressure = self.limits.unsent.pressure();
         if pressure != self.pressure {
-            (self.pressure, self.pause_threshold_bytes) =
-                (pressure, self.limits.unsent.pause_threshold_bytes(pressure));
+            self.pressure = pressure;
+            self.pause_threshold_bytes = self.limits.unsent.pause_threshold_bytes(pressure);
             self.reviews.urgent_since_ms = None;
         }
     }
@@ -102,12 +102,16 @@ impl FlowControl {
     fn record_progress(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
         let SendAttempt { offered_bytes, sent_bytes, has_progressed } = attempt;
         let is_unread = self.read_wait_reason(slot, offered_bytes).is_some();
+
         let stall = &mut self.connections[slot as usize].stall;
         let was_blocked = stall.as_ref().is_some_and(|stall| stall.was_blocked());
-        stall.iter_mut().for_each(|stall| stall.record_attempt(now_ms, has_progressed));
+        if let Some(stall) = stall {
+            stall.record_attempt(now_ms, has_progressed);
+        }
         if sent_bytes == offered_bytes {
             *stall = None;
         }
+
         // The kernel of a frozen client accepts output, too, but only until it is full.
         if let Some(liveness) = self.liveness(slot).filter(|_| has_progressed && was_blocked) {
             liveness.confirm_alive(now_ms);
@@ -122,7 +126,9 @@ impl FlowControl {
 
     /// Records that bytes have arrived which are not queued here: a ping, or unread ones.
     pub(crate) fn received(&mut self, now_ms: u64, slot: u32) {
-        self.liveness(slot).into_iter().for_each(|liveness| liveness.received(now_ms, 0));
+        if let Some(liveness) = self.liveness(slot) {
+            liveness.received(now_ms, 0);
+        }
     }
 
     fn liveness(&mut self, slot: u32) -> Option<&mut Liveness> {
@@ -149,57 +155,81 @@ impl FlowControl {
     ) {
         let limits = self.limits.clone();
         let policy = self.begin_review(&limits.unsent, now_ms);
-        // Under urgent pressure each socket gets one more chance at once.
-        let retry_before_ms = now_ms
-            .saturating_sub(self.reviews.interval_ms)
-            .max(self.reviews.urgent_since_ms.unwrap_or(0));
-        let (mut slots, mut evictions) = (std::mem::take(&mut self.reviews.slots), Vec::new());
+
+        let mut slots = std::mem::take(&mut self.reviews.slots);
+        let mut evictions = Vec::new();
         slots.retain(|&slot| {
             let timeout_ms = timeout_ms(slot);
-            let mut is_unread = self.read_wait_reason(slot, self.unsent_bytes(slot)).is_some();
-            let (has_delayed, flow) =
-                (self.has_delayed(slot), &mut self.connections[slot as usize]);
-            let mut eviction = None;
-            if let Some(queue) = flow.delayed.as_mut().filter(|_| has_delayed) {
-                queue.liveness.observe(now_ms, self.throttle.is_full(queue));
-                // A backlog that no limit slows down runs before anything more is read.
-                is_unread |= !queue.liveness.is_throttled(now_ms, timeout_ms);
-                if queue.liveness.is_unverifiable(now_ms, timeout_ms) {
-                    eviction = Some((usize::MAX, Eviction::Unverifiable));
-                }
+            let eviction =
+                self.review_connection(now_ms, slot, timeout_ms, policy.as_ref(), || {
+                    retained(slot)
+                });
+            if let Some((rank, reason)) = eviction {
+                evictions.push((rank, slot, reason));
             }
-            match &mut flow.stall {
-                // The lease is the reason, and closes the connection if it has to.
-                Some(stall) if flow.is_held => stall.restart(now_ms),
-                Some(stall) => {
-                    eviction = eviction.or_else(|| {
-                        policy
-                            .as_ref()?
-                            .evaluate(stall, timeout_ms, flow.event_bytes, || retained(slot))
-                    });
-                    if stall.needs_retry(retry_before_ms) {
-                        self.reviews.actions.push((slot, Action::Retry));
-                    }
-                }
-                None => {}
-            }
-            if flow.is_out_of_memory {
-                // The lowest rank, since closing others may make room.
-                eviction.get_or_insert((0, Eviction::NoMemory));
-            }
-            if is_unread && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
-                self.reviews.actions.push((slot, Action::KeepAlive));
-            }
-            evictions.extend(eviction.map(|(rank, reason)| (rank, slot, reason)));
-            flow.is_reviewed = is_unread || has_delayed || flow.stall.is_some();
-            flow.is_reviewed
+            self.connections[slot as usize].is_reviewed
         });
         self.reviews.slots = slots;
+
+        // Actions are taken from the end, so evictions come last, and the heaviest of them first.
         evictions.sort_by_key(|(rank, ..)| *rank);
         let heaviest = &evictions[evictions.len().saturating_sub(MAX_EVICTIONS)..];
         self.reviews
             .actions
             .splice(..0, heaviest.iter().map(|&(_, slot, reason)| (slot, Action::Close(reason))));
+    }
+
+    /// Queues the actions for one connection, and decides whether it needs further reviews. Returns
+    /// its rank and the reason if it has to be closed.
+    fn review_connection(
+        &mut self,
+        now_ms: u64,
+        slot: u32,
+        timeout_ms: u64,
+        policy: Option<&EvictionPolicy<'_>>,
+        retained: impl FnOnce() -> Retained,
+    ) -> Option<(usize, Eviction)> {
+        let mut is_unread = self.read_wait_reason(slot, self.unsent_bytes(slot)).is_some();
+        let has_delayed = self.has_delayed(slot);
+        let flow = &mut self.connections[slot as usize];
+        let mut eviction = None;
+
+        if let Some(queue) = flow.delayed.as_mut().filter(|_| has_delayed) {
+            queue.liveness.observe(now_ms, self.throttle.is_full(queue));
+            // A backlog that no limit slows down runs before anything more is read.
+            is_unread |= !queue.liveness.is_throttled(now_ms, timeout_ms);
+            if queue.liveness.is_unverifiable(now_ms, timeout_ms) {
+                eviction = Some((usize::MAX, Eviction::Unverifiable));
+            }
+        }
+
+        // Under urgent pressure each socket gets one more chance at once.
+        let retry_before_ms = now_ms
+            .saturating_sub(self.reviews.interval_ms)
+            .max(self.reviews.urgent_since_ms.unwrap_or(0));
+        match &mut flow.stall {
+            // The lease is the reason, and closes the connection if it has to.
+            Some(stall) if flow.is_held => stall.restart(now_ms),
+            Some(stall) => {
+                eviction = eviction
+                    .or_else(|| policy?.evaluate(stall, timeout_ms, flow.event_bytes, retained));
+                if stall.needs_retry(retry_before_ms) {
+                    self.reviews.actions.push((slot, Action::Retry));
+                }
+            }
+            None => {}
+        }
+
+        if flow.is_out_of_memory {
+            // The lowest rank, since closing others may make room.
+            eviction.get_or_insert((0, Eviction::NoMemory));
+        }
+        if is_unread && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
+            self.reviews.actions.push((slot, Action::KeepAlive));
+        }
+
+        flow.is_reviewed = is_unread || has_delayed || flow.stall.is_some();
+        eviction
     }
 
     /// Reports to the budget, and returns the policy if that is exceeded.
@@ -213,11 +243,13 @@ impl FlowControl {
             .count();
         budget.stalled.fetch_add(stalled.wrapping_sub(reviews.stalled), Relaxed);
         reviews.stalled = stalled;
+
         if self.pressure >= Pressure::FarOver && stalled > 0 {
             reviews.urgent_since_ms.get_or_insert(now_ms);
         } else {
             reviews.urgent_since_ms = None;
         }
+
         (self.pressure >= Pressure::Over).then(|| {
             budget.record_exceeded(now_ms);
             EvictionPolicy::new(budget, now_ms, reviews.urgent_since_ms)
@@ -232,10 +264,10 @@ impl FlowControl {
                 if !reason.is_justified(&self.limits.unsent) {
                     continue;
                 }
-                self.limits
-                    .unsent
-                    .evictions
-                    .fetch_add(u64::from(reason != Eviction::Unverifiable), Relaxed);
+                // The metric counts only the connections that are closed to free memory.
+                if reason != Eviction::Unverifiable {
+                    self.limits.unsent.evictions.fetch_add(1, Relaxed);
+                }
             }
             return Some((slot, action));
         }

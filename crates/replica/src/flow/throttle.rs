@@ -86,13 +86,16 @@ impl DelayQueue {
 
     /// Makes the first request take its tokens again. Returns whether there is one.
     pub fn restart(&mut self) -> bool {
-        (self.due_ms, self.is_sleeping) = (None, false);
+        self.due_ms = None;
+        self.is_sleeping = false;
         !self.frames.is_empty()
     }
 
     /// Returns the time for a new timer, if another timer has woken the queue too early.
     pub fn sleep_if_early(&mut self, now_ms: u64) -> Option<u64> {
-        self.due_ms.filter(|due_ms| *due_ms > now_ms).inspect(|_| self.is_sleeping = true)
+        let due_ms = self.due_ms.filter(|due_ms| *due_ms > now_ms)?;
+        self.is_sleeping = true;
+        Some(due_ms)
     }
 }
 
@@ -129,8 +132,8 @@ impl Throttle {
         // The version first: a change in between is then adopted again in the next turn.
         self.version = self.limits.rates.version();
         self.rules = self.limits.rates.rules();
-        let is_of_path = |at: &usize| matches!(self.rules[*at].rule.subject, Subject::Path(_));
-        self.path_rules = (0..self.rules.len()).filter(is_of_path).collect();
+        let is_path_rule = |at: &usize| matches!(self.rules[*at].rule.subject, Subject::Path(_));
+        self.path_rules = (0..self.rules.len()).filter(is_path_rule).collect();
         self.is_active = !self.rules.is_empty() || self.delayed_bytes > 0;
     }
 
@@ -140,6 +143,7 @@ impl Throttle {
         if queue.bytes <= budget.scaled(MIN_READ_AHEAD_BYTES) {
             return false;
         }
+
         let pool_bytes = (budget.max_bytes() / 2).max(budget.scaled(MIN_POOL_BYTES));
         // A few connections can use up the pool. The others may then overdraw it by a fair share,
         // which shrinks quickly, so that the sum stays bounded.
@@ -212,13 +216,16 @@ impl Throttle {
         {
             return 0;
         }
+
         self.find_usages(queue, tree, client, op, body);
         let take = |(at, usage): (usize, Usage)| {
             self.rules[at].take(now_ms, usage, client.session, client.max_wait_ms())
         };
         let wait_ms = self.usages.drain(..).map(take).max().unwrap_or(0);
+
         if wait_ms > 0 {
-            (queue.due_ms, queue.is_sleeping) = (Some(now_ms + wait_ms), true);
+            queue.due_ms = Some(now_ms + wait_ms);
+            queue.is_sleeping = true;
             queue.liveness.throttled(now_ms);
         }
         wait_ms
@@ -237,6 +244,7 @@ impl Throttle {
         let Self { version, rules, path_rules, usages, .. } = self;
         let Client { session, peer, identities, .. } = client;
         let DelayQueue { client_rules, client_rules_key, .. } = queue;
+
         // A connection never loses an identity, so their number tells whether they have changed.
         if *client_rules_key != (*version, identities.len()) {
             *client_rules_key = (*version, identities.len());
@@ -246,18 +254,25 @@ impl Throttle {
         if client_rules.is_empty() && path_rules.is_empty() {
             return;
         }
+
         let mut count = 0;
         cost::for_each_weighted_operation(Some(tree), op, body, |op, path, znodes| {
             count += znodes as u64;
-            let of_path = path_rules.iter().filter(|at| rules[**at].rule.subject.covers_path(path));
-            for &at in client_rules.iter().chain(of_path) {
+            let matching =
+                path_rules.iter().filter(|at| rules[**at].rule.subject.covers_path(path));
+            for &at in client_rules.iter().chain(matching) {
                 let found =
                     usages.iter().position(|(other, _)| *other == at).unwrap_or_else(|| {
                         usages.push((at, Usage::default()));
                         usages.len() - 1
                     });
+
                 let usage = &mut usages[found].1;
-                *if op.is_read() { &mut usage.reads } else { &mut usage.writes } += znodes as u64;
+                if op.is_read() {
+                    usage.reads += znodes as u64;
+                } else {
+                    usage.writes += znodes as u64;
+                }
                 if rules[at].rule.bytes.is_some() {
                     let payload_bytes = match op {
                         OpCode::GET_EPHEMERALS => cost::reply_bytes(tree, session, op, body),
@@ -267,6 +282,7 @@ impl Throttle {
                 }
             }
         });
+
         for (_, usage) in usages {
             usage.bytes += body.len() as u64 * (usage.reads + usage.writes) / count;
         }

@@ -16,7 +16,7 @@ pub(crate) const BYTES_PER_COST_UNIT: usize = 256;
 pub(crate) struct TimeSlice {
     /// Returns the monotonic clock in microseconds. Without it no slice ends.
     clock: Option<fn() -> u64>,
-    /// Since the last reading.
+    /// The cost spent since the last reading.
     cost: usize,
     until_us: u64,
     /// The last reading, milliseconds.
@@ -52,7 +52,9 @@ impl TimeSlice {
 
     #[inline]
     pub fn begin(&mut self, now_us: u64) {
-        (self.cost, self.until_us, self.is_over) = (0, now_us + SLICE_US, false);
+        self.cost = 0;
+        self.until_us = now_us + SLICE_US;
+        self.is_over = false;
         self.now_ms = now_us / 1000;
     }
 
@@ -69,7 +71,8 @@ impl TimeSlice {
         self.cost = 0;
         if let Some(clock) = self.clock {
             let now_us = clock();
-            (self.now_ms, self.is_over) = (now_us / 1000, now_us >= self.until_us);
+            self.now_ms = now_us / 1000;
+            self.is_over = now_us >= self.until_us;
         }
     }
 }

@@ -46,8 +46,8 @@ impl AdminRequest {
     /// Puts the reply into the inbox of the caller's front, whose reactor has to be woken then.
     pub fn answer(self, now: Now, front: &FrontShared, text: &[u8]) {
         let Self { connection, xid, .. } = self;
-        // The time spent waiting for other members is no latency of this server. Clients ignore
-        // the zxid 0.
+        // The time spent waiting for other members does not count as this server's latency. Clients
+        // ignore the zxid 0.
         let answered = AnsweredRequest {
             xid,
             op: OpCode::WHO_AM_I,
@@ -55,6 +55,7 @@ impl AdminRequest {
             received_ms: now.mono_ms,
             write: false,
         };
+
         let mut inbox = front.lock_inbox();
         inbox.reply(connection, answered, |out| {
             frame::reply(out, xid, 0, |out| {
@@ -62,6 +63,7 @@ impl AdminRequest {
                 out.extend_from_slice(text);
             });
         });
+        // Removes the barrier that `submit_admin_request` has added.
         inbox.items.push(Item::EarlierWritesApplied { connection });
     }
 }
@@ -104,8 +106,10 @@ impl Front {
         xid: i32,
         body: &[u8],
     ) -> Flow {
-        let (slot, text) = (context.slot, &body[MAGIC.len()..]);
+        let slot = context.slot;
+        let text = &body[MAGIC.len()..];
         self.touch(context.now, slot);
+
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];
         let request = || AdminRequest {
@@ -116,6 +120,7 @@ impl Front {
             text: text.to_vec(),
             xid,
         };
+
         let error = if text.len() > MAX_BYTES {
             ErrorCode::BAD_ARGUMENTS
         } else if !self.admin.handler.as_ref().is_some_and(|handler| handler(request())) {
@@ -125,6 +130,7 @@ impl Front {
             self.flow.add_barrier(slot, 1);
             return Flow::Continue;
         };
+
         frame::header(context.out, xid, 0, error);
         self.count_sent(slot);
         Flow::Continue

@@ -2,7 +2,8 @@
 //! client certificate. SASL steps that may block are passed to another thread while their
 //! connection is paused.
 
-use super::{ConnectionOutputs, Context, Flow, Front, HEADER_BYTES, Stage};
+use super::session_listener::SessionEvent;
+use super::{ConnectionOutputs, Context, Flow, Front, Stage};
 use crate::frame;
 use crate::java_address::JavaAddress;
 use crate::request::ConnId;
@@ -74,8 +75,10 @@ impl Front {
     /// Adds identities that the connection has proven before its first frame.
     pub fn add_identities(&mut self, slot: u32, identities: Vec<Identity>) {
         let known = Arc::make_mut(&mut self.connections[slot as usize].identities);
-        identities.into_iter().for_each(|identity| add_identity(known, identity));
-        self.notify_session_listener(slot, super::session_listener::SessionEvent::Identified);
+        for identity in identities {
+            add_identity(known, identity);
+        }
+        self.notify_session_listener(slot, SessionEvent::Identified);
     }
 
     /// Handles `addauth`: adds identities to the connection, or closes it if the credentials are
@@ -91,8 +94,10 @@ impl Front {
             );
             return Flow::Drop;
         };
+
         info!("got auth packet {}", JavaAddress(connection.peer));
         let scheme = packet.scheme.as_deref().unwrap_or_default();
+
         // Queued reads keep the identities that they came with, so the list is copied, and the copy
         // counts as theirs.
         let is_copied = !self.flow.pipeline(context.slot).queued_reads().is_empty()
@@ -101,26 +106,24 @@ impl Front {
             let bytes = connection.identities.iter().map(Identity::length).sum();
             self.flow.charge_queued_reads(context.slot, bytes);
         }
-        let known = connection.identities.len();
+
+        let count_before = connection.identities.len();
         let outcome = self.schemes.authenticate(
             scheme,
             packet.auth,
             connection.peer.ip(),
             Arc::make_mut(&mut connection.identities),
         );
-        let (session, peer) = (connection.session, JavaAddress(connection.peer));
+
+        let session = connection.session;
+        let peer = JavaAddress(connection.peer);
         match outcome {
             AuthOutcome::Ok => {
                 info!("Session {session}: auth success for scheme {scheme} and address {peer}");
-                if connection.identities.len() > known {
-                    self.notify_session_listener(
-                        slot,
-                        super::session_listener::SessionEvent::Identified,
-                    );
+                if connection.identities.len() > count_before {
+                    self.notify_session_listener(slot, SessionEvent::Identified);
                 }
-                frame::header(context.out, xid, 0, ErrorCode::OK);
-                self.stats.add_size(HEADER_BYTES);
-                self.count_sent(slot);
+                self.send_header(context, xid, 0, ErrorCode::OK);
                 return if is_copied { self.pause_if_full(slot) } else { Flow::Continue };
             }
             AuthOutcome::UnknownScheme => warn!("No authentication provider for scheme: {scheme}"),
@@ -131,7 +134,8 @@ impl Front {
                         "Closing the connection of session {session} from {peer}: auth identity \
                          limit exceeded ({MAX_IDENTITIES} identities per connection, \
                          {MAX_IDENTITY_BYTES} bytes each, {MAX_TOTAL_IDENTITY_BYTES} bytes in \
-                         total). Use fewer or shorter identities, or several connections{suppressed}"
+                         total). Use fewer or shorter identities, or several \
+                         connections{suppressed}"
                     );
                 }
             }
@@ -147,9 +151,8 @@ impl Front {
                 return Flow::Drop;
             }
         }
-        frame::header(context.out, xid, 0, ErrorCode::AUTH_FAILED);
-        self.stats.add_size(HEADER_BYTES);
-        self.count_sent(slot);
+
+        self.send_header(context, xid, 0, ErrorCode::AUTH_FAILED);
         self.connections[slot as usize].stage = Stage::Closing;
         Flow::Close
     }
@@ -164,10 +167,9 @@ impl Front {
              authentication scheme(s), closing session of {}",
             JavaAddress(connection.peer)
         );
+
         connection.stage = Stage::Closing;
-        frame::header(context.out, xid, 0, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH);
-        self.stats.add_size(HEADER_BYTES);
-        self.count_sent(context.slot);
+        self.send_header(context, xid, 0, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH);
         Flow::Close
     }
 
@@ -183,6 +185,7 @@ impl Front {
             );
             return Flow::Drop;
         };
+
         let Some(mechanism_factory) =
             self.schemes.sasl().map(|sasl| sasl.mechanism_factory.clone())
         else {
@@ -190,6 +193,7 @@ impl Front {
             // As a Java server without a JAAS section, which adds no identity either.
             return self.send_sasl_token(context.out, slot, xid, None);
         };
+
         let exchange = self
             .sasl_exchanges
             .by_slot
@@ -234,6 +238,7 @@ impl Front {
         if self.connection(id).is_none_or(|connection| connection.stage != Stage::Open) {
             return;
         }
+
         self.flow.set_authenticating(id.slot, false);
         match self.handle_sasl_result(outputs.out(id.slot), id.slot, xid, mechanism, result) {
             Flow::Continue => outputs.resume(id.slot),
@@ -266,6 +271,7 @@ impl Front {
                 return self.reject_sasl(out, slot, xid, mechanism.failure().unwrap_or_default());
             }
         };
+
         self.send_sasl_token(out, slot, xid, token.as_deref())
     }
 
@@ -273,11 +279,13 @@ impl Front {
         self.sasl_exchanges.by_slot.insert(slot, SaslExchange::Finished);
         let connection = &mut self.connections[slot as usize];
         warn!("Client {} failed to SASL authenticate: {reason}", JavaAddress(connection.peer));
+
         let is_required = self.schemes.enforces("sasl");
         if !is_required && self.schemes.sasl().is_some_and(|sasl| sasl.allows_failed_clients) {
             warn!("Maintaining client connection despite SASL authentication failure.");
             return self.send_sasl_token(out, slot, xid, None);
         }
+
         connection.stage = Stage::Closing;
         let error = if is_required {
             ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH

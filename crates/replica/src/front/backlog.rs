@@ -10,8 +10,8 @@ use oxkeeper_proto::{OpCode, Reader, Record as _};
 use oxkeeper_tree::Tree;
 
 impl Front {
-    /// Returns whether deferred requests wait only for a slice of the connection, or until it has
-    /// sent earlier replies. [`Front::run_backlog`] runs them.
+    /// Returns whether deferred requests wait only for the connection's next time slice, or until
+    /// it has sent earlier replies. [`Front::run_backlog`] runs them.
     #[inline]
     pub fn has_backlog(&self, slot: u32) -> bool {
         (self.flow.pipeline(slot).has_runnable_reads() || self.flow.has_runnable_delayed(slot))
@@ -34,6 +34,7 @@ impl Front {
         if self.has_runnable_delayed(slot) {
             self.run_delayed(now, tree, slot, outputs);
         }
+
         outputs.out(slot);
         self.flow.assert_invariants();
     }
@@ -51,15 +52,17 @@ impl Front {
         self.flow.refresh_rate_limits(|slot| _ = outputs.out(slot));
     }
 
-    /// Handles a request while there are rate limits. Pings overtake, as their xid allows.
+    /// Handles a request while there are rate limits. Pings overtake delayed requests, which is
+    /// safe because clients recognise their replies by a fixed xid.
     #[inline(never)]
     pub(super) fn rate_limited_request(&mut self, context: &mut Context<'_>, frame: &[u8]) -> Flow {
         let Context { now, tree, slot, arrived_ms, .. } = *context;
-        let is_ping = split(frame).is_some_and(|(op, _)| op == OpCode::PING);
+        let is_ping = split_request(frame).is_some_and(|(op, _)| op == OpCode::PING);
         if is_ping || !(self.flow.has_delayed(slot) || self.exceeds_rate(now, tree, slot, frame)) {
             self.flow.received(now.mono_ms, slot);
             return self.request(context, frame);
         }
+
         self.touch(now, slot);
         self.flow.delay(now.mono_ms, slot, DelayedRequest { frame: frame.into(), arrived_ms });
         if self.is_paused(slot) { Flow::Pause } else { Flow::Continue }
@@ -85,17 +88,20 @@ impl Front {
                 self.flow.delay_again(slot, request);
                 break;
             }
+
             let DelayedRequest { frame, arrived_ms } = request;
-            let (out, wait) = (outputs.out(slot), Wait::RateLimit);
-            let flow =
-                self.request(&mut Context { now, tree, slot, out, arrived_ms, wait }, &frame);
+            let out = outputs.out(slot);
+            let mut context = Context { now, tree, slot, out, arrived_ms, wait: Wait::RateLimit };
+            let flow = self.request(&mut context, &frame);
             self.splice_shared_parts(slot, outputs);
             self.time_slice.spend(1 + frame.len() / BYTES_PER_COST_UNIT);
+
             if matches!(flow, Flow::Drop | Flow::Close) {
                 self.connections[slot as usize].stage = Stage::Closing;
                 return outputs.close(slot);
             }
         }
+
         if self.is_open(slot) && !self.is_paused(slot) {
             outputs.resume(slot);
         }
@@ -103,8 +109,9 @@ impl Front {
 
     /// Takes the tokens for a request, and returns whether it has to wait for them.
     fn exceeds_rate(&mut self, now: Now, tree: &Tree, slot: u32, frame: &[u8]) -> bool {
-        let Some((op, body)) = split(frame) else { return false };
+        let Some((op, body)) = split_request(frame) else { return false };
         let Some(op) = self.internal_op(slot, op, body) else { return false };
+
         let connection = &mut self.connections[slot as usize];
         let wait_ms = self.flow.take_tokens(now.mono_ms, tree, connection.client(slot), op, body);
         connection.stats.delayed_ms += wait_ms;
@@ -113,7 +120,7 @@ impl Front {
 }
 
 /// Returns the operation and the body of a request.
-fn split(frame: &[u8]) -> Option<(OpCode, &[u8])> {
+fn split_request(frame: &[u8]) -> Option<(OpCode, &[u8])> {
     let mut r = Reader::new(frame);
     let header = RequestHeader::read(&mut r).ok()?;
     Some((OpCode(header.kind), r.rest()))

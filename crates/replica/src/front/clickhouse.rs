@@ -106,6 +106,7 @@ impl Front {
         if op != OpCode::GET_DATA {
             return self.internal_op(context.slot, op, body);
         }
+
         let features = self.keeper.extensions.offer(context.tree).features;
         if features.is_empty() {
             return Some(op);
@@ -161,11 +162,12 @@ impl Front {
         let mut count = 0;
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             if connection.stage == Stage::Open && !kept.contains(connection.keeper) {
-                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
+                connection.mark_closed_by_server();
                 outputs.close(slot);
                 count += 1;
             }
         }
+
         if count > 0 {
             info!(
                 "Closing {count} ClickHouse connections that rely on feature flags which are no \
@@ -185,36 +187,42 @@ impl Front {
         if version == 0 {
             return true;
         }
+
         let known = VERSIONS.iter().position(|(known, _)| *known == version);
         let lacks_fallback = known.is_some() && version >= FIRST_WITHOUT_FALLBACK;
         let connection = &self.connections[context.slot as usize];
         let limiter = &mut self.keeper.log_limiters[known.unwrap_or(VERSIONS.len())];
+
         // One that has waited for a leader was logged when it arrived.
         if !connection.is_admitted
             && let Some(suppressed) = limiter.pass(context.now.mono_ms)
         {
-            let advice = match known.map(|at| VERSIONS[at].1) {
-                Some(setting) if lacks_fallback => format!(
-                    "ClickHouse requests this version when {setting} is set, and cannot connect. \
-                     Remove the setting from the <zookeeper> section of its configuration"
-                ),
-                Some(setting) => format!(
-                    "ClickHouse requests this version when {setting} is set, and falls back after \
-                     several attempts. Remove the setting from the <zookeeper> section of its \
-                     configuration"
-                ),
-                None => {
-                    "Replying with version 0, as ZooKeeper does. If the client fails to connect, \
-                     disable its protocol extensions"
-                        .to_owned()
-                }
-            };
+            let advice = version_advice(known.map(|at| VERSIONS[at].1), lacks_fallback);
             warn!(
                 "Client {} requested protocol version {version}, but only version 0 is supported. \
                  {advice}{suppressed}",
                 JavaAddress(connection.peer)
             );
         }
+
         !(lacks_fallback && self.keeper.extensions.is_enabled())
+    }
+}
+
+/// Returns what to do about a client that requests an unsupported protocol version. `setting` makes
+/// ClickHouse request that version.
+fn version_advice(setting: Option<&str>, lacks_fallback: bool) -> String {
+    match setting {
+        Some(setting) if lacks_fallback => format!(
+            "ClickHouse requests this version when {setting} is set, and cannot connect. \
+             Remove the setting from the <zookeeper> section of its configuration"
+        ),
+        Some(setting) => format!(
+            "ClickHouse requests this version when {setting} is set, and falls back after \
+             several attempts. Remove the setting from the <zookeeper> section of its configuration"
+        ),
+        None => "Replying with version 0, as ZooKeeper does. If the client fails to connect, \
+                 disable its protocol extensions"
+            .to_owned(),
     }
 }

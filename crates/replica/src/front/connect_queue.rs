@@ -2,19 +2,17 @@
 //! through their reconnect back-off. The connection limits bound the queue. An entry is dropped
 //! when its client disconnects or its session timeout passes.
 
-use super::lease::Admission;
+use super::lease::{Admission, is_reconnect};
 use super::{ConnectionOutputs, Context, Flow, Front, Stage, Wait};
 use crate::inbox::{Item, Service};
 use crate::request::{ConnId, Now};
 use oxkeeper_base::unpoisoned;
-use oxkeeper_proto::records::ConnectRequest;
-use oxkeeper_proto::{Reader, Record as _};
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
 /// Clients admitted per batch, so that a reconnect storm does not delay connected ones.
 const ADMIT_BATCH: usize = 64;
-/// How long clients wait for the throttle before they are looked at again, milliseconds.
+/// How long throttled clients wait before the next attempt to admit them, milliseconds.
 const THROTTLED_MS: u64 = 10;
 
 /// The connections that wait for a leader.
@@ -43,22 +41,26 @@ impl Front {
     /// Defers a connect request until there is a leader. Only then can the client's last seen zxid
     /// be checked.
     pub(super) fn wait_for_leader(&mut self, slot: u32, time_out: i32, request: &[u8]) -> Flow {
-        let (id, timeout_ms) = (self.id(slot), self.negotiate_timeout(time_out));
+        let id = self.id(slot);
+        let timeout_ms = self.negotiate_timeout(time_out);
+
         let connection = &mut self.connections[slot as usize];
-        (connection.stage, connection.timeout_ms, connection.request) =
-            (Stage::Waiting, timeout_ms, Some(request.into()));
+        connection.stage = Stage::Waiting;
+        connection.timeout_ms = timeout_ms;
+        connection.request = Some(request.into());
         self.connect_queue.waiting.push_back(id);
         Flow::Pause
     }
 
-    /// When [`Front::drain`] is to be called although the inbox is empty: clients wait for the
-    /// throttle, a rate limit or memory, watches are left to remove, or the lease or a review is
-    /// due. Milliseconds of the monotonic clock.
+    /// Returns when to call [`Front::drain`] although the inbox is empty, in monotonic
+    /// milliseconds: clients wait for the throttle, a rate limit or memory, watches are left to
+    /// remove, or the lease or a review is due.
     #[inline]
     pub fn next_timer_ms(&self) -> Option<u64> {
         if self.connections.is_removing_watches() {
             return Some(0);
         }
+
         let throttled_ms = self
             .connect_queue
             .throttled_until_ms
@@ -92,6 +94,7 @@ impl Front {
         {
             return;
         }
+
         let mut count = 0;
         for _ in 0..self.connect_queue.waiting.len() {
             let Some(id) = self.connect_queue.waiting.pop_front() else { break };
@@ -100,16 +103,16 @@ impl Front {
             let Some(timeout_ms) = waiting.map(|connection| connection.timeout_ms) else {
                 continue;
             };
+
             let request = self.connections[id.slot as usize].request.as_deref().unwrap_or_default();
             if self.admission(now, timeout_ms, request) == Admission::Waits {
                 self.connect_queue.waiting.push_back(id);
                 continue;
             }
+
             let connection = &mut self.connections[id.slot as usize];
             let request = connection.request.take().expect("a waiting connection has a request");
-            let is_renewal = ConnectRequest::read(&mut Reader::new(&request))
-                .is_ok_and(|request| request.session_id != 0);
-            let admitted = self.options.limits.admit(now.mono_ms, is_renewal);
+            let admitted = self.options.limits.admit(now.mono_ms, is_reconnect(&request));
             let connection = &mut self.connections[id.slot as usize];
             let Ok(deficit) = admitted else {
                 connection.request = Some(request);
@@ -117,17 +120,22 @@ impl Front {
                 self.connect_queue.throttled_until_ms = Some(now.mono_ms + THROTTLED_MS);
                 return;
             };
-            (connection.stage, connection.is_admitted) = (Stage::Connect, true);
+            connection.stage = Stage::Connect;
+            connection.is_admitted = true;
             self.stats.token_deficits.push(deficit);
-            let (slot, out) = (id.slot, outputs.out(id.slot));
+
+            let slot = id.slot;
+            let out = outputs.out(slot);
             let mut context =
                 Context { now, tree, slot, out, arrived_ms: now.mono_ms, wait: Wait::Turn };
             if matches!(self.connect(&mut context, &request), Flow::Drop | Flow::Close) {
-                self.connections[id.slot as usize].stage = Stage::Closing;
-                outputs.close(id.slot);
+                self.connections[slot as usize].stage = Stage::Closing;
+                outputs.close(slot);
             }
+
             count += 1;
             if count == ADMIT_BATCH {
+                // The item makes the next drain admit the next batch.
                 unpoisoned(self.shared.inbox.lock()).items.push(Item::AdmitWaiting);
                 return;
             }
@@ -146,13 +154,13 @@ impl Front {
     pub(super) fn close_abandoned(&mut self, outputs: &mut impl ConnectionOutputs) {
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             if connection.stage == Stage::Opening && connection.has_peer_closed {
-                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
+                connection.mark_closed_by_server();
                 outputs.close(slot);
             }
         }
     }
 
-    /// Returns the timeout that a client gets for the one that it asks for, milliseconds.
+    /// Clamps the session timeout that a client requests to the configured range.
     pub(super) fn negotiate_timeout(&self, time_out: i32) -> i32 {
         time_out.max(self.options.min_session_timeout_ms).min(self.options.max_session_timeout_ms)
     }

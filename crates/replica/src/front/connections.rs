@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-/// Paths of a closed connection whose watches are removed at a time.
+/// Number of a closed connection's watched paths that are removed at a time.
 const WATCH_REMOVAL_BATCH: usize = 128;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(super) struct Connection {
     /// Whether it only waits for the peer to close it, see [`super::Front::hide`].
     pub is_hidden: bool,
     pub uses_secure_port: bool,
-    /// Whether the server has ended it. Nothing more is sent.
+    /// Whether the server has closed it. Nothing more is sent.
     pub is_closed_by_server: bool,
     /// Whether the client has closed its side. What it has sent before may be unread.
     pub has_peer_closed: bool,
@@ -64,6 +64,12 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    /// Stops serving it. The caller tells the reactor to close it.
+    pub fn mark_closed_by_server(&mut self) {
+        self.stage = Stage::Closing;
+        self.is_closed_by_server = true;
+    }
+
     pub fn client(&self, slot: u32) -> Client<'_> {
         Client {
             slot,
@@ -110,6 +116,7 @@ impl Connections {
             established_ms: now.wall_ms,
             stats: ConnectionStats::default(),
         };
+
         self.visible_count += 1;
         if let Some(slot) = self.free.pop() {
             connection.generation = self.slots[slot as usize].generation.wrapping_add(1);
@@ -125,10 +132,14 @@ impl Connections {
         let connection = &mut self.slots[slot as usize];
         let mut watches = shared.watches_mut();
         watches.mark_closed(slot, connection.generation);
+
         self.visible_count -= usize::from(!connection.is_hidden);
         connection.stage = Stage::Free;
         connection.generation = connection.generation.wrapping_add(1);
-        (connection.identities, connection.request, connection.bodies) = Default::default();
+        connection.identities = Identities::default();
+        connection.request = None;
+        connection.bodies = VecDeque::new();
+
         if watches.remove_batch(slot, WATCH_REMOVAL_BATCH) {
             self.awaiting_drain.push(slot);
         } else {
@@ -144,6 +155,7 @@ impl Connections {
         if self.removing_watches.is_empty() {
             return;
         }
+
         time_slice.restart();
         while let Some(&slot) = self.removing_watches.front().filter(|_| !time_slice.is_over()) {
             if shared.watches_mut().remove_batch(slot, WATCH_REMOVAL_BATCH) {

@@ -56,7 +56,9 @@ impl Front {
     /// Adds an event to the batch of its watchers.
     pub(super) fn add_event(
         &mut self,
-        (kind, path, zxid): (EventType, &str, i64),
+        kind: EventType,
+        path: &str,
+        zxid: i64,
         acl: AclList,
         watchers: Arc<[u32]>,
         outputs: &mut impl ConnectionOutputs,
@@ -66,43 +68,55 @@ impl Front {
             Arc::ptr_eq(&batch.acl, &acl)
                 && (Arc::ptr_eq(&batch.watchers, &watchers) || batch.watchers == watchers)
         };
-        let at = self.event_batches.open.iter().position(fits).unwrap_or_else(|| {
-            self.flush_batches(|others| intersects(others, &watchers), outputs);
-            if self.event_batches.open.len() == MAX_OPEN {
-                self.flush_batch(0, outputs);
-            }
-            let (frames, sizes) = (
-                std::mem::take(&mut self.event_batches.spare),
-                Sizes { last: 0, min: usize::MAX, max: 0 },
-            );
-            self.event_batches.open.push(EventBatch {
-                watchers,
-                acl,
-                frames,
-                count: 0,
-                sizes,
-                has_chunk_boundary: false,
-            });
-            self.event_batches.open.len() - 1
-        });
+        let at = match self.event_batches.open.iter().position(fits) {
+            Some(at) => at,
+            None => self.open_batch(acl, watchers, outputs),
+        };
+
         let batch = &mut self.event_batches.open[at];
         let start = batch.frames.len();
         frame::notification(&mut batch.frames, zxid, kind, path);
-        let last = batch.frames.len() - start - LENGTH_BYTES;
+        let bytes = batch.frames.len() - start - LENGTH_BYTES;
         batch.sizes =
-            Sizes { last, min: batch.sizes.min.min(last), max: batch.sizes.max.max(last) };
+            Sizes { last: bytes, min: batch.sizes.min.min(bytes), max: batch.sizes.max.max(bytes) };
         batch.count += 1;
+
+        // An event ends a chunk with a probability of its size divided by the mean chunk size.
         let hash = SeededState::default().hash_one((zxid, path)) as usize;
         let is_full = batch.frames.len() >= MAX_BATCH_BYTES;
-        if is_full || hash % CHUNK_BYTES < last {
+        if is_full || hash % CHUNK_BYTES < bytes {
             batch.has_chunk_boundary = true;
             if is_full
                 || batch.watchers.len() <= MANY_WATCHERS
-                || hash % MANY_WATCHERS_CHUNK_BYTES < last
+                || hash % MANY_WATCHERS_CHUNK_BYTES < bytes
             {
                 self.flush_batch(at, outputs);
             }
         }
+    }
+
+    /// Opens an empty batch, and returns its position. No connection may be in two open batches, so
+    /// those that share a watcher with it are sent first.
+    fn open_batch(
+        &mut self,
+        acl: AclList,
+        watchers: Arc<[u32]>,
+        outputs: &mut impl ConnectionOutputs,
+    ) -> usize {
+        self.flush_batches(|others| intersects(others, &watchers), outputs);
+        if self.event_batches.open.len() == MAX_OPEN {
+            self.flush_batch(0, outputs);
+        }
+
+        self.event_batches.open.push(EventBatch {
+            watchers,
+            acl,
+            frames: std::mem::take(&mut self.event_batches.spare),
+            count: 0,
+            sizes: Sizes { last: 0, min: usize::MAX, max: 0 },
+            has_chunk_boundary: false,
+        });
+        self.event_batches.open.len() - 1
     }
 
     /// Sends the events that a connection has to get before its next frame.
@@ -115,8 +129,8 @@ impl Front {
     #[inline(never)]
     pub(super) fn send_events(&mut self, outputs: &mut impl ConnectionOutputs) {
         self.flush_batches(|_| true, outputs);
-        (self.event_batches.permissions, self.event_batches.has_events) =
-            (HashMap::default(), false);
+        self.event_batches.permissions = HashMap::default();
+        self.event_batches.has_events = false;
     }
 
     fn flush_batches(
@@ -135,15 +149,18 @@ impl Front {
     fn flush_batch(&mut self, at: usize, outputs: &mut impl ConnectionOutputs) {
         let EventBatch { watchers, acl, mut frames, count, sizes, has_chunk_boundary } =
             self.event_batches.open.remove(at);
-        let (budget, mut shared) = (&self.options.limits.unsent, None);
+        let budget = &self.options.limits.unsent;
         let is_costly_to_copy = watchers.len() > MANY_WATCHERS && frames.len() >= MIN_SHARED_BYTES;
+
+        let mut shared = None;
         let mut notified = 0;
         for &slot in &*watchers {
             let connection = &mut self.connections[slot as usize];
             let ids = &connection.identities;
-            let mut may_read = || match PermissionCache::is_cheap(&acl, ids) {
-                true => self.schemes.permits(&acl, perms::READ, ids),
-                false => {
+            let mut may_read = || {
+                if PermissionCache::is_cheap(&acl, ids) {
+                    self.schemes.permits(&acl, perms::READ, ids)
+                } else {
                     let permissions = self.event_batches.permissions.entry(slot).or_default();
                     permissions.permits(&self.schemes, &acl, perms::READ, ids)
                 }
@@ -152,9 +169,11 @@ impl Front {
             if connection.stage == Stage::Free || connection.is_closed_by_server || !may_read() {
                 continue;
             }
+
             connection.stats.sent += count;
             notified += 1;
             self.flow.add_events(slot, frames.len());
+
             let out = outputs.out(slot);
             let ends_chunk = has_chunk_boundary && out.len() + frames.len() >= MIN_CHUNK_BYTES;
             let chunk = if is_costly_to_copy || (ends_chunk && out.is_empty()) {
@@ -169,6 +188,7 @@ impl Front {
             self.scratch.shared_parts.push((out.len(), chunk));
             outputs.splice(slot, &mut self.scratch.shared_parts);
         }
+
         if notified > 0 {
             self.stats.sent += notified * count;
             self.stats.watch_bytes +=
@@ -177,6 +197,7 @@ impl Front {
                 self.stats.add_size(bytes);
             }
         }
+
         frames.clear();
         self.event_batches.spare = frames;
     }

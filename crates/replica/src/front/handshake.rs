@@ -3,6 +3,7 @@
 //! `ConnectResponse`.
 
 use super::lease::Admission;
+use super::session_listener::SessionEvent;
 use super::{ConnectionOutputs, Context, Flow, Front, Stage, Wait};
 use crate::core::Input;
 use crate::frame;
@@ -16,6 +17,8 @@ use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Write as _, Zxid, mutant
 
 /// Bound on the refusals that wait for the server to take them.
 const MAX_RECORDED_REFUSALS: usize = 256;
+/// Length of a session's password.
+const PASSWORD_BYTES: usize = 16;
 
 /// A connect request that was refused because the client has seen a later zxid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +60,7 @@ impl Front {
             );
             return Flow::Drop;
         };
+
         let admission =
             self.admission(context.now, self.negotiate_timeout(request.time_out), bytes);
         if admission == Admission::Refused {
@@ -74,12 +78,15 @@ impl Front {
         {
             return self.wait_for_leader(context.slot, request.time_out, bytes);
         }
+
+        // Clients older than ZooKeeper 3.4 do not send this flag, and must not get one back.
         let can_be_read_only = r.boolean().ok();
         self.connections[context.slot as usize].supports_read_only = can_be_read_only.is_some();
         self.stats.connects += 1;
         if !self.admits(context, &request, can_be_read_only == Some(true)) {
             return Flow::Drop;
         }
+
         let timeout_ms = self.negotiate_timeout(request.time_out);
         self.connections[context.slot as usize].timeout_ms = timeout_ms;
         let session = SessionId(request.session_id);
@@ -92,6 +99,7 @@ impl Front {
             request.last_zxid_seen,
             request.time_out
         );
+
         if self.service == Service::ReadOnly
             && let Some(refusal) = self.refuse_global_session(context, session)
         {
@@ -100,6 +108,7 @@ impl Front {
         if session != SessionId::NONE {
             return self.resume_session(context, session, request.passwd);
         }
+
         let connection = self.id(context.slot);
         self.connections[context.slot as usize].stage = Stage::Opening;
         self.submissions.push(Input::OpenSession { connection, timeout_ms });
@@ -127,10 +136,12 @@ impl Front {
                 }
             }
         }
+
         if self.service == Service::ReadOnly && !can_be_read_only {
             info!("Refusing session request for not-read-only client {peer}");
             return false;
         }
+
         let last_zxid = context.tree.last_zxid();
         // Until its first write, a ZooKeeper leader gives its clients the zxid `epoch << 32`. No
         // transaction has it, but a server that has synchronised with that epoch or a later one
@@ -172,6 +183,7 @@ impl Front {
             );
             return Some(self.refuse_write(context, 0, Flow::Close));
         }
+
         context.tree.session_timeout_ms(session)?;
         info!("Refusing global session reconnection in RO mode {peer}");
         Some(Flow::Drop)
@@ -188,6 +200,7 @@ impl Front {
         let is_read_only = self.service == Service::ReadOnly;
         let connection = &mut self.connections[context.slot as usize];
         let timeout_ms = connection.timeout_ms;
+
         // Java closes the session's other connection before it checks the password, so that anyone
         // could disconnect a client.
         if password != Some(&self.schemes.session_password(session)[..]) {
@@ -197,7 +210,7 @@ impl Front {
             write_connect_response(
                 context.out,
                 SessionId::NONE,
-                [0; 16],
+                [0; PASSWORD_BYTES],
                 0,
                 connection.supports_read_only.then_some(is_read_only),
             );
@@ -205,9 +218,11 @@ impl Front {
             self.count_sent(context.slot);
             return Flow::Close;
         }
+
         if self.is_banned(context, session) {
             return Flow::Drop;
         }
+
         let connection = &mut self.connections[context.slot as usize];
         connection.stage = Stage::Opening;
         connection.session = session;
@@ -224,15 +239,20 @@ impl Front {
         outputs: &mut impl ConnectionOutputs,
     ) {
         let SessionAnswer { session, timeout_ms, created_ms } = answer;
-        let (tick_ms, is_valid) = (self.options.tick_ms, session != SessionId::NONE);
+        let is_valid = session != SessionId::NONE;
         let is_read_only = self.service == Service::ReadOnly;
-        let password = if is_valid { self.schemes.session_password(session) } else { [0; 16] };
+        let tick_ms = self.options.tick_ms;
+        let password =
+            if is_valid { self.schemes.session_password(session) } else { [0; PASSWORD_BYTES] };
+
         let Some(connection) = self.connection(id) else {
+            // The client has disconnected meanwhile.
             if is_valid {
                 self.submissions.push(Input::Detach { connection: id, session });
             }
             return;
         };
+
         write_connect_response(
             outputs.out(id.slot),
             session,
@@ -240,6 +260,7 @@ impl Front {
             timeout_ms,
             connection.supports_read_only.then_some(is_read_only),
         );
+
         if is_valid {
             debug!(
                 "Established session {session} with negotiated timeout {timeout_ms} for client {}",
@@ -253,7 +274,7 @@ impl Front {
             connection.last_touch.valid_until_ms =
                 if mutant!(OpeningCounts) { now.mono_ms + tick_ms } else { 0 };
             outputs.resume(id.slot);
-            self.notify_session_listener(id.slot, super::session_listener::SessionEvent::Connected);
+            self.notify_session_listener(id.slot, SessionEvent::Connected);
         } else {
             info!(
                 "Invalid session {} for client {}, probably expired",
@@ -264,6 +285,7 @@ impl Front {
             connection.stage = Stage::Closing;
             outputs.close(id.slot);
         }
+
         match created_ms {
             Some(received_ms) => {
                 let answered = AnsweredRequest {
@@ -281,11 +303,11 @@ impl Front {
     }
 }
 
-/// Tells a client's request from a port scanner's probe for another protocol, such as SMB, which
-/// also starts with a length and can decode with an arbitrary zxid.
+/// Distinguishes a client's request from a port scanner's probe for another protocol, such as SMB,
+/// which also starts with a length and can decode with an arbitrary zxid.
 fn is_from_client(request: &ConnectRequest<'_>) -> bool {
     match request.passwd.unwrap_or_default().len() {
-        16 => true,
+        PASSWORD_BYTES => true,
         0 => request.protocol_version == 0 && request.time_out > 0,
         _ => false,
     }
@@ -294,7 +316,7 @@ fn is_from_client(request: &ConnectRequest<'_>) -> bool {
 fn write_connect_response(
     out: &mut Vec<u8>,
     session: SessionId,
-    password: [u8; 16],
+    password: [u8; PASSWORD_BYTES],
     time_out: i32,
     is_read_only: Option<bool>,
 ) {

@@ -43,6 +43,7 @@ impl Front {
             OpCode::CREATE_TTL,
             OpCode::SET_DATA,
         ];
+
         let has_session = self.connections[slot as usize].session != SessionId::NONE;
         if let Ok(RequestHeader { kind, .. }) = RequestHeader::read(&mut Reader::new(frame))
             && has_session
@@ -81,7 +82,9 @@ impl Front {
         exceeded_limit: ExceededLimit,
     ) {
         let connection = &self.connections[slot as usize];
-        let (session, peer) = (connection.session, JavaAddress(connection.peer));
+        let session = connection.session;
+        let peer = JavaAddress(connection.peer);
+
         match exceeded_limit {
             ExceededLimit::MultiRead => {
                 let Some(suppressed) = self.log_limiters.multi_read.pass(now.mono_ms) else {
@@ -125,7 +128,8 @@ impl Front {
         bytes: usize,
     ) {
         let connection = &self.connections[slot as usize];
-        let (peer, session) = (connection.peer, connection.session);
+        let peer = connection.peer;
+        let session = connection.session;
         if self.stats.large_frames.len() < MAX_RECORDED {
             self.stats.large_frames.push(LargeFrame { is_request, op, path, bytes, peer, session });
         }

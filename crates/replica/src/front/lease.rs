@@ -65,8 +65,32 @@ impl LeaseView {
     /// Records that the role has changed, and the lease perhaps with it.
     pub fn begin_service(&mut self, now: Now) {
         if self.lease.is_some() {
-            (self.due_ms, self.first_until_ms) = (0, now.mono_ms + FIRST_LEASE_MS);
+            self.due_ms = 0;
+            self.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
         }
+    }
+
+    /// Adopts the base that was just read from the lease, and schedules the next reading.
+    fn update(&mut self, now: Now, base_ms: u64) {
+        self.base_ms = base_ms;
+        let age_ms = self.age_ms(now);
+        let is_stale = age_ms >= MIN_RESPONSE_WINDOW_MS;
+        self.was_stale = is_stale;
+        self.outage =
+            self.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
+
+        // The renewal follows a round trip after the leader is heard again, or after a pause of
+        // this process, during which clients may have queued up on its port.
+        if self.outage == Outage::Shared || self.was_paused(now) {
+            self.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
+        }
+
+        let interval_ms = if is_stale {
+            STALE_INTERVAL_MS
+        } else {
+            FRESH_INTERVAL_MS.min(MIN_RESPONSE_WINDOW_MS - age_ms)
+        };
+        self.due_ms = now.mono_ms + interval_ms;
     }
 
     fn admission(
@@ -126,7 +150,8 @@ pub(super) enum Admission {
     Refused,
 }
 
-fn is_reconnect(request: &[u8]) -> bool {
+/// Returns whether a connect request resumes a session.
+pub(super) fn is_reconnect(request: &[u8]) -> bool {
     ConnectRequest::read(&mut Reader::new(request)).is_ok_and(|request| request.session_id != 0)
 }
 
@@ -171,36 +196,44 @@ impl Front {
 
     #[inline(never)]
     fn read_lease(&mut self, now: Now, tree: &Tree, outputs: &mut impl ConnectionOutputs) {
-        let view = &mut self.lease;
-        let Some((base_ms, lapse_ms)) = view.lease.as_deref().map(Lease::read) else { return };
-        // Without these services there are no connections of global sessions.
-        view.base_ms = if matches!(self.service, Service::Full { .. } | Service::Kept) {
-            base_ms
-        } else {
-            UNLIMITED
+        let Some((base_ms, lapse_ms)) = self.lease.lease.as_deref().map(Lease::read) else {
+            return;
         };
-        let age_ms = view.age_ms(now);
-        let is_stale = age_ms >= MIN_RESPONSE_WINDOW_MS;
-        view.outage =
-            view.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
-        // The renewal follows a round trip after the leader is heard again, or after a pause of
-        // this process, during which clients may have queued up on its port.
-        if view.outage == Outage::Shared || view.was_paused(now) {
-            view.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
-        }
-        let is_isolated = view.outage == Outage::Isolated;
-        view.due_ms = now.mono_ms
-            + if is_stale {
-                STALE_INTERVAL_MS
-            } else {
-                FRESH_INTERVAL_MS.min(MIN_RESPONSE_WINDOW_MS - age_ms)
-            };
-        if !std::mem::replace(&mut view.was_stale, is_stale)
-            && !is_stale
-            && lapse_ms < MIN_RESPONSE_WINDOW_MS
-        {
+
+        // Without these services there are no connections of global sessions.
+        let needs_lease = matches!(self.service, Service::Full { .. } | Service::Kept);
+        let was_stale_before = self.lease.was_stale;
+        self.lease.update(now, if needs_lease { base_ms } else { UNLIMITED });
+        if !was_stale_before && !self.lease.was_stale && lapse_ms < MIN_RESPONSE_WINDOW_MS {
             return;
         }
+
+        let closed = self.apply_lease(now, tree, lapse_ms, outputs);
+        if closed > 0 {
+            // They stay held until the reactor has closed them.
+            self.lease.was_stale = true;
+            if let Some(suppressed) = self.log_limiters.lease.pass(now.mono_ms) {
+                warn!(
+                    "Lost contact with the quorum: closing {closed} client connections so that the \
+                     clients notice before their sessions can expire. Check the network between \
+                     the servers, or use longer session timeouts{suppressed}"
+                );
+            }
+        }
+    }
+
+    /// Holds, releases or closes each connection that depends on the lease. Returns the number of
+    /// closed ones.
+    fn apply_lease(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        lapse_ms: u64,
+        outputs: &mut impl ConnectionOutputs,
+    ) -> usize {
+        let age_ms = self.lease.age_ms(now);
+        let is_isolated = self.lease.outage == Outage::Isolated;
+
         let mut closed = 0;
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             let logged_ms = tree.session_timeout_ms(connection.session);
@@ -218,6 +251,7 @@ impl Front {
             if !is_leased || connection.is_closed_by_server {
                 continue;
             }
+
             // A client may have resumed its session with a longer timeout, but a new leader knows
             // only the one in the log.
             let timeout_ms =
@@ -234,8 +268,9 @@ impl Front {
                 && (connection.stage != Stage::Open
                     || age_ms >= lease::failover_after_ms(timeout_ms))
                 && !mutant!(KeptTooLongToFailOver);
+
             if (has_expired || must_fail_over) && !mutant!(ServedWithoutLease) {
-                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
+                connection.mark_closed_by_server();
                 self.flow.hold(slot, true);
                 outputs.close(slot);
                 closed += 1;
@@ -245,17 +280,7 @@ impl Front {
                 outputs.out(slot);
             }
         }
-        if closed > 0 {
-            // They stay held until the reactor has closed them.
-            self.lease.was_stale = true;
-            if let Some(suppressed) = self.log_limiters.lease.pass(now.mono_ms) {
-                warn!(
-                    "Lost contact with the quorum: closing {closed} client connections so that the \
-                     clients notice before their sessions can expire. Check the network between \
-                     the servers, or use longer session timeouts{suppressed}"
-                );
-            }
-        }
+        closed
     }
 }
 

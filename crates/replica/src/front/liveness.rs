@@ -44,6 +44,7 @@ impl Front {
         {
             return;
         }
+
         let bucket_ms = deadline(self.options.tick_ms, now.mono_ms, connection.timeout_ms);
         let valid_until_ms =
             bucket_ms.saturating_sub(u64::try_from(connection.timeout_ms).unwrap_or(0));

@@ -11,8 +11,8 @@
 //!    [`Front::may_read`] and until [`Front::is_slice_over`]. The returned [`Flow`] decides what
 //!    happens next.
 //! 4. Move [`Front::submissions`] to the core, in order.
-//! 5. Send the bytes in [`ConnectionOutputs::out`], unless [`Front::is_held`]. If [`Front::is_lease_check_due`],
-//!    [`Front::drain`] comes first.
+//! 5. Send the bytes in [`ConnectionOutputs::out`], unless [`Front::is_held`]. If
+//!    [`Front::is_lease_check_due`], [`Front::drain`] comes first.
 //! 6. [`Front::run_backlog`] once they are sent, if [`Front::has_backlog`].
 //! 7. [`Front::review`] when it is due.
 //! 8. [`Front::closed`] for a connection that is gone.
@@ -103,7 +103,8 @@ pub struct FrontOptions {
 
 /// The reactor's side of the connections.
 pub trait ConnectionOutputs {
-    /// Returns the buffer of bytes to send on a connection.
+    /// Returns the send buffer of a connection. The call also tells the reactor to look at the
+    /// connection, for output or for a backlog.
     fn out(&mut self, slot: u32) -> &mut Vec<u8>;
     /// Closes the connection once its buffer is sent.
     fn close(&mut self, slot: u32);
@@ -348,6 +349,7 @@ impl Front {
     ) -> Flow {
         self.count_received(slot, bytes.len() + LENGTH_BYTES);
         self.time_slice.spend(1 + bytes.len() / time_slice::BYTES_PER_COST_UNIT);
+
         let mut context = Context { now, tree, slot, out, arrived_ms, wait: Wait::Turn };
         match self.connections[slot as usize].stage {
             Stage::Connect => self.connect(&mut context, bytes),
@@ -369,11 +371,13 @@ impl Front {
         if matches!(self.connections[slot as usize].stage, Stage::Open | Stage::Closing) {
             self.notify_session_listener(slot, session_listener::SessionEvent::Disconnected);
         }
+
         let id = self.id(slot);
         let connection = &mut self.connections[slot as usize];
         if connection.stage == Stage::Free {
             return;
         }
+
         if connection.session != SessionId::NONE {
             self.submissions.push(Input::Detach { connection: id, session: connection.session });
         }
@@ -431,20 +435,20 @@ impl Front {
     /// Returns those of [`Front::connections`] that have these slots.
     pub fn connections_in(&self, slots: Range<u32>) -> impl Iterator<Item = ConnectionInfo> {
         (slots.start..slots.end.min(self.slot_count())).filter_map(|slot| {
-            let c = &self.connections[slot as usize];
-            (c.stage != Stage::Free && !c.is_hidden).then(|| ConnectionInfo {
+            let connection = &self.connections[slot as usize];
+            (connection.stage != Stage::Free && !connection.is_hidden).then(|| ConnectionInfo {
                 id: self.id(slot),
                 slot,
-                peer: c.peer,
-                session: c.session,
-                timeout_ms: c.timeout_ms,
-                established_ms: c.established_ms,
+                peer: connection.peer,
+                session: connection.session,
+                timeout_ms: connection.timeout_ms,
+                established_ms: connection.established_ms,
                 queued: self.flow.queued(slot),
                 reading: !self.is_paused(slot),
-                uses_secure_port: c.uses_secure_port,
+                uses_secure_port: connection.uses_secure_port,
                 unsent_bytes: self.flow.unsent_bytes(slot),
-                identities: c.identities.clone(),
-                stats: c.stats.clone(),
+                identities: connection.identities.clone(),
+                stats: connection.stats.clone(),
             })
         })
     }
@@ -458,11 +462,6 @@ impl Front {
     /// four-letter command, because the peer may close the connection late.
     pub fn hide(&mut self, slot: u32) {
         self.connections.hide(slot);
-    }
-
-    /// Returns the session of each slot, for `wchc` and `wchp`.
-    pub fn sessions_by_slot(&self) -> Vec<SessionId> {
-        self.connections.iter().map(|c| c.session).collect()
     }
 
     /// Returns the probability that the throttle rejects a connect request although there are
@@ -487,8 +486,8 @@ impl Front {
     /// Returns the connection with this id unless it is gone.
     #[inline]
     fn connection(&mut self, id: ConnId) -> Option<&mut Connection> {
-        self.connections
-            .get_mut(id.slot as usize)
-            .filter(|c| c.generation == id.generation && c.stage != Stage::Free)
+        self.connections.get_mut(id.slot as usize).filter(|connection| {
+            connection.generation == id.generation && connection.stage != Stage::Free
+        })
     }
 }

@@ -31,6 +31,7 @@ impl Front {
         if is_on {
             return;
         }
+
         self.connect_queue.wake();
         for slot in (0..self.slot_count()).filter(|slot| self.has_runnable_delayed(*slot)) {
             outputs.out(slot);
@@ -66,6 +67,7 @@ impl Front {
         {
             return Err(Busy::Requests);
         }
+
         // A heartbeat or the end of a connection may be lost, as with a crash.
         let is_harmless =
             |input: &Input| matches!(input, Input::Touch { .. } | Input::Detach { .. });
@@ -83,7 +85,9 @@ impl Front {
         connections: impl Iterator<Item = (ConnId, &'a mut handoff::Connection)>,
         paths: &mut Paths,
     ) {
-        let (watches, mut indexes) = (self.shared.watches(), Vec::new());
+        let watches = self.shared.watches();
+        // For each path number in the watch table, its index in `paths`.
+        let mut indexes = Vec::new();
         for (id, connection) in connections {
             for (number, path, kinds) in watches.watches_of(id.slot) {
                 indexes.resize(indexes.len().max(number as usize + 1), None);
@@ -105,6 +109,7 @@ impl Front {
             !self.is_in_flight(slot) || mutant!(ReloadedInFlight),
             "no-requests-in-handoff: an exported connection has a request in flight"
         );
+
         // No `..`, so that the compiler flags a new field. The ignored ones start afresh, or rule
         // out a transfer.
         let Connection {
@@ -127,6 +132,7 @@ impl Front {
             is_admitted: _,
             bodies: _,
         } = self.connections[slot as usize];
+
         let (queued_reads, delayed) = self.flow.export(slot);
         let mut stats = stats.clone();
         let unread = unprocessed_frames(request.as_deref().into_iter().chain(delayed), &mut stats);
@@ -136,6 +142,7 @@ impl Front {
             body: read.body.clone(),
             received_ms: read.received_ms,
         });
+
         handoff::Connection {
             peer,
             session,
@@ -214,22 +221,23 @@ impl Front {
         let identities = Arc::new(exported.identities.clone());
         let queue_read = |read: &ExportedRead| {
             let Some(OpKind::Read(op)) = read.op.kind() else { return None };
-            let (body, identities) = (read.body.clone(), identities.clone());
             Some(QueuedRead {
                 xid: read.xid,
                 op,
-                body,
-                identities,
+                body: read.body.clone(),
+                identities: identities.clone(),
                 received_ms: read.received_ms,
                 reply_bytes: 0,
             })
         };
         let queued_reads = exported.queued_reads.iter().map(queue_read).collect::<Option<_>>()?;
+
         let slot = self.accept(now, exported.peer);
         if !self.restore_keeper_features(tree, slot, features) {
             self.closed(slot);
             return None;
         }
+
         let connection = &mut self.connections[slot as usize];
         if exported.session != SessionId::NONE {
             connection.stage = Stage::Open;
@@ -242,10 +250,12 @@ impl Front {
         connection.has_peer_closed = exported.has_peer_closed;
         connection.identities = identities;
         connection.stats = decode_stats(&exported.statistics);
+
         self.flow.adopt(now.mono_ms, slot, queued_reads);
         if exported.is_sasl_finished {
             self.sasl_exchanges.set_finished(slot);
         }
+
         let mut watches = self.shared.watches_mut();
         for (path, kinds) in exported.watches.iter().filter(|_| !mutant!(WatchesNotCarried)) {
             watches.restore(paths.get(*path), slot, *kinds);

@@ -23,6 +23,7 @@ impl Front {
     pub fn drain(&mut self, now: Now, tree: &Tree, outputs: &mut impl ConnectionOutputs) {
         let mut inbox = std::mem::take(&mut self.scratch.spare);
         std::mem::swap(&mut inbox, &mut unpoisoned(self.shared.inbox.lock()));
+
         for item in inbox.items.drain(..) {
             self.deliver(now, item, &inbox.bytes, &mut inbox.shared_parts, outputs);
         }
@@ -30,6 +31,7 @@ impl Front {
             self.send_events(outputs);
         }
         self.enforce_lease(now, tree, outputs);
+
         // Reads come last, because the tree may be ahead of events in the inbox. Ended connections
         // get none: after a change of role the tree may be an older one.
         if let Some(slots) = self.flow.take_runnable() {
@@ -38,12 +40,15 @@ impl Front {
         inbox.bytes.clear();
         inbox.bytes.shrink_to(SPARE_BYTES);
         self.scratch.spare = inbox;
+
         if self.connections.has_closed() {
             self.connections.recycle(&self.shared, &mut self.time_slice);
         }
+
         while let Some(slot) = self.flow.poll_timer(now.mono_ms) {
             outputs.out(slot);
         }
+
         self.admit_waiting(now, tree, outputs);
         self.flow.resume_paused(|slot| outputs.resume(slot));
         self.flow.assert_invariants();
@@ -63,6 +68,7 @@ impl Front {
             if pipeline.has_writes() || self.connections[slot as usize].is_closed_by_server {
                 continue;
             }
+
             // A long reply is made in the connection's own slice. This thread may even be the
             // transaction writer, which stands in for the reactor.
             if pipeline.must_drain() && self.time_slice.has_clock() {
@@ -71,6 +77,7 @@ impl Front {
                 self.answer_queued_reads(now, tree, slot, outputs);
             }
         }
+
         if self.time_slice.is_over() {
             // The caller may serve a connection next, which needs a fresh slice to make progress.
             self.time_slice.restart();
@@ -92,6 +99,7 @@ impl Front {
                 _ => self.send_events(outputs),
             }
         }
+
         match item {
             Item::Reply { connection: id, bytes: range, answered } => {
                 if !shared_parts.is_empty() {
@@ -100,7 +108,7 @@ impl Front {
                 self.reply(now, id, &bytes[range], answered, outputs)
             }
             Item::Event { kind, path, zxid, acl, watchers } => {
-                self.add_event((kind, &path, zxid), acl, watchers, outputs)
+                self.add_event(kind, &path, zxid, acl, watchers, outputs)
             }
             Item::ExceededLimit { connection: id, exceeded_limit } => {
                 if self.connection(id).is_some() {
@@ -130,21 +138,10 @@ impl Front {
             }
             Item::FlagsZnodeCreated => self.close_extension_users(outputs),
             Item::AdmitWaiting => self.connect_queue.set_open(true),
-            Item::AskIfOpen { connection: id } => {
-                let Some(connection) =
-                    self.connection(id).filter(|connection| !connection.is_closed_by_server)
-                else {
-                    return;
-                };
-                if connection.has_peer_closed {
-                    (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
-                    return outputs.close(id.slot);
-                }
-                self.submissions.push(Input::StillOpen { connection: id });
-            }
+            Item::AskIfOpen { connection: id } => self.confirm_open(id, outputs),
             Item::Close { connection: id } => {
                 if let Some(connection) = self.connection(id) {
-                    (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
+                    connection.mark_closed_by_server();
                     outputs.close(id.slot);
                 }
             }
@@ -158,7 +155,22 @@ impl Front {
         }
     }
 
-    /// Moves the gaps of one reply to [`Front::shared_parts`], with positions from its beginning.
+    /// Tells the core that a connection is still open, or closes it if its client has left.
+    fn confirm_open(&mut self, id: ConnId, outputs: &mut impl ConnectionOutputs) {
+        let Some(connection) =
+            self.connection(id).filter(|connection| !connection.is_closed_by_server)
+        else {
+            return;
+        };
+        if connection.has_peer_closed {
+            connection.mark_closed_by_server();
+            return outputs.close(id.slot);
+        }
+        self.submissions.push(Input::StillOpen { connection: id });
+    }
+
+    /// Moves the shared parts of one reply to [`Front::shared_parts`], and makes their positions
+    /// relative to its start.
     #[inline(never)]
     fn take_shared_parts(&mut self, shared_parts: &mut VecDeque<SharedPart>, reply: &Range<usize>) {
         let count = shared_parts.iter().take_while(|(at, _)| *at <= reply.end).count();
@@ -182,6 +194,7 @@ impl Front {
                 audit.answered(id, bytes);
             }
         }
+
         // An ended connection gets no replies: its watches are gone, and their events would have to
         // come first.
         if self.connection(id).is_none_or(|connection| connection.is_closed_by_server) {
@@ -189,14 +202,19 @@ impl Front {
             self.scratch.shared_parts.clear();
             return;
         }
+
         let out = outputs.out(id.slot);
-        let (start, mut length) = (out.len(), bytes.len());
+        let start = out.len();
+        let mut length = bytes.len();
         out.extend_from_slice(bytes);
         if !self.scratch.shared_parts.is_empty() {
             length += shared_part_bytes(&self.scratch.shared_parts);
-            self.scratch.shared_parts.iter_mut().for_each(|(at, _)| *at += start);
+            for (at, _) in &mut self.scratch.shared_parts {
+                *at += start;
+            }
             outputs.splice(id.slot, &mut self.scratch.shared_parts);
         }
+
         let request = self.connections[id.slot as usize].bodies.pop_front();
         let request = request.as_deref().unwrap_or_default();
         self.count_reply(id.slot, now, answered, request, length, Some(Wait::Commit));
@@ -206,6 +224,7 @@ impl Front {
             // requests.
             connection.stats.last_op = None;
         }
+
         if answered.op == OpCode::CLOSE_SESSION {
             connection.session = SessionId::NONE;
             outputs.close(id.slot);
@@ -219,18 +238,19 @@ impl Front {
         // Those who wait are admitted when the new leader's history is applied.
         self.service = service;
         self.connect_queue.set_open(false);
-        let ends_waiting = match service {
+        let closes_waiting = match service {
             Service::None => true,
             Service::Waiting => false,
             Service::Full { .. } => return self.close_unsupported_by_leader(outputs),
             Service::Kept => return self.close_abandoned(outputs),
             Service::ReadOnly => return,
         };
+
         for (slot, connection) in self.connections.iter_mut().enumerate() {
             let is_served =
                 matches!(connection.stage, Stage::Opening | Stage::Open | Stage::Closing);
-            if is_served || (ends_waiting && connection.stage == Stage::Waiting) {
-                (connection.stage, connection.is_closed_by_server) = (Stage::Closing, true);
+            if is_served || (closes_waiting && connection.stage == Stage::Waiting) {
+                connection.mark_closed_by_server();
                 outputs.close(slot as u32);
             }
         }

@@ -4,6 +4,7 @@
 //! therefore queued; if another write follows, the core receives the queued reads with it and
 //! answers them in between.
 
+use super::session_listener::SessionEvent;
 use super::{ConnectionOutputs, Context, Flow, Front, HEADER_BYTES, Stage};
 use crate::core::Input;
 use crate::flow::time_slice::{BYTES_PER_COST_UNIT, CLOCK_CHECK_COST};
@@ -53,12 +54,15 @@ impl Front {
             );
             return Flow::Drop;
         };
-        let (mut op, mut body) = (OpCode(kind), r.rest());
+
+        let mut op = OpCode(kind);
+        let mut body = r.rest();
         if !self.schemes.admits(&self.connections[slot as usize].identities)
             && !matches!(op, OpCode::AUTH | OpCode::SASL)
         {
             return self.reject_unauthenticated(context, xid);
         }
+
         let flags;
         if self.may_need_translation(slot, op, body) {
             let Some(translated) = self.translate(context, op, body) else {
@@ -71,10 +75,12 @@ impl Front {
                 body = &flags;
             }
         }
+
         if self.service == Service::ReadOnly && self.needs_leader(op) {
             self.touch(context.now, slot);
             return self.refuse_write(context, xid, Flow::Continue);
         }
+
         match op.kind() {
             Some(OpKind::Read(ReadKind::WhoAmI)) if self.is_admin_request(slot, body) => {
                 self.submit_admin_request(context, xid, body)
@@ -101,12 +107,23 @@ impl Front {
         }
     }
 
+    /// Sends a reply without a body, and counts it.
+    pub(super) fn send_header(
+        &mut self,
+        context: &mut Context<'_>,
+        xid: i32,
+        zxid: i64,
+        error: ErrorCode,
+    ) {
+        frame::header(context.out, xid, zxid, error);
+        self.stats.add_size(HEADER_BYTES);
+        self.count_sent(context.slot);
+    }
+
     #[cold]
     fn refuse_unknown(&mut self, context: &mut Context<'_>, xid: i32, op: OpCode) -> Flow {
         warn!("Received packet at server of unknown type {}", op.0);
-        frame::header(context.out, xid, -1, ErrorCode::UNIMPLEMENTED);
-        self.stats.add_size(HEADER_BYTES);
-        self.count_sent(context.slot);
+        self.send_header(context, xid, -1, ErrorCode::UNIMPLEMENTED);
         self.connections[context.slot as usize].stage = Stage::Closing;
         Flow::Close
     }
@@ -115,13 +132,15 @@ impl Front {
     /// reply, or to be answered in parts.
     #[inline(always)]
     fn read(&mut self, context: &mut Context<'_>, request: ReadRequest<'_>) -> Flow {
-        let (slot, ReadRequest { op, body, .. }) = (context.slot, request);
+        let slot = context.slot;
+        let ReadRequest { op, body, .. } = request;
         let may_be_costly =
             self.flow.pressure() >= Pressure::Over || body.len() > WATCHES_PART_BYTES;
         let is_costly = || {
             self.has_parts(op, body)
                 || self.flow.long_reply_bytes(context.tree, self.session(slot), op, body).is_some()
         };
+
         if self.flow.pipeline(slot).len() > 0 || (may_be_costly && is_costly()) {
             return self.queue_read(context, request);
         }
@@ -131,10 +150,13 @@ impl Front {
 
     #[inline(never)]
     fn queue_read(&mut self, context: &Context<'_>, request: ReadRequest<'_>) -> Flow {
-        let (slot, ReadRequest { xid, op, body }) = (context.slot, request);
+        let slot = context.slot;
+        let ReadRequest { xid, op, body } = request;
         let connection = &self.connections[slot as usize];
         self.time_slice.spend(body.len() / BYTES_PER_COST_UNIT);
-        let (identities, received_ms) = (connection.identities.clone(), context.arrived_ms);
+
+        let identities = connection.identities.clone();
+        let received_ms = context.arrived_ms;
         let read =
             QueuedRead { xid, op, body: body.to_vec(), identities, received_ms, reply_bytes: 0 };
         self.flow.queue_read(context.tree, connection.session, slot, read, context.wait);
@@ -156,7 +178,7 @@ impl Front {
 
     /// `identities` are those of a queued request; `None` uses the connection's current ones.
     #[inline(always)]
-    fn reading<'a>(
+    fn read_context<'a>(
         &'a mut self,
         tree: &'a Tree,
         slot: u32,
@@ -187,14 +209,15 @@ impl Front {
         identities: Option<&Identities>,
     ) {
         let Context { now, tree, slot, ref mut out, arrived_ms: received_ms, wait } = *context;
-        let mut wait = Some(wait);
-        let (start, max_length) = (out.len(), self.options.max_length);
-        let mut reading = self.reading(tree, slot, identities);
-        reading.serve(xid, op, body, max_length, out);
-        if let Some(exceeded_limit) = reading.exceeded_limit {
+        let start = out.len();
+        let max_length = self.options.max_length;
+        let mut read_context = self.read_context(tree, slot, identities);
+        read_context.serve(xid, op, body, max_length, out);
+        if let Some(exceeded_limit) = read_context.exceeded_limit {
             self.log_exceeded_limit(now, slot, exceeded_limit);
         }
         let bytes = out.len() - start + shared_part_bytes(&self.scratch.shared_parts);
+
         // These cost time in proportion to their replies.
         let is_plain = matches!(
             op,
@@ -204,19 +227,19 @@ impl Front {
                 | ReadKind::GetChildren2
                 | ReadKind::Ping
         );
+        let mut wait = Some(wait);
         if bytes >= BYTES_PER_COST_UNIT || !is_plain {
             let start_ms = self.time_slice.now_ms().max(now.mono_ms);
-            self.time_slice.spend(if is_plain {
-                bytes / BYTES_PER_COST_UNIT
-            } else {
-                CLOCK_CHECK_COST
-            });
-            if self.time_slice.now_ms().saturating_sub(start_ms)
-                > start_ms.saturating_sub(received_ms)
-            {
+            let cost = if is_plain { bytes / BYTES_PER_COST_UNIT } else { CLOCK_CHECK_COST };
+            self.time_slice.spend(cost);
+
+            // The slow request log blames a wait only if it took at least as long as the answer.
+            let answer_ms = self.time_slice.now_ms().saturating_sub(start_ms);
+            if answer_ms > start_ms.saturating_sub(received_ms) {
                 wait = None;
             }
         }
+
         let answered = AnsweredRequest {
             xid,
             op: op.into(),
@@ -252,9 +275,8 @@ impl Front {
 
     /// Answers that the server is read-only.
     pub(super) fn refuse_write(&mut self, context: &mut Context<'_>, xid: i32, flow: Flow) -> Flow {
-        frame::header(context.out, xid, context.tree.last_zxid().0, ErrorCode::NOT_READ_ONLY);
-        self.stats.add_size(HEADER_BYTES);
-        self.count_sent(context.slot);
+        let zxid = context.tree.last_zxid().0;
+        self.send_header(context, xid, zxid, ErrorCode::NOT_READ_ONLY);
         if flow == Flow::Close {
             self.connections[context.slot as usize].stage = Stage::Closing;
         }
@@ -264,8 +286,10 @@ impl Front {
     /// Submits a write to the core, together with the queued reads in front of it.
     #[inline(always)]
     fn submit(&mut self, context: &mut Context<'_>, xid: i32, op: OpCode, body: &[u8]) -> Flow {
-        let (id, logs_slow_requests) = (self.id(context.slot), self.logs_slow_requests());
+        let id = self.id(context.slot);
+        let logs_slow_requests = self.logs_slow_requests();
         let connection = &mut self.connections[context.slot as usize];
+
         let Some(mut load) = self.options.limits.take(body.len() + REQUEST_HEADER_BYTES) else {
             warn!(
                 "Closing the connection of session {}: request of {} bytes from {} would take the \
@@ -279,11 +303,13 @@ impl Front {
         };
         self.options.limits.add_identities(&mut load, op, body, &connection.identities);
         let before = self.flow.submit(context.slot, op, body, load);
+
         let copy = self.scratch.bodies.copy(body);
         if logs_slow_requests {
             let reads = before.iter().map(|read| Bytes::copy_from_slice(&read.body));
             connection.bodies.extend(reads.chain([copy.clone()]));
         }
+
         if let Some(audit) = &mut self.logs.audit {
             audit.record_request(
                 id,
@@ -294,6 +320,7 @@ impl Front {
                 body,
             );
         }
+
         self.submissions.push(Input::Write(Write {
             connection: id,
             session: connection.session,
@@ -304,12 +331,10 @@ impl Front {
             before,
             received_ms: context.now.mono_ms,
         }));
+
         if op == OpCode::CLOSE_SESSION {
             connection.stage = Stage::Closing;
-            self.notify_session_listener(
-                context.slot,
-                super::session_listener::SessionEvent::Closed,
-            );
+            self.notify_session_listener(context.slot, SessionEvent::Closed);
             return Flow::Pause;
         }
         self.pause_if_full(context.slot)
@@ -329,17 +354,20 @@ impl Front {
             else {
                 break;
             };
-            let (out, arrived_ms) = (outputs.out(slot), read.received_ms);
+            let out = outputs.out(slot);
+            let arrived_ms = read.received_ms;
+
             let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MAX_WATCHES_PARTS);
             if self.has_parts(read.op, &read.body)
                 && let Some(part) = split_off_watches(read.op, &mut read.body, part_bytes)
             {
-                self.reading(tree, slot, Some(&read.identities))
+                self.read_context(tree, slot, Some(&read.identities))
                     .set_watches_chunk(read.op, &part, out);
                 self.flow.requeue_read(slot, read);
                 self.time_slice.spend(CLOCK_CHECK_COST);
                 continue;
             }
+
             self.time_slice.spend(1);
             self.answer(
                 &mut Context { now, tree, slot, out, arrived_ms, wait },
@@ -348,6 +376,7 @@ impl Front {
             );
             self.splice_shared_parts(slot, outputs);
         }
+
         if !self.flow.finish_queued_reads(slot) {
             self.defer_queued_reads(slot, outputs);
         }

@@ -29,8 +29,8 @@ impl Front {
         self.flow.record_unsent_output(self.sending_ms(now), slot, bytes, is_blocked);
     }
 
-    /// `now` is the start of the turn. The time for building long replies since then is no pause of
-    /// the client.
+    /// Returns the time of a send. `now` is the start of the event loop iteration, and the time
+    /// spent on long replies since then must not count as a pause of the client.
     #[inline]
     fn sending_ms(&self, now: Now) -> u64 {
         now.mono_ms.max(self.time_slice.now_ms())
@@ -62,7 +62,9 @@ impl Front {
     fn log_eviction(&mut self, now: Now, slot: u32, reason: Eviction) {
         let Some(suppressed) = self.log_limiters.eviction.pass(now.mono_ms) else { return };
         let connection = &self.connections[slot as usize];
-        let (session, peer) = (connection.session, JavaAddress(connection.peer));
+        let session = connection.session;
+        let peer = JavaAddress(connection.peer);
+
         let (cause, remedy) = match reason {
             Eviction::Stalled => (
                 "the client is not reading, and pending output exceeds",
@@ -95,6 +97,7 @@ impl Front {
                 );
             }
         };
+
         warn!(
             "Closing the connection of session {session} from {peer} with {} unsent bytes: {cause} \
              the server-wide limit of {} bytes. The session stays valid. {remedy}, or raise \

@@ -58,6 +58,7 @@ impl Front {
             }
             others = slowest.others;
         }
+
         let mut path = String::new();
         cost::for_each_operation(op, request, |_, part| {
             if path.is_empty() {
@@ -66,8 +67,10 @@ impl Front {
                 path = Escaped::new(start, Notation::Placeholder('?')).to_string();
             }
         });
+
         let connection = &self.connections[slot as usize];
-        let (session, peer) = (connection.session, connection.peer);
+        let session = connection.session;
+        let peer = connection.peer;
         self.stats.slowest =
             Some(SlowRequest { op, path, session, peer, latency_ms, wait, others });
     }

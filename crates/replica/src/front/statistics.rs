@@ -175,7 +175,7 @@ impl FrontStats {
 /// A connection as `cons`, `stat` and `dump` show it.
 #[derive(Clone, Debug)]
 pub struct ConnectionInfo {
-    /// Tells it from earlier and later connections in its slot.
+    /// Distinguishes it from earlier and later connections in its slot.
     pub id: ConnId,
     /// Its slot in the front, which identifies its watches.
     pub slot: u32,
@@ -270,6 +270,7 @@ impl Front {
         if latency_ms > self.logs.slow_threshold_ms {
             self.record_slow_request(slot, answered.op, request, latency_ms, wait);
         }
+
         let stats = &mut self.connections[slot as usize].stats;
         stats.sent += 1;
         stats.last_op = Some(answered.op);
@@ -281,9 +282,10 @@ impl Front {
         stats.last_response_ms = now_ms;
         stats.last_latency_ms = latency_ms;
         stats.latency.add(latency_ms);
+
         self.stats.sent += 1;
         match self.stats.answered.last_mut() {
-            Some(run) if (run.op, run.latency_ms) == (answered.op, latency_ms) => run.count += 1,
+            Some(run) if run.op == answered.op && run.latency_ms == latency_ms => run.count += 1,
             _ => self.stats.answered.push(AnsweredRun { op: answered.op, latency_ms, count: 1 }),
         }
     }

@@ -71,6 +71,7 @@ impl State {
         if !supports_version(version) {
             return Err(FormatError::Version(version));
         }
+
         let mut state = input.state(version)?;
         if version > 1 {
             input.shared_parts(&mut state.connections)?;
@@ -97,10 +98,12 @@ impl<W: FnMut(&[u8])> Encoder<W> {
                 self.flags([serving_state.is_leased]);
             }
         }
+
         self.i64(state.last.zxid.0);
         self.u64(state.last.mark.0);
         self.i64(state.next_session.0);
         self.u32(state.cxid_counter);
+
         self.list(&state.sessions, |out, session| {
             out.i64(session.id.0);
             out.flags([session.is_local]);
@@ -116,8 +119,11 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             out.i64(session.0);
             out.u64(*until_ms);
         });
+
         self.u64(state.paths.count().into());
-        (0..state.paths.count()).for_each(|index| self.bytes(state.paths.get(index).as_bytes()));
+        for index in 0..state.paths.count() {
+            self.bytes(state.paths.get(index).as_bytes());
+        }
         self.list(&state.connections, Self::connection);
         self.bytes(&state.extra);
         self.shared_parts(&state.connections);
@@ -129,7 +135,8 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         for Connection { shared_parts, .. } in connections {
             self.u64(shared_parts.len() as u64);
             for (at, part) in shared_parts {
-                let (whole, next) = (part.allocation(), numbers.len() as u32);
+                let whole = part.allocation();
+                let next = numbers.len() as u32;
                 let number = *numbers.entry(whole.as_ptr()).or_insert(next);
                 self.u64(*at as u64);
                 self.u64((whole.len() - part.len()) as u64);
@@ -148,6 +155,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         self.u64(connection.deadline_ms);
         self.i64(connection.since.0);
         self.i64(connection.established_ms);
+
         self.flags([
             connection.uses_secure_port,
             connection.supports_read_only,
@@ -157,6 +165,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             connection.is_superseded,
         ]);
         self.u32(connection.keeper_features);
+
         self.list(&connection.identities, |out, identity| {
             out.bytes(identity.scheme.as_bytes());
             out.bytes(identity.id.as_bytes());
@@ -172,6 +181,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
             out.bytes(&read.body);
             out.u64(read.received_ms);
         });
+
         self.bytes(&connection.unread);
         self.bytes(&connection.unsent);
         self.bytes(&connection.extra);
@@ -193,9 +203,11 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         self.0(&address.port().to_be_bytes());
     }
 
-    fn list<T>(&mut self, items: &[T], mut item: impl FnMut(&mut Self, &T)) {
+    fn list<T>(&mut self, items: &[T], mut encode: impl FnMut(&mut Self, &T)) {
         self.u64(items.len() as u64);
-        items.iter().for_each(|each| item(self, each));
+        for item in items {
+            encode(self, item);
+        }
     }
 
     fn bytes(&mut self, bytes: &[u8]) {
@@ -283,6 +295,7 @@ impl<'a> Decoder<'a> {
             let mut intern = |path| *known.entry(path).or_insert_with(|| paths.push(path));
             return self.list(|input| input.connection(|input| input.text().map(&mut intern)));
         }
+
         for _ in 0..self.u64()? {
             paths.push(self.text()?);
         }
@@ -296,9 +309,12 @@ impl<'a> Decoder<'a> {
         &mut self,
         mut path: impl FnMut(&mut Self) -> Decoded<u32>,
     ) -> Decoded<Connection> {
-        let (peer, session, timeout_ms) = (self.address()?, self.session()?, self.i32()?);
-        let (deadline_ms, since, established_ms) =
-            (self.time_or_never()?, Zxid(self.i64()?), self.i64()?);
+        let peer = self.address()?;
+        let session = self.session()?;
+        let timeout_ms = self.i32()?;
+        let deadline_ms = self.time_or_never()?;
+        let since = Zxid(self.i64()?);
+        let established_ms = self.i64()?;
         let [
             uses_secure_port,
             supports_read_only,
@@ -307,6 +323,7 @@ impl<'a> Decoder<'a> {
             is_resumed,
             is_superseded,
         ] = self.flags()?;
+
         Ok(Connection {
             peer,
             session,
@@ -323,7 +340,8 @@ impl<'a> Decoder<'a> {
             keeper_features: self.u32()?,
             identities: self.list(|input| Ok(Identity::new(input.text()?, input.text()?)))?,
             watches: self.list(|input| {
-                let (path, kinds) = (path(input)?, WatchKinds::from_bits(input.u8()?));
+                let path = path(input)?;
+                let kinds = WatchKinds::from_bits(input.u8()?);
                 Ok((path, kinds.ok_or(FormatError::Invalid("watch type"))?))
             })?,
             statistics: self.list(Self::u64)?,
@@ -347,17 +365,18 @@ impl<'a> Decoder<'a> {
         for Connection { unsent, shared_parts, .. } in connections {
             let mut last = 0;
             *shared_parts = self.list(|input| {
-                let (at, sent, number) = (input.u64()?, input.u64()?, input.u32()? as usize);
+                let at = input.u64()?;
+                let sent = input.u64()?;
+                let number = input.u32()? as usize;
                 if number == parts.len() {
                     parts.push(Shared::new(input.bytes()?.to_vec()));
                 }
-                let is_in_order =
-                    (std::mem::replace(&mut last, at)..=unsent.len() as u64).contains(&at);
+
+                let is_in_order = (last..=unsent.len() as u64).contains(&at);
+                last = at;
                 let rest = parts.get(number).and_then(|part| part.skip(sent.try_into().ok()?));
-                Ok((
-                    at as usize,
-                    rest.filter(|_| is_in_order).ok_or(FormatError::Invalid("output"))?,
-                ))
+                let rest = rest.filter(|_| is_in_order).ok_or(FormatError::Invalid("output"))?;
+                Ok((at as usize, rest))
             })?;
         }
         Ok(())

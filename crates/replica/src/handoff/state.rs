@@ -13,7 +13,7 @@ use std::fmt;
 /// The sessions and connections of a server that has stopped for a reload.
 #[derive(Clone, PartialEq, Eq)]
 pub struct State {
-    /// When it has stopped.
+    /// When the server stopped.
     pub stopped_ms: u64,
     /// The server id.
     pub server: i64,
@@ -46,9 +46,9 @@ impl State {
         let parts = self
             .connections
             .iter()
-            .flat_map(|it| &it.shared_parts)
+            .flat_map(|connection| &connection.shared_parts)
             .map(|(_, part)| part.allocation());
-        let own = self.connections.iter().map(|it| &it.unsent[..]);
+        let own = self.connections.iter().map(|connection| &connection.unsent[..]);
         parts.filter(|part| seen.insert(part.as_ptr())).chain(own).map(<[u8]>::len).sum()
     }
 

@@ -38,7 +38,7 @@ pub enum Pressure {
     Ceiling,
 }
 
-/// The budget.
+/// The memory that the pending output of all connections may use, and how much it uses.
 #[derive(Debug)]
 pub struct Budget {
     max_bytes: usize,
@@ -199,8 +199,11 @@ impl Budget {
             interned.shrink_to(2 * count);
             interned.reserve(count.max(16));
         }
+
         let shared = interned.entry(hash).or_default().get_or_insert_with(|| bytes.to_vec());
         drop(interned);
+
+        // Other bytes may have the same hash.
         if *shared == *bytes { shared } else { Shared::new(bytes.to_vec()) }
     }
 }
@@ -236,7 +239,9 @@ mod tests {
     #[test]
     fn a_short_dip_does_not_reset_the_time_over_budget() {
         let budget = Budget::default();
-        [100, 1500, 3000].into_iter().for_each(|ms| budget.record_exceeded(ms));
+        for ms in [100, 1500, 3000] {
+            budget.record_exceeded(ms);
+        }
         assert_eq!([4000, 5000].map(|ms| budget.exceeded_since_ms(ms)), [Some(100), None]);
         budget.record_exceeded(6000);
         assert_eq!(budget.exceeded_since_ms(6000), Some(6000));

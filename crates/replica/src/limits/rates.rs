@@ -142,10 +142,12 @@ impl Limit {
         let Rule { reads, writes, bytes, is_count_only, .. } = self.rule;
         let now_ns = now_ms * NS_PER_MS;
         let rates = [(reads, usage.reads), (writes, usage.writes), (bytes, usage.bytes)];
+
         let mut wait_ms = 0;
         for ((rate, amount), paid_ns) in rates.into_iter().zip(&self.paid_ns) {
             let Some(rate) = rate.filter(|_| amount > 0) else { continue };
             let cost_ns = amount.saturating_mul(NS_PER_S).div_ceil(rate.get());
+
             let mut debt_ns = 0;
             let _ = paid_ns.fetch_update(Relaxed, Relaxed, |paid_ns| {
                 let ahead_ns = paid_ns.saturating_sub(now_ns).saturating_add(cost_ns);
@@ -157,10 +159,12 @@ impl Limit {
             });
             wait_ms = wait_ms.max(debt_ns / NS_PER_MS);
         }
+
         self.requests.fetch_add(1, Relaxed);
         if wait_ms == 0 {
             return 0;
         }
+
         self.exceeded.fetch_add(1, Relaxed);
         self.last_session.store(session.0, Relaxed);
         let wait_ms = if is_count_only { 0 } else { wait_ms.min(max_wait_ms) };
@@ -172,12 +176,13 @@ impl Limit {
 /// The active rules at one time.
 pub type RuleSet = Arc<[Arc<Limit>]>;
 
-/// The rate limits of a server. Fronts keep the rules, and compare the version once in a turn.
+/// The rate limits of a server. Each front caches the rules, and compares the version once per
+/// event loop iteration.
 #[derive(Debug, Default)]
 pub struct Rates {
     version: AtomicU64,
     rules: Mutex<RuleSet>,
-    /// Whether the file of the rules is faulty now, so that earlier ones are active.
+    /// Whether the rules file is invalid at present, so that earlier rules are still active.
     pub is_outdated: AtomicBool,
 }
 

@@ -2,7 +2,7 @@
 //! ZooKeeper can read. Each create and delete goes through the standard checks.
 
 use super::subtree::RemovalBudget;
-use super::{PrepareContext, deletable_parent, valid_path};
+use super::{ANY_VERSION, PrepareContext, deletable_parent, valid_path};
 use crate::rejections::RejectionReason;
 use crate::request::{KeeperWrite, NO_EFFECT, Part, WriteRequest, create_flags};
 use oxkeeper_auth::PermissionCache;
@@ -17,15 +17,20 @@ impl PrepareContext<'_> {
         if !request.has_paths() {
             return Err(ErrorCode::MARSHALLING_ERROR);
         }
-        let (start, budget) = (self.out.len(), *self.ephemeral_budget);
+
+        let start = self.out.len();
+        let budget_before = *self.ephemeral_budget;
         self.overlay.permissions = Some(PermissionCache::default());
         let prepared = self.keeper_parts(&request.parts);
         self.overlay.permissions = None;
         // Without a plan the transaction is applied in full, where its reply is made.
         self.overlay.planned_ops.clear();
+
         let Err((failed, error)) = prepared else { return Ok(()) };
         self.overlay.roll_back();
-        *self.ephemeral_budget = budget;
+        *self.ephemeral_budget = budget_before;
+
+        // A failed multi becomes a transaction with an error for each part.
         let Some(failed) = failed.filter(|_| request.is_multi) else { return Err(error) };
         self.out.truncate(start);
         self.out.int(request.parts.len() as i32);
@@ -46,22 +51,29 @@ impl PrepareContext<'_> {
     /// Writes the number of entries, and the entries of all parts. An error comes with the position
     /// of its part, unless it fails the request as a whole, as it would in a plain multi.
     fn keeper_parts(&mut self, parts: &[Part<'_>]) -> Result<(), (Option<usize>, ErrorCode)> {
-        let (start, max_length_bytes) = (self.out.len(), self.schemes.max_length_bytes());
-        let (mut count, mut allowance) = (0_i32, RemovalBudget::new(max_length_bytes));
+        let start = self.out.len();
+        let max_length_bytes = self.schemes.max_length_bytes();
+        let mut budget = RemovalBudget::new(max_length_bytes);
+
+        // The count is filled in at the end, since a removal has any number of entries.
+        let mut count = 0_i32;
         self.out.int(0);
         for (at, part) in parts.iter().enumerate() {
             let entries = match part {
                 Part::Plain(write) => self.plain_entry(write).map(|()| 1),
                 Part::CheckNotExists(request) => self.check_not_exists(request).map(|()| 1),
                 Part::CreateIfNotExists(create) => self.create_if_not_exists(create).map(|()| 1),
-                Part::RemoveRecursive(request) => self.remove_recursive(request, &mut allowance),
+                Part::RemoveRecursive(request) => self.remove_recursive(request, &mut budget),
             };
-            let of_part = |error| ((error != ErrorCode::MARSHALLING_ERROR).then_some(at), error);
-            count += entries.map_err(of_part)? as i32;
+
+            let with_position =
+                |error| ((error != ErrorCode::MARSHALLING_ERROR).then_some(at), error);
+            count += entries.map_err(with_position)? as i32;
             if self.out.len() > max_length_bytes {
                 return Err((None, self.refuse(RejectionReason::Transaction)));
             }
         }
+
         self.out[start..start + 4].copy_from_slice(&count.to_be_bytes());
         Ok(())
     }
@@ -70,10 +82,10 @@ impl PrepareContext<'_> {
         let name = valid_path(request.path.as_deref())?;
         if let Some(node) = self.overlay.get(self.tree, name) {
             // `exists` tells anybody that a znode is there, but not its version.
-            if request.version != -1 {
+            if request.version != ANY_VERSION {
                 self.check_permission(&node, perms::READ)?;
             }
-            if request.version == -1 || request.version == node.stat.version {
+            if request.version == ANY_VERSION || request.version == node.stat.version {
                 return Err(ErrorCode::NODE_EXISTS);
             }
         }
@@ -86,6 +98,7 @@ impl PrepareContext<'_> {
         {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
+
         let path = create.path().unwrap_or_default();
         match self.plain_entry(create) {
             // A create detects this before it changes anything or checks a quota.
@@ -107,18 +120,21 @@ impl PrepareContext<'_> {
     fn remove_recursive(
         &mut self,
         request: &RemoveRecursiveRequest<'_>,
-        allowance: &mut RemovalBudget,
+        budget: &mut RemovalBudget,
     ) -> Result<usize, ErrorCode> {
         let root = request.path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
         if let Some(parent) = self.overlay.get(self.tree, deletable_parent(root)?) {
             self.check_permission(&parent, perms::DELETE)?;
         }
-        let paths = self.subtree(root, request.limit as usize, allowance)?;
+
+        let paths = self.subtree(root, request.limit as usize, budget)?;
         if paths.is_empty() {
             return self.no_effect(root).map(|()| 1);
         }
+
+        // Children before their parents.
         for path in paths.iter().rev() {
-            let delete = DeleteRequest { path: Some(path.into()), version: -1 };
+            let delete = DeleteRequest { path: Some(path.into()), version: ANY_VERSION };
             self.plain_entry(&WriteRequest::Delete(delete))?;
         }
         Ok(paths.len())

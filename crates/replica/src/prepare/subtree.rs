@@ -2,7 +2,7 @@
 //!
 //! A request of a few bytes becomes a transaction with every path of the subtree. A learner that
 //! cannot take a transaction leaves the ensemble, and again at each catch-up. So the removals of
-//! one request share an [`RemovalBudget`] of bytes. Beyond it they fail with NotEmpty, like one
+//! one request share a [`RemovalBudget`] of bytes. Beyond it they fail with NotEmpty, like one
 //! beyond the limit of its request, and ClickHouse then deletes the subtree piece by piece.
 
 use super::PrepareContext;
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// The bytes of a delete besides its path: its type, its length and that of the path.
 const ENTRY_BYTES: usize = 12;
-/// The most znodes that fit into [`MAX_REMOVAL_BYTES`], with the shortest paths.
+/// The number of znodes that fit into [`MAX_REMOVAL_BYTES`], with the shortest paths.
 const MAX_ZNODES: usize = MAX_REMOVAL_BYTES / (ENTRY_BYTES + 2);
 /// The search may look at this many times the bytes that it may remove. It looks at a znode in vain
 /// if its deletion is pending, or if it is both pending and in the tree.
@@ -34,7 +34,7 @@ impl RemovalBudget {
     }
 }
 
-/// Takes the bytes of a delete with such a path; `None` if fewer are left.
+/// Deducts the size of a delete with a path of this length; `None` if too little is left.
 fn take(left_bytes: &mut usize, path_bytes: usize) -> Option<()> {
     *left_bytes = left_bytes.checked_sub(ENTRY_BYTES + path_bytes)?;
     Some(())
@@ -46,19 +46,21 @@ impl PrepareContext<'_> {
     ///
     /// # Errors
     /// The client may not delete the children of one of them, or they are more than `limit` or
-    /// than the allowance.
+    /// than the budget.
     pub(super) fn subtree(
         &mut self,
         root: &str,
         limit: usize,
-        allowance: &mut RemovalBudget,
+        budget: &mut RemovalBudget,
     ) -> Result<Vec<String>, ErrorCode> {
-        let (mut paths, mut next) = (vec![root.to_owned()], 0);
+        let mut paths = vec![root.to_owned()];
+        let mut next = 0;
         while let Some(path) = paths.get(next) {
             let Some(node) = self.overlay.get(self.tree, path) else {
                 debug_assert_eq!(next, 0, "a child was found that does not exist");
                 return Ok(Vec::new());
             };
+
             let count = usize::try_from(node.child_count).unwrap_or(0);
             if count > 0 {
                 self.check_permission(&node, perms::DELETE)?;
@@ -66,31 +68,35 @@ impl PrepareContext<'_> {
             if paths.len() + count > limit {
                 return Err(ErrorCode::NOT_EMPTY);
             }
-            let is_allowed = next > 0 || take(&mut allowance.removed_bytes, path.len()).is_some();
-            let children = is_allowed.then(|| self.children(path, count, allowance)).flatten();
+
+            let is_allowed = next > 0 || take(&mut budget.removed_bytes, path.len()).is_some();
+            let children = is_allowed.then(|| self.children(path, count, budget)).flatten();
             paths.extend(children.ok_or_else(|| self.refuse(RejectionReason::Removal))?);
             next += 1;
         }
+
         Ok(paths)
     }
 
     /// Returns the paths of the `count` children that a znode has after all pending changes; `None`
-    /// if they exceed the allowance.
+    /// if they exceed the budget.
     fn children(
         &mut self,
         parent: &str,
         count: usize,
-        allowance: &mut RemovalBudget,
+        budget: &mut RemovalBudget,
     ) -> Option<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         if count == 0 {
             return Some(found);
         }
-        if count.saturating_mul(ENTRY_BYTES + parent.len() + 2) > allowance.removed_bytes {
+        if count.saturating_mul(ENTRY_BYTES + parent.len() + 2) > budget.removed_bytes {
             return None;
         }
+
         self.overlay.index_children();
-        let (tree, overlay) = (self.tree, &*self.overlay);
+        let tree = self.tree;
+        let overlay = &*self.overlay;
         // Either may name a child that is deleted since, and both may name the same one: the
         // overlay learns late what the tree has applied.
         let committed = tree.get(parent).into_iter().flat_map(|node| node.children());
@@ -98,16 +104,18 @@ impl PrepareContext<'_> {
         let is_complete = overlay.pending_children(parent).chain(committed).find_map(|name| {
             visited_nodes += 1;
             let path_bytes = parent.len() + 1 + name.len();
-            if take(&mut allowance.searched_bytes, path_bytes).is_none() {
+            if take(&mut budget.searched_bytes, path_bytes).is_none() {
                 return Some(false);
             }
+
             let path = format!("{parent}/{name}");
             let is_new = overlay.get(tree, &path).is_some() && found.insert(path);
-            if is_new && take(&mut allowance.removed_bytes, path_bytes).is_none() {
+            if is_new && take(&mut budget.removed_bytes, path_bytes).is_none() {
                 return Some(false);
             }
             (found.len() == count).then_some(true)
         });
+
         self.overlay.visited_nodes += visited_nodes;
         debug_assert!(is_complete.is_some(), "{parent} has fewer children than it counts");
         is_complete?.then_some(found)
@@ -129,7 +137,7 @@ impl Part<'_> {
 }
 
 impl KeeperWrite<'_> {
-    /// Returns the same for all parts, whose removals share one allowance.
+    /// Returns the weight of all parts, whose removals share one budget.
     pub(crate) fn weight(&self, tree: &Tree) -> usize {
         let sum: usize = self.parts.iter().map(|part| part.weight(tree)).sum();
         sum.min(self.parts.len() + MAX_ZNODES)

@@ -103,15 +103,19 @@ impl<'a> ReadContext<'a> {
         r: &mut Reader<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), ReadError> {
-        let (begin, mut state) = (out.len(), MultiReadState::default());
+        let begin = out.len();
+        let mut state = MultiReadState::default();
+
         for part in decode_multi_read(r)? {
-            let (start, earlier_parts) = (out.len(), self.shared_parts.len());
+            let start = out.len();
+            let earlier_parts = self.shared_parts.len();
             let header = |err: ErrorCode| MultiHeader { kind: part.op.0, done: false, err: err.0 };
             if start - begin + state.other_bytes > MULTI_READ_LIMIT_BYTES {
                 self.exceeded_limit = Some(ExceededLimit::MultiRead);
                 header(ErrorCode::THROTTLED_OP).write(out);
                 continue;
             }
+
             header(ErrorCode::OK).write(out);
             if let Err(ReadError::Empty(code) | ReadError::WithBody(code)) =
                 self.read_part(&part, &mut state, out)
@@ -119,11 +123,13 @@ impl<'a> ReadContext<'a> {
                 out.truncate(start);
                 header(code).write(out);
             }
+
             // The tree holds shared data anyway. A shared list may be built for this reply.
             if part.op != OpCode::GET_DATA {
                 state.other_bytes += shared_part_bytes(&self.shared_parts[earlier_parts..]);
             }
         }
+
         super::end_multi(out);
         Ok(())
     }
@@ -141,6 +147,7 @@ impl<'a> ReadContext<'a> {
         if (is_exists && path.contains('\0')) || part.kind > list_kind::EPHEMERAL {
             return Err(ErrorCode::BAD_ARGUMENTS.into());
         }
+
         let Some(node) = self.tree.get_cached(path, &mut self.parent_cache.borrow_mut()) else {
             if is_exists && part.watch {
                 self.watch(path, Mode::Standard, Table::Data);
@@ -148,6 +155,7 @@ impl<'a> ReadContext<'a> {
             return Err(ErrorCode::NO_NODE.into());
         };
         self.check_read_permission(node, state)?;
+
         let table = match part.op {
             OpCode::EXISTS => {
                 node.stat().append_to(out);
@@ -155,8 +163,8 @@ impl<'a> ReadContext<'a> {
                 Table::Data
             }
             OpCode::GET_DATA => {
-                // All that the tree can share is shared. It copies up to 4 KiB of each znode, so
-                // that ClickHouse's largest batch stays below the limit.
+                // Shares all data that the tree can share. The rest is at most 4 KiB per znode, so
+                // ClickHouse's largest batch stays below the limit.
                 self.share_data(node, out);
                 node.stat().append_to(out);
                 self.meter.read(path, node.data().map_or(0, <[u8]>::len));
@@ -173,13 +181,14 @@ impl<'a> ReadContext<'a> {
                 Table::Child
             }
         };
+
         if part.watch {
             self.watch(path, Mode::Standard, table);
         }
         Ok(())
     }
 
-    /// Appends the names of the ephemeral or of the persistent children. That tells something of
+    /// Appends the names of the ephemeral or of the persistent children. That reveals a part of
     /// each child's Stat, so the client must be allowed to read them all.
     fn filtered_children(
         &mut self,
@@ -189,14 +198,17 @@ impl<'a> ReadContext<'a> {
         state: &mut MultiReadState,
         out: &mut Vec<u8>,
     ) -> Result<(), ReadError> {
-        let child_list_bytes_of = self.tree.child_list_bytes_of(node.id());
-        if child_list_bytes_of > frame::MAX_BYTES {
+        let list_bytes = self.tree.child_list_bytes_of(node.id());
+        if list_bytes > frame::MAX_BYTES {
             self.exceeded_limit = Some(ExceededLimit::Frame);
             return Err(ErrorCode::MARSHALLING_ERROR.into());
         }
-        // The whole list counts, also if a child fails it.
-        state.other_bytes += child_list_bytes_of + FILTERED_CHILD_BYTES * node.child_count();
-        let (start, mut count) = (out.len(), 0_i32);
+
+        // The whole list counts, even if the ACL of a child fails the read.
+        state.other_bytes += list_bytes + FILTERED_CHILD_BYTES * node.child_count();
+
+        let start = out.len();
+        let mut count = 0_i32;
         out.int(0);
         for (name, child) in node.child_nodes() {
             self.check_read_permission(child, state)?;
@@ -206,6 +218,7 @@ impl<'a> ReadContext<'a> {
                 count += 1;
             }
         }
+
         out[start..start + 4].copy_from_slice(&count.to_be_bytes());
         let names_bytes = out.len() - start - 4;
         state.other_bytes = state.other_bytes.saturating_sub(names_bytes);

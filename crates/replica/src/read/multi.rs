@@ -24,7 +24,7 @@ impl ReadContext<'_> {
             MultiRequest::Writes(writes) => writes.len(),
         };
         if self.multi_read_limits.max_ops.is_some_and(|max| count > max as usize) {
-            return Err(self.exceed_options().into());
+            return Err(self.reject_over_limit().into());
         }
 
         let result = match list {
@@ -62,7 +62,7 @@ impl ReadContext<'_> {
             });
             if let (Some(remaining), Ok(node)) = (&mut remaining_bytes, &node) {
                 let rest = remaining.checked_sub(counted_bytes(op, *node));
-                *remaining = rest.ok_or_else(|| self.exceed_options())?;
+                *remaining = rest.ok_or_else(|| self.reject_over_limit())?;
             }
 
             let earlier_parts = self.shared_parts.len();
@@ -83,7 +83,7 @@ impl ReadContext<'_> {
         Ok(())
     }
 
-    fn exceed_options(&mut self) -> ErrorCode {
+    fn reject_over_limit(&mut self) -> ErrorCode {
         self.exceeded_limit = Some(ExceededLimit::MultiReadOptions);
         ErrorCode::BAD_ARGUMENTS
     }

@@ -56,6 +56,7 @@ impl<'a> KeeperWrite<'a> {
         if op != OpCode::KEEPER_MULTI {
             return Ok(Self { parts: vec![Part::read(op, r)?], is_multi: false });
         }
+
         let mut parts = Vec::new();
         loop {
             let header = MultiHeader::read(r)?;
@@ -68,17 +69,18 @@ impl<'a> KeeperWrite<'a> {
 
     /// Returns the flags that the operation needs. For a multi these are the flags of its parts.
     pub(crate) fn features(op: OpCode, body: &[u8]) -> Features {
-        let of = |op| match op {
+        let needed_by = |op| match op {
             OpCode::CHECK_NOT_EXISTS => Features::CHECK_NOT_EXISTS,
             OpCode::CREATE_IF_NOT_EXISTS => Features::CREATE_IF_NOT_EXISTS,
             OpCode::REMOVE_RECURSIVE => Features::REMOVE_RECURSIVE,
             _ => Features::NONE,
         };
+
         match op {
             OpCode::MULTI | OpCode::KEEPER_MULTI => {
-                multi_op_codes(body).fold(Features::NONE, |all, op| all | of(op))
+                multi_op_codes(body).fold(Features::NONE, |all, op| all | needed_by(op))
             }
-            op => of(op),
+            op => needed_by(op),
         }
     }
 
@@ -150,8 +152,10 @@ impl<'a> Part<'a> {
     fn count_entries(&self, entries: &[Txn<'_>]) -> Option<usize> {
         // A removal may name a path that no znode can have. Java's encoding does not preserve the
         // characters beyond U+FFFF in it, so the path is compared as it comes back from the log.
-        let (first, encoded) = (entries.first()?, java_string::encode(self.path()?));
+        let first = entries.first()?;
+        let encoded = java_string::encode(self.path()?);
         let path = &*java_string::decode(&encoded);
+
         let is_no_effect = matches!(first, Txn::Check(check)
             if check.version == NO_EFFECT && check.path.as_deref() == Some(path));
         let is_single = match self {

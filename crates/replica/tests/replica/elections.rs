@@ -51,13 +51,17 @@ fn a_request_in_the_history_of_the_new_leader_is_answered_and_not_repeated() {
         world.keep_clients();
         let (leader, followers) = (world.leader(), world.followers());
         let client = world.client(followers[writer], 30_000);
-        followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
+        for at in followers {
+            world.members[at].is_log_stalled = true;
+        }
         world.send(client, &create(1, "/once", 0));
         world.send(client, &create(2, "/once", 0));
         world.send(client, &get(3, "/once"));
         assert_eq!(answers(&mut world, client), []);
         world.kill(leader);
-        followers.into_iter().for_each(|at| world.resume_log(at));
+        for at in followers {
+            world.resume_log(at);
+        }
         world.wait_for_leader_after(leader);
         assert_eq!(
             answers(&mut world, client),
@@ -74,7 +78,9 @@ fn rejoining_the_same_leader_does_not_repeat_a_proposed_write() {
     world.keep_clients();
     let [one, other] = world.followers();
     let client = world.client(one, 30_000);
-    [one, other].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
+    for at in [one, other] {
+        world.members[at].is_log_stalled = true;
+    }
     world.send(client, &create(1, "/once", 0));
     world.send(client, &get(2, "/once"));
     world.reset_links(one);
@@ -166,13 +172,17 @@ fn a_held_write_is_not_proposed_during_a_leadership_transfer() {
     world.set_front_busy(leader, true);
     world.send(clients[leader], &create(1, "/a", 0));
     // An uncommitted write keeps the transfer open.
-    followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
+    for at in followers {
+        world.members[at].is_log_stalled = true;
+    }
     world.send(clients[followers[0]], &create(1, "/b", 0));
     world.transfer_leadership(leader);
     let logged = world.members[leader].logged.len();
     world.set_front_busy(leader, false);
     assert_eq!(world.members[leader].logged.len(), logged);
-    followers.into_iter().for_each(|at| world.resume_log(at));
+    for at in followers {
+        world.resume_log(at);
+    }
     world.advance(1000);
     assert_ne!(world.leader(), leader);
     assert_eq!(answers(&mut world, clients[leader]), [(1, 0)]);
@@ -229,14 +239,18 @@ fn writes_keep_their_order_when_a_leadership_transfer_fails() {
     let (leader, [one, other]) = (world.leader(), world.followers());
     let client = world.client(one, 30_000);
     world.send(client, &create(1, "/a", 0));
-    [one, other].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
+    for at in [one, other] {
+        world.members[at].is_log_stalled = true;
+    }
     world.send(client, &create(2, "/b", 0));
     world.transfer_leadership(leader);
     world.send(client, &set(3, "/a", "first"));
     // The leader learns of the time with this write.
     world.now_ms += 5000;
     world.send(client, &set(4, "/a", "second"));
-    [one, other].into_iter().for_each(|at| world.resume_log(at));
+    for at in [one, other] {
+        world.resume_log(at);
+    }
     assert_eq!(answers(&mut world, client), [(1, 0), (2, 0), (3, 0), (4, 0)]);
     assert_eq!(world.data(leader, "/a"), Some("second".to_owned()));
 }
@@ -280,11 +294,15 @@ fn a_leader_whose_links_are_closed_resigns_and_keeps_its_clients() {
     world.keep_clients();
     let (leader, followers) = (world.leader(), world.followers());
     let client = world.client(leader, 30_000);
-    followers.into_iter().for_each(|at| world.pause(at));
+    for at in followers {
+        world.pause(at);
+    }
     world.reset_links(leader);
     assert_eq!(world.role(leader), Role::Looking);
     world.send(client, &create(1, "/a", 0));
-    followers.into_iter().for_each(|at| world.resume(at, None));
+    for at in followers {
+        world.resume(at, None);
+    }
     world.wait_for_leader_after(3);
     assert_eq!((answers(&mut world, client), world.is_closed(client)), (vec![(1, 0)], false));
 }
@@ -326,9 +344,15 @@ fn a_moved_sessions_old_connection_gets_no_reply() {
         let old = world.client(one, 30_000);
         let new = world.connect([leader, other][new_home], 30_000, old.session);
         assert_eq!(world.connect_response(new), Some(old.session));
-        [one, other].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
-        [new, old].into_iter().for_each(|client| world.send(client, &create(1, "/a", 0)));
-        [one, other].into_iter().for_each(|at| world.resume_log(at));
+        for at in [one, other] {
+            world.members[at].is_log_stalled = true;
+        }
+        for client in [new, old] {
+            world.send(client, &create(1, "/a", 0));
+        }
+        for at in [one, other] {
+            world.resume_log(at);
+        }
         assert_eq!(answers(&mut world, new), [(1, 0)]);
         assert_eq!((answers(&mut world, old), world.is_closed(old)), (vec![], true));
     }

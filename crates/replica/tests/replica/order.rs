@@ -473,7 +473,9 @@ fn a_create_sees_the_tree_and_all_pending_changes() {
         ],
     ];
     for batch in batches {
-        batch.iter().for_each(|(frame, _)| _ = world.frame(slot, frame));
+        for (frame, _) in batch.iter() {
+            _ = world.frame(slot, frame);
+        }
         world.sync();
         let errors: Vec<i32> = world.replies(slot).into_iter().map(|(.., error)| error).collect();
         assert_eq!(errors, batch.iter().map(|(_, error)| *error).collect::<Vec<_>>());

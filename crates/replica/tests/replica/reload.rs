@@ -276,7 +276,9 @@ impl Server {
             if !self.is_log_stalled {
                 inputs.push(Input::LogSynced { through: self.core.last_proposed() });
             }
-            inputs.into_iter().for_each(|input| self.core.handle(self.now, &self.tree, input));
+            for input in inputs {
+                self.core.handle(self.now, &self.tree, input);
+            }
             while let Some(output) = self.core.poll() {
                 match output {
                     Output::Apply(mut commits) => {
@@ -445,7 +447,9 @@ fn rate_limited_requests_survive_a_reload() {
     let (front, sockets) = &mut server.fronts[0];
     front.refresh_rate_limits(sockets);
     let frames = [create(1, "/a"), set(2, "/a"), set(3, "/a")];
-    frames.iter().for_each(|frame| server.send(client, frame));
+    for frame in &frames {
+        server.send(client, frame);
+    }
     assert_eq!(server.received(client), [(1, 0)]);
     let (front, sockets) = &mut server.fronts[0];
     front.quiesce(true, sockets);

@@ -23,7 +23,9 @@ fn a_client_sees_its_earlier_writes_after_reconnecting() {
     for member in [world.leader(), one] {
         let path = format!("/lock{member}");
         let old = world.client(member, 6000);
-        [one, two].into_iter().for_each(|at| world.members[at].is_log_stalled = true);
+        for at in [one, two] {
+            world.members[at].is_log_stalled = true;
+        }
         world.send(old, &create(1, &path, 1));
         world.disconnect(old);
         let new = world.connect(member, 6000, old.session);
@@ -33,7 +35,9 @@ fn a_client_sees_its_earlier_writes_after_reconnecting() {
         world.send(new, &set(3, &path, "mine"));
         world.send(new, &get(4, &path));
         assert_eq!(world.replies(new), [], "its node is on its way");
-        [one, two].into_iter().for_each(|at| world.resume_log(at));
+        for at in [one, two] {
+            world.resume_log(at);
+        }
         let replies: Vec<(i32, i32)> =
             world.replies(new).into_iter().map(|(xid, error, _)| (xid, error)).collect();
         assert_eq!(replies, [(2, 0), (3, 0), (4, 0)], "member {member}");
@@ -231,7 +235,9 @@ fn a_session_report_processed_in_slices_keeps_all_its_sessions_alive() {
     let clients: Vec<_> = (0..60).map(|_| world.client(follower, 4000)).collect();
     let (silent, pinging) = clients.split_first().expect("there are some");
     for _ in 0..5 {
-        pinging.iter().for_each(|client| world.send(*client, &ping()));
+        for client in pinging.iter() {
+            world.send(*client, &ping());
+        }
         world.advance(3900);
     }
     let tree = &world.members[leader].tree;
@@ -249,13 +255,19 @@ fn a_follower_limits_its_outstanding_heavy_writes() {
     }
     // Each close weighs 3.
     world.set_slice_limits(SliceLimits { heavy: 3, slice: 100, window: 6 });
-    followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
+    for at in followers {
+        world.members[at].is_log_stalled = true;
+    }
     let logged = world.members[leader].logged.len();
-    owners.iter().for_each(|owner| world.send(*owner, &close(2)));
+    for owner in &owners {
+        world.send(*owner, &close(2));
+    }
     world.send(bystander, &create(1, "/light", 0));
     world.advance(100);
     assert_eq!(world.members[leader].logged.len() - logged, 2 + 1);
-    followers.into_iter().for_each(|at| world.resume_log(at));
+    for at in followers {
+        world.resume_log(at);
+    }
     world.advance(500);
     assert_eq!(world.members[leader].tree.session_count(), 1);
 }
@@ -267,11 +279,15 @@ fn a_session_that_was_opened_slowly_has_its_whole_timeout() {
         let mut world = Ensemble::new([offset_ms, 0, 900]);
         let (leader, followers) = (world.leader(), world.followers());
         for member in [leader, followers[0]] {
-            followers.into_iter().for_each(|at| world.members[at].is_log_stalled = true);
+            for at in followers {
+                world.members[at].is_log_stalled = true;
+            }
             let client = world.connect(member, 4000, SessionId::NONE);
             world.advance(3000);
             assert_eq!(world.connect_response(client), None);
-            followers.into_iter().for_each(|at| world.resume_log(at));
+            for at in followers {
+                world.resume_log(at);
+            }
             let session = world.connect_response(client).expect("the session is open");
             world.advance(3950);
             assert!(

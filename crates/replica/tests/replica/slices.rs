@@ -200,9 +200,9 @@ fn many_sessions_are_closed_in_bounded_batches() {
             server.now.mono_ms += 2 * TIMEOUT_MS as u64;
         } else {
             // One turn of a reactor.
-            owners
-                .into_iter()
-                .for_each(|owner| server.write(owner, OpCode::CLOSE_SESSION, Vec::new()));
+            for owner in owners {
+                server.write(owner, OpCode::CLOSE_SESSION, Vec::new());
+            }
             assert!(server.core.work() - before <= (SLICES.slice + EPHEMERALS) as u64);
         }
         // While nothing is committed, no more than the window is proposed.

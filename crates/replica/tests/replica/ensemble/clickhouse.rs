@@ -201,7 +201,9 @@ impl Ensemble {
     }
 
     fn send_all(&mut self, client: Client, ops: &[Op]) {
-        ops.iter().for_each(|op| self.send(client, &op.frame()));
+        for op in ops.iter() {
+            self.send(client, &op.frame());
+        }
     }
 
     /// Describes the replies that have come for these operations.

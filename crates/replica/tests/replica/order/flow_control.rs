@@ -238,7 +238,9 @@ fn many_watches_are_registered_and_removed_in_time_slices() {
         out.long(0);
         for paths in [paths("gone"), paths("absent"), Vec::new()] {
             out.int(paths.len() as i32);
-            paths.iter().for_each(|path| out.ustring(Some(path)));
+            for path in paths.iter() {
+                out.ustring(Some(path));
+            }
         }
     });
     assert_eq!(world.frame(slot, &frame), Flow::Pause);

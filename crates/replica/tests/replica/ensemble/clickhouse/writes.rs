@@ -171,7 +171,9 @@ fn remove_recursive_finds_committed_children_of_a_parent_with_pending_changes() 
     world.send_all(client, &ops[..3]);
     for at in 0..3 {
         let first_two: Vec<_> = world.members[at].unsynced.drain(..2).collect();
-        first_two.into_iter().for_each(|input| world.handle(at, input));
+        for input in first_two {
+            world.handle(at, input);
+        }
     }
     assert!(world.members[2].tree.get("/a/b").is_some());
     world.send_all(client, &ops[3..]);
