@@ -3,10 +3,12 @@
 //! it decides which error a client gets.
 
 mod clickhouse;
+mod quota;
 mod subtree;
 
 pub use crate::overlay::OverQuota;
 
+use self::quota::{QUOTA_LIMITS_OF_THE_ROOT, is_quota_usage};
 use crate::overlay::{Overlay, PendingOwner, Record};
 use crate::rejections::RejectionReason;
 use crate::request::{CreateFields, CreateKind, Part, SetDataFields, WriteRequest, create_flags};
@@ -27,12 +29,6 @@ use oxkeeper_tree::{
 };
 use oxkeeper_zab::{Change, Peer, Refusal};
 use std::borrow::Cow;
-
-/// Names of the two nodes of a quota: its limits, and the current usage of the subtree.
-const QUOTA_LIMITS: &str = "zookeeper_limits";
-const QUOTA_USAGE: &str = "zookeeper_stats";
-/// Limits of a quota for the whole tree. A Java server that loads one crashes on every startup.
-const QUOTA_LIMITS_OF_THE_ROOT: &str = "/zookeeper/quota/zookeeper_limits";
 
 /// Data version of the node `/zookeeper/config`. The version of the configuration is in its text.
 pub const CONFIG_VERSION: i32 = -1;
@@ -656,84 +652,6 @@ impl PrepareContext<'_> {
     fn owner_kind(&self, ephemeral_owner: i64) -> OwnerKind {
         OwnerKind::of(ephemeral_owner, self.options.owner_options())
     }
-
-    /// Checks the quota above a node that grows by `bytes` and `count` nodes. A hard limit refuses
-    /// the write, a soft one is only reported. As in Java, usage is that of the committed tree, and
-    /// unreadable limits refuse everything.
-    #[inline]
-    fn check_quota(&mut self, name: &str, bytes: i64, count: i64) -> Result<(), ErrorCode> {
-        if self.options.enforce_quota {
-            self.check_enforced_quota(name, bytes, count)
-        } else {
-            Ok(())
-        }
-    }
-
-    fn check_enforced_quota(
-        &mut self,
-        name: &str,
-        bytes: i64,
-        count: i64,
-    ) -> Result<(), ErrorCode> {
-        let Some(root) = self.tree.quota_root(name) else { return Ok(()) };
-
-        let read_stats = |kind: &str| {
-            let node = self.tree.get(&format!("{}{root}/{kind}", path::QUOTA));
-            node.map(|node| {
-                StatsTrack::from_data(node.data()).map_err(|_| ErrorCode::MARSHALLING_ERROR)
-            })
-            .transpose()
-        };
-
-        let Some(limit) = read_stats(QUOTA_LIMITS)? else { return Ok(()) };
-        let count_limit = Limit::of(limit.count(), limit.count_hard_limit()).filter(|_| count != 0);
-        let byte_limit = Limit::of(limit.bytes(), limit.byte_hard_limit()).filter(|_| bytes != 0);
-        if count_limit.is_none() && byte_limit.is_none() {
-            return Ok(());
-        }
-
-        let Some(usage) = read_stats(QUOTA_USAGE)? else { return Ok(()) };
-        let checks = [
-            (false, count_limit, usage.count().wrapping_add(count)),
-            (true, byte_limit, usage.bytes().wrapping_add(bytes)),
-        ];
-
-        for (is_byte_quota, limit, usage) in checks {
-            let Some(Limit { is_hard, value: limit }) = limit.filter(|limit| usage > limit.value)
-            else {
-                continue;
-            };
-            self.overlay.over_quota.push(OverQuota {
-                name: name.to_owned(),
-                root: root.to_string(),
-                is_byte_quota,
-                is_hard,
-                usage,
-                limit,
-            });
-            if is_hard {
-                return Err(ErrorCode::QUOTA_EXCEEDED);
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A limit of a quota. Only a hard one refuses writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Limit {
-    is_hard: bool,
-    value: i64,
-}
-
-impl Limit {
-    /// Returns the limit that applies: the hard one if it is set, else the soft one. -1 stands for
-    /// none.
-    fn of(soft: i64, hard: i64) -> Option<Self> {
-        let is_hard = hard > -1;
-        let value = if is_hard { hard } else { soft };
-        (value > -1).then_some(Self { is_hard, value })
-    }
 }
 
 /// Checks a write against the ACLs of the committed tree before it is ordered, and returns the
@@ -816,13 +734,6 @@ fn valid_path(path: Option<&str>) -> Result<&str, ErrorCode> {
     let path = path.ok_or(ErrorCode::BAD_ARGUMENTS)?;
     path::validate(path).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
     Ok(path)
-}
-
-/// Returns whether this node stores the usage of a quota.
-fn is_quota_usage(name: &str) -> bool {
-    name.strip_prefix(path::QUOTA)
-        .and_then(|rest| rest.strip_suffix(QUOTA_USAGE))
-        .is_some_and(|root| root.starts_with('/') && root.ends_with('/'))
 }
 
 /// Returns the parent of a path. The root and the system nodes cannot be deleted.

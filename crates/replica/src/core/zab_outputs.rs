@@ -1,0 +1,142 @@
+//! Executes the outputs of the Zab peer. The core handles commits, role changes and what other
+//! servers say about clients, and passes disk and network steps on to its caller.
+
+use super::leading::{self, LearnerRequest};
+use super::{Awaits, Core, Output, Role};
+use crate::apply::{Commit, Outcome};
+use crate::request::Now;
+use bytes::Bytes;
+use oxkeeper_proto::Zxid;
+use oxkeeper_tree::Tree;
+use oxkeeper_zab::{ClientEvent, ConfigStep, RoleChange};
+
+impl Core {
+    #[inline]
+    pub(super) fn poll_zab(&mut self, now: Now, tree: &Tree) {
+        // After most writes of a standalone server there is nothing to do.
+        if self.zab.has_no_output() && matches!(self.role, Role::Leading(_)) {
+            return self.answer_ready();
+        }
+        self.execute_zab_outputs(now, tree);
+    }
+
+    fn execute_zab_outputs(&mut self, now: Now, tree: &Tree) {
+        use oxkeeper_zab::Output as Zab;
+        // First, since read-only service ends before anything that a new leader asks for.
+        self.update_read_only(now, tree);
+        loop {
+            // Writes can be checked once the new leader's tree contains everything committed.
+            if let Role::Elected(waiting) = &mut self.role
+                && tree.last_zxid() >= self.zab.last_committed()
+                && !self.zab.is_draining()
+            {
+                let waiting = std::mem::take(waiting);
+                self.begin_leading(now, tree, waiting);
+            }
+
+            let Some(output) = self.zab.poll() else { break };
+            match output {
+                Zab::Append { zxid, payload } => {
+                    self.outputs.push_back(Output::Append { zxid, payload });
+                    continue;
+                }
+                Zab::Commit { zxid, payload } => self.commit(now, zxid, payload),
+                Zab::Withdrawn { .. } => {}
+                Zab::Disk(step) => {
+                    self.disconnect_if_tree_replaced(&step);
+                    self.outputs.push_back(Output::Disk(step));
+                }
+                Zab::Peer(step) => self.outputs.push_back(Output::Peer(step)),
+                Zab::Config(step) => {
+                    if matches!(step, ConfigStep::Activate(_)) {
+                        self.set_config_node(now);
+                    }
+                    self.outputs.push_back(Output::Config(step));
+                }
+                Zab::Role(change) => self.change_role(now, tree, change),
+                Zab::Client(event) => self.client_event(now, tree, event),
+            }
+            self.answer_ready();
+        }
+        self.answer_ready();
+    }
+
+    fn change_role(&mut self, now: Now, tree: &Tree, change: RoleChange) {
+        match change {
+            RoleChange::Look { reason } => self.end_role(now, tree, &reason.to_string()),
+            RoleChange::Lead { .. } => {
+                self.role = Role::Elected(Vec::new());
+                self.outputs.push_back(Output::CatchUp);
+            }
+            RoleChange::Serve => self.become_learner(now, tree),
+        }
+    }
+
+    /// Handles what another server asks or answers about clients.
+    fn client_event(&mut self, now: Now, tree: &Tree, event: ClientEvent) {
+        match event {
+            ClientEvent::Request { link, session, cxid, op, body, auth } => {
+                let request = leading::Forwarded { link, session, cxid, op, body, auth };
+                self.learner_request(now, tree, LearnerRequest::Forwarded(request));
+            }
+            ClientEvent::Touched { from, sessions } => match &self.role {
+                Role::Learning(_) | Role::Rejoining => {
+                    for (session, timeout_ms) in sessions {
+                        self.clients.touch(session, timeout_ms);
+                    }
+                }
+                Role::Looking | Role::ReadOnly | Role::Elected(_) | Role::Leading(_) => {
+                    self.learner_request(now, tree, LearnerRequest::Touch(from, sessions));
+                }
+            },
+            ClientEvent::ResumedElsewhere { session } => self.clients.mark_moved(session),
+            ClientEvent::Moved { session } => self.session_moved(session),
+            ClientEvent::Revalidate { link, session, timeout_ms } => {
+                self.learner_request(
+                    now,
+                    tree,
+                    LearnerRequest::Revalidate(link, session, timeout_ms),
+                );
+            }
+            ClientEvent::Ping { zxid } => self.report_sessions(Some(zxid)),
+            ClientEvent::SessionReportDue => self.report_sessions(None),
+            ClientEvent::Revalidated { session, is_valid } => {
+                self.revalidated(tree, session, is_valid)
+            }
+            ClientEvent::SyncDone { ticket: leading::EXPIRED_REPLY_SYNC } => {
+                self.send_expired_reply()
+            }
+            ClientEvent::Synced if matches!(self.role, Role::Rejoining) => {
+                self.serve_as_learner(now, tree)
+            }
+            ClientEvent::Synced | ClientEvent::SyncDone { .. } => {
+                if let Some(sync) =
+                    self.in_flight.iter_mut().find(|entry| matches!(entry.awaits, Awaits::Sync))
+                {
+                    sync.awaits = Awaits::Synced;
+                }
+            }
+        }
+    }
+
+    fn commit(&mut self, now: Now, zxid: Zxid, payload: Bytes) {
+        match &self.role {
+            Role::Leading(_) => self.commit_as_leader(now, zxid, payload),
+            Role::Learning(_)
+            | Role::Looking
+            | Role::ReadOnly
+            | Role::Elected(_)
+            | Role::Rejoining => self.commit_as_learner(zxid, payload),
+        }
+    }
+
+    /// Shows the active configuration in `/zookeeper/config`. An election or a leader may have
+    /// changed it without a transaction.
+    fn set_config_node(&mut self, now: Now) {
+        let config = self.zab.config();
+        let version = Zxid(config.version.cast_signed());
+        let text = config.to_text();
+        let outcome = Outcome::Config { version, text, time_ms: now.wall_ms };
+        self.add_commit(Commit { outcome, origin: None, close: None });
+    }
+}
