@@ -1,8 +1,8 @@
 //! The file system abstraction [`Disk`], and the data directories on it. Storage code uses the
 //! trait so that tests can inject faults and power failures.
 //!
-//! [`RealDisk`] and [`sim::SimDisk`] implement it. Errors are returned as they are, and the caller
-//! decides what they mean.
+//! [`RealDisk`] implements it, and so does `sim::SimDisk` with the feature `sim`. Errors are
+//! returned as they are, and the caller decides what they mean.
 
 pub mod atomic_file;
 pub(crate) mod chunk;
@@ -12,6 +12,7 @@ mod held;
 pub(crate) mod kept_file;
 mod real;
 mod release;
+#[cfg(feature = "sim")]
 pub mod sim;
 pub(crate) mod state_files;
 pub(crate) mod write_back;
@@ -287,6 +288,7 @@ pub(crate) fn end_before_padding(file: &dyn DiskFile) -> io::Result<u64> {
 /// Reads a padded file up to the end of its data, and returns its length, too. Java pads a log with
 /// a hole of 64 MiB, which need not be read. For simulated disks: a real log may be longer than the
 /// memory, and is read through [`crate::txn_log::reader`].
+#[cfg(feature = "sim")]
 pub fn read_without_trailing_hole(file: &dyn DiskFile) -> io::Result<(Vec<u8>, u64)> {
     let size = file.size()?;
     let mut bytes = Vec::new();

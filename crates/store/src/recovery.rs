@@ -1,10 +1,10 @@
 //! Startup recovery: selects the snapshot and transaction logs that form a consistent history, or
 //! explains why the data directory is unusable.
 //!
-//! [`validate_logs`] and [`recover`] change nothing. They take the newest valid snapshot and the
-//! logs after it. The log must have no hole: within an epoch each counter is the successor of the
-//! previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
-//! loses the rest of a file behind a corrupt end mark or length. What Java itself leaves behind is
+//! The selection changes no file. It takes the newest valid snapshot and the logs after it
+//! ([`validate_logs`]). The log must have no hole: within an epoch each counter is the successor of
+//! the previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
+//! loses the rest of a file after a corrupt end mark or length. What Java itself leaves behind is
 //! accepted:
 //!
 //! - a torn tail in the last file, and in an earlier one if the next begins with its successor or a
@@ -20,6 +20,8 @@ pub mod epochs;
 pub mod evidence;
 mod handoff;
 mod history;
+#[cfg(feature = "sim")]
+mod in_memory;
 mod log_copy;
 mod log_summary;
 pub(crate) mod log_tail;
@@ -31,10 +33,11 @@ pub use crate::format::log::follows;
 pub use handoff::LogHandoff;
 pub(crate) use history::validate_logs_with_progress;
 pub use history::{History, LogSegment, Tail, validate_logs};
+#[cfg(feature = "sim")]
+pub use in_memory::recover;
 pub use log_summary::LogSummary;
 pub use replay::{Records, Replay};
 
-use crate::disk::sim::SimDisk;
 use crate::disk::{DiskRef, OpenMode};
 use crate::format::clean_marker::{self, SyncProof};
 use crate::names;
@@ -48,7 +51,6 @@ use oxkeeper_proto::zxid::Zxid;
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::thread;
 
 const MAX_CONCURRENT_FSYNCS: usize = 16;
@@ -400,35 +402,6 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     notes.append(&mut history.notes);
     history.notes = notes;
     Ok(Recovered { snapshot: loaded, history, files, is_empty: false })
-}
-
-/// Recovers a directory from names and bytes, for tests and fuzzing. The state of a snapshot is its
-/// body; compressed ones are read, too.
-pub fn recover(
-    files: &[(&str, &[u8])],
-    options: &OpenOptions,
-) -> Result<Recovered<Vec<u8>>, Corrupt> {
-    let directory = Path::new("/version-2");
-    let disk = SimDisk::new();
-    for (name, bytes) in files {
-        disk.put(&directory.join(name), bytes);
-    }
-    let disk: DiskRef = Arc::new(disk);
-    let _ = disk.create_directories(directory);
-    let location =
-        DataLocation { disk: &disk, snapshots: directory, logs: directory, is_simulated: true };
-    let recovered = recover_in(&location, options, &[], &LogHandoff::default(), read_opaque_body)
-        .map_err(|error| match error {
-        OpenError::Corrupt(corrupt) => corrupt,
-        other => corrupt(other.to_string(), ""),
-    })?;
-    match recovered.history.unfinished {
-        Some(zxid) => {
-            let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
-            Err(uncovered_snapshot_error(zxid, base, recovered.history.last))
-        }
-        None => Ok(recovered),
-    }
 }
 
 /// Reads a whole snapshot and returns its body as bytes, for tools and tests.

@@ -435,6 +435,7 @@ impl EpochFiles {
 
     /// Returns whether Java would start on a history that ends with `last`. It refuses one that is
     /// ahead of `currentEpoch`, unless the epoch was announced.
+    #[cfg(feature = "sim")]
     pub fn can_zookeeper_start(&self, last: Zxid) -> bool {
         let reaches = |name| {
             self.read(name).ok().flatten().is_some_and(|epoch| epoch >= i64::from(last.epoch()))

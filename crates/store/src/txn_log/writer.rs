@@ -717,6 +717,7 @@ impl TxnLog {
 
     /// Removes the reserve file, which frees a few megabytes for what must still be logged. Returns
     /// whether there was one.
+    #[cfg(feature = "sim")]
     pub fn release_reserve(&mut self) -> io::Result<bool> {
         if !std::mem::take(&mut self.has_reserve) {
             return Ok(false);
