@@ -4,7 +4,7 @@
 //! The notes lie beside the logs, in [`names::SESSIONS`] and its predecessor
 //! [`names::OLD_SESSION_LOG`]. A server never depends on them, so they are not fsynced, and one
 //! that cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it,
-//! [`SessionLogIndex`] reads it, and [`mirror`] copies it into a backup.
+//! [`SessionLogIndex`] reads it, and [`mirror()`] copies it into a backup.
 //!
 //! ```text
 //! oxkeeper.sessions 1 <a number that no other file has>
@@ -17,10 +17,14 @@
 //! [`names::OLD_SESSION_LOG`]: crate::names::OLD_SESSION_LOG
 
 mod index;
+mod mirror;
+mod queue;
 mod writer;
 
 pub use index::SessionLogIndex;
-pub use writer::{FILE_BYTES, Queue, Writer, mirror};
+pub use mirror::mirror;
+pub use queue::Queue;
+pub use writer::{FILE_BYTES, Writer};
 
 use oxkeeper_proto::SessionId;
 use std::io::Write as _;

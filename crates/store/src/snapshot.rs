@@ -2,6 +2,7 @@
 
 mod encoder;
 mod reader;
+mod snappy;
 mod writer;
 
 pub use crate::format::snapshot::*;
@@ -29,6 +30,10 @@ pub struct SnapshotFile {
 
 fn corrupt(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
+}
+
+fn ended() -> io::Error {
+    corrupt("the snapshot is truncated")
 }
 
 /// Returns the compression of a snapshot by its first bytes, for files without a telling name.

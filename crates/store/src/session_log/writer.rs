@@ -1,91 +1,19 @@
-//! Queues session metadata from the client threads, appends it to `oxkeeper.sessions` with rotation
-//! between two files, and copies these into backups.
+//! Appends entries to `oxkeeper.sessions`, and rotates between two files.
 
 use super::{SessionActivity, SessionLogEntry, lines};
 use crate::disk::atomic_file::write_atomically;
 use crate::disk::{DiskRef, FileRef, OpenMode, is_permission_denied, read_full};
 use crate::names::{OLD_SESSION_LOG, SESSIONS};
-use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::SessionId;
 use oxkeeper_proto::collections::HashSet;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The length at which a file is full. There are two.
 pub const FILE_BYTES: u64 = 8 << 20;
-/// Notes are dropped while this many bytes wait for the disk.
-const QUEUE_BYTES: usize = 1 << 20;
 const HEADER_LINE: &str = "oxkeeper.sessions 1";
-/// The first line is never longer.
-const MAX_HEADER_BYTES: usize = 64;
-
-/// Encoded notes that wait for the [`Writer`].
-#[derive(Debug, Default)]
-pub struct Queue {
-    waiting: Mutex<Waiting>,
-    filled: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct Waiting {
-    lines: Vec<u8>,
-    /// The writer's thread sleeps in [`Queue::take`].
-    is_writer_idle: bool,
-    /// Somebody waits for [`Queue::is_written`].
-    is_flush_requested: bool,
-    is_closed: bool,
-}
-
-impl Queue {
-    /// Adds a note, or drops it if the disk is far behind. Never waits for the disk.
-    pub fn push(&self, note: &SessionLogEntry) {
-        let mut waiting = self.lock();
-        if waiting.lines.len() < QUEUE_BYTES {
-            note.encode(&mut waiting.lines);
-        }
-        if std::mem::take(&mut waiting.is_writer_idle) {
-            drop(waiting);
-            self.filled.notify_one();
-        }
-    }
-
-    /// Waits for lines and takes them. `None` once the queue is closed and empty.
-    pub fn take(&self) -> Option<Vec<u8>> {
-        let mut waiting = self.lock();
-        while waiting.lines.is_empty() && !waiting.is_closed {
-            (waiting.is_writer_idle, waiting.is_flush_requested) = (true, false);
-            waiting = unpoisoned(self.filled.wait(waiting));
-        }
-        Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
-    }
-
-    /// Lets notes gather for so long, unless the queue is closed. They wake nobody meanwhile.
-    pub fn pause(&self, time: std::time::Duration) {
-        let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_flush_requested;
-        drop(self.filled.wait_timeout_while(self.lock(), time, has_time));
-    }
-
-    /// Returns whether the writer has dealt with all notes. If not, it makes no pause until then.
-    pub fn is_written(&self) -> bool {
-        let mut waiting = self.lock();
-        waiting.is_flush_requested = !waiting.is_writer_idle;
-        self.filled.notify_one();
-        waiting.is_writer_idle
-    }
-
-    /// Ends [`Queue::take`] and [`Queue::pause`].
-    pub fn close(&self) {
-        self.lock().is_closed = true;
-        self.filled.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        unpoisoned(self.waiting.lock())
-    }
-}
 
 /// Appends to the newer file of a directory, and makes it the older one when it is full.
 pub struct Writer {
@@ -102,7 +30,7 @@ impl Writer {
         Self { disk: disk.clone(), directory: directory.to_owned(), file_bytes, open: None }
     }
 
-    /// Appends lines from the [`Queue`]. `is_open` tells whether a session still exists.
+    /// Appends lines from the [`Queue`](super::Queue). `is_open` tells whether a session still exists.
     ///
     /// # Errors
     /// When the disk fails. The lines are lost, and the next call tries again.
@@ -229,54 +157,12 @@ fn notes(file: &[u8]) -> impl Iterator<Item = SessionLogEntry> {
     lines(file).filter_map(|(_, line)| SessionLogEntry::decode(line))
 }
 
-/// Copies what is new in the notes of one `version-2` directory to another one, which then has the
-/// two newest files that it has seen. A file is recognised by its first line, under either name.
-///
-/// # Errors
-/// When a file cannot be read or written. The next call continues.
-pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
-    let open = |path: PathBuf, mode| -> io::Result<Option<(Vec<u8>, FileRef)>> {
-        let file = match disk.open(&path, mode) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            opened => opened?,
-        };
-        let mut first = [0; MAX_HEADER_BYTES];
-        let count = read_full(&*file, &mut first, 0)?;
-        Ok(lines(&first[..count]).next().map(|(_, title)| (title.to_vec(), file)))
-    };
-    // As in `SessionLogIndex::add_directory`, the newer one is opened first so that a rename hides
-    // none.
-    let newer = open(from.join(SESSIONS), OpenMode::Read)?;
-    let older = open(from.join(OLD_SESSION_LOG), OpenMode::Read)?;
-    for (title, source) in older.into_iter().chain(newer) {
-        let newer = open(to.join(SESSIONS), OpenMode::ReadWrite)?;
-        let older = open(to.join(OLD_SESSION_LOG), OpenMode::ReadWrite)?;
-        let has_newer = newer.is_some();
-        let target = match newer.into_iter().chain(older).find(|(known, _)| *known == title) {
-            Some((_, target)) => target,
-            None => {
-                if has_newer {
-                    disk.rename(&to.join(SESSIONS), &to.join(OLD_SESSION_LOG))?;
-                }
-                disk.open(&to.join(SESSIONS), OpenMode::Create)?
-            }
-        };
-        let (mut at, end) = (target.size()?, source.size()?);
-        while at < end {
-            let mut piece = vec![0; (end - at).min(QUEUE_BYTES as u64) as usize];
-            let count = read_full(&*source, &mut piece, at)?;
-            target.write_all_at(&piece[..count], at)?;
-            at += piece.len() as u64;
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::RealDisk;
-    use crate::session_log::{Client, SessionLogIndex};
+    use crate::session_log::queue::QUEUE_BYTES;
+    use crate::session_log::{Client, Queue, SessionLogIndex, mirror};
 
     const SMALL_FILE_BYTES: u64 = 2000;
 

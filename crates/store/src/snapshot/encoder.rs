@@ -1,12 +1,11 @@
 //! Frames and compresses the body of a snapshot, for a file or a download.
 
+use super::snappy::SnappyWriter;
 use super::{FILE_HEADER, SNAPPY_HEADER, SnapshotEnd, TERMINATOR};
 use crate::names::Compression;
 use flate2::write::GzEncoder;
 use simd_adler32::Adler32;
 use std::io::{self, Write};
-
-const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
 
 /// Produces the bytes of a snapshot file. The body is written by [`io::Write`].
 pub struct SnapshotEncoder<W: Write> {
@@ -88,49 +87,5 @@ impl<W: Write> Write for SnapshotEncoder<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-struct SnappyWriter<W> {
-    out: W,
-    block: Vec<u8>,
-    compressed: Vec<u8>,
-}
-
-impl<W: Write> SnappyWriter<W> {
-    fn new(out: W) -> Self {
-        Self {
-            out,
-            block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
-            compressed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
-        }
-    }
-
-    fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            let n = bytes.len().min(SNAPPY_BLOCK_BYTES - self.block.len());
-            self.block.extend_from_slice(&bytes[..n]);
-            bytes = &bytes[n..];
-            if self.block.len() == SNAPPY_BLOCK_BYTES {
-                self.compress_block()?;
-            }
-        }
-        Ok(())
-    }
-
-    fn compress_block(&mut self) -> io::Result<()> {
-        let n = snap::raw::Encoder::new()
-            .compress(&self.block, &mut self.compressed)
-            .map_err(io::Error::other)?;
-        self.block.clear();
-        self.out.write_all(&(n as u32).to_be_bytes())?;
-        self.out.write_all(&self.compressed[..n])
-    }
-
-    fn finish(mut self) -> io::Result<W> {
-        if !self.block.is_empty() {
-            self.compress_block()?;
-        }
-        Ok(self.out)
     }
 }

@@ -1,8 +1,8 @@
 //! Reads and verifies snapshot files. Threads read and decode a large one ahead.
 
+use super::snappy::SnappyReader;
 use super::{
-    END_BYTES, FILE_HEADER, SNAPPY_HEADER, SNAPPY_MAGIC, SnapshotEnd, corrupt, detect_compression,
-    find_tail, read_tail,
+    END_BYTES, FILE_HEADER, SnapshotEnd, corrupt, detect_compression, ended, find_tail, read_tail,
 };
 use crate::disk::chunk::Chunk;
 use crate::disk::{DiskRef, FileReader, OpenMode};
@@ -22,12 +22,6 @@ const PIECES_AHEAD: usize = 4;
 const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
 /// Verification reads small chunks, because a disk serves reads before the log's fsyncs.
 const READ_BACK_BYTES: usize = 128 << 10;
-/// The longest block of any writer. Java's are 32 KiB.
-const MAX_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
-
-fn ended() -> io::Error {
-    corrupt("the snapshot is truncated")
-}
 
 /// Verifies a whole snapshot: header, checksums and end. The body remains opaque.
 pub fn verify(disk: &DiskRef, path: &Path) -> io::Result<SnapshotEnd> {
@@ -298,84 +292,4 @@ fn read_ahead(mut bytes: Box<dyn Read + Send>) -> io::Result<Feed> {
         }
     })?;
     Ok(Feed::Ahead { full, empty })
-}
-
-struct SnappyReader<R> {
-    bytes: R,
-    compressed: Vec<u8>,
-    block: Vec<u8>,
-    position: usize,
-    has_read_header: bool,
-}
-
-impl<R: BufRead> SnappyReader<R> {
-    fn new(bytes: R) -> Self {
-        Self {
-            bytes,
-            compressed: Vec::new(),
-            block: Vec::new(),
-            position: 0,
-            has_read_header: false,
-        }
-    }
-
-    /// Decompresses the next block. Returns false at the end of the file.
-    fn next_block(&mut self) -> io::Result<bool> {
-        let broken = |_| corrupt("a block of the compressed snapshot is corrupt");
-        if !self.has_read_header {
-            let mut header = [0; SNAPPY_HEADER.len()];
-            self.bytes.read_exact(&mut header).map_err(|_| ended())?;
-            if header[..8] != SNAPPY_MAGIC {
-                return Err(corrupt("the snapshot has an invalid snappy-java header"));
-            }
-            self.has_read_header = true;
-        }
-        loop {
-            if self.bytes.fill_buf()?.is_empty() {
-                return Ok(false);
-            }
-            let mut length = [0; 4];
-            self.bytes.read_exact(&mut length).map_err(|_| ended())?;
-            // Streams may be concatenated, with a header in place of a length.
-            if length == SNAPPY_MAGIC[..4] {
-                let mut rest = [0; SNAPPY_HEADER.len() - 4];
-                self.bytes.read_exact(&mut rest).map_err(|_| ended())?;
-                continue;
-            }
-            let length = u32::from_be_bytes(length) as usize;
-            if length > MAX_SNAPPY_BLOCK_BYTES {
-                return Err(corrupt(format!(
-                    "compressed snappy block is too large: {length} bytes"
-                )));
-            }
-            self.compressed.resize(length, 0);
-            self.bytes.read_exact(&mut self.compressed).map_err(|_| ended())?;
-            let decompressed = snap::raw::decompress_len(&self.compressed).map_err(broken)?;
-            if decompressed > MAX_SNAPPY_BLOCK_BYTES {
-                return Err(corrupt(format!(
-                    "uncompressed snappy block is too large: {decompressed} bytes"
-                )));
-            }
-            self.block.resize(decompressed, 0);
-            snap::raw::Decoder::new()
-                .decompress(&self.compressed, &mut self.block)
-                .map_err(broken)?;
-            self.position = 0;
-            if decompressed > 0 {
-                return Ok(true);
-            }
-        }
-    }
-}
-
-impl<R: BufRead> Read for SnappyReader<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.position == self.block.len() && !self.next_block()? {
-            return Ok(0);
-        }
-        let n = buffer.len().min(self.block.len() - self.position);
-        buffer[..n].copy_from_slice(&self.block[self.position..self.position + n]);
-        self.position += n;
-        Ok(n)
-    }
 }

@@ -8,6 +8,7 @@
 
 mod batch;
 mod closing;
+mod free_space;
 mod load;
 mod zero_ahead;
 
@@ -16,9 +17,7 @@ pub use zero_ahead::ZeroAhead;
 
 use super::known::KnownLog;
 use super::{DurableEnd, LogPrefix};
-use crate::disk::{
-    DiskFile, DiskRef, FileId, FileRef, OpenMode, is_missing, is_no_space, is_temporary,
-};
+use crate::disk::{DiskRef, FileId, FileRef, OpenMode, is_missing, is_no_space, is_temporary};
 use crate::format::clean_marker::ContentHash;
 use crate::format::log::{
     ERROR_TYPE, FILE_HEADER, MAX_BATCH_BYTES, PIECE_BYTES, RECORD_OVERHEAD_BYTES, follows, type_of,
@@ -661,71 +660,6 @@ impl TxnLog {
         }
     }
 
-    /// Tries whether so many further bytes can be written, after an append has failed.
-    ///
-    /// Only a write tells. Free bytes say nothing of inodes or of a user's quota, and some file
-    /// systems report none. A permanent error counts as room, so that the next append reports it.
-    pub fn has_room(&mut self, bytes: u64) -> bool {
-        let outcome = match &self.current {
-            // An open file needs no new inode. Zeros behind its records are padding.
-            Some(current) => {
-                let written = write_zeros(&*current.file, current.position, bytes);
-                if current.position + bytes > current.size {
-                    let _ = current.file.set_size(current.size);
-                }
-                written
-            }
-            None => {
-                let path = self.directory.join(names::SPACE_PROBE);
-                let file = self.disk.open(&path, OpenMode::Create);
-                let written = file.and_then(|file| write_zeros(&*file, 0, bytes));
-                let _ = self.disk.remove(&path);
-                written
-            }
-        };
-        !outcome.is_err_and(|error| is_temporary(&error) || is_missing(&error))
-    }
-
-    /// Makes the reserve file if there is none. To be called at the start and when there is space
-    /// again. `Ok(false)`: there is not enough space.
-    pub fn create_reserve(&mut self) -> io::Result<bool> {
-        if self.has_reserve || self.options.reserve_bytes == 0 {
-            return Ok(true);
-        }
-        let path = self.directory.join(names::RESERVE);
-        if self
-            .disk
-            .open(&path, OpenMode::Read)
-            .and_then(|file| file.size())
-            .is_ok_and(|size| size == self.options.reserve_bytes)
-        {
-            self.has_reserve = true;
-            return Ok(true);
-        }
-        let file = self.disk.open(&path, OpenMode::Create);
-        match file.and_then(|file| write_zeros(&*file, 0, self.options.reserve_bytes)) {
-            Ok(()) => self.has_reserve = true,
-            Err(error) => {
-                let _ = self.disk.remove(&path);
-                if !is_no_space(&error) {
-                    return Err(error);
-                }
-            }
-        }
-        Ok(self.has_reserve)
-    }
-
-    /// Removes the reserve file, which frees a few megabytes for what must still be logged. Returns
-    /// whether there was one.
-    #[cfg(feature = "sim")]
-    pub fn release_reserve(&mut self) -> io::Result<bool> {
-        if !std::mem::take(&mut self.has_reserve) {
-            return Ok(false);
-        }
-        self.disk.remove(&self.directory.join(names::RESERVE))?;
-        Ok(true)
-    }
-
     /// The length of the current file, padding included (0 without one).
     pub fn current_bytes(&self) -> u64 {
         self.current.as_ref().map_or(0, |current| current.size)
@@ -760,11 +694,4 @@ impl TxnLog {
 
 fn sync_failure(path: &Path, error: &io::Error) -> String {
     format!("cannot fsync the transaction log {}: {error}", path.display())
-}
-
-fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
-    let zeros = vec![0; PIECE_BYTES];
-    (0..bytes).step_by(PIECE_BYTES).try_for_each(|done| {
-        file.write_all_at(&zeros[..PIECE_BYTES.min((bytes - done) as usize)], offset + done)
-    })
 }

@@ -3,10 +3,8 @@
 //! Recovery accepts a missing sector near the end of a log, which a power cut can cause. Backups
 //! and verification are stricter, because a zeroed block of acknowledged writes looks the same.
 
-use super::{
-    FILE_HEADER, Found, LogBytes, LogEnd, Record, classify_bad_record, data_end, find_record,
-    record_at,
-};
+use super::classify::{Found, classify_bad_record, find_record};
+use super::{FILE_HEADER, LogBytes, LogEnd, Record, data_end, record_at};
 use oxkeeper_proto::Zxid;
 use std::io;
 

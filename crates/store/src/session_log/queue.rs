@@ -1,0 +1,73 @@
+//! Passes session log entries from the client threads to the thread that writes them.
+
+use super::SessionLogEntry;
+use oxkeeper_base::unpoisoned;
+use std::sync::{Condvar, Mutex, MutexGuard};
+
+/// Notes are dropped while this many bytes wait for the disk.
+pub(super) const QUEUE_BYTES: usize = 1 << 20;
+
+/// Encoded notes that wait for the [`Writer`](super::Writer).
+#[derive(Debug, Default)]
+pub struct Queue {
+    waiting: Mutex<Waiting>,
+    filled: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    lines: Vec<u8>,
+    /// The writer's thread sleeps in [`Queue::take`].
+    is_writer_idle: bool,
+    /// Somebody waits for [`Queue::is_written`].
+    is_flush_requested: bool,
+    is_closed: bool,
+}
+
+impl Queue {
+    /// Adds a note, or drops it if the disk is far behind. Never waits for the disk.
+    pub fn push(&self, note: &SessionLogEntry) {
+        let mut waiting = self.lock();
+        if waiting.lines.len() < QUEUE_BYTES {
+            note.encode(&mut waiting.lines);
+        }
+        if std::mem::take(&mut waiting.is_writer_idle) {
+            drop(waiting);
+            self.filled.notify_one();
+        }
+    }
+
+    /// Waits for lines and takes them. `None` once the queue is closed and empty.
+    pub fn take(&self) -> Option<Vec<u8>> {
+        let mut waiting = self.lock();
+        while waiting.lines.is_empty() && !waiting.is_closed {
+            (waiting.is_writer_idle, waiting.is_flush_requested) = (true, false);
+            waiting = unpoisoned(self.filled.wait(waiting));
+        }
+        Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
+    }
+
+    /// Lets notes gather for so long, unless the queue is closed. They wake nobody meanwhile.
+    pub fn pause(&self, time: std::time::Duration) {
+        let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_flush_requested;
+        drop(self.filled.wait_timeout_while(self.lock(), time, has_time));
+    }
+
+    /// Returns whether the writer has dealt with all notes. If not, it makes no pause until then.
+    pub fn is_written(&self) -> bool {
+        let mut waiting = self.lock();
+        waiting.is_flush_requested = !waiting.is_writer_idle;
+        self.filled.notify_one();
+        waiting.is_writer_idle
+    }
+
+    /// Ends [`Queue::take`] and [`Queue::pause`].
+    pub fn close(&self) {
+        self.lock().is_closed = true;
+        self.filled.notify_one();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Waiting> {
+        unpoisoned(self.waiting.lock())
+    }
+}

@@ -1,0 +1,132 @@
+//! The stream format of snappy-java: a header, and then blocks that each follow their length.
+
+use super::{SNAPPY_HEADER, SNAPPY_MAGIC, corrupt, ended};
+use std::io::{self, BufRead, Read, Write};
+
+const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
+/// The longest block of any writer. Java's are 32 KiB.
+const MAX_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
+
+pub(super) struct SnappyWriter<W> {
+    pub out: W,
+    block: Vec<u8>,
+    compressed: Vec<u8>,
+}
+
+impl<W: Write> SnappyWriter<W> {
+    pub fn new(out: W) -> Self {
+        Self {
+            out,
+            block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
+            compressed: vec![0; snap::raw::max_compress_len(SNAPPY_BLOCK_BYTES)],
+        }
+    }
+
+    pub fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let n = bytes.len().min(SNAPPY_BLOCK_BYTES - self.block.len());
+            self.block.extend_from_slice(&bytes[..n]);
+            bytes = &bytes[n..];
+            if self.block.len() == SNAPPY_BLOCK_BYTES {
+                self.compress_block()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn compress_block(&mut self) -> io::Result<()> {
+        let n = snap::raw::Encoder::new()
+            .compress(&self.block, &mut self.compressed)
+            .map_err(io::Error::other)?;
+        self.block.clear();
+        self.out.write_all(&(n as u32).to_be_bytes())?;
+        self.out.write_all(&self.compressed[..n])
+    }
+
+    pub fn finish(mut self) -> io::Result<W> {
+        if !self.block.is_empty() {
+            self.compress_block()?;
+        }
+        Ok(self.out)
+    }
+}
+
+pub(super) struct SnappyReader<R> {
+    bytes: R,
+    compressed: Vec<u8>,
+    block: Vec<u8>,
+    position: usize,
+    has_read_header: bool,
+}
+
+impl<R: BufRead> SnappyReader<R> {
+    pub fn new(bytes: R) -> Self {
+        Self {
+            bytes,
+            compressed: Vec::new(),
+            block: Vec::new(),
+            position: 0,
+            has_read_header: false,
+        }
+    }
+
+    /// Decompresses the next block. Returns false at the end of the file.
+    fn next_block(&mut self) -> io::Result<bool> {
+        let broken = |_| corrupt("a block of the compressed snapshot is corrupt");
+        if !self.has_read_header {
+            let mut header = [0; SNAPPY_HEADER.len()];
+            self.bytes.read_exact(&mut header).map_err(|_| ended())?;
+            if header[..8] != SNAPPY_MAGIC {
+                return Err(corrupt("the snapshot has an invalid snappy-java header"));
+            }
+            self.has_read_header = true;
+        }
+        loop {
+            if self.bytes.fill_buf()?.is_empty() {
+                return Ok(false);
+            }
+            let mut length = [0; 4];
+            self.bytes.read_exact(&mut length).map_err(|_| ended())?;
+            // Streams may be concatenated, with a header in place of a length.
+            if length == SNAPPY_MAGIC[..4] {
+                let mut rest = [0; SNAPPY_HEADER.len() - 4];
+                self.bytes.read_exact(&mut rest).map_err(|_| ended())?;
+                continue;
+            }
+            let length = u32::from_be_bytes(length) as usize;
+            if length > MAX_SNAPPY_BLOCK_BYTES {
+                return Err(corrupt(format!(
+                    "compressed snappy block is too large: {length} bytes"
+                )));
+            }
+            self.compressed.resize(length, 0);
+            self.bytes.read_exact(&mut self.compressed).map_err(|_| ended())?;
+            let decompressed = snap::raw::decompress_len(&self.compressed).map_err(broken)?;
+            if decompressed > MAX_SNAPPY_BLOCK_BYTES {
+                return Err(corrupt(format!(
+                    "uncompressed snappy block is too large: {decompressed} bytes"
+                )));
+            }
+            self.block.resize(decompressed, 0);
+            snap::raw::Decoder::new()
+                .decompress(&self.compressed, &mut self.block)
+                .map_err(broken)?;
+            self.position = 0;
+            if decompressed > 0 {
+                return Ok(true);
+            }
+        }
+    }
+}
+
+impl<R: BufRead> Read for SnappyReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.position == self.block.len() && !self.next_block()? {
+            return Ok(0);
+        }
+        let n = buffer.len().min(self.block.len() - self.position);
+        buffer[..n].copy_from_slice(&self.block[self.position..self.position + n]);
+        self.position += n;
+        Ok(n)
+    }
+}

@@ -1,0 +1,334 @@
+//! Opens the data directories at startup: locks them, finishes what a crash interrupted, and
+//! recovers the history.
+
+use super::Store;
+use super::adopt::finish_adopting;
+use super::integrity::Inventory;
+use super::locks::DirectoryLocks;
+use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode};
+use crate::names;
+use crate::recovery::background_copy::BackgroundCopy;
+use crate::recovery::epochs::EpochFiles;
+use crate::recovery::log_tail::repair;
+use crate::recovery::standing::StartupFindings;
+use crate::recovery::{
+    self, DataLocation, History, Loaded, LogHandoff, LogSummary, OpenError, OpenOptions, Recovered,
+    Replay,
+};
+use crate::snapshot::{SnapshotEnd, SnapshotReader};
+use crate::txn_log::DurableEnd;
+use crate::txn_log::directory::{LogDirectory, Mismatch};
+use oxkeeper_proto::lineage::{Mark, Milestone};
+use oxkeeper_proto::txn::DIGEST_VERSION;
+use oxkeeper_proto::zxid::Zxid;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The file beside `version-2` by which an operator confirms that an empty or new database is meant
+/// to be used.
+pub const INITIALIZE: &str = "initialize";
+
+/// An opened directory.
+pub struct Opened<T> {
+    /// The directory, which is locked until this is dropped.
+    pub store: Store,
+    /// The snapshot to load; without one the tree is empty.
+    pub snapshot: Option<Loaded<T>>,
+    /// The transactions to apply after it.
+    pub log: Replay,
+    /// The last zxid of the history: 0 for an empty database, -1 for one that may be lost
+    /// (`db.autocreate` off, no `initialize` file, nothing there).
+    pub last_zxid: Zxid,
+    /// Whether a first snapshot must be written before anything else, because the database is empty
+    /// or its logs were trusted without a snapshot. Neither server starts without one.
+    pub needs_snapshot: bool,
+    /// Whether the log has another digest at the snapshot's zxid than the snapshot, or the
+    /// snapshot's digest is of an earlier zxid. Then the snapshot may belong to another history, or
+    /// a start has changed the tree without a transaction.
+    pub is_snapshot_suspect: bool,
+    /// Remarks for the log.
+    pub notes: Vec<String>,
+}
+
+impl Store {
+    /// Opens the directories: locks them, fsyncs and reads the files, and repairs the end of the
+    /// log.
+    ///
+    /// `load` reads the body of a snapshot up to its terminator. It is called again with an older
+    /// one if a snapshot is corrupt, and its error becomes one of [`Opened::notes`].
+    pub fn open<T, E: fmt::Display>(
+        disk: &DiskRef,
+        directories: &Directories,
+        options: &OpenOptions,
+        load: impl FnMut(&mut SnapshotReader) -> Result<T, E>,
+    ) -> Result<Opened<T>, OpenError> {
+        Self::open_excluding(disk, directories, options, &[], &LogHandoff::default(), load)
+    }
+
+    /// Does the same as [`Store::open`] without these snapshots, which belong to another history.
+    /// The log must prove the state without them, as without corrupt ones. After a reload,
+    /// `handoff` is the previous process's [`Store::log_handoff`].
+    pub fn open_excluding<T, E: fmt::Display>(
+        disk: &DiskRef,
+        directories: &Directories,
+        options: &OpenOptions,
+        foreign: &[String],
+        handoff: &LogHandoff,
+        mut load: impl FnMut(&mut SnapshotReader) -> Result<T, E>,
+    ) -> Result<Opened<T>, OpenError> {
+        Self::open_all(disk, directories, options, foreign, handoff, |mut reader| {
+            let state = load(&mut reader).map_err(|error| error.to_string())?;
+            Ok::<_, String>((state, reader.finish().map_err(|error| error.to_string())?))
+        })
+    }
+
+    /// Does the same as [`Store::open`] for a `load` that reads to the end of the file (see
+    /// [`recovery::read_opaque_body`]).
+    pub fn open_with_reader<T, E: fmt::Display>(
+        disk: &DiskRef,
+        directories: &Directories,
+        options: &OpenOptions,
+        load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
+    ) -> Result<Opened<T>, OpenError> {
+        Self::open_all(disk, directories, options, &[], &LogHandoff::default(), load)
+    }
+
+    fn open_all<T, E: fmt::Display>(
+        disk: &DiskRef,
+        directories: &Directories,
+        options: &OpenOptions,
+        foreign: &[String],
+        handoff: &LogHandoff,
+        load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
+    ) -> Result<Opened<T>, OpenError> {
+        let (snapshots, logs) = (directories.snapshots(), directories.logs());
+        make_directories(disk, directories, options)?;
+        check_misplaced_files(disk, directories)?;
+        let is_simulated = !disk.is_real();
+        let held = DataDirectories::hold(disk, directories);
+        let held = Arc::new(held.map_err(|error| OpenError::Io(snapshots.clone(), error))?);
+        let disk = &(held.clone() as DiskRef);
+        let locks = DirectoryLocks::acquire(disk, directories)?;
+        held.remember_state_files(false);
+        // Staged files have temporary names. If they were removed first, a crash in the middle of
+        // an adoption would lose the new history after part of the old one was set aside.
+        finish_adopting(disk, directories)
+            .map_err(|error| OpenError::Io(snapshots.clone(), error))?;
+        for directory in [&snapshots, &logs] {
+            remove_temporaries(disk, directory)
+                .map_err(|error| OpenError::Io(directory.clone(), error))?;
+        }
+        // `EpochFiles::load` removes this file, once the records have made its effect durable.
+        let initialize = directories.log.join(INITIALIZE);
+        let is_initialized =
+            disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
+        let log_directory = LogDirectory::new(disk, directories);
+        let mismatch = log_directory.check().map_err(|error| OpenError::Io(logs.clone(), error))?;
+        let missing_log = match &mismatch {
+            // A member must not continue either: with the old logs it would win the election, and
+            // undo the restore on the others.
+            Some(old @ Mismatch::Old { .. }) if !is_initialized => {
+                return Err(old.to_startup_error().into());
+            }
+            Some(Mismatch::Missing { log, .. }) => Some(*log),
+            _ => None,
+        };
+        let location = DataLocation { disk, snapshots: &snapshots, logs: &logs, is_simulated };
+        let is_reload = *handoff != LogHandoff::default();
+        let background_copy = if is_reload { None } else { BackgroundCopy::begin(disk, &logs) };
+        let mut recovered = recovery::recover_in(&location, options, foreign, handoff, load)?;
+        let durable_end = DurableEnd::new(disk, &logs);
+        let repaired = repair(disk, &logs, &mut recovered, background_copy, handoff);
+        if let Some(prefix) = repaired.map_err(|error| OpenError::Io(logs.clone(), error))? {
+            durable_end.advance(prefix);
+        }
+        recovered.history.notes.extend(locks.warnings());
+        for Entry { name, .. } in disk.list(&snapshots).unwrap_or_default() {
+            let rescued = name.strip_prefix(names::RESCUE_PREFIX).and_then(names::snapshot_zxid);
+            if rescued > Some(recovered.history.last) {
+                recovered.history.notes.push(format!(
+                    "The rescue snapshot {name} is newer than the recovered data, and is not \
+                     loaded. Restore it if no other server has its data"
+                ));
+            }
+        }
+        if is_initialized {
+            recovered.history.notes.push(
+                "Initialize file found, an empty database will not block voting participation"
+                    .to_owned(),
+            );
+        }
+        let is_lost = recovered.is_empty && !is_initialized && !options.autocreate_database;
+        let log = recovered.replay();
+        let Recovered {
+            snapshot,
+            history:
+                History {
+                    last,
+                    notes,
+                    digest_at_base,
+                    epoch_starts,
+                    last_mark,
+                    index_entries,
+                    unfinished,
+                    corrupt_snapshot,
+                    epochs,
+                    ..
+                },
+            is_empty,
+            ..
+        } = recovered;
+        let last_zxid = if is_lost { Zxid(-1) } else { last };
+        let base = snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+        let mut store = Self {
+            disk: disk.clone(),
+            directories: directories.clone(),
+            read_back: BTreeMap::new(),
+            own: BTreeSet::new(),
+            found: StartupFindings {
+                last: last_zxid,
+                is_empty,
+                is_initialized,
+                unfinished,
+                corrupt_snapshot,
+                missing_log,
+                ..StartupFindings::default()
+            },
+            logged: LogSummary {
+                snapshot_zxid: base,
+                epoch_starts,
+                last: Milestone { zxid: last, mark: last_mark },
+                mismatch,
+                epochs,
+                logs: Vec::new(),
+            },
+            epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
+                .with_log_directory(log_directory),
+            inventory: Inventory::new(held),
+            durable_end,
+            locks,
+        };
+        store.inventory.logs.reset(last);
+        for (_, end) in store.logged.epochs.iter().filter(|(_, end)| *end < last) {
+            store.inventory.logs.add_epoch_end(*end);
+        }
+        index_entries.into_iter().for_each(|location| store.inventory.logs.add_entry(location));
+        store
+            .take_inventory(snapshot.as_ref().map(|snapshot| &*snapshot.name))
+            .map_err(|error| OpenError::Io(logs.clone(), error))?;
+        store.logged.logs =
+            store.inventory.logs.needed_after(Zxid::ZERO).iter().map(|log| log.first).collect();
+        if let Some(snapshot) = &snapshot
+            && let Ok(file) = disk.open(&snapshots.join(&snapshot.name), OpenMode::Read)
+        {
+            let size = file.size().map_err(|error| OpenError::Io(snapshots.clone(), error))?;
+            store.read_back.insert((snapshot.name.clone(), size), Some(true));
+            store.own.insert((snapshot.name.clone(), size));
+        }
+        if store.logged.last.mark == Mark::UNKNOWN {
+            store.logged.last.mark = store.mark_at(base);
+        }
+        let is_snapshot_suspect =
+            snapshot.as_ref().is_some_and(|snapshot| is_snapshot_suspect(snapshot, digest_at_base));
+        Ok(Opened {
+            is_snapshot_suspect,
+            needs_snapshot: snapshot.is_none() && !is_lost,
+            last_zxid,
+            log,
+            store,
+            snapshot,
+            notes,
+        })
+    }
+}
+
+/// See [`Opened::is_snapshot_suspect`]. `logged` is the digest that the log has at the snapshot's
+/// zxid.
+fn is_snapshot_suspect<T>(snapshot: &Loaded<T>, logged: Option<u64>) -> bool {
+    let Some(stored) = snapshot
+        .digest
+        .filter(|stored| stored.version == DIGEST_VERSION && stored.zxid != Zxid::ZERO)
+    else {
+        return false;
+    };
+    stored.zxid < snapshot.zxid
+        || (stored.zxid == snapshot.zxid && logged.is_some_and(|logged| logged != stored.digest))
+}
+
+fn make_directories(
+    disk: &DiskRef,
+    directories: &Directories,
+    options: &OpenOptions,
+) -> Result<(), OpenError> {
+    let mut wanted = vec![(directories.logs(), "data"), (directories.snapshots(), "snap")];
+    wanted.dedup_by(|(first, _), (second, _)| first == second);
+
+    for (directory, kind) in wanted {
+        let io_error = |error| OpenError::Io(directory.clone(), error);
+        if !disk.exists(&directory).map_err(io_error)? {
+            if !options.autocreate_directories {
+                return Err(OpenError::Directory(format!(
+                    "Missing {kind} directory {}, and zookeeper.datadir.autocreate is false: \
+                     create it manually",
+                    directory.display()
+                )));
+            }
+            let created = disk.create_directories(&directory);
+            created.map_err(|error| {
+                OpenError::Directory(format!(
+                    "Unable to create {kind} directory {}: {error}",
+                    directory.display()
+                ))
+            })?;
+            if let Some(parent) = directory.parent() {
+                // Without this a power cut could lose `version-2` with all that was acknowledged in
+                // it. The directories further up are left to the administrator.
+                disk.sync_directory(parent).map_err(io_error)?;
+            }
+        }
+        // `synced-before-read`: a process that crashed may have left names that exist only in the
+        // cache. We must not build on a file that a power cut would still take away.
+        disk.sync_directory(&directory).map_err(io_error)?;
+    }
+    Ok(())
+}
+
+/// Refuses logs in the snapshot directory and the reverse. They show that dataDir or dataLogDir was
+/// changed, and a start would overlook them.
+fn check_misplaced_files(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
+    let (snapshots, logs) = (directories.snapshots(), directories.logs());
+    if snapshots == logs {
+        return Ok(());
+    }
+    let has_files = |directory: &Path, prefix: &str| -> Result<bool, OpenError> {
+        let entries =
+            disk.list(directory).map_err(|error| OpenError::Io(directory.to_owned(), error))?;
+        Ok(entries.iter().any(|entry| entry.name.starts_with(prefix)))
+    };
+    let advice = "check whether dataDir and dataLogDir were changed or swapped";
+    if has_files(&logs, "snapshot.")? {
+        return Err(OpenError::Misplaced(format!(
+            "Log directory has snapshot files: {}; {advice}",
+            logs.display()
+        )));
+    }
+    if has_files(&snapshots, "log.")? {
+        return Err(OpenError::Misplaced(format!(
+            "Snapshot directory has log files: {}; {advice}",
+            snapshots.display()
+        )));
+    }
+    Ok(())
+}
+
+fn remove_temporaries(disk: &DiskRef, directory: &Path) -> io::Result<()> {
+    for entry in disk.list(directory)? {
+        if entry.name.starts_with(names::TEMPORARY_PREFIX) {
+            disk.remove(&directory.join(entry.name))?;
+        }
+    }
+    Ok(())
+}

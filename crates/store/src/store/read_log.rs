@@ -1,0 +1,176 @@
+//! Reads the transaction logs of a running server, to sync a learner or to load the tree again.
+
+use super::Store;
+use crate::format::log::visit_records;
+use crate::names;
+use crate::recovery::{self, OpenError, Replay};
+use crate::txn_log::index::IndexEntry;
+use crate::txn_log::reader::LogFile;
+use oxkeeper_proto::lineage::Mark;
+use oxkeeper_proto::zxid::Zxid;
+use std::io;
+
+/// The first zxid of a log, and the name of its file.
+type NamedLog = (Zxid, String);
+
+impl Store {
+    /// Lists the logs, and finds the first one behind `base` that is known and no longer there.
+    fn logs_and_lost(&self, base: Zxid) -> io::Result<(Vec<NamedLog>, Option<Zxid>)> {
+        // The index is asked first. The writer of the log runs meanwhile, and creates a file before
+        // it tells the index. In the other order, a log that begins between the two steps would be
+        // known and not listed, and so pass for lost.
+        let known = self.inventory.logs.needed_after(base);
+        let logs = self.logs()?;
+        let lost =
+            known.iter().map(|log| log.first).find(|log| logs.iter().all(|(zxid, _)| zxid != log));
+        Ok((logs, lost.or(self.inventory.gap_after(base))))
+    }
+
+    /// Returns the transactions behind a zxid, those that are not fsynced included. They are
+    /// checked here and read again later, also if a purge removes the files meanwhile.
+    pub fn read_log(&self, after: Zxid) -> Result<Replay, OpenError> {
+        let files = self.open_logs(after)?;
+        let history = recovery::validate_logs(after, &files)?;
+        Ok(Replay::new(after, files, &history))
+    }
+
+    /// Opens the logs with the transactions behind a zxid.
+    pub(super) fn open_logs(&self, after: Zxid) -> Result<Vec<LogFile>, OpenError> {
+        let directory = self.directories.logs();
+        let io_error = |error| OpenError::Io(directory.clone(), error);
+        let (logs, lost) = self.logs_and_lost(after).map_err(io_error)?;
+        if let Some(lost) = lost {
+            let path = directory.join(names::log_name(lost));
+            return Err(OpenError::Io(path, io::ErrorKind::NotFound.into()));
+        }
+        let needed =
+            &logs[names::first_needed_log_index(logs.iter().map(|(zxid, _)| *zxid), after)..];
+        let open = |(first, name): &(Zxid, String)| {
+            Ok(LogFile::open(&self.disk, &directory, name)?
+                .from(self.inventory.logs.offset(*first, after)))
+        };
+        needed.iter().map(open).collect::<io::Result<_>>().map_err(io_error)
+    }
+
+    /// Finds the last logged zxid that is not above `peer`, and returns it with the transactions
+    /// after it. `None` if the logs do not reach back so far without a hole.
+    ///
+    /// A hole can be hidden. The tree may be ahead of the log when others have made the quorum, and
+    /// a power cut can then leave a snapshot with transactions that the log never got. So the log
+    /// must also have the zxid of each snapshot on the way.
+    ///
+    /// The transactions may include some that are not fsynced or not committed. The caller knows
+    /// how far to go.
+    pub fn read_from(&self, peer: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
+        let directory = self.directories.logs();
+        let io_error = |error| OpenError::Io(directory.clone(), error);
+        let logs = self.logs().map_err(io_error)?;
+        let Some(at) = logs.iter().rposition(|(first, _)| *first <= peer) else {
+            // A received snapshot may be all there is of the history up to its zxid.
+            let has_snapshot =
+                self.disk.list(&self.directories.snapshots()).map_err(io_error)?.iter().any(
+                    |entry| {
+                        names::is_standard_snapshot_name(&entry.name)
+                            && names::snapshot_zxid(&entry.name) == Some(peer)
+                    },
+                );
+            return if has_snapshot { self.without_hole(peer) } else { Ok(None) };
+        };
+        let mut found = None;
+        let file = LogFile::open(&self.disk, &directory, &logs[at].1)
+            .map_err(io_error)?
+            .from(self.inventory.logs.offset(logs[at].0, peer));
+        let scanned = visit_records(&mut file.bytes(), |record| {
+            if record.zxid <= peer {
+                found = Some(record.zxid);
+            }
+            record.zxid < peer
+        });
+        scanned.map_err(io_error)?;
+        match found {
+            Some(zxid) => self.without_hole(zxid),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the log behind a zxid if it has the last transaction of every snapshot on the way,
+    /// except Java's with counter 0, which have none.
+    fn without_hole(&self, after: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
+        let replay = self.read_log(after)?;
+        let directory = self.directories.snapshots();
+        let entries =
+            self.disk.list(&directory).map_err(|error| OpenError::Io(directory.clone(), error))?;
+        let is_missing = |zxid: Zxid| {
+            zxid > after && zxid < replay.last() && zxid.counter() != 0 && !replay.contains(zxid)
+        };
+        let mut snapshots =
+            entries.iter().filter(|entry| names::is_standard_snapshot_name(&entry.name));
+        let has_hole =
+            snapshots.any(|entry| names::snapshot_zxid(&entry.name).is_some_and(is_missing));
+        Ok((!has_hole).then_some((after, replay)))
+    }
+
+    /// Returns whether the logs reach back to a zxid. Otherwise a received snapshot may be all
+    /// there is up to it.
+    pub fn is_logged(&self, zxid: Zxid) -> io::Result<bool> {
+        Ok(self.logs()?.iter().any(|(first, _)| *first <= zxid))
+    }
+
+    /// Returns the mark of a logged transaction; unknown if no log has it, or if too much would
+    /// have to be read.
+    pub fn mark_at(&self, zxid: Zxid) -> Mark {
+        self.locate(zxid).map(|(_, mark)| mark).unwrap_or_default()
+    }
+
+    /// Finds the record of a transaction. Of equal zxids the first one counts, as in recovery.
+    pub(super) fn locate(&self, zxid: Zxid) -> Option<(IndexEntry, Mark)> {
+        const MAX_UNINDEXED_BYTES: u64 = 256 << 20;
+        let (log, name) = self.logs().ok()?.into_iter().rfind(|(first, _)| *first <= zxid)?;
+        let file = LogFile::open(&self.disk, &self.directories.logs(), &name).ok()?;
+        let indexed = self.inventory.logs.offset(log, zxid);
+        if indexed.is_none() && file.length() > MAX_UNINDEXED_BYTES {
+            return None;
+        }
+        let mut found = None;
+        let visited = visit_records(&mut file.from(indexed).bytes(), |record| {
+            if record.zxid == zxid {
+                let entry = IndexEntry { log, zxid, offset: record.offset as u64 };
+                found = Some((entry, Mark::of(record.payload)));
+            }
+            record.zxid < zxid
+        });
+        visited.ok().and(found)
+    }
+
+    /// Estimates the bytes of the log behind a zxid that [`Store::read_from`] would read, up to
+    /// some megabytes too many.
+    ///
+    /// # Errors
+    /// When the directory cannot be read.
+    pub fn log_bytes_from(&self, peer: Zxid) -> io::Result<u64> {
+        let entries = self.disk.list(&self.directories.logs())?;
+        let logs = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
+        let mut logs: Vec<(Zxid, u64)> =
+            logs.filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.stored))).collect();
+        logs.sort_unstable();
+        let first = logs.iter().rposition(|(zxid, _)| *zxid <= peer).unwrap_or(0);
+        let before = logs
+            .get(first)
+            .and_then(|(log, _)| self.inventory.logs.offset(*log, peer))
+            .unwrap_or(0);
+        Ok(logs[first..].iter().map(|(_, stored)| stored).sum::<u64>().saturating_sub(before))
+    }
+
+    /// Returns the finished logs in order.
+    pub(crate) fn logs(&self) -> io::Result<Vec<NamedLog>> {
+        let mut logs: Vec<NamedLog> = self
+            .disk
+            .list(&self.directories.logs())?
+            .into_iter()
+            .filter(|entry| names::is_standard_log_name(&entry.name))
+            .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name)))
+            .collect();
+        logs.sort();
+        Ok(logs)
+    }
+}
