@@ -41,7 +41,7 @@ pub struct Entry {
     pub name: String,
     /// Length in bytes, padding and holes included.
     pub size: u64,
-    /// The bytes that it takes on the disk, as far as is known.
+    /// The allocated bytes, which exclude holes, as far as is known.
     pub stored: u64,
 }
 
@@ -142,6 +142,7 @@ pub trait Disk: Send + Sync {
                 format!("the file is unexpectedly large ({size} bytes)"),
             ));
         }
+
         let mut bytes = vec![0; size as usize];
         let n = read_full(&*file, &mut bytes, 0)?;
         bytes.truncate(n);
@@ -215,6 +216,8 @@ impl io::Read for FileReader {
 
 /// The longest file that [`Disk::read`] reads.
 pub const MAX_SMALL_FILE_BYTES: u64 = 16 << 20;
+/// The unit of `st_blocks`, whatever the block size of the file system.
+const STAT_BLOCK_BYTES: u64 = 512;
 /// The step in which the data of a padded file are searched.
 const DATA_STEP_BYTES: u64 = 1 << 20;
 
@@ -267,11 +270,12 @@ pub fn end_of_data(file: &dyn DiskFile) -> io::Result<u64> {
     Ok(end)
 }
 
-/// As [`end_of_data`], without a last block of zeros behind a hole. Java pads a log by writing one
+/// As [`end_of_data`], without a last block of zeros after a hole. Java pads a log by writing one
 /// zero 64 MiB ahead, and a reader would otherwise search the whole hole for the last record.
 pub(crate) fn end_before_padding(file: &dyn DiskFile) -> io::Result<u64> {
     let size = file.size()?;
     let mut end = 0;
+
     while let Some(data) = file.next_data(end)?.filter(|data| *data < size) {
         if data > end && size - data <= DATA_STEP_BYTES {
             let mut block = vec![0; (size - data) as usize];
@@ -293,6 +297,7 @@ pub fn read_without_trailing_hole(file: &dyn DiskFile) -> io::Result<(Vec<u8>, u
     let size = file.size()?;
     let mut bytes = Vec::new();
     let mut offset = 0;
+
     while let Some(data) = file.next_data(offset)? {
         if data >= size {
             break;
@@ -305,6 +310,7 @@ pub fn read_without_trailing_hole(file: &dyn DiskFile) -> io::Result<(Vec<u8>, u
             break;
         }
     }
+
     bytes.truncate(offset as usize);
     Ok((bytes, size))
 }

@@ -10,9 +10,9 @@ pub mod snapshot;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} {remedy}")]
 pub struct Corrupt {
-    /// The corruption, with file, offset and zxid.
+    /// What is corrupt, with file, offset and zxid.
     pub reason: String,
-    /// The remedy.
+    /// What the operator can do about it.
     pub remedy: String,
 }
 

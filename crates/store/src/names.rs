@@ -21,29 +21,29 @@ pub const OXKEEPER_PREFIX: &str = "oxkeeper.";
 pub const LOCK: &str = "oxkeeper.lock";
 /// The reserve, which is removed when the disk is full.
 pub const RESERVE: &str = "oxkeeper.reserve";
-/// The mark that the last log was closed, or fsynced up to some offset.
+/// Says that the last log was closed, or fsynced up to some offset.
 pub const CLEAN_MARKER: &str = "oxkeeper.clean";
-/// The record of a member ([`crate::recovery::standing`]).
+/// A member's checksummed epochs and last committed zxid ([`crate::recovery::standing`]).
 pub const EPOCH_RECORD: &str = "oxkeeper.epochs";
-/// The record of the log directory that belongs here ([`crate::txn_log::directory`]).
+/// Identifies the log directory that belongs to a data directory ([`crate::txn_log::directory`]).
 pub const LOG_DIRECTORY: &str = "oxkeeper.logdir";
-/// The newest notes on sessions, beside the logs ([`crate::session_log`]).
+/// The session log, beside the transaction logs ([`crate::session_log`]).
 pub const SESSIONS: &str = "oxkeeper.sessions";
-/// The notes before those.
+/// The session log before the last rotation.
 pub const OLD_SESSION_LOG: &str = "oxkeeper.sessions.old";
-/// The torn tail that the last start has cut off.
+/// The last torn tail that a start has truncated.
 pub const TORN_TAIL: &str = "oxkeeper.torn";
 /// The prefix of unfinished files, which the next start removes.
 pub const TEMPORARY_PREFIX: &str = "oxkeeper.tmp.";
-/// The file that is prepared for the log.
+/// The preallocated file that becomes the next log.
 pub const NEXT_LOG: &str = "oxkeeper.tmp.next-log";
-/// The file by which the log tries whether a full disk has room again.
+/// The file that the log writes to test whether a full disk has space again.
 pub const SPACE_PROBE: &str = "oxkeeper.tmp.trial";
 /// The rest of a snapshot for a slow learner. The name is removed as soon as the file is open.
 pub const SPILL: &str = "oxkeeper.tmp.spill";
 /// The prefix of a staged history, which is to replace the old one.
 pub const STAGED_PREFIX: &str = "oxkeeper.tmp.staged.";
-/// The mark that the staged history is complete and replaces the old one.
+/// The plan to install the staged history. Once it exists, that history replaces the old one.
 pub const ADOPTION_PLAN: &str = "oxkeeper.adopting";
 /// The prefix of files that are no longer part of the history.
 pub const ASIDE_PREFIX: &str = "oxkeeper.aside.";
@@ -102,6 +102,11 @@ pub fn snapshot_name(zxid: Zxid, compression: Compression) -> String {
     format!("snapshot.{zxid:x}{}", compression.extension())
 }
 
+/// Returns the name of a snapshot that is staged to replace the history.
+pub(crate) fn staged_snapshot_name(zxid: Zxid) -> String {
+    format!("{STAGED_PREFIX}{}", snapshot_name(zxid, Compression::None))
+}
+
 /// Returns the zxid in the name of a log; `None` for names that Java does not take for a log.
 pub fn log_zxid(name: &str) -> Option<Zxid> {
     zxid_of(name, "log")
@@ -113,7 +118,7 @@ pub fn snapshot_zxid(name: &str) -> Option<Zxid> {
     zxid_of(name, "snapshot")
 }
 
-/// Returns whether a log has a name that servers give, without an addition.
+/// Returns whether a log has the name that a server would give it, without a suffix like `.bak`.
 pub fn is_standard_log_name(name: &str) -> bool {
     log_zxid(name).is_some_and(|zxid| name == log_name(zxid))
 }
@@ -124,9 +129,9 @@ pub fn is_standard_snapshot_name(name: &str) -> bool {
         .is_some_and(|zxid| name == snapshot_name(zxid, Compression::from_file_name(name)))
 }
 
-/// Returns the index of the first log, in order, that can hold a zxid behind `base`.
+/// Returns the index of the first log, in order, that can hold a zxid after `base`.
 pub(crate) fn first_needed_log_index(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize {
-    // A log that begins right behind the snapshot makes the one before superfluous.
+    // A log that begins right after the snapshot makes the previous one unnecessary.
     logs.take_while(|log| *log <= base.next()).count().saturating_sub(1)
 }
 

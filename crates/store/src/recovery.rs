@@ -4,7 +4,7 @@
 //! The selection changes no file. It takes the newest valid snapshot and the logs after it
 //! ([`validate_logs`]). The log must have no hole: within an epoch each counter is the successor of
 //! the previous one, and the first counter of an epoch is 1. Java checks none of this, and silently
-//! loses the rest of a file after a corrupt end mark or length. What Java itself leaves behind is
+//! loses the rest of a file after a corrupt end marker or length. What Java itself leaves behind is
 //! accepted:
 //!
 //! - a torn tail in the last file, and in an earlier one if the next begins with its successor or a
@@ -100,7 +100,7 @@ fn corrupt(reason: impl Into<String>, remedy: &str) -> Corrupt {
     Corrupt { reason: reason.into(), remedy: remedy.to_owned() }
 }
 
-/// The options that decide what counts.
+/// The options that decide which directories are accepted at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenOptions {
     /// `zookeeper.datadir.autocreate`: create missing directories.
@@ -128,9 +128,9 @@ impl Default for OpenOptions {
 /// A snapshot that was loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loaded<T> {
-    /// What the caller has made of its body.
+    /// The state that the caller has loaded from its body.
     pub state: T,
-    /// The zxid in its name, behind which the log is replayed.
+    /// The zxid in its name, after which the log is replayed.
     pub zxid: Zxid,
     /// Its file name.
     pub name: String,
@@ -145,7 +145,7 @@ pub struct Loaded<T> {
 pub struct Recovered<T> {
     /// The snapshot; `None` with an empty history, and if logs were trusted without one.
     pub snapshot: Option<Loaded<T>>,
-    /// The log behind it.
+    /// The log after it.
     pub history: History,
     /// The files of `history`.
     pub files: Vec<LogFile>,
@@ -154,7 +154,7 @@ pub struct Recovered<T> {
 }
 
 impl<T> Recovered<T> {
-    /// Returns the transactions behind the snapshot.
+    /// Returns the transactions after the snapshot.
     pub fn replay(&self) -> Replay {
         let base = self.snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
         Replay::new(base, self.files.clone(), &self.history)
@@ -187,66 +187,73 @@ fn load_newest<T, E: fmt::Display>(
     mut load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
     notes: &mut Vec<String>,
 ) -> Result<Snapshots<T>, OpenError> {
-    let entries = location
-        .disk
-        .list(location.snapshots)
-        .map_err(|error| OpenError::Io(location.snapshots.to_owned(), error))?;
-    let mut candidates: Vec<(Zxid, String)> = entries
-        .into_iter()
-        .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
-        .collect();
-    // The newest first, and of equal zxids a finished one.
-    candidates.sort_by_key(|(zxid, name)| {
-        (std::cmp::Reverse(*zxid), !names::is_standard_snapshot_name(name))
-    });
     let mut snapshots = Snapshots { loaded: None, failed: Vec::new(), unfinished: Vec::new() };
-    for (zxid, name) in candidates {
+    for (zxid, name) in list_snapshots(location)? {
         let path = location.snapshots.join(&name);
+
         // `synced-before-read`: Java does not fsync its snapshots, and a power cut must not take
         // away the one that we build on. If the fsync fails, the disk is at fault and not the file,
-        // so the start ends instead of trying an older snapshot.
+        // so startup fails instead of trying an older snapshot.
         if let Ok(file) = location.disk.open(&path, OpenMode::Read) {
             file.sync_data().map_err(|error| OpenError::Io(path.clone(), error))?;
         }
-        let mut attempt = || -> Result<Loaded<T>, String> {
-            let text = |error: io::Error| error.to_string();
-            if foreign.contains(&name) {
-                return Err("the snapshot does not match the transaction log".to_owned());
-            }
-            if !looks_complete(location.disk, &path).map_err(text)? {
-                return Err("the snapshot is incomplete".to_owned());
-            }
-            let reader = SnapshotReader::open(location.disk, &path).map_err(text)?;
-            let (state, end) = load(reader).map_err(|error| error.to_string())?;
-            Ok(Loaded {
-                state,
-                zxid,
-                name: name.clone(),
-                digest: end.digest,
-                last_zxid: end.last_zxid,
-            })
+
+        let attempt = if foreign.contains(&name) {
+            Err("the snapshot does not match the transaction log".to_owned())
+        } else {
+            load_snapshot(location.disk, &path, &mut load)
         };
-        match attempt() {
-            Ok(snapshot) => {
+        match attempt {
+            Ok((state, SnapshotEnd { digest, last_zxid })) => {
                 // Another compression of the same snapshot makes up for a corrupt one.
                 snapshots.failed.retain(|failed| *failed != zxid);
-                snapshots.loaded = Some(snapshot);
+                snapshots.loaded = Some(Loaded { state, zxid, name, digest, last_zxid });
                 break;
             }
             Err(reason) => {
                 notes.push(format!("problem reading snap file {}: {reason}", path.display()));
-                // Only the names of finished snapshots prove that there was one.
-                if names::is_standard_snapshot_name(&name) && snapshots.failed.last() != Some(&zxid)
-                {
-                    snapshots.failed.push(zxid);
-                    snapshots.unfinished.extend(
-                        matches!(looks_complete(location.disk, &path), Ok(false)).then_some(zxid),
-                    );
-                }
+            }
+        }
+
+        // Only the names of finished snapshots prove that there was one.
+        if names::is_standard_snapshot_name(&name) && snapshots.failed.last() != Some(&zxid) {
+            snapshots.failed.push(zxid);
+            if matches!(looks_complete(location.disk, &path), Ok(false)) {
+                snapshots.unfinished.push(zxid);
             }
         }
     }
     Ok(snapshots)
+}
+
+/// Lists the snapshots, the newest first. Of equal zxids, one with a standard name comes first.
+fn list_snapshots(location: &DataLocation<'_>) -> Result<Vec<(Zxid, String)>, OpenError> {
+    let entries = location
+        .disk
+        .list(location.snapshots)
+        .map_err(|error| OpenError::Io(location.snapshots.to_owned(), error))?;
+
+    let mut snapshots: Vec<(Zxid, String)> = entries
+        .into_iter()
+        .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
+        .collect();
+    snapshots.sort_by_key(|(zxid, name)| {
+        (std::cmp::Reverse(*zxid), !names::is_standard_snapshot_name(name))
+    });
+    Ok(snapshots)
+}
+
+/// Loads one snapshot, or returns why it is unusable.
+fn load_snapshot<T, E: fmt::Display>(
+    disk: &DiskRef,
+    path: &Path,
+    load: impl FnOnce(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
+) -> Result<(T, SnapshotEnd), String> {
+    if !looks_complete(disk, path).map_err(|error| error.to_string())? {
+        return Err("the snapshot is incomplete".to_owned());
+    }
+    let reader = SnapshotReader::open(disk, path).map_err(|error| error.to_string())?;
+    load(reader).map_err(|error| error.to_string())
 }
 
 /// Checks whether logs may be replayed on an empty tree, because no snapshot can be loaded.
@@ -269,6 +276,7 @@ fn check_without_snapshot(
              the leader.",
         ));
     }
+
     if !options.trust_empty_snapshot {
         let remedy = "If this directory comes from ZooKeeper 3.4 or older, which wrote no initial \
                       snapshot, start once with -Dzookeeper.snapshot.trust.empty=true; otherwise \
@@ -314,6 +322,7 @@ fn open_log(location: &DataLocation<'_>, name: &str) -> Result<LogFile, OpenErro
     let open = || -> io::Result<LogFile> {
         // Java, too, starts with logs that it may only read.
         let file = location.disk.open(&path, OpenMode::Read)?;
+
         // `synced-before-read`: a process that crashed may have left records in the page cache
         // only. We are about to vote with them, so a power cut must not take them away.
         // After a failure no marker may vouch for the file, which an operator may have overwritten
@@ -341,31 +350,36 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
     let mut notes = Vec::new();
     let Snapshots { loaded, mut failed, unfinished } =
         load_newest(location, foreign, load, &mut notes)?;
-    let named = log_entries
+
+    // Java also reads names with a suffix, such as `log.5.bak`, which no server gives.
+    let (mut logs, misnamed_logs): (Vec<_>, Vec<_>) = log_entries
         .iter()
-        .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())));
-    // Java also reads names with an addition, which no server gives.
-    let (mut logs, mut odd_logs): (Vec<_>, Vec<_>) =
-        named.partition(|(_, name)| names::is_standard_log_name(name));
+        .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name.as_str())))
+        .partition(|(_, name)| names::is_standard_log_name(name));
     logs.sort();
+
     if loaded.is_none() {
-        if logs.is_empty() && odd_logs.is_empty() && failed.iter().all(|zxid| *zxid == Zxid::ZERO) {
+        let has_logs = !logs.is_empty() || !misnamed_logs.is_empty();
+        if !has_logs && failed.iter().all(|zxid| *zxid == Zxid::ZERO) {
             let history = History { notes, ..History::default() };
             return Ok(Recovered { snapshot: None, history, files: Vec::new(), is_empty: true });
         }
         check_without_snapshot(location, options, &failed, &notes)?;
         failed.clear();
     }
+
     let base = loaded.as_ref().map_or(Zxid::ZERO, |loaded| loaded.zxid);
     let first_needed = names::first_needed_log_index(logs.iter().map(|(zxid, _)| *zxid), base);
     let proof = SyncProof::read(location.disk, location.logs);
     let needed: Vec<_> = logs[first_needed..].iter().map(|(_, name)| *name).collect();
     let mut files: Vec<_> =
         open_logs(location, &needed)?.into_iter().map(|file| file.with_proof(proof)).collect();
-    failed.retain(|zxid| !unfinished.contains(zxid));
     let covered_index = handoff.skip_covered(&mut files, base);
     let mut history = validate_logs(base, &files)?;
+    history.index_entries.extend(covered_index);
 
+    // A newer snapshot that cannot be read is harmless only if the logs lead to the same state.
+    failed.retain(|zxid| !unfinished.contains(zxid));
     for zxid in failed {
         if covers_snapshot(&history.epochs, zxid) {
             history.notes.push(format!(
@@ -381,27 +395,28 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
         }
     }
 
-    history.index_entries.extend(covered_index);
     history.unfinished = unfinished
         .into_iter()
         .filter(|zxid| *zxid > base && !covers_snapshot(&history.epochs, *zxid))
         .max();
-    odd_logs.retain(|(zxid, _)| *zxid > history.last);
-    if let Some((zxid, name)) = odd_logs.first() {
-        let reason = format!(
-            "Misnamed transaction log: {name} appears to start at zxid {zxid}, but the other files \
-             end at zxid {}.",
-            history.last
-        );
-        return Err(corrupt(
-            reason,
-            "ZooKeeper would replay this file. Rename it to log.ZXID, or move it away.",
-        )
-        .into());
-    }
+    check_misnamed_logs(&misnamed_logs, history.last)?;
+
     notes.append(&mut history.notes);
     history.notes = notes;
     Ok(Recovered { snapshot: loaded, history, files, is_empty: false })
+}
+
+/// Fails if ZooKeeper would continue a history that ends at `last` with one of these logs.
+fn check_misnamed_logs(logs: &[(Zxid, &str)], last: Zxid) -> Result<(), Corrupt> {
+    let Some((zxid, name)) = logs.iter().find(|(zxid, _)| *zxid > last) else { return Ok(()) };
+    let reason = format!(
+        "Misnamed transaction log: {name} appears to start at zxid {zxid}, but the other files end \
+         at zxid {last}."
+    );
+    Err(corrupt(
+        reason,
+        "ZooKeeper would replay this file. Rename it to log.ZXID, or move it away.",
+    ))
 }
 
 /// Reads a whole snapshot and returns its body as bytes, for tools and tests.
@@ -412,6 +427,7 @@ pub fn read_opaque_body(mut reader: SnapshotReader) -> io::Result<(Vec<u8>, Snap
     let mut bytes = FILE_HEADER[..4].to_vec();
     bytes.extend_from_slice(&reader.version_and_db_id());
     reader.read_to_end(&mut bytes)?;
+
     let framing = decode_snapshot_framing(&bytes)?;
     bytes.truncate(framing.body.end);
     bytes.drain(..framing.body.start);

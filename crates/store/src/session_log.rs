@@ -1,17 +1,17 @@
-//! A side log of session metadata (*notes*) that the transaction log lacks: client addresses,
-//! identities, and who closed a session. `oxkeeper history` uses it to attribute changes.
+//! A side log of session metadata that the transaction log lacks: client addresses, identities, and
+//! who closed a session. `oxkeeper history` uses it to attribute changes.
 //!
-//! The notes lie beside the logs, in [`names::SESSIONS`] and its predecessor
+//! The entries lie beside the logs, in [`names::SESSIONS`] and its predecessor
 //! [`names::OLD_SESSION_LOG`]. A server never depends on them, so they are not fsynced, and one
 //! that cannot be written is lost. This file has the format. [`Queue`] and [`Writer`] write it,
 //! [`SessionLogIndex`] reads it, and [`mirror()`] copies it into a backup.
 //!
 //! ```text
 //! oxkeeper.sessions 1 <a number that no other file has>
-//! <Adler-32 of the rest> <session> <milliseconds since 1970> <fact> <its words>
+//! <Adler-32 of the rest> <session> <milliseconds since 1970> <activity> <its fields>
 //! ```
-//! A line with a wrong checksum or an unknown fact is skipped. In words, `%`, blanks and control
-//! characters are escaped as in URLs.
+//! A line with a wrong checksum or an unknown activity is skipped. In fields, `%`, spaces and
+//! control characters are escaped as in URLs.
 //!
 //! [`names::SESSIONS`]: crate::names::SESSIONS
 //! [`names::OLD_SESSION_LOG`]: crate::names::OLD_SESSION_LOG
@@ -30,10 +30,11 @@ use oxkeeper_proto::SessionId;
 use std::io::Write as _;
 use std::net::SocketAddr;
 
-/// Words are cut to this length, since clients choose them.
+/// Fields are truncated to this length, since clients choose them.
 const MAX_FIELD_BYTES: usize = 256;
-/// The length of the checksum with its blank, and of the session behind it.
+/// The length of the checksum, with the space after it.
 const SUM_BYTES: usize = 9;
+/// The length of the session id, which follows the checksum.
 const SESSION_BYTES: usize = 16;
 
 /// Something that has happened to a session on one server.
@@ -47,7 +48,7 @@ pub struct SessionLogEntry {
     pub activity: SessionActivity,
 }
 
-/// See [`SessionLogEntry::activity`].
+/// The event that a [`SessionLogEntry`] records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionActivity {
     /// A connection has opened or resumed the session.
@@ -56,7 +57,7 @@ pub enum SessionActivity {
     Identified(Client),
     /// The client has asked to close the session.
     Closed,
-    /// The connection has ended without that.
+    /// The connection from this address was closed, but not the session.
     Disconnected(SocketAddr),
     /// An operator has ended the session.
     Ended {
@@ -75,16 +76,17 @@ pub struct Client {
 }
 
 impl Client {
-    /// A note has no more identities than this.
+    /// An entry has no more identities than this.
     pub const MAX_IDENTITIES: usize = 8;
 }
 
 impl SessionLogEntry {
-    /// Appends the note as a line.
+    /// Appends the entry as a line.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         let Self { session, time_ms, activity } = self;
-        // Writing to a vector cannot fail.
+
+        // The zeros are a placeholder for the checksum. Writing to a vector cannot fail.
         let _ = write!(out, "00000000 {:016x} {time_ms} ", session.0);
         let _ = match activity {
             SessionActivity::Connected(client) => write!(out, "connected {}", client.address),
@@ -95,33 +97,33 @@ impl SessionLogEntry {
         };
         match activity {
             SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
-                client
-                    .identities
-                    .iter()
-                    .take(Client::MAX_IDENTITIES)
-                    .for_each(|id| push_field(out, id));
+                for identity in client.identities.iter().take(Client::MAX_IDENTITIES) {
+                    push_field(out, identity);
+                }
             }
             SessionActivity::Ended { by } => push_field(out, by),
             SessionActivity::Closed | SessionActivity::Disconnected(_) => {}
         }
+
         let sum = simd_adler32::adler32(&&out[start + SUM_BYTES..]);
         let _ = write!(&mut out[start..], "{sum:08x}");
         out.push(b'\n');
     }
 
-    /// Reads a line without its end; `None` if it is corrupt, or of a later version.
+    /// Parses a line without its newline; `None` if it is corrupt, or of a later version.
     pub fn decode(line: &[u8]) -> Option<Self> {
         let (sum, rest) = std::str::from_utf8(line).ok()?.split_once(' ')?;
         if u32::from_str_radix(sum, 16).ok()? != simd_adler32::adler32(&rest.as_bytes()) {
             return None;
         }
+
         let mut fields = rest.split(' ').skip(1);
         let time_ms = fields.next()?.parse().ok()?;
         let activity = match fields.next()? {
             name @ ("connected" | "identified") => {
                 let address = fields.next()?.parse().ok()?;
                 let identities =
-                    fields.take(Client::MAX_IDENTITIES).map(field).collect::<Option<_>>()?;
+                    fields.take(Client::MAX_IDENTITIES).map(parse_field).collect::<Option<_>>()?;
                 let client = Client { address, identities };
                 if name == "connected" {
                     SessionActivity::Connected(client)
@@ -131,7 +133,7 @@ impl SessionLogEntry {
             }
             "closed" => SessionActivity::Closed,
             "disconnected" => SessionActivity::Disconnected(fields.next()?.parse().ok()?),
-            "ended" => SessionActivity::Ended { by: field(fields.next()?)? },
+            "ended" => SessionActivity::Ended { by: parse_field(fields.next()?)? },
             _ => return None,
         };
         Some(Self { session: session_of(line)?, time_ms, activity })
@@ -166,7 +168,7 @@ fn push_field(out: &mut Vec<u8>, text: &str) {
     }
 }
 
-fn field(escaped: &str) -> Option<String> {
+fn parse_field(escaped: &str) -> Option<String> {
     let mut parts = escaped.split('%');
     let mut text = parts.next()?.to_owned();
     for part in parts {

@@ -17,6 +17,10 @@ use oxkeeper_proto::Zxid;
 use std::io;
 use std::path::Path;
 
+/// Java takes a shorter uncompressed snapshot for incomplete.
+const MIN_COMPLETE_BYTES: u64 = 10;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
 /// A finished snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotFile {
@@ -32,11 +36,11 @@ fn corrupt(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-fn ended() -> io::Error {
+fn truncated() -> io::Error {
     corrupt("the snapshot is truncated")
 }
 
-/// Returns the compression of a snapshot by its first bytes, for files without a telling name.
+/// Returns the compression of a snapshot by its first bytes, for files whose name does not tell.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -48,19 +52,20 @@ fn detect_compression(file: &dyn DiskFile) -> io::Result<Compression> {
     let mut first = [0; SNAPPY_MAGIC.len()];
     let n = crate::disk::read_full(file, &mut first, 0)?;
     Ok(match &first[..n] {
-        [0x1f, 0x8b, ..] => Compression::Gz,
+        first if first.starts_with(&GZIP_MAGIC) => Compression::Gz,
         first if first == SNAPPY_MAGIC => Compression::Snappy,
         _ => Compression::None,
     })
 }
 
-/// Makes Java's quick check: does the snapshot end, or, if it is compressed, begin like one?
+/// Runs Java's quick check: a snapshot must end with the terminator or, if it is compressed, begin
+/// with the magic number.
 pub fn looks_complete(disk: &DiskRef, path: &Path) -> io::Result<bool> {
     let file = disk.open(path, OpenMode::Read)?;
     let size = file.size()?;
     match detect_compression(&*file)? {
         Compression::Gz | Compression::Snappy => Ok(true),
-        Compression::None if size < 10 => Ok(false),
+        Compression::None if size < MIN_COMPLETE_BYTES => Ok(false),
         Compression::None => {
             let mut last = [0; TERMINATOR.len()];
             let n = crate::disk::read_full(&*file, &mut last, size - TERMINATOR.len() as u64)?;

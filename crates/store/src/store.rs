@@ -34,7 +34,7 @@ use std::sync::Arc;
 pub struct Store {
     disk: DiskRef,
     directories: Directories,
-    /// The snapshots that were verified, by name and length, and whether they are whole. That is
+    /// The snapshots that were read back, by name and length, and whether they are intact. That is
     /// unknown after a permission error.
     read_back: BTreeMap<(String, u64), Option<bool>>,
     /// The snapshots that this process has written or started with, by name and length.
@@ -51,14 +51,15 @@ impl Store {
     /// Returns the log, to be continued. Only one may be open.
     pub fn txn_log(&self, options: LogOptions) -> io::Result<TxnLog> {
         let logs = self.directories.logs();
-        let earlier = self
+        let earlier_bytes = self
             .disk
             .list(&logs)?
             .iter()
             .filter(|entry| names::log_zxid(&entry.name).is_some())
             .map(|entry| entry.size)
             .sum();
-        let log = TxnLog::new(&self.disk, &logs, options, self.last_logged(), earlier);
+
+        let log = TxnLog::new(&self.disk, &logs, options, self.last_logged(), earlier_bytes);
         Ok(log
             .with_index(self.inventory.logs.clone())
             .with_durable_end(self.durable_end())
@@ -97,7 +98,7 @@ impl Store {
     }
 
     /// Opens the newest snapshot that looks complete, except those that the start could not load.
-    /// Its body and the log behind it ([`Store::read_log`]) make a state.
+    /// Its body and the log after it ([`Store::read_log`]) make a state.
     pub fn newest_snapshot(&self) -> io::Result<Option<(Zxid, SnapshotReader)>> {
         let base = Some(self.inventory.base_zxid());
         self.open_snapshot(self.newest_snapshot_file(|it| names::snapshot_zxid(&it.name) <= base)?)
@@ -123,10 +124,8 @@ impl Store {
         found: Option<(Zxid, Entry)>,
     ) -> io::Result<Option<(Zxid, SnapshotReader)>> {
         let Some((zxid, entry)) = found else { return Ok(None) };
-        Ok(Some((
-            zxid,
-            SnapshotReader::open(&self.disk, &self.directories.snapshots().join(entry.name))?,
-        )))
+        let path = self.directories.snapshots().join(entry.name);
+        Ok(Some((zxid, SnapshotReader::open(&self.disk, &path)?)))
     }
 
     /// The length of the newest snapshot's file; 0 without one.
@@ -134,6 +133,7 @@ impl Store {
         Ok(self.newest_snapshot_file(|_| true)?.map_or(0, |(_, entry)| entry.size))
     }
 
+    /// Returns the newest snapshot that looks complete, of those that `is_included` accepts.
     pub(crate) fn newest_snapshot_file(
         &self,
         is_included: impl Fn(&Entry) -> bool,
@@ -147,6 +147,7 @@ impl Store {
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry)))
             .collect();
         found.sort_by(|(left, one), (right, other)| (left, &one.name).cmp(&(right, &other.name)));
+
         for (zxid, entry) in found.into_iter().rev() {
             if crate::snapshot::looks_complete(&self.disk, &directory.join(&entry.name))? {
                 return Ok(Some((zxid, entry)));
@@ -190,6 +191,7 @@ impl Store {
                 .map(|entry| entry.size)
                 .sum())
         };
+
         Ok((size(&self.directories.snapshots())?, size(&self.directories.logs())?))
     }
 
@@ -208,12 +210,11 @@ impl Store {
 
     /// Opens the staged snapshot, once it is finished.
     pub fn staged_snapshot(&self, zxid: Zxid) -> io::Result<SnapshotReader> {
-        let name =
-            format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
+        let name = names::staged_snapshot_name(zxid);
         SnapshotReader::open(&self.disk, &self.directories.snapshots().join(name))
     }
 
-    /// Returns the log behind the staged snapshot.
+    /// Returns the log after the staged snapshot.
     pub fn staged_log(&self, options: LogOptions, zxid: Zxid) -> TxnLog {
         TxnLog::new(&self.disk, &self.directories.logs(), options, Some(zxid), 0).staged()
     }
@@ -221,14 +222,12 @@ impl Store {
     /// Removes the staged history, so that only the old one is left.
     pub fn drop_staged(&self) -> io::Result<()> {
         for directory in BTreeSet::from([self.directories.snapshots(), self.directories.logs()]) {
-            for entry in self
-                .disk
-                .list(&directory)?
-                .iter()
-                .filter(|entry| entry.name.starts_with(names::STAGED_PREFIX))
-            {
-                self.disk.remove(&directory.join(&entry.name))?;
+            for entry in self.disk.list(&directory)? {
+                if entry.name.starts_with(names::STAGED_PREFIX) {
+                    self.disk.remove(&directory.join(&entry.name))?;
+                }
             }
+
             // If a power cut brought one of these files back, a later adoption would take it for a
             // part of its own staged history.
             self.disk.sync_directory(&directory)?;

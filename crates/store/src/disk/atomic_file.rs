@@ -75,9 +75,9 @@ pub(crate) fn set_aside_corrupt(disk: &DiskRef, path: &Path) -> io::Result<()> {
     let mut copies = 0;
     while disk.exists(path)? {
         copies += 1;
-        let aside = format!("{}{name}.corrupt-{copies}", names::ASIDE_PREFIX);
-        if !disk.exists(&path.with_file_name(&aside))? {
-            disk.rename(path, &path.with_file_name(aside))?;
+        let aside = path.with_file_name(format!("{}{name}.corrupt-{copies}", names::ASIDE_PREFIX));
+        if !disk.exists(&aside)? {
+            disk.rename(path, &aside)?;
         }
     }
     Ok(())

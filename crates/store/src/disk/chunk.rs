@@ -3,13 +3,12 @@
 use std::io::{self, ErrorKind, Read};
 use std::ops::Deref;
 
-/// Begins at a multiple of this many bytes. The allocator places large buffers 16 bytes behind the
-/// beginning of a page. AMD's Zen 3 and 4 copy six times slower to a place that lies less than 32
-/// bytes behind the place of the source in its page, and the kernel's copies of files begin with
-/// the page.
+/// The alignment of a chunk. The allocator places large buffers 16 bytes after a page boundary, and
+/// the kernel copies from the start of a page. AMD's Zen 3 and 4 copy six times slower if the page
+/// offset of the destination is less than 32 bytes above that of the source.
 const ALIGNMENT: usize = 64;
 
-/// Bytes of a file.
+/// Bytes that were read from a file, in an aligned buffer that can be reused.
 #[derive(Debug, Default)]
 pub struct Chunk {
     buffer: Vec<u8>,
@@ -19,8 +18,7 @@ pub struct Chunk {
 }
 
 impl Chunk {
-    /// Replaces the bytes by the next ones of `source`, as many as are `wanted`; by fewer at the
-    /// end.
+    /// Replaces the content with the next `wanted` bytes of `source`, or fewer at its end.
     ///
     /// # Errors
     /// As `source`. The chunk is empty then.
@@ -30,6 +28,7 @@ impl Chunk {
             self.buffer = vec![0; ALIGNMENT + wanted];
         }
         self.begin = self.buffer.as_ptr().align_offset(ALIGNMENT);
+
         let mut end = self.begin;
         let outcome = loop {
             match source.read(&mut self.buffer[end..self.begin + wanted]) {
@@ -42,6 +41,7 @@ impl Chunk {
                 }
             }
         };
+
         self.end = end;
         outcome
     }

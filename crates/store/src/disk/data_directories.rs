@@ -29,14 +29,13 @@ pub struct DataDirectories {
 
 impl DataDirectories {
     pub(crate) fn hold(disk: &DiskRef, paths: &Directories) -> io::Result<Self> {
-        let parents = BTreeSet::from([&paths.data, &paths.log]);
-        let held = parents.into_iter().filter(|_| disk.is_real());
-        Ok(Self {
-            disk: disk.clone(),
-            paths: paths.clone(),
-            held: held.map(|parent| HeldDirectory::open(parent)).collect::<io::Result<_>>()?,
-            state_files: Mutex::default(),
-        })
+        let mut held = Vec::new();
+        if disk.is_real() {
+            for parent in BTreeSet::from([&paths.data, &paths.log]) {
+                held.push(HeldDirectory::open(parent)?);
+            }
+        }
+        Ok(Self { disk: disk.clone(), paths: paths.clone(), held, state_files: Mutex::default() })
     }
 
     /// Remembers the existing state files that a member or a standalone server needs.
@@ -107,8 +106,10 @@ impl DataDirectories {
     pub(crate) fn restore(&self, file: StateFile) -> io::Result<()> {
         let remembered = self.state_files();
         let Some(content) = remembered.get(&file) else { return Ok(()) };
-        let (path, directory) = (file.path(&self.paths), file.directory(&self.paths));
+        let path = file.path(&self.paths);
+        let directory = file.directory(&self.paths);
         let (disk, directory) = self.resolve(&directory);
+
         match self.compare(file, content) {
             Ok(Content::Usable) => return Ok(()),
             Ok(Content::Foreign) => {
@@ -120,6 +121,7 @@ impl DataDirectories {
                 set_aside_corrupt(&disk, &directory.join(file.name()))?
             }
         }
+
         // The file's usual writer may be filling the usual temporary file right now.
         let temporary = directory.join(format!("{TEMPORARY_PREFIX}state"));
         replace(&disk, directory, &temporary, file.name(), content)?;
@@ -201,8 +203,10 @@ impl Disk for DataDirectories {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let ((disk, source), (_, target)) = (self.resolve(from), self.resolve(to));
+        let (disk, source) = self.resolve(from);
+        let (_, target) = self.resolve(to);
         let Some(file) = self.state_file(to) else { return disk.rename(source, target) };
+
         let content = disk.read(source)?;
         let mut remembered = self.state_files();
         disk.rename(source, target)?;
@@ -213,6 +217,7 @@ impl Disk for DataDirectories {
     fn remove(&self, path: &Path) -> io::Result<()> {
         let (disk, name) = self.resolve(path);
         let Some(file) = self.state_file(path) else { return disk.remove(name) };
+
         let mut remembered = self.state_files();
         let removed = disk.remove(name);
         if removed.as_ref().err().is_none_or(is_missing) {
@@ -228,13 +233,11 @@ impl Disk for DataDirectories {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
         // The server's own disk passes its locks on in a reload, which needs the configured path.
-        if path
-            .parent()
-            .and_then(|it| self.find(it))
-            .is_some_and(HeldDirectory::is_at_configured_path)
-        {
+        let held = path.parent().and_then(|parent| self.find(parent));
+        if held.is_some_and(HeldDirectory::is_at_configured_path) {
             return self.disk.lock(path);
         }
+
         let (disk, path) = self.resolve(path);
         disk.lock(path)
     }

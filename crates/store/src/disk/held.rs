@@ -87,8 +87,12 @@ impl HeldDirectory {
     }
 
     pub fn warning(&self) -> Option<DirectoryWarning> {
-        let error = match self.is_at(&self.path) {
-            _ if self.is_deleted() => return None,
+        let is_in_place = self.is_at(&self.path);
+        if self.is_deleted() {
+            return None;
+        }
+
+        let error = match is_in_place {
             Ok(false) => {
                 return Some(DirectoryWarning::Moved(self.path.clone(), self.current_path()));
             }
@@ -114,18 +118,21 @@ impl HeldDirectory {
         let refusal =
             |cause: &str| io::Error::other(format!("{} was {cause}", self.path.display()));
         let name = Path::new(VERSION_DIRECTORY);
+
         let parent = self.parent.as_ref().ok_or_else(|| refusal("deleted"))?;
         if let Some((deleted_at, _)) = path_of(&self.directory().file)
             && path_of(&parent.file).is_some_and(|(parent, _)| parent.join(name) != deleted_at)
         {
             return Err(refusal(&format!("deleted at another path, {}", deleted_at.display())));
         }
+
         parent.create_directories(name).map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => refusal("replaced by another directory"),
             _ if is_missing(&error) => refusal("deleted together with its parent"),
             _ => error,
         })?;
         parent.sync_directory(Path::new("."))?;
+
         *unpoisoned(self.open.lock()) = Arc::new(OpenDirectory::open_in(parent, name)?);
         Ok(())
     }
@@ -139,6 +146,7 @@ impl HeldDirectory {
             let disk: DiskRef = Arc::new(OpenDirectory { file, is_shared: true });
             is_original.then(|| (disk, path.to_owned()))
         };
+
         let configured = std::path::absolute(&self.path).unwrap_or_default();
         // With a symbolic link, only the real path leads to the original file system.
         let (real, _) = path_of(&self.directory().file).unwrap_or_default();

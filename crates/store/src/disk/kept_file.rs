@@ -55,6 +55,7 @@ impl KeptFile {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let temporary = directory.join(format!("{}copy-back", names::TEMPORARY_PREFIX));
         let end = end.map_or_else(|| end_of_data(&*self.0), Ok)?;
+
         replace_with(disk, directory, &temporary, &name, |copy| {
             let mut buffer = vec![0; PIECE_BYTES];
             for offset in (0..end).step_by(PIECE_BYTES) {
@@ -64,6 +65,7 @@ impl KeptFile {
             }
             copy.set_size(self.0.size()?)
         })?;
+
         log::warn!("Restored the removed file {} from an open file descriptor", path.display());
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! The machine's file system, seen from the working directory or from an open directory.
 
 use super::{
-    Disk, DiskFile, DiskRef, Entry, FileId, FileRef, Identity, Lock, OpenMode, is_no_space,
-    is_permission_denied, release,
+    Disk, DiskFile, DiskRef, Entry, FileId, FileRef, Identity, Lock, OpenMode, STAT_BLOCK_BYTES,
+    is_no_space, is_permission_denied, release,
 };
 use crate::names;
 use rustix::fs::{
@@ -62,6 +62,7 @@ pub(super) trait Root: Send + Sync {
             flags |= OFlags::EXCL;
             mode = Mode::from_raw_mode(0o600);
         }
+
         let open = || openat(self.descriptor(), path, flags | OFlags::CLOEXEC, mode);
         Ok(rustix::io::retry_on_intr(open)?.into())
     }
@@ -89,6 +90,7 @@ impl<T: Root> Disk for T {
                 Ok(name) => name,
             };
             let path = directory.join(name);
+
             let stat = |flags| statat(self.descriptor(), &path, flags);
             let is_link = || {
                 let found = stat(AtFlags::SYMLINK_NOFOLLOW);
@@ -105,11 +107,14 @@ impl<T: Root> Disk for T {
                     return Err(io::Error::new(error.kind(), reason));
                 }
             };
+
             if FileType::from_raw_mode(file.st_mode).is_file() {
-                let (size, stored) = (file.st_size as u64, file.st_blocks as u64 * 512);
+                let size = file.st_size as u64;
+                let stored = file.st_blocks as u64 * STAT_BLOCK_BYTES;
                 entries.push(Entry { name: name.to_owned(), size, stored });
             }
         }
+
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
@@ -147,7 +152,7 @@ impl<T: Root> Disk for T {
             OpenMode::ReadWrite => OFlags::RDWR,
             OpenMode::Create => OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC,
         };
-        Ok(Arc::new(RealFile(self.open_file(path, flags)?, mode)))
+        Ok(Arc::new(RealFile { file: self.open_file(path, flags)?, mode }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -172,10 +177,11 @@ impl<T: Root> Disk for T {
             let synced = opened.as_ref().unwrap_or(&held.file).sync_all();
             return check_directory_fsync(Path::new("the data directory"), synced);
         }
+
         match opened {
             // A directory may be searched and written without the permission to read it.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                warn_of_directory(directory, &error);
+                warn_of_unsupported_directory_fsync(directory, &error);
                 Ok(())
             }
             opened => check_directory_fsync(directory, opened?.sync_all()),
@@ -187,6 +193,7 @@ impl<T: Root> Disk for T {
             Err(error) if is_no_space(&error) => return Ok(Some(Lock::unavailable(path, &error))),
             file => file?,
         };
+
         let try_shared = || flock(&file, FlockOperation::NonBlockingLockShared);
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Lock::new(file))),
@@ -228,14 +235,14 @@ fn is_unsupported(error: &io::Error) -> bool {
 fn check_directory_fsync(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
         Err(error) if is_unsupported(&error) => {
-            warn_of_directory(directory, &error);
+            warn_of_unsupported_directory_fsync(directory, &error);
             Ok(())
         }
         outcome => outcome,
     }
 }
 
-fn warn_of_directory(directory: &Path, error: &io::Error) {
+fn warn_of_unsupported_directory_fsync(directory: &Path, error: &io::Error) {
     static HAS_WARNED: Once = Once::new();
     HAS_WARNED.call_once(|| {
         log::warn!(
@@ -250,26 +257,29 @@ fn is_history(name: &str) -> bool {
     names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some()
 }
 
-struct RealFile(fs::File, OpenMode);
+struct RealFile {
+    file: fs::File,
+    mode: OpenMode,
+}
 
 impl DiskFile for RealFile {
     fn size(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.read_at(buffer, offset)
+        self.file.read_at(buffer, offset)
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        self.file.write_all_at(bytes, offset)
     }
 
     fn set_size(&self, size: u64) -> io::Result<()> {
-        match self.0.set_len(size) {
+        match self.file.set_len(size) {
             // Java extends a log by writing its last byte.
             Err(error) if is_unsupported(&error) && size > self.size()? => {
-                self.0.write_all_at(&[0], size - 1)
+                self.file.write_all_at(&[0], size - 1)
             }
             outcome => outcome,
         }
@@ -277,9 +287,9 @@ impl DiskFile for RealFile {
 
     fn sync_data(&self) -> io::Result<()> {
         static HAS_WARNED: Once = Once::new();
-        match self.0.sync_data() {
+        match self.file.sync_data() {
             // Some file systems sync only what is open for writing. Java syncs nothing else.
-            Err(error) if self.1 == OpenMode::Read && is_unsupported(&error) => {
+            Err(error) if self.mode == OpenMode::Read && is_unsupported(&error) => {
                 HAS_WARNED.call_once(|| {
                     log::warn!(
                         "The file system cannot fsync files opened read-only ({error}): a power \
@@ -294,7 +304,7 @@ impl DiskFile for RealFile {
     }
 
     fn write_back(&self, range: Range<u64>, waits: bool) -> io::Result<()> {
-        match oxkeeper_kernel::files::write_back(&self.0, range, waits) {
+        match oxkeeper_kernel::files::write_back(&self.file, range, waits) {
             Err(error) if is_unsupported(&error) => Ok(()),
             outcome => outcome,
         }
@@ -305,37 +315,37 @@ impl DiskFile for RealFile {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        let disk = rustix::fs::fstatvfs(&self.0).ok().filter(|disk| disk.f_blocks > 0)?;
+        let disk = rustix::fs::fstatvfs(&self.file).ok().filter(|disk| disk.f_blocks > 0)?;
         Some(disk.f_bavail.saturating_mul(disk.f_frsize))
     }
 
     fn is_unlinked(&self) -> bool {
-        self.0.metadata().is_ok_and(|file| file.nlink() == 0)
+        self.file.metadata().is_ok_and(|file| file.nlink() == 0)
     }
 
     fn id(&self) -> Option<FileId> {
-        let created_ns = oxkeeper_kernel::files::birth_time(&self.0)?;
-        Some(FileId { inode: self.0.metadata().ok()?.ino(), created_ns })
+        let created_ns = oxkeeper_kernel::files::birth_time(&self.file)?;
+        Some(FileId { inode: self.file.metadata().ok()?.ino(), created_ns })
     }
 
     fn is_protected(&self) -> bool {
         // The mode is checked because root can open any file for writing.
-        !self.0.metadata().is_ok_and(|file| file.nlink() == 1 && !file.permissions().readonly())
+        !self.file.metadata().is_ok_and(|file| file.nlink() == 1 && !file.permissions().readonly())
     }
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        Ok(oxkeeper_kernel::files::next_data(&self.0, offset))
+        Ok(oxkeeper_kernel::files::next_data(&self.file, offset))
     }
 
     fn evict(&self) -> io::Result<()> {
-        oxkeeper_kernel::files::evict(&self.0, 0, None)
+        oxkeeper_kernel::files::evict(&self.file, 0, None)
     }
 
     fn evict_range(&self, range: Range<u64>) -> io::Result<()> {
         // No length means the whole file.
         let Some(length) = NonZeroU64::new(range.end - range.start) else { return Ok(()) };
         // Advice that is refused costs only speed.
-        let _ = oxkeeper_kernel::files::evict(&self.0, range.start, Some(length));
+        let _ = oxkeeper_kernel::files::evict(&self.file, range.start, Some(length));
         Ok(())
     }
 }

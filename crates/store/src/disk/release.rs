@@ -1,6 +1,7 @@
 //! Frees the space of large removed files in steps, on a thread. On a disk with discards, removing
 //! 200 MB at once delays the next fsync of the log by 130 ms.
 
+use super::STAT_BLOCK_BYTES;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::sync::LazyLock;
@@ -51,7 +52,7 @@ pub(super) fn release(file: File) {
 
 /// The length would not do: most of a padded log is a hole.
 fn allocated_bytes(file: &File) -> u64 {
-    file.metadata().map_or(0, |metadata| (metadata.blocks() * 512).min(metadata.len()))
+    file.metadata().map_or(0, |metadata| (metadata.blocks() * STAT_BLOCK_BYTES).min(metadata.len()))
 }
 
 fn free_in_steps(file: File) {

@@ -1,9 +1,10 @@
 //! A disk in memory that loses power, fills up and fails, for tests and the simulator.
 //!
-//! It has two halves: what a running process sees, and what a power cut would leave. Writes change
-//! the first half, [`DiskFile::sync_data`] and [`Disk::sync_directory`] copy them to the second,
-//! and [`SimDisk::power_cut`] copies a random part of the rest. Sectors of 512 bytes are atomic.
-//! The same seed gives the same outcome. Directories themselves are durable at once.
+//! It has two states: the *visible* one, which a running process sees, and the *durable* one, which
+//! a power cut would leave. Writes change the visible state, [`DiskFile::sync_data`] and
+//! [`Disk::sync_directory`] copy them to the durable one, and [`SimDisk::power_cut`] copies a
+//! random part of the rest. Sectors of 512 bytes are atomic. The same seed gives the same outcome.
+//! Directories themselves are durable at once.
 
 use crate::disk::{Disk, DiskFile, Entry, FileId, FileRef, Lock, OpenMode};
 use oxkeeper_base::unpoisoned;
@@ -38,8 +39,11 @@ struct State {
     directories: BTreeSet<PathBuf>,
     files: BTreeMap<u64, Inode>,
     next_inode: u64,
+    /// The inode of each path, as a running process sees it.
     visible: BTreeMap<PathBuf, u64>,
+    /// The same after a power cut.
     durable: BTreeMap<PathBuf, u64>,
+    /// The changes of names that no fsync of their directory has covered yet.
     pending_names: Vec<NameChange>,
     locks: BTreeSet<PathBuf>,
     faults: Vec<Fault>,
@@ -113,7 +117,7 @@ struct Inode {
     /// The sectors that differ, with the number of their last write.
     dirty: BTreeMap<u64, u64>,
     size_is_dirty: bool,
-    /// The number of failed writes. Each open file is told once of each.
+    /// The number of failed fsyncs. Each open file reports each of them once.
     failures: u64,
 }
 
@@ -132,8 +136,8 @@ impl Content {
         self.sectors.insert(index, Box::new(*sector));
     }
 
-    /// Forgets the bytes behind the end, so that the file shows zeros when it grows again.
-    fn cut(&mut self, size: u64) {
+    /// Forgets the bytes after the end, so that the file shows zeros when it grows again.
+    fn truncate(&mut self, size: u64) {
         self.size = size;
         self.sectors.split_off(&size.div_ceil(SECTOR_BYTES));
         if let Some(last) = self.sectors.get_mut(&(size / SECTOR_BYTES)) {
@@ -164,13 +168,16 @@ impl Inode {
             let index = at / SECTOR_BYTES;
             let start = (at % SECTOR_BYTES) as usize;
             let n = rest.len().min(SECTOR_BYTES as usize - start);
+
             let mut sector = *self.visible.sector(index);
             sector[start..start + n].copy_from_slice(&rest[..n]);
             self.visible.set_sector(index, &sector);
             self.dirty.insert(index, number);
+
             at += n as u64;
             rest = &rest[n..];
         }
+
         if at > self.visible.size {
             self.visible.size = at;
             self.size_is_dirty = true;
@@ -189,7 +196,8 @@ impl Inode {
                 .collect();
             self.dirty.extend(removed.into_iter().map(|index| (index, number)));
         }
-        self.visible.cut(size);
+
+        self.visible.truncate(size);
         self.size_is_dirty = true;
     }
 
@@ -212,12 +220,12 @@ impl Inode {
         self.durable.size = self.visible.size;
         self.size_is_dirty = false;
         let size = self.durable.size;
-        self.durable.cut(size);
+        self.durable.truncate(size);
     }
 
     /// Simulates a failed fsync: a part of the data is durable, and all of it looks clean from now
     /// on.
-    fn lose(&mut self, random: &mut Random) {
+    fn fail_sync(&mut self, random: &mut Random) {
         for index in std::mem::take(&mut self.dirty).into_keys() {
             if random.below(2) == 0 {
                 self.persist(index);
@@ -234,11 +242,12 @@ impl Inode {
         if self.size_is_dirty && random.below(3) > 0 {
             let size = self.visible.size;
             if size < self.durable.size {
-                self.durable.cut(size);
+                self.durable.truncate(size);
             }
             self.durable.size = size;
         }
         self.size_is_dirty = false;
+
         // Either all writes before some moment, or any part of them.
         let in_order = random.below(2) == 0;
         let first = dirty.values().min().copied().unwrap_or(0);
@@ -251,8 +260,9 @@ impl Inode {
                 self.persist(index);
             }
         }
+
         let size = self.durable.size;
-        self.durable.cut(size);
+        self.durable.truncate(size);
         self.visible = self.durable.clone();
     }
 }
@@ -289,7 +299,7 @@ impl SimDisk {
         self.state().reports_errors_once = true;
     }
 
-    /// Returns an independent copy with the same two halves.
+    /// Returns an independent copy with the same visible and durable state.
     pub fn fork(&self) -> Self {
         let state = self.state();
         Self(Arc::new(Mutex::new(State {
@@ -311,18 +321,16 @@ impl SimDisk {
         })))
     }
 
-    /// Ends the process (`kill -9`): open files and locks are gone, and written bytes remain
-    /// in the cache only.
+    /// Simulates `kill -9`: open files and locks are gone, and unsynced bytes remain in the page
+    /// cache only.
     pub fn crash(&self) {
         let mut state = self.state();
         state.generation += 1;
         state.locks.clear();
         state.faults.clear();
-        (
-            state.operations_until_power_cut,
-            state.power_cut_at_rename,
-            state.interrupted_operation,
-        ) = (None, None, None);
+        state.operations_until_power_cut = None;
+        state.power_cut_at_rename = None;
+        state.interrupted_operation = None;
     }
 
     /// Cuts the power. The seed chooses which part of the data that was not fsynced is left.
@@ -330,18 +338,21 @@ impl SimDisk {
         self.crash();
         let mut state = self.state();
         let random = &mut Random(seed);
+
         // Directory entries survive either in order, as with a journal, or in no order at all.
         let changes = std::mem::take(&mut state.pending_names);
         let in_order = random.below(2) == 0;
         let end = random.below(changes.len() as u64 + 1);
         let mut names = std::mem::take(&mut state.durable);
         for (i, change) in changes.iter().enumerate() {
-            if if in_order { (i as u64) < end } else { random.below(2) == 0 } {
+            let survives = if in_order { (i as u64) < end } else { random.below(2) == 0 };
+            if survives {
                 change.apply(&mut names);
             }
         }
         state.visible.clone_from(&names);
         state.durable = names;
+
         let alive: BTreeSet<u64> = state.durable.values().copied().collect();
         state.files.retain(|inode, _| alive.contains(inode));
         for inode in state.files.values_mut() {
@@ -355,6 +366,7 @@ impl SimDisk {
         let state = &mut *self.state();
         state.pending_names.clear();
         state.visible.clone_from(&state.durable);
+
         let alive: BTreeSet<u64> = state.durable.values().copied().collect();
         state.files.retain(|inode, _| alive.contains(inode));
         for inode in state.files.values_mut() {
@@ -408,7 +420,7 @@ impl SimDisk {
         self.state().counts
     }
 
-    /// Corrupts a byte of a file, in both halves.
+    /// Corrupts a byte of a file, both in the page cache and on the disk.
     pub fn corrupt_byte(&self, path: &Path, offset: u64, change: impl Fn(u8) -> u8) {
         let mut state = self.state();
         let inode = state.visible[path];
@@ -428,10 +440,12 @@ impl SimDisk {
         if let Some(parent) = path.parent() {
             state.make_directories(parent);
         }
+
         let number = state.add_inode();
         let inode = state.files.get_mut(&number).expect("just added");
         inode.write(bytes, 0, 0);
         inode.sync();
+
         state.visible.insert(path.to_owned(), number);
         state.durable.insert(path.to_owned(), number);
     }
@@ -455,11 +469,13 @@ impl State {
         self.directories.extend(directory.ancestors().map(Path::to_owned));
     }
 
-    fn due(&mut self, is_kind: impl Fn(&mut Fault) -> Option<&mut u64>) -> bool {
-        let mut due = false;
-        self.faults.retain_mut(|fault| match is_kind(fault) {
+    /// Counts down the planned faults whose counter `countdown_of` returns, and tells whether one
+    /// is due.
+    fn take_due_fault(&mut self, countdown_of: impl Fn(&mut Fault) -> Option<&mut u64>) -> bool {
+        let mut is_due = false;
+        self.faults.retain_mut(|fault| match countdown_of(fault) {
             Some(0) => {
-                due = true;
+                is_due = true;
                 false
             }
             Some(left) => {
@@ -468,7 +484,7 @@ impl State {
             }
             None => true,
         });
-        due
+        is_due
     }
 
     /// Begins an operation that changes something, and fails if the power has failed.
@@ -477,12 +493,10 @@ impl State {
             if self.operations_until_power_cut.is_none() && self.power_cut_at_rename.is_none() {
                 return Ok(());
             }
+
             let name = path.file_name().unwrap_or_default().display().to_string();
-            let is_awaited = self.power_cut_at_rename.as_ref().is_some_and(|awaited| match awaited
-                .ends_with('.')
-            {
-                true => name.starts_with(awaited),
-                false => name == *awaited,
+            let is_awaited = self.power_cut_at_rename.as_ref().is_some_and(|awaited| {
+                if awaited.ends_with('.') { name.starts_with(awaited) } else { name == *awaited }
             });
             let is_due =
                 self.operations_until_power_cut == Some(0) || (operation == "rename" && is_awaited);
@@ -493,13 +507,16 @@ impl State {
             }
             self.interrupted_operation = Some(format!("{operation} {name}"));
         }
+
         Err(io::Error::other("injected: the power is gone"))
     }
 
+    /// As [`Self::begin`], for an open file.
     fn begin_in(&mut self, operation: &str, inode: u64) -> io::Result<()> {
         if self.operations_until_power_cut.is_none() && self.interrupted_operation.is_none() {
             return Ok(());
         }
+
         let path = self
             .visible
             .iter()
@@ -511,12 +528,30 @@ impl State {
 
     fn sync_is_due_to_fail(&mut self) -> bool {
         self.counts.syncs += 1;
-        self.due(|fault| if let Fault::Fsync(left) = fault { Some(left) } else { None })
+        self.take_due_fault(|fault| if let Fault::Fsync(left) = fault { Some(left) } else { None })
     }
 
     fn write_is_due_to_fail(&mut self) -> bool {
         self.counts.writes += 1;
-        self.due(|fault| if let Fault::Write(left) = fault { Some(left) } else { None })
+        self.take_due_fault(|fault| if let Fault::Write(left) = fault { Some(left) } else { None })
+    }
+
+    /// Returns how many bytes of a write fit on the disk. As with a real disk, these are written
+    /// before ENOSPC.
+    fn fitting_bytes(&self, inode: u64, offset: u64, length: usize) -> usize {
+        let Some(capacity) = self.capacity_bytes else { return length };
+        let sectors = &self.files[&inode].visible.sectors;
+        let mut free_sectors = capacity.saturating_sub(self.used_bytes()) / SECTOR_BYTES;
+
+        for index in offset / SECTOR_BYTES..(offset + length as u64).div_ceil(SECTOR_BYTES) {
+            if !sectors.contains_key(&index) {
+                if free_sectors == 0 {
+                    return (index * SECTOR_BYTES).saturating_sub(offset) as usize;
+                }
+                free_sectors -= 1;
+            }
+        }
+        length
     }
 }
 
@@ -534,14 +569,15 @@ impl Disk for SimDisk {
         if !state.directories.contains(directory) {
             return Err(missing(directory));
         }
-        let of = |(path, inode): (&PathBuf, &u64)| {
+
+        let to_entry = |(path, inode): (&PathBuf, &u64)| {
             (path.parent() == Some(directory)).then(|| Entry {
                 name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
                 size: state.files[inode].visible.size,
                 stored: state.files[inode].visible.sectors.len() as u64 * SECTOR_BYTES,
             })
         };
-        Ok(state.visible.iter().filter_map(of).collect())
+        Ok(state.visible.iter().filter_map(to_entry).collect())
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -559,6 +595,7 @@ impl Disk for SimDisk {
         if mode == OpenMode::Create {
             state.begin("create", path)?;
         }
+
         let inode = match (state.visible.get(path).copied(), mode) {
             (Some(inode), _) => inode,
             (None, OpenMode::Create) => {
@@ -572,6 +609,7 @@ impl Disk for SimDisk {
             }
             (None, _) => return Err(missing(path)),
         };
+
         if mode == OpenMode::Create {
             let number = state.counts.writes;
             let file = state.files.get_mut(&inode).expect("named");
@@ -579,6 +617,7 @@ impl Disk for SimDisk {
                 file.set_size(0, number);
             }
         }
+
         let reported_failures = AtomicU64::new(state.files[&inode].failures);
         Ok(Arc::new(SimFile {
             disk: self.clone(),
@@ -603,6 +642,7 @@ impl Disk for SimDisk {
         if !state.visible.contains_key(path) {
             return Err(missing(path));
         }
+
         state.begin("remove", path)?;
         let inode = state.visible.remove(path).expect("looked at just now");
         state.pending_names.push(NameChange::Unlink(path.to_owned(), inode));
@@ -614,10 +654,12 @@ impl Disk for SimDisk {
         if !state.directories.contains(directory) {
             return Err(missing(directory));
         }
+
         state.begin("sync", directory)?;
         if state.sync_is_due_to_fail() {
             return Err(input_output_error());
         }
+
         let (now, later): (Vec<_>, Vec<_>) = std::mem::take(&mut state.pending_names)
             .into_iter()
             .partition(|change| change.directory() == directory);
@@ -674,7 +716,7 @@ impl SimFile {
         change(&mut state)
     }
 
-    fn read_only(&self) -> io::Result<()> {
+    fn check_writable(&self) -> io::Result<()> {
         if self.writable {
             Ok(())
         } else {
@@ -697,34 +739,19 @@ impl DiskFile for SimFile {
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.read_only()?;
+        self.check_writable()?;
         self.with(|state| {
             state.begin_in("write", self.inode)?;
             if state.write_is_due_to_fail() {
                 return Err(input_output_error());
             }
+
             let number = state.counts.writes;
-            let mut take = bytes.len();
-            if let Some(capacity) = state.capacity_bytes {
-                let first = offset / SECTOR_BYTES;
-                let end = (offset + bytes.len() as u64).div_ceil(SECTOR_BYTES);
-                let sectors = &state.files[&self.inode].visible.sectors;
-                let mut free = capacity.saturating_sub(state.used_bytes()) / SECTOR_BYTES;
-                for index in first..end {
-                    if !sectors.contains_key(&index) {
-                        if free == 0 {
-                            // As with a real disk, the part that still fits is written before
-                            // ENOSPC.
-                            take = (index * SECTOR_BYTES).saturating_sub(offset) as usize;
-                            break;
-                        }
-                        free -= 1;
-                    }
-                }
-            }
+            let take = state.fitting_bytes(self.inode, offset, bytes.len());
             let file = state.files.get_mut(&self.inode).expect("checked");
             file.write(&bytes[..take], offset, number);
             state.counts.written_bytes += take as u64;
+
             if take < bytes.len() {
                 Err(io::Error::from(io::ErrorKind::StorageFull))
             } else {
@@ -734,12 +761,13 @@ impl DiskFile for SimFile {
     }
 
     fn set_size(&self, size: u64) -> io::Result<()> {
-        self.read_only()?;
+        self.check_writable()?;
         self.with(|state| {
             state.begin_in("cut", self.inode)?;
             if state.write_is_due_to_fail() {
                 return Err(input_output_error());
             }
+
             let number = state.counts.writes;
             state.files.get_mut(&self.inode).expect("checked").set_size(size, number);
             Ok(())
@@ -750,14 +778,17 @@ impl DiskFile for SimFile {
         self.with(|state| {
             state.begin_in("sync", self.inode)?;
             let failed = state.sync_is_due_to_fail();
+
             let mut random = Random(state.counts.syncs);
             let file = state.files.get_mut(&self.inode).expect("checked");
             if failed {
-                file.lose(&mut random);
+                file.fail_sync(&mut random);
                 file.failures += 1;
             } else {
                 file.sync();
             }
+
+            // Linux also reports a failure once to every other open file.
             let is_new =
                 self.reported_failures.swap(file.failures, Ordering::Relaxed) != file.failures;
             if failed || (is_new && !state.reports_errors_once) {
@@ -809,6 +840,7 @@ impl DiskFile for SimFile {
         self.with(|state| {
             state.counts.evicted_before = range.end;
             let file = state.files.get_mut(&self.inode).expect("checked");
+
             // Only a failed fsync leaves clean sectors that the disk lacks.
             if file.failures > 0 {
                 for (index, sector) in

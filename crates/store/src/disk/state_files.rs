@@ -67,6 +67,7 @@ impl StateFile {
         if found == remembered.strip_suffix(b"\n").unwrap_or(remembered) {
             return Content::Usable;
         }
+
         match self {
             _ if found.is_empty() => Content::Corrupt,
             // An operator may prepare another id for the next start.

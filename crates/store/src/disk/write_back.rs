@@ -35,9 +35,11 @@ impl Pace {
 
 /// The write-back state of one file.
 pub(crate) struct WriteBack {
-    /// The offsets up to which write-back has started, has completed, and was followed by an fsync.
+    /// Write-back has started up to this offset.
     started: u64,
+    /// Write-back has completed up to this offset.
     completed: u64,
+    /// The end of the file at the last fsync.
     synced: u64,
     /// The shortest wait for a background piece, which estimates the latency of the disk.
     latency: Option<Duration>,
@@ -52,20 +54,25 @@ impl WriteBack {
     pub fn advance(&mut self, file: &dyn DiskFile, end: u64, pace: Pace) -> io::Result<()> {
         if end - self.synced >= pace.fsync_interval_bytes() {
             file.sync_data()?;
-            (self.started, self.completed, self.synced) = (end, end, end);
+            self.started = end;
+            self.completed = end;
+            self.synced = end;
         }
+
         match pace {
             Pace::Background if end - self.completed >= self.piece_bytes() => {
                 let start_time = Instant::now();
                 file.write_back(self.completed..end, true)?;
                 self.latency =
                     Some(start_time.elapsed().min(self.latency.unwrap_or(Duration::MAX)));
-                (self.started, self.completed) = (end, end);
+                self.started = end;
+                self.completed = end;
             }
             Pace::FullSpeed if end - self.started >= FULL_SPEED_PIECE_BYTES => {
                 file.write_back(self.started..end, false)?;
                 file.write_back(self.completed..self.started, true)?;
-                (self.started, self.completed) = (end, self.started);
+                self.completed = self.started;
+                self.started = end;
             }
             _ => {}
         }

@@ -11,8 +11,8 @@ use std::path::Path;
 
 const PROOF_HEADER: &str = "oxkeeper.synced 1\n";
 
-/// The mark of a server that has closed its log. It names the log and its end, so that it no longer
-/// counts when another server has written since.
+/// Says that the log was closed cleanly. It names the log and its end, so that it no longer counts
+/// when another server has written since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CleanMarker {
     pub(crate) log: String,
@@ -31,12 +31,12 @@ impl CleanMarker {
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut fields = text.strip_suffix('\n')?.split(' ');
-        let mark = Self {
+        let marker = Self {
             log: fields.next()?.to_owned(),
             end: fields.next()?.parse().ok()?,
             last: Zxid(i64::from_str_radix(fields.next()?, 16).ok()?),
         };
-        fields.next().is_none().then_some(mark)
+        fields.next().is_none().then_some(marker)
     }
 }
 

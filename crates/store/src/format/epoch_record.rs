@@ -14,8 +14,8 @@ pub struct EpochRecord {
     pub accepted: i64,
     /// The epoch of its history.
     pub current: i64,
-    /// The epoch that may be written to `currentEpoch` next, usually the promised one; otherwise the
-    /// same as `current`.
+    /// The epoch that may be written to `currentEpoch` next, usually the promised one; otherwise
+    /// the same as `current`.
     pub next: i64,
     /// These files have neither caught up with a leader nor led, or a standalone server has used
     /// them since.
@@ -37,19 +37,31 @@ pub struct EpochRecord {
 const HEADER_LINE: &str = "oxkeeper.epochs 2";
 
 impl EpochRecord {
-    /// Reads a record; `None` if it is corrupt. Format 1 has one line: the epochs and a checksum.
+    /// Reads a record; `None` if it is corrupt.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?;
         let (body, sum) = text.rsplit_once([' ', '\n'])?;
         if sum != checksum(body) {
             return None;
         }
-        let Some(lines) = body.strip_prefix(HEADER_LINE) else {
-            let mut numbers = body.split(' ').map(|number| number.parse().ok());
-            let (accepted, current) = (numbers.next()??, numbers.next()??);
-            let next = numbers.next().unwrap_or(Some(current))?;
-            return Some(Self { accepted, current, next, ..Self::default() });
-        };
+
+        match body.strip_prefix(HEADER_LINE) {
+            Some(lines) => Self::parse_format_2(lines),
+            None => Self::parse_format_1(body),
+        }
+    }
+
+    /// Format 1 is one line: the accepted, the current and perhaps the next epoch.
+    fn parse_format_1(line: &str) -> Option<Self> {
+        let mut numbers = line.split(' ').map(|number| number.parse().ok());
+        let accepted = numbers.next()??;
+        let current = numbers.next()??;
+        let next = numbers.next().unwrap_or(Some(current))?;
+        Some(Self { accepted, current, next, ..Self::default() })
+    }
+
+    /// Format 2 has a key and a value on each line.
+    fn parse_format_2(lines: &str) -> Option<Self> {
         let mut record = Self::default();
         let mut epoch_starts = Vec::new();
         for line in lines.lines().filter(|line| !line.is_empty()) {
@@ -68,6 +80,7 @@ impl EpochRecord {
                 _ => {}
             }
         }
+
         record.epoch_starts = EpochStarts::new(epoch_starts);
         Some(record)
     }
@@ -82,6 +95,7 @@ impl EpochRecord {
         let mut text = HEADER_LINE.to_owned();
         let mut line =
             |key: &str, value: String| write!(text, "\n{key} {value}").expect("a string takes all");
+
         if let Some(server) = self.server {
             line("server", server.to_string());
         }
@@ -89,6 +103,7 @@ impl EpochRecord {
         line("current", self.current.to_string());
         line("next", self.next.to_string());
         line("standing", if self.is_new { "new" } else { "whole" }.to_owned());
+
         let milestone = |at: &Milestone| format!("{:x} {:016x}", at.zxid, at.mark.0);
         if let Some(last_committed) = &self.last_committed {
             line("held", milestone(last_committed));
@@ -102,6 +117,7 @@ impl EpochRecord {
         for begin in self.epoch_starts.list() {
             line("begin", milestone(begin));
         }
+
         let sum = checksum(&text);
         text.push('\n');
         text.push_str(&sum);
@@ -127,6 +143,7 @@ pub(crate) fn parse_epoch(bytes: &[u8]) -> Option<i64> {
     if !is_number {
         return None;
     }
+
     // An epoch is the upper half of a zxid, which is not negative: it has 31 bits.
     let epoch: i32 = std::str::from_utf8(digits).ok()?.parse().ok()?;
     Some(epoch.into())

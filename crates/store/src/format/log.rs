@@ -23,11 +23,11 @@ use std::io;
 
 /// The bytes of a record without its payload.
 pub const RECORD_OVERHEAD_BYTES: usize = 13;
-/// The offset of the payload in a record, behind checksum and length.
+/// The offset of the payload in a record, after checksum and length.
 pub(crate) const PAYLOAD_OFFSET: usize = 12;
 /// The length of the TxnHeader, the shortest payload.
 pub const TXN_HEADER_BYTES: usize = 32;
-/// The end mark of every record.
+/// The end marker of every record.
 pub const END_OF_RECORD: u8 = b'B';
 /// The type of a transaction that records a failed request.
 pub const ERROR_TYPE: i32 = -1;
@@ -65,10 +65,10 @@ impl Record<'_> {
 /// How a log ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEnd {
-    /// With the last record, or with zeros behind it.
+    /// With the last record, or with zeros after it.
     Clean,
-    /// With a record whose checksum is right and whose last byte, the end mark, is zero, since the
-    /// write lacked one byte. Java ignores such a record.
+    /// With a record whose checksum is right and whose last byte, the end marker, is zero, since
+    /// the write lacked one byte. Java ignores such a record.
     EndMarkerMissing {
         /// The record's zxid.
         zxid: Zxid,
@@ -94,7 +94,7 @@ pub struct Scan {
     pub has_header: bool,
     /// First zxid, if there is a record.
     pub first: Option<Zxid>,
-    /// Zxid of the last good record.
+    /// Zxid of the last valid record.
     pub last: Option<Zxid>,
     /// The end of the last valid record; 0 without a header.
     pub valid_end: usize,
@@ -160,7 +160,7 @@ pub fn decode_log(bytes: &[u8]) -> (Vec<Record<'_>>, Scan) {
     (records, scan)
 }
 
-/// Reads a log to its end, showing each good record.
+/// Reads a log to its end, and passes each valid record to `visit`.
 pub fn scan<'a>(bytes: &'a [u8], mut visit: impl FnMut(&Record<'a>)) -> Scan {
     let mut source = bytes;
     let scanned = scan_bytes(&mut source, |record| {
@@ -196,17 +196,20 @@ pub fn scan_while(
         data_end,
         end: LogEnd::Clean,
     };
+
     if bytes.length() < FILE_HEADER.len() || data_end < 4 || bytes.get(0..4)? != &FILE_HEADER[..4] {
         scan.end = classify_header(bytes, data_end)?;
         return Ok(Some(scan));
     }
     scan.has_header = true;
     scan.valid_end = bytes.begin();
+
     loop {
         let offset = scan.valid_end;
         if offset >= data_end {
             return Ok(Some(scan));
         }
+
         let problem = match record_at(bytes, offset)? {
             Ok(record) => {
                 scan.first.get_or_insert(record.zxid);
@@ -219,12 +222,13 @@ pub fn scan_while(
             }
             Err(problem) => problem,
         };
+
         scan.end = classify_bad_record(bytes, offset, data_end, problem)?;
         return Ok(Some(scan));
     }
 }
 
-/// Shows the valid records until `visit` returns false, without examining the end of the log.
+/// Passes the valid records to `visit` until it returns false, without examining the log's end.
 pub(crate) fn visit_records(
     bytes: &mut impl LogBytes,
     mut visit: impl FnMut(&Record<'_>) -> bool,
@@ -238,20 +242,20 @@ pub(crate) fn visit_records(
     Ok(())
 }
 
-/// The record that begins at an offset, if an earlier [`scan`] has found it good and it still is.
-/// Its end mark may be missing.
+/// Reads a record that an earlier [`scan`] has found valid; `None` if it no longer is. Its end
+/// marker may be missing.
 pub(crate) fn known_record_at(
     bytes: &mut impl LogBytes,
     offset: usize,
 ) -> io::Result<Option<Record<'_>>> {
     match record_at(bytes, offset)? {
-        Ok(_) | Err(Problem::Mark(_, 0)) => {}
+        Ok(_) | Err(Problem::EndMarker { found: 0, .. }) => {}
         Err(_) => return Ok(None),
     }
     valid_record_at(bytes, offset).map(Some)
 }
 
-/// The record that begins at an offset, if [`known_record_at`] has found it there just now.
+/// Reads a record that [`known_record_at`] has just returned, without checking it again.
 pub(crate) fn valid_record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Record<'_>> {
     let (sum, length) = head_at(bytes, offset)?;
     let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length as usize;
@@ -265,19 +269,20 @@ pub(crate) fn valid_record_at(bytes: &mut impl LogBytes, offset: usize) -> io::R
     })
 }
 
+/// Why no valid record begins at an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Problem {
     /// The length is zero, or no payload can have it.
     Length,
     /// The bytes end before the record does.
     Short,
-    /// The checksum is not that of the payload.
-    Sum(usize),
-    /// The payload is right, the end mark is missing (zero) or wrong.
-    Mark(usize, u8),
+    /// The checksum is not that of the payload, which has this length.
+    Checksum { length: usize },
+    /// The payload is right, but the end marker is missing (zero) or wrong.
+    EndMarker { length: usize, found: u8 },
 }
 
-/// Checksum and length, as they stand before a payload.
+/// Reads the checksum and the length that precede a payload.
 fn head_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<(u64, i32)> {
     let head = bytes.get(offset..offset + PAYLOAD_OFFSET)?;
     let sum = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
@@ -289,6 +294,7 @@ fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Reco
     if rest < RECORD_OVERHEAD_BYTES {
         return Ok(Err(Problem::Short));
     }
+
     let (sum, length) = head_at(bytes, offset)?;
     if length < TXN_HEADER_BYTES as i32 {
         return Ok(Err(Problem::Length));
@@ -297,16 +303,19 @@ fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Reco
     if rest < length + RECORD_OVERHEAD_BYTES {
         return Ok(Err(Problem::Short));
     }
+
     let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length;
-    // A length that is corrupt is not worth its memory.
+    // A long payload is verified before it is buffered, so that a corrupt length cannot cause a
+    // large allocation.
     if length > MAX_UNVERIFIED_BYTES && sum != u64::from(bytes.sum(payload.clone())?) {
-        return Ok(Err(Problem::Sum(length)));
+        return Ok(Err(Problem::Checksum { length }));
     }
-    let (payload, mark) = bytes.get(payload.start..payload.end + 1)?.split_at(length);
+    let (payload, marker) = bytes.get(payload.start..payload.end + 1)?.split_at(length);
     if sum != u64::from(simd_adler32::adler32(&payload)) {
-        return Ok(Err(Problem::Sum(length)));
+        return Ok(Err(Problem::Checksum { length }));
     }
-    Ok(match mark[0] {
+
+    Ok(match marker[0] {
         END_OF_RECORD => Ok(Record {
             zxid: zxid_of(payload).expect("long enough"),
             kind: type_of(payload).expect("long enough"),
@@ -314,7 +323,7 @@ fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Reco
             checksum: sum as u32,
             offset,
         }),
-        mark => Err(Problem::Mark(length, mark)),
+        found => Err(Problem::EndMarker { length, found }),
     })
 }
 
@@ -325,16 +334,22 @@ fn data_end(bytes: &mut impl LogBytes) -> io::Result<usize> {
         let start = end.saturating_sub(WINDOW_BYTES);
         let piece = bytes.get(start..end)?;
         if !is_zero(piece) {
-            let mut length = piece.len();
-            while length >= 4096 && is_zero(&piece[length - 4096..length]) {
-                length -= 4096;
-            }
-            return Ok(start
-                + piece[..length].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
+            return Ok(start + length_without_trailing_zeros(piece));
         }
         end = start;
     }
     Ok(0)
+}
+
+fn length_without_trailing_zeros(bytes: &[u8]) -> usize {
+    const BLOCK_BYTES: usize = 4096;
+
+    // Whole blocks are skipped first, which is faster than a search byte by byte.
+    let mut length = bytes.len();
+    while length >= BLOCK_BYTES && is_zero(&bytes[length - BLOCK_BYTES..length]) {
+        length -= BLOCK_BYTES;
+    }
+    bytes[..length].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 /// Returns whether all bytes are zero, without an early exit, so that it runs at memory speed.
@@ -395,7 +410,7 @@ mod tests {
         }
     }
 
-    /// The lost sector may have held only the last byte of a record and its end mark, so that a
+    /// The lost sector may have held only the last byte of a record and its end marker, so that a
     /// change of that one byte would explain it, too.
     #[test]
     fn a_missing_sector_is_a_torn_write_however_little_of_a_record_it_held() {

@@ -12,9 +12,9 @@ pub const WINDOW_BYTES: usize = 256 << 10;
 /// a corrupt length can cost. It covers 1 MiB of znode data. A longer record is read twice.
 pub(crate) const MAX_UNVERIFIED_BYTES: usize = (1 << 20) + (64 << 10);
 
-/// Readable bytes. Ranges lie within [`LogBytes::length`].
+/// The bytes of a log. Ranges lie within [`LogBytes::length`].
 pub trait LogBytes {
-    /// Their number. Zeros at the end of a file may be left out.
+    /// The number of bytes. Zeros at the end of a file may be left out.
     fn length(&self) -> usize;
 
     /// The offset of the first record to read.
@@ -40,7 +40,7 @@ pub trait LogBytes {
         Ok(sum.finish())
     }
 
-    /// One byte.
+    /// Returns one byte, without moving the window.
     fn byte(&mut self, at: usize) -> io::Result<u8> {
         let mut byte = 0;
         self.pass(at..at + 1, &mut |piece| {

@@ -21,7 +21,11 @@ pub const FILE_HEADER: [u8; 16] = *b"ZKSN\x00\x00\x00\x02\xff\xff\xff\xff\xff\xf
 pub const TERMINATOR: [u8; 5] = [0, 0, 0, 1, b'/'];
 
 const SEAL_BYTES: usize = 8 + TERMINATOR.len();
+/// A zxid, a version and a digest in binary form, with their seal.
+const DIGEST_BYTES: usize = 8 + 4 + 8 + SEAL_BYTES;
 const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
+/// Earlier digest versions are stored as hexadecimal text.
+const FIRST_BINARY_DIGEST_VERSION: i32 = 2;
 
 pub(crate) const SNAPPY_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 /// Magic, version 1, lowest compatible version 1.
@@ -41,7 +45,7 @@ pub struct SnapshotDigest {
     pub digest: u64,
 }
 
-/// The sections behind the body.
+/// The sections after the body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotEnd {
     /// The digest, which old or differently configured writers leave out.
@@ -55,7 +59,7 @@ pub struct SnapshotEnd {
 pub struct SnapshotFraming {
     /// The sessions, ACLs and nodes with their terminator.
     pub body: Range<usize>,
-    /// The sections behind the body.
+    /// The sections after the body.
     pub end: SnapshotEnd,
 }
 
@@ -108,6 +112,7 @@ pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingE
     if bytes.len() < FILE_HEADER.len() || bytes[..4] != FILE_HEADER[..4] {
         return Err(FramingError::NoMagic);
     }
+
     let start = bytes.len().saturating_sub(END_BYTES);
     let mut sum = Adler32::new();
     sum.write(&bytes[..start]);
@@ -116,8 +121,7 @@ pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingE
 }
 
 /// The longest end of a snapshot: a digest in binary form, and the terminator before it.
-pub(crate) const END_BYTES: usize =
-    TERMINATOR.len() + SEAL_BYTES + 20 + SEAL_BYTES + LAST_ZXID_BYTES;
+pub(crate) const END_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES;
 
 /// Finds the sections at the end of `last_bytes`, with which a snapshot ends. `sum` covers the
 /// bytes before them.
@@ -125,7 +129,7 @@ pub(crate) fn find_tail(
     sum: &Adler32,
     last_bytes: &[u8],
 ) -> Result<(usize, SnapshotEnd), FramingError> {
-    const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
+    // The sections have no marks, so each possible layout is tried, the longest first.
     for tail in [
         SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES,
         SEAL_BYTES + DIGEST_BYTES,
@@ -136,6 +140,7 @@ pub(crate) fn find_tail(
         if !last_bytes[..body].ends_with(&TERMINATOR) {
             continue;
         }
+
         let mut sum = sum.clone();
         sum.write(&last_bytes[..body]);
         if let Ok(end) = read_tail(sum.finish(), &last_bytes[body..]) {
@@ -145,57 +150,83 @@ pub(crate) fn find_tail(
     Err(FramingError::NoValidEnd)
 }
 
-/// Reads the seals and sections behind a body with the checksum `sum`, which includes the header.
+/// Reads the seals and sections after a body with the checksum `sum`, which includes the header.
 pub(crate) fn read_tail(sum: u32, tail: &[u8]) -> Result<SnapshotEnd, FramingError> {
-    fn take<'a>(rest: &mut &'a [u8], n: usize) -> Result<&'a [u8], FramingError> {
-        let (taken, left) = rest.split_at_checked(n).ok_or(FramingError::Truncated)?;
-        *rest = left;
-        Ok(taken)
+    let mut reader = TailReader { body_sum: sum, tail, rest: tail };
+    let mut end = SnapshotEnd::default();
+    reader.seal()?;
+
+    if !reader.rest.is_empty() && reader.rest.len() != LAST_ZXID_BYTES {
+        end.digest = Some(reader.digest()?);
+        reader.seal()?;
     }
-    fn long(rest: &mut &[u8]) -> Result<i64, FramingError> {
-        Ok(i64::from_be_bytes(take(rest, 8)?.try_into().expect("eight bytes")))
+    if !reader.rest.is_empty() {
+        end.last_zxid = Some(Zxid(reader.long()?));
+        reader.seal()?;
     }
-    fn int(rest: &mut &[u8]) -> Result<i32, FramingError> {
-        Ok(i32::from_be_bytes(take(rest, 4)?.try_into().expect("four bytes")))
+
+    if reader.rest.is_empty() {
+        Ok(end)
+    } else {
+        Err(FramingError::TrailingBytes(reader.rest.len()))
     }
-    let sum_before = |rest: &[u8]| {
-        let mut adler = Adler32::from_checksum(sum);
-        adler.write(&tail[..tail.len() - rest.len()]);
-        adler.finish()
-    };
-    let seal = |rest: &mut &[u8]| {
-        let actual = sum_before(rest);
-        let stored = long(rest)?;
+}
+
+/// A cursor in the bytes after a snapshot's body.
+struct TailReader<'a> {
+    /// The Adler-32 of all bytes before `tail`.
+    body_sum: u32,
+    tail: &'a [u8],
+    /// The unread part of `tail`.
+    rest: &'a [u8],
+}
+
+impl<'a> TailReader<'a> {
+    /// Reads a seal, and checks it against all bytes before it.
+    fn seal(&mut self) -> Result<(), FramingError> {
+        let mut sum = Adler32::from_checksum(self.body_sum);
+        sum.write(&self.tail[..self.tail.len() - self.rest.len()]);
+        let actual = sum.finish();
+
+        let stored = self.long()?;
         if stored != i64::from(actual) {
             return Err(FramingError::Checksum { stored, actual });
         }
-        if take(rest, TERMINATOR.len())? != TERMINATOR {
-            Err(FramingError::UnterminatedSeal)
-        } else {
-            Ok(())
+        if self.take(TERMINATOR.len())? != TERMINATOR {
+            return Err(FramingError::UnterminatedSeal);
         }
-    };
-    let mut rest = tail;
-    let mut end = SnapshotEnd::default();
-    seal(&mut rest)?;
-    if !rest.is_empty() && rest.len() != LAST_ZXID_BYTES {
-        let zxid = Zxid(long(&mut rest)?);
-        let version = int(&mut rest)?;
-        let digest = if version < 2 {
-            let length = int(&mut rest)?;
-            let text =
-                take(&mut rest, usize::try_from(length).map_err(|_| FramingError::NoDigestText)?)?;
-            let text = std::str::from_utf8(text).map_err(|_| FramingError::DigestNotANumber)?;
-            u64::from_str_radix(text, 16).map_err(|_| FramingError::DigestNotANumber)?
+        Ok(())
+    }
+
+    fn digest(&mut self) -> Result<SnapshotDigest, FramingError> {
+        let zxid = Zxid(self.long()?);
+        let version = self.int()?;
+        let digest = if version < FIRST_BINARY_DIGEST_VERSION {
+            self.text_digest()?
         } else {
-            long(&mut rest)? as u64
+            self.long()? as u64
         };
-        seal(&mut rest)?;
-        end.digest = Some(SnapshotDigest { zxid, version, digest });
+        Ok(SnapshotDigest { zxid, version, digest })
     }
-    if !rest.is_empty() {
-        end.last_zxid = Some(Zxid(long(&mut rest)?));
-        seal(&mut rest)?;
+
+    fn text_digest(&mut self) -> Result<u64, FramingError> {
+        let length = usize::try_from(self.int()?).map_err(|_| FramingError::NoDigestText)?;
+        let text = self.take(length)?;
+        let text = std::str::from_utf8(text).map_err(|_| FramingError::DigestNotANumber)?;
+        u64::from_str_radix(text, 16).map_err(|_| FramingError::DigestNotANumber)
     }
-    if rest.is_empty() { Ok(end) } else { Err(FramingError::TrailingBytes(rest.len())) }
+
+    fn long(&mut self) -> Result<i64, FramingError> {
+        Ok(i64::from_be_bytes(self.take(8)?.try_into().expect("eight bytes")))
+    }
+
+    fn int(&mut self) -> Result<i32, FramingError> {
+        Ok(i32::from_be_bytes(self.take(4)?.try_into().expect("four bytes")))
+    }
+
+    fn take(&mut self, length: usize) -> Result<&'a [u8], FramingError> {
+        let (taken, rest) = self.rest.split_at_checked(length).ok_or(FramingError::Truncated)?;
+        self.rest = rest;
+        Ok(taken)
+    }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
 
-/// Copies of smaller logs take less time than it is worth.
+/// A smaller log is copied so quickly that a thread is not worth it.
 const MIN_LOG_BYTES: u64 = 4 << 20;
 
 /// The copy of a log, and the thread that makes it.
@@ -24,7 +24,7 @@ pub(crate) struct BackgroundCopy {
     name: String,
     temporary: PathBuf,
     is_unwanted: Arc<AtomicBool>,
-    /// Returns the end of the last good record. `None` after the end of the thread.
+    /// Returns the end of the last valid record. `None` once the thread was joined.
     thread: Option<JoinHandle<io::Result<usize>>>,
 }
 
@@ -32,25 +32,28 @@ impl BackgroundCopy {
     /// Begins to copy the last log if it is large, and no part of it is known to be durable.
     pub fn begin(disk: &DiskRef, logs: &Path) -> Option<Self> {
         let entries = disk.list(logs).ok()?;
-        let plain = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
-        let name = &plain.max_by_key(|entry| names::log_zxid(&entry.name))?.name;
-        if CleanMarker::read(disk, logs).is_some_and(|mark| mark.log == *name) {
+        let standard = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
+        let name = &standard.max_by_key(|entry| names::log_zxid(&entry.name))?.name;
+        if CleanMarker::read(disk, logs).is_some_and(|marker| marker.log == *name) {
             return None;
         }
-        LogFile::open(disk, logs, name)
-            .ok()
-            .map(|file| file.with_proof(SyncProof::read(disk, logs)))
-            .filter(|file| file.proof.is_none() && file.length() >= MIN_LOG_BYTES)
-            .and_then(|file| Self::copy(disk, logs, file))
+
+        let file = LogFile::open(disk, logs, name).ok()?.with_proof(SyncProof::read(disk, logs));
+        if file.proof.is_some() || file.length() < MIN_LOG_BYTES {
+            return None;
+        }
+        Self::spawn(disk, logs, file)
     }
 
-    fn copy(disk: &DiskRef, logs: &Path, file: LogFile) -> Option<Self> {
+    fn spawn(disk: &DiskRef, logs: &Path, file: LogFile) -> Option<Self> {
         let name = file.name.clone();
         let temporary = logs.join(format!("{}ahead.{name}", names::TEMPORARY_PREFIX));
         let is_unwanted = Arc::new(AtomicBool::new(false));
+
         let copy = {
-            let (disk, temporary, is_unwanted) =
-                (disk.clone(), temporary.clone(), is_unwanted.clone());
+            let disk = disk.clone();
+            let temporary = temporary.clone();
+            let is_unwanted = is_unwanted.clone();
             move || {
                 let mut end = 0;
                 write_durably(&disk, &temporary, |to| {
@@ -63,6 +66,7 @@ impl BackgroundCopy {
             }
         };
         let thread = Builder::new().name("log-copy".to_owned()).spawn(copy).ok()?;
+
         Some(Self {
             disk: disk.clone(),
             logs: logs.to_owned(),
@@ -87,6 +91,7 @@ impl BackgroundCopy {
         if copied != Some(end) {
             return Ok(false);
         }
+
         rename_into_place(&self.disk, &self.logs, &self.temporary, name)?;
         Ok(true)
     }

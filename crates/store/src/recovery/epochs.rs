@@ -80,9 +80,9 @@ fn find_hole(logged: &LogSummary, record: &EpochRecord) -> Option<Zxid> {
     logged.lacks(committed).then_some(committed)
 }
 
-/// Returns the record's `utf8_epoch`, unless the logs are another ensemble's, in which a JVM may have
-/// led an epoch with the same number. `accepted` is the content of `acceptedEpoch`, and `mark` that
-/// of the record's last committed zxid in the logs.
+/// Returns the record's `utf8_epoch`, unless the logs are another ensemble's, in which a JVM may
+/// have led an epoch with the same number. `accepted` is the content of `acceptedEpoch`, and `mark`
+/// that of the record's last committed zxid in the logs.
 fn valid_utf8_epoch(record: &EpochRecord, accepted: Option<i64>, mark: Mark) -> Option<u32> {
     let recorded_mark = record.last_committed.map_or(Mark::UNKNOWN, |committed| committed.mark);
     let is_replaced = if mark == Mark::UNKNOWN || recorded_mark == Mark::UNKNOWN {
@@ -92,6 +92,32 @@ fn valid_utf8_epoch(record: &EpochRecord, accepted: Option<i64>, mark: Mark) -> 
         mark != recorded_mark
     };
     record.utf8_epoch.filter(|_| !is_replaced)
+}
+
+/// Adds to `found` what the logs show about the transactions that the record lists. `accepted` is
+/// the content of `acceptedEpoch`.
+fn compare_with_logs(
+    record: &mut EpochRecord,
+    accepted: Option<i64>,
+    logged: &LogSummary,
+    mark_at: impl FnOnce(Zxid) -> Mark,
+    found: &mut StartupFindings,
+) {
+    if let Some(committed) = record.last_committed {
+        found.mark_at_last_committed = mark_at(committed.zxid);
+    }
+
+    if accepted == Some(record.accepted) {
+        // Nobody else has promised an epoch here since, so the record describes these logs.
+        found.missing = find_hole(logged, record);
+    } else if found.mark_at_last_committed == Mark::UNKNOWN
+        && record.last_committed.is_some_and(|committed| logged.spans(committed.zxid))
+    {
+        // Java has run here since, and the logs continue without our last committed transaction:
+        // Java has truncated the history or continued a restored one. That is no hole, and the
+        // transaction must not be demanded of the next leader.
+        record.last_committed = None;
+    }
 }
 
 /// Records the restore point if a new server's history is only a snapshot. Recognising a restore by
@@ -147,22 +173,8 @@ impl EpochFiles {
         let _changing = self.lock();
         let files = EpochNumbers { accepted: self.read(ACCEPTED)?, current: self.read(CURRENT)? };
         let mut record = self.read_record();
-
         if let Some(record) = &mut record {
-            if let Some(committed) = record.last_committed {
-                found.mark_at_last_committed = mark_at(committed.zxid);
-            }
-            if files.accepted == Some(record.accepted) {
-                // Nobody else has promised an epoch here since, so the record describes these logs.
-                found.missing = find_hole(logged, record);
-            } else if found.mark_at_last_committed == Mark::UNKNOWN
-                && record.last_committed.is_some_and(|committed| logged.spans(committed.zxid))
-            {
-                // Java has run here since, and the logs continue without our last committed
-                // transaction: Java has truncated the history or continued a restored one. That is
-                // no hole, and the transaction must not be demanded of the next leader.
-                record.last_committed = None;
-            }
+            compare_with_logs(record, files.accepted, logged, mark_at, &mut found);
         }
 
         let Classification { standing, evidence, accepted, current, last_committed } =
@@ -189,6 +201,7 @@ impl EpochFiles {
             Some(record) if is_announced => record.next.max(current),
             _ => current,
         };
+
         let mut new = EpochRecord {
             server: found.server,
             accepted,
@@ -211,6 +224,7 @@ impl EpochFiles {
             self.write_classification(files, &new, logged)
                 .map_err(|error| EpochError::Io(self.write_failed("The epoch files", &error)))?;
         }
+
         Ok(Epochs {
             accepted,
             current,
@@ -287,53 +301,17 @@ impl EpochFiles {
 
         // No leader can supply what a standalone server has lost. So it refuses to start on any
         // sign of loss, unless the operator has accepted the loss with the file `initialize`.
-        if let Some(mismatch) = logged.mismatch.as_ref().filter(|_| !found.is_initialized) {
-            return Err(mismatch.to_startup_error());
-        }
-        if let Some(zxid) = found.unfinished.filter(|_| !found.is_initialized) {
-            return Err(Corrupt {
-                reason: format!(
-                    "Snapshot {zxid} is incomplete, and an older snapshot with the transaction \
-                     logs only reaches zxid {}.",
-                    found.last
-                ),
-                remedy:
-                    "Restore the snapshot from a backup, or move it away to start from the older \
-                     state."
-                        .to_owned(),
-            });
+        if !found.is_initialized {
+            check_logs_and_snapshots(&found, logged)?;
         }
         let epoch = record.accepted.max(self.read(ACCEPTED).ok().flatten().unwrap_or(0));
         let had_more = record.last_committed.is_some_and(|committed| committed.zxid > found.last)
             || (found.is_empty && epoch >= 1);
         if had_more && !found.is_initialized {
-            let reached = record
-                .last_committed
-                .map_or(Zxid::new(epoch as u32, 0), |committed| committed.zxid);
-            return Err(Corrupt {
-                reason: format!(
-                    "Committed transactions are missing: the data ends at zxid {}, but had reached \
-                     {reached} according to {}.",
-                    Zxid(found.last.0.max(0)),
-                    self.directory.join(names::EPOCH_RECORD).display()
-                ),
-                remedy: "Check that dataLogDir is configured and its disk is mounted. Only if you \
-                         restored an older copy on purpose: create the file `initialize` in \
-                         dataLogDir (or dataDir, if that is not set) and restart."
-                    .to_owned(),
-            });
+            return Err(self.ends_early_error(&record, epoch, found.last));
         }
         if let Some(zxid) = find_hole(logged, &record).filter(|_| !found.is_initialized) {
-            return Err(Corrupt {
-                reason: format!(
-                    "The transaction log with zxid {zxid} is missing, but later logs exist."
-                ),
-                remedy:
-                    "Restore it from a backup. Only if you accept losing its transactions: create \
-                     the file `initialize` in dataLogDir (or dataDir, if that is not set) and \
-                     restart."
-                        .to_owned(),
-            });
+            return Err(hole_error(zxid));
         }
 
         let last_committed = if had_more { None } else { record.last_committed };
@@ -350,6 +328,7 @@ impl EpochFiles {
                 .joined(logged.snapshot_zxid, logged.epoch_starts.clone()),
             ..record
         };
+
         // The records come before the removal of `initialize`. In the other order a crash would
         // lose the operator's confirmation, and the next start would refuse again.
         match self.update_record(&new) {
@@ -362,6 +341,25 @@ impl EpochFiles {
         self.record_logs(logged)
             .map_err(|error| self.write_failed(names::LOG_DIRECTORY, &error))?;
         self.remove_initialize().map_err(|error| self.write_failed(names::EPOCH_RECORD, &error))
+    }
+
+    /// Explains that the data ends at `last`, although the record or `epoch` shows more.
+    fn ends_early_error(&self, record: &EpochRecord, epoch: i64, last: Zxid) -> Corrupt {
+        let reached =
+            record.last_committed.map_or(Zxid::new(epoch as u32, 0), |committed| committed.zxid);
+
+        Corrupt {
+            reason: format!(
+                "Committed transactions are missing: the data ends at zxid {}, but had reached \
+                 {reached} according to {}.",
+                Zxid(last.0.max(0)),
+                self.directory.join(names::EPOCH_RECORD).display()
+            ),
+            remedy: "Check that dataLogDir is configured and its disk is mounted. Only if you \
+                     restored an older copy on purpose: create the file `initialize` in \
+                     dataLogDir (or dataDir, if that is not set) and restart."
+                .to_owned(),
+        }
     }
 
     fn record_logs(&self, logged: &LogSummary) -> io::Result<()> {
@@ -467,7 +465,10 @@ impl EpochFiles {
         // (see `read_record`), and the next `record_committed` updates the record. Only a new
         // member whose epoch has not grown lacks that proof, and would count as new again.
         if before.is_new && epoch <= before.current {
-            self.change_record(|record| (record.current, record.is_new) = (epoch, false))?;
+            self.change_record(|record| {
+                record.current = epoch;
+                record.is_new = false;
+            })?;
         }
         Ok(())
     }
@@ -492,18 +493,21 @@ impl EpochFiles {
         let mut record = self
             .read_record()
             .unwrap_or_else(|| EpochRecord { is_new: is_standalone, ..self.record_of_files() });
+
         // A standalone server passes only the epochs that it has begun itself.
         record.epoch_starts = if is_standalone {
             record.epoch_starts.extended(epoch_starts)
         } else {
             epoch_starts.clone()
         };
+
         // The mark is unknown if only a snapshot has the transaction. Do not lose a known one.
         let would_lose_mark = last_committed.mark == Mark::UNKNOWN
             && record.last_committed.is_some_and(|known| known.zxid == last_committed.zxid);
         if !would_lose_mark {
             record.last_committed = Some(last_committed);
         }
+
         record.server = server.or(record.server);
         record.lost_log = lost_log;
         self.update_record(&record)
@@ -540,6 +544,7 @@ impl EpochFiles {
     pub fn reset(&self) -> io::Result<()> {
         let _changing = self.lock();
         let record = self.record_or_files();
+
         // Java may have raised `currentEpoch` above the record. The next start would take that for
         // a catch-up after the restore.
         let current = record.current.max(self.record_of_files().current);
@@ -594,6 +599,7 @@ impl EpochFiles {
                 return Err(EpochError::Io(self.corrupt(format!("Cannot read {name}: {error}"))));
             }
         };
+
         match parse_epoch(&bytes) {
             Some(epoch) => Ok(Some(epoch)),
             // The file was half written at a power cut, and announces nothing.
@@ -608,7 +614,8 @@ impl EpochFiles {
         let mut record =
             EpochRecord::parse(&self.disk.read(&self.directory.join(names::EPOCH_RECORD)).ok()?)?;
         if record.next > record.current && self.read(CURRENT).ok().flatten() == Some(record.next) {
-            (record.current, record.is_new) = (record.next, false);
+            record.current = record.next;
+            record.is_new = false;
         }
         Some(record)
     }
@@ -668,6 +675,34 @@ impl EpochFiles {
                  epoch files from a backup."
                     .to_owned(),
         }
+    }
+}
+
+/// Fails if the log directory is the wrong one, or an unfinished snapshot lies beyond the logs.
+fn check_logs_and_snapshots(found: &StartupFindings, logged: &LogSummary) -> Result<(), Corrupt> {
+    if let Some(mismatch) = &logged.mismatch {
+        return Err(mismatch.to_startup_error());
+    }
+
+    let Some(zxid) = found.unfinished else { return Ok(()) };
+    Err(Corrupt {
+        reason: format!(
+            "Snapshot {zxid} is incomplete, and an older snapshot with the transaction logs only \
+             reaches zxid {}.",
+            found.last
+        ),
+        remedy:
+            "Restore the snapshot from a backup, or move it away to start from the older state."
+                .to_owned(),
+    })
+}
+
+fn hole_error(zxid: Zxid) -> Corrupt {
+    Corrupt {
+        reason: format!("The transaction log with zxid {zxid} is missing, but later logs exist."),
+        remedy: "Restore it from a backup. Only if you accept losing its transactions: create the \
+                 file `initialize` in dataLogDir (or dataDir, if that is not set) and restart."
+            .to_owned(),
     }
 }
 

@@ -37,6 +37,7 @@ impl LogHandoff {
                 offset: numbers.next()?.parse().ok()?,
             })
         };
+
         Self {
             closed: values("closed ").find_map(CleanMarker::parse),
             index: values("record ").filter_map(parse_entry).collect(),

@@ -3,7 +3,9 @@
 
 use super::{Corrupt, OpenError, corrupt};
 use crate::format::clean_marker::ContentHash;
-use crate::format::log::{ERROR_TYPE, LogEnd, Record, Scan, follows, known_record_at, scan_bytes};
+use crate::format::log::{
+    ERROR_TYPE, FILE_HEADER, LogEnd, Record, Scan, follows, known_record_at, scan_bytes,
+};
 use crate::format::log_bytes::LogBytes as _;
 use crate::txn_log::index::{IndexEntry, LogIndex};
 use crate::txn_log::reader::{LogFile, LogWindow};
@@ -13,7 +15,10 @@ use oxkeeper_proto::zxid::Zxid;
 use std::io;
 use std::path::PathBuf;
 
-/// The part of a log that counts.
+/// The distance in a log between two reports of progress.
+const PROGRESS_BYTES: usize = 1 << 20;
+
+/// The part of a log that is replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSegment {
     /// Index of the file.
@@ -24,12 +29,12 @@ pub struct LogSegment {
     pub to: usize,
 }
 
-/// A log without a hole.
+/// The validated transactions after a snapshot, whose zxids have no hole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The last zxid; that of the snapshot if no record follows.
     pub last: Zxid,
-    /// The parts of the files with the records behind the snapshot. Repeated records are still
+    /// The parts of the files with the records after the snapshot. Repeated records are still
     /// among them.
     pub pieces: Vec<LogSegment>,
     /// The first and last zxid of each epoch. None is missing between them.
@@ -50,8 +55,8 @@ pub struct History {
     /// An unfinished snapshot beyond the end of the log, which shows that there was more or was to
     /// be. A Java member leaves one behind when it is killed while it receives its leader's.
     pub unfinished: Option<Zxid>,
-    /// The files behind that one, which have no record and are to be removed.
-    pub empty: Vec<usize>,
+    /// The indexes of the files after `tail`, which have no record and are to be removed.
+    pub empty_logs: Vec<usize>,
     /// Remarks for the log.
     pub notes: Vec<String>,
 }
@@ -63,9 +68,9 @@ pub struct Tail {
     pub file: usize,
     /// The end of its last valid record.
     pub end: usize,
-    /// The end of its data. Those behind `end` do not count.
+    /// The end of its data. Those after `end` do not count.
     pub data_end: usize,
-    /// Whether the last record lacks its end mark.
+    /// Whether the last record lacks its end marker.
     pub is_end_marker_missing: bool,
     pub(crate) content: LogContent,
 }
@@ -73,7 +78,8 @@ pub struct Tail {
 /// The outcome of comparing a log's records with its proof of durability.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogContent {
-    /// Of the records that were read. It matches no proof unless they begin with the first.
+    /// The hash of the records that were read. It matches no proof unless they begin with the
+    /// file's first record.
     pub hash: ContentHash,
     /// The end of the records that are proven to be fsynced.
     pub proven_end: Option<usize>,
@@ -115,28 +121,19 @@ pub(crate) fn validate_logs_with_progress(
     on_progress: &dyn Fn(),
 ) -> Result<History, OpenError> {
     let mut history = History::default();
-    let epoch_starts =
-        if base == Zxid::ZERO { EpochStarts::for_empty_history() } else { EpochStarts::default() };
-    let mut chain = Chain {
-        base,
-        last: base,
-        highest: Zxid::ZERO,
-        epochs: Vec::new(),
-        epoch_starts,
-        index_entries: Vec::new(),
-        last_mark: Mark::default(),
-        digest_at_base: None,
-        repeated: None,
-    };
-    let mut headless: Option<&str> = None;
+    let mut chain = Chain::after_snapshot(base);
+    let mut first_without_header: Option<&str> = None;
+
     for (index, file) in logs.iter().enumerate() {
         let ValidRange { scan, from, end, is_end_marker_missing, content } =
             validate_log(&mut chain, logs, index, &mut history.notes, on_progress)?;
         let last = chain.last;
+
+        // A crash can leave a log without records. Its name still shows how far the history got.
         if scan.first.is_none() && !is_end_marker_missing {
-            history.empty.push(index);
+            history.empty_logs.push(index);
             if !scan.has_header {
-                headless.get_or_insert(&file.name);
+                first_without_header.get_or_insert(&file.name);
             }
             if file.zxid > last && !follows(last, file.zxid) {
                 return Err(corrupt_log(&format!(
@@ -146,10 +143,11 @@ pub(crate) fn validate_logs_with_progress(
             }
             continue;
         }
-        if let Some(name) = headless {
+        if let Some(name) = first_without_header {
             return Err(corrupt_log(&format!("{name} is empty, though later logs exist")));
         }
-        history.empty.clear();
+
+        history.empty_logs.clear();
         history.tail = Some(Tail {
             file: index,
             end,
@@ -161,9 +159,11 @@ pub(crate) fn validate_logs_with_progress(
             history.pieces.push(LogSegment { file: index, from, to: end });
         }
     }
+
     history.last = chain.last;
-    (history.epoch_starts, history.last_mark, history.digest_at_base) =
-        (chain.epoch_starts, chain.last_mark, chain.digest_at_base);
+    history.last_mark = chain.last_mark;
+    history.digest_at_base = chain.digest_at_base;
+    history.epoch_starts = chain.epoch_starts;
     history.epochs = chain.epochs;
     history.index_entries = chain.index_entries;
     Ok(history)
@@ -201,6 +201,7 @@ impl RecordValidator<'_> {
         if self.rejection.is_some() || self.read_error.is_some() {
             return;
         }
+
         match self.chain.accept(self.logs, self.index, record) {
             Ok(Accepted::New) => {
                 self.from.get_or_insert(record.offset);
@@ -221,8 +222,8 @@ fn validate_log(
     on_progress: &dyn Fn(),
 ) -> Result<ValidRange, OpenError> {
     let file = &logs[index];
-    let next_name = logs.get(index + 1).map(|next| next.zxid);
     let io_error = |error| OpenError::Io(PathBuf::from(&file.name), error);
+
     let mut records =
         RecordValidator { chain, logs, index, from: None, rejection: None, read_error: None };
     let mut bytes = file.bytes();
@@ -230,72 +231,94 @@ fn validate_log(
     let visit = |record: &Record<'_>| {
         content.add(file, record);
         records.accept(record);
-        if record.offset >> 20 != record.end() >> 20 {
+        if record.offset / PROGRESS_BYTES != record.end() / PROGRESS_BYTES {
             on_progress();
         }
     };
     let scan = scan_bytes(&mut bytes, visit).map_err(io_error)?;
-    let last = records.chain.last;
-    let (mut end, mut is_end_marker_missing) = (scan.valid_end, false);
-    match &scan.end {
-        _ if records.rejection.is_some() => {}
-        LogEnd::Clean => {}
-        LogEnd::EndMarkerMissing { zxid, end: whole_end } => {
-            // Java ignores such a record. If it has gone on since, the next file tells whether the
-            // record counts.
-            let is_valid = next_name.is_none_or(|next| next == zxid.next()) && *zxid > last;
-            let is_dropped = next_name.is_none_or(|next| next == last.next()) || *zxid <= last;
-            if is_valid {
-                if let Some(record) =
-                    known_record_at(&mut bytes, scan.valid_end).map_err(io_error)?
-                {
+
+    let mut end = scan.valid_end;
+    let mut is_end_marker_missing = false;
+    if records.rejection.is_none() {
+        let next_log = logs.get(index + 1).map(|next| next.zxid);
+        match judge_end(&file.name, &scan, records.chain.last, next_log) {
+            EndVerdict::Accept => {}
+            EndVerdict::AcceptWithNote(note) => notes.push(note),
+            EndVerdict::KeepUnmarkedRecord(record_end) => {
+                if let Some(record) = known_record_at(&mut bytes, end).map_err(io_error)? {
                     // No proof covers this record, since its end marker has to be written.
                     content.hash.add(record.checksum);
                     records.accept(&record);
                 }
-                (end, is_end_marker_missing) = (*whole_end, true);
-            } else if !is_dropped {
-                let name = &file.name;
-                records.rejection = Some(format!(
-                    "the last record of {name} has no end-of-record marker, and the next log does \
-                     not start at a matching zxid"
-                ));
+                end = record_end;
+                is_end_marker_missing = true;
             }
+            EndVerdict::Reject(reason) => records.rejection = Some(reason),
         }
-        LogEnd::Torn { records_follow } => match next_name {
-            None => notes.push(format!(
-                "{} ends with an interrupted write at offset {end}, after zxid {last}; ignoring \
-                 the last {} bytes",
-                file.name,
-                scan.data_end - end
-            )),
-            Some(next) if next <= last || next == last.next() => {}
-            Some(next) if follows(last, next) && !records_follow => {}
-            Some(next) => {
-                let name = &file.name;
-                records.rejection = Some(format!(
-                    "{name} ends with an interrupted write after zxid {last}, but the next log \
-                     starts at zxid {next}"
-                ));
-            }
-        },
-        LogEnd::Corrupt(reason) => match next_name {
-            Some(next) if next == last.next() && scan.has_header => {
-                notes.push(format!(
-                    "{}: {reason}; ignored, because the next log continues from the last valid \
-                     record",
-                    file.name
-                ));
-            }
-            _ => records.rejection = Some(format!("{}: {reason}", file.name)),
-        },
     }
+
     if let Some(error) = records.read_error {
         return Err(io_error(error));
     }
     match records.rejection {
         Some(rejection) => Err(corrupt_log(&rejection)),
         None => Ok(ValidRange { from: records.from, scan, end, is_end_marker_missing, content }),
+    }
+}
+
+/// What recovery does with the bytes after the last valid record of a log.
+enum EndVerdict {
+    Accept,
+    /// They are ignored, and the operator gets this message.
+    AcceptWithNote(String),
+    /// They are a record that lacks only its end marker. It counts, and ends at this offset.
+    KeepUnmarkedRecord(usize),
+    Reject(String),
+}
+
+/// Judges the end of a log. `last` is the last zxid so far, and `next_log` the zxid in the name of
+/// the following log.
+fn judge_end(name: &str, scan: &Scan, last: Zxid, next_log: Option<Zxid>) -> EndVerdict {
+    match &scan.end {
+        LogEnd::Clean => EndVerdict::Accept,
+        // Java ignores such a record. If Java has run since, the next log tells whether the record
+        // counts.
+        &LogEnd::EndMarkerMissing { zxid, end } => {
+            if next_log.is_none_or(|next| next == zxid.next()) && zxid > last {
+                EndVerdict::KeepUnmarkedRecord(end)
+            } else if next_log.is_none_or(|next| next == last.next()) || zxid <= last {
+                EndVerdict::Accept
+            } else {
+                EndVerdict::Reject(format!(
+                    "the last record of {name} has no end-of-record marker, and the next log does \
+                     not start at a matching zxid"
+                ))
+            }
+        }
+        LogEnd::Torn { records_follow } => match next_log {
+            None => EndVerdict::AcceptWithNote(format!(
+                "{name} ends with an interrupted write at offset {}, after zxid {last}; ignoring \
+                 the last {} bytes",
+                scan.valid_end,
+                scan.data_end - scan.valid_end
+            )),
+            // Java leaves a torn tail in place, and continues in a new log.
+            Some(next) if next <= last || next == last.next() => EndVerdict::Accept,
+            Some(next) if follows(last, next) && !records_follow => EndVerdict::Accept,
+            Some(next) => EndVerdict::Reject(format!(
+                "{name} ends with an interrupted write after zxid {last}, but the next log starts \
+                 at zxid {next}"
+            )),
+        },
+        LogEnd::Corrupt(reason) => match next_log {
+            Some(next) if next == last.next() && scan.has_header => {
+                EndVerdict::AcceptWithNote(format!(
+                    "{name}: {reason}; ignored, because the next log continues from the last valid \
+                     record"
+                ))
+            }
+            _ => EndVerdict::Reject(format!("{name}: {reason}")),
+        },
     }
 }
 
@@ -332,9 +355,15 @@ struct Chain {
     index_entries: Vec<IndexEntry>,
     last_mark: Mark,
     digest_at_base: Option<u64>,
-    /// The earlier log in which the last repeated record was found, and where the next one is to be
-    /// expected.
-    repeated: Option<(usize, LogWindow, usize)>,
+    repeated: Option<RepeatCursor>,
+}
+
+/// Where the original of the next repeated record is expected: after that of the previous one.
+struct RepeatCursor {
+    /// Index of the file.
+    file: usize,
+    bytes: LogWindow,
+    offset: usize,
 }
 
 /// How a record continues the chain.
@@ -348,19 +377,43 @@ enum Accepted {
 }
 
 impl Chain {
+    fn after_snapshot(base: Zxid) -> Self {
+        let epoch_starts = if base == Zxid::ZERO {
+            EpochStarts::for_empty_history()
+        } else {
+            EpochStarts::default()
+        };
+
+        Self {
+            base,
+            last: base,
+            highest: Zxid::ZERO,
+            epochs: Vec::new(),
+            epoch_starts,
+            index_entries: Vec::new(),
+            last_mark: Mark::default(),
+            digest_at_base: None,
+            repeated: None,
+        }
+    }
+
     fn accept(
         &mut self,
         logs: &[LogFile],
         index: usize,
         record: &Record<'_>,
     ) -> io::Result<Accepted> {
-        let (name, zxid, last, offset) = (&logs[index].name, record.zxid, self.last, record.offset);
+        let name = &logs[index].name;
+        let Record { zxid, offset, .. } = *record;
+        let last = self.last;
         let rejection = |reason: String| Ok(Accepted::Rejected(reason));
-        if offset == crate::format::log::FILE_HEADER.len() && zxid != logs[index].zxid {
+
+        if offset == FILE_HEADER.len() && zxid != logs[index].zxid {
             return rejection(format!(
                 "{name} starts at zxid {zxid}, which does not match its name"
             ));
         }
+
         if zxid == self.base && record.kind != ERROR_TYPE {
             let digest = LoggedTxn::read(record.payload).ok().and_then(|logged| logged.digest);
             self.digest_at_base = digest
@@ -368,6 +421,7 @@ impl Chain {
                 .map(|digest| digest.tree_digest as u64);
         }
         self.index(logs[index].zxid, record);
+
         if zxid <= last {
             let is_known = zxid <= self.base
                 || (zxid == last && record.kind == ERROR_TYPE)
@@ -386,6 +440,7 @@ impl Chain {
                  {last}"
             ));
         }
+
         match self.epochs.last_mut() {
             Some((first, end)) if first.epoch() == zxid.epoch() => *end = zxid,
             _ => self.epochs.push((zxid, zxid)),
@@ -402,6 +457,7 @@ impl Chain {
             return;
         }
         self.highest = record.zxid;
+
         let previous = self.index_entries.last().filter(|entry| entry.log == log);
         let offset = record.offset as u64;
         if LogIndex::is_due(previous.map_or(0, |entry| entry.offset), offset) {
@@ -410,7 +466,7 @@ impl Chain {
     }
 
     /// Returns whether the same record is in these files already. Records are repeated in order, so
-    /// the place behind the last one is tried first.
+    /// the place after the last one is tried first.
     fn is_repeated(
         &mut self,
         logs: &[LogFile],
@@ -419,13 +475,14 @@ impl Chain {
     ) -> io::Result<bool> {
         let is_same =
             |earlier: &Record<'_>| earlier.zxid == record.zxid && earlier.payload == record.payload;
-        if let Some((_, bytes, next)) = self.repeated.as_mut().filter(|(file, ..)| *file < index)
-            && *next < bytes.length()
-            && let Some(found) = known_record_at(bytes, *next)?.filter(is_same)
+        if let Some(cursor) = self.repeated.as_mut().filter(|cursor| cursor.file < index)
+            && cursor.offset < cursor.bytes.length()
+            && let Some(found) = known_record_at(&mut cursor.bytes, cursor.offset)?.filter(is_same)
         {
-            *next = found.end();
+            cursor.offset = found.end();
             return Ok(true);
         }
+
         for (at, file) in
             logs[..=index].iter().enumerate().rev().filter(|(_, file)| file.zxid <= record.zxid)
         {
@@ -437,8 +494,8 @@ impl Chain {
                     found = Some(earlier.end());
                 }
             })?;
-            if let Some(next) = found {
-                self.repeated = Some((at, bytes, next));
+            if let Some(offset) = found {
+                self.repeated = Some(RepeatCursor { file: at, bytes, offset });
                 return Ok(true);
             }
         }

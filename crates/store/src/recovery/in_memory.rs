@@ -24,13 +24,15 @@ pub fn recover(
     }
     let disk: DiskRef = Arc::new(disk);
     let _ = disk.create_directories(directory);
+
     let location =
         DataLocation { disk: &disk, snapshots: directory, logs: directory, is_simulated: true };
-    let recovered = recover_in(&location, options, &[], &LogHandoff::default(), read_opaque_body)
-        .map_err(|error| match error {
+    let recovered = recover_in(&location, options, &[], &LogHandoff::default(), read_opaque_body);
+    let recovered = recovered.map_err(|error| match error {
         OpenError::Corrupt(corrupt) => corrupt,
         other => corrupt(other.to_string(), ""),
     })?;
+
     match recovered.history.unfinished {
         Some(zxid) => {
             let base = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);

@@ -16,14 +16,14 @@ const BUFFER_BYTES: usize = 1 << 20;
 const FOLIO_BYTES: usize = 2 << 20;
 
 /// Writes a file from front to back.
-struct Copy<'a> {
+struct SequentialWriter<'a> {
     to: &'a dyn DiskFile,
     at: u64,
     buffer: Vec<u8>,
     dirty_bytes: usize,
 }
 
-impl<'a> Copy<'a> {
+impl<'a> SequentialWriter<'a> {
     fn new(to: &'a dyn DiskFile) -> Self {
         Self { to, at: 0, buffer: Vec::new(), dirty_bytes: 0 }
     }
@@ -38,6 +38,7 @@ impl<'a> Copy<'a> {
             self.to.sync_data()?;
             self.dirty_bytes = 0;
         }
+
         self.to.write_all_at(&self.buffer, self.at)?;
         self.at += self.buffer.len() as u64;
         self.dirty_bytes += self.buffer.len();
@@ -46,8 +47,9 @@ impl<'a> Copy<'a> {
     }
 }
 
+/// Copies a range of a log, whatever it contains, to the beginning of another file.
 pub(super) fn copy(file: &LogFile, range: Range<usize>, to: &dyn DiskFile) -> io::Result<()> {
-    let mut copy = Copy::new(to);
+    let mut copy = SequentialWriter::new(to);
     let mut outcome = Ok(());
     file.bytes().pass(range, &mut |piece| {
         outcome = copy.write(piece);
@@ -56,7 +58,7 @@ pub(super) fn copy(file: &LogFile, range: Range<usize>, to: &dyn DiskFile) -> io
     outcome.and_then(|()| copy.flush())
 }
 
-/// Copies the good records of the last log and checks each again. The first check read the page
+/// Copies the valid records of the last log and checks each again. The first check read the page
 /// cache, which may have dropped those pages since, and the disk may hold something else.
 pub(super) fn copy_known_records(file: &LogFile, tail: &Tail, to: &dyn DiskFile) -> io::Result<()> {
     let end = copy_records(file, tail.end, to, || true)?;
@@ -77,11 +79,13 @@ pub(super) fn overwrite_records(
     let mut bytes = file.bytes();
     let mut pending = Vec::new();
     let mut written = range.start;
+
     while written < range.end {
         let offset = written + pending.len();
         let end = known_record_at(&mut bytes, offset)?.ok_or_else(|| changed(file, offset))?.end();
         pending.extend_from_slice(bytes.get(offset..end - 1)?);
         pending.push(END_OF_RECORD);
+
         let until = if end < range.end { end - end % FOLIO_BYTES } else { end };
         if until > written {
             // Pages whose write failed may have a stale block mapping: ext4 can write them into an
@@ -97,8 +101,8 @@ pub(super) fn overwrite_records(
     Ok(())
 }
 
-/// Copies a log up to `until`, or to the first record that is not good, or while `should_continue`.
-/// Returns the end of the last copied record.
+/// Copies a log up to `until` or the first invalid record, as long as `should_continue` returns
+/// true. Returns the end of the last copied record.
 pub(crate) fn copy_records(
     file: &LogFile,
     until: usize,
@@ -106,16 +110,19 @@ pub(crate) fn copy_records(
     should_continue: impl Fn() -> bool,
 ) -> io::Result<usize> {
     let mut bytes = file.bytes();
-    let mut copy = Copy::new(to);
+    let mut copy = SequentialWriter::new(to);
     copy.write(bytes.get(0..FILE_HEADER.len())?)?;
+
     let mut offset = FILE_HEADER.len();
     while offset < until && should_continue() {
         let Some(record) = known_record_at(&mut bytes, offset)? else { break };
         let end = record.end();
+        // The last record may lack its end marker.
         copy.write(&bytes.get(offset..end)?[..end - offset - 1])?;
         copy.write(&[END_OF_RECORD])?;
         offset = end;
     }
+
     copy.flush()?;
     Ok(offset)
 }

@@ -15,7 +15,7 @@ pub struct LogSummary {
     pub last: Milestone,
     /// Why these are not the logs that belong to the data directory.
     pub(crate) mismatch: Option<Mismatch>,
-    /// First and last zxid of each epoch in the log behind the snapshot.
+    /// First and last zxid of each epoch in the log after the snapshot.
     pub(crate) epochs: Vec<(Zxid, Zxid)>,
     /// The zxids in the names of all logs.
     pub(crate) logs: Vec<Zxid>,

@@ -7,7 +7,7 @@ use crate::disk::{DiskFile, DiskRef, OpenMode, is_no_space};
 use crate::format::clean_marker::{self, CleanMarker};
 use crate::names;
 use crate::recovery::background_copy::BackgroundCopy;
-use crate::recovery::{LogHandoff, Recovered, Tail};
+use crate::recovery::{History, LogHandoff, Recovered, Tail};
 use crate::txn_log::LogPrefix;
 use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::mutant;
@@ -30,6 +30,7 @@ pub(crate) fn repair<T>(
         let was_closed = CleanMarker::read(disk, logs).iter().chain(&handoff.closed).any(|mark| {
             mark.log == file.name && mark.end == tail.end as u64 && mark.last == history.last
         });
+
         // Not an error, because ZooKeeper leaves the proof in place when it truncates a log.
         if let Some(proof) = file.proof.filter(|proof| proof.end > tail.end as u64) {
             history.notes.push(format!(
@@ -38,12 +39,12 @@ pub(crate) fn repair<T>(
                 file.name, tail.end, proof.end
             ));
         }
-        let has_records = history.pieces.iter().any(|piece| piece.file == tail.file);
 
         // `synced-before-read`: an fsync is not enough for a log that was not closed. The last
-        // process may have ended because its fsync failed, and Linux then marks the pages clean
+        // process may have exited because its fsync failed, and Linux then marks the pages clean
         // without having written them. We would read and acknowledge records that the next power
         // cut takes away. Only writing them again makes them durable.
+        let has_records = history.pieces.iter().any(|piece| piece.file == tail.file);
         let may_be_only_cached = has_records && !was_closed && !mutant!(PageCacheTrusted);
         let prefix =
             LogPrefix { log: file.zxid, last: history.last, end: tail.end as u64, identity: None };
@@ -56,21 +57,34 @@ pub(crate) fn repair<T>(
             durable = Some(prefix);
         }
     }
-    if !history.empty.is_empty() {
-        for index in history.empty.iter().rev() {
-            let name = &recovered.files[*index].name;
-            history.notes.push(format!("Removing empty transaction log {name}"));
-            disk.remove(&logs.join(name))?;
-        }
-        // The removal must be durable before the next log is begun. An empty log that a power cut
-        // brought back in front of later ones could look like corruption.
-        disk.sync_directory(logs)?;
-    }
+
+    remove_empty_logs(disk, logs, &recovered.files, history)?;
     Ok(durable)
 }
 
+fn remove_empty_logs(
+    disk: &DiskRef,
+    logs: &Path,
+    files: &[LogFile],
+    history: &mut History,
+) -> io::Result<()> {
+    if history.empty_logs.is_empty() {
+        return Ok(());
+    }
+
+    for index in history.empty_logs.iter().rev() {
+        let name = &files[*index].name;
+        history.notes.push(format!("Removing empty transaction log {name}"));
+        disk.remove(&logs.join(name))?;
+    }
+
+    // The removal must be durable before the next log is begun. An empty log that a power cut
+    // brought back in front of later ones could look like corruption.
+    disk.sync_directory(logs)
+}
+
 /// Rewrites the records that are not proven durable. Without a proof, replaces the log by a copy of
-/// its valid records: the one that was made ahead, if that has exactly these.
+/// its valid records: the background copy, if that has exactly these.
 fn rewrite_log(
     disk: &DiskRef,
     logs: &Path,

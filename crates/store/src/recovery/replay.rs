@@ -4,16 +4,17 @@ use super::{History, LogSegment, OpenError, corrupt};
 use crate::format::log::{Record, known_record_at, valid_record_at};
 use crate::txn_log::reader::{LogFile, LogWindow};
 use oxkeeper_proto::zxid::Zxid;
+use std::io;
 use std::path::PathBuf;
 
-/// The records behind a snapshot, in order, each zxid once. They were checked, and are read again
+/// The records after a snapshot, in order, each zxid once. They were checked, and are read again
 /// from the files.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     base: Zxid,
     last: Zxid,
     files: Vec<LogFile>,
-    pieces: Vec<LogSegment>,
+    segments: Vec<LogSegment>,
     epochs: Vec<(Zxid, Zxid)>,
 }
 
@@ -23,7 +24,7 @@ impl Replay {
             base,
             last: history.last,
             files,
-            pieces: history.pieces.clone(),
+            segments: history.pieces.clone(),
             epochs: history.epochs.clone(),
         }
     }
@@ -35,12 +36,12 @@ impl Replay {
 
     /// Returns the length of all records in the files.
     pub fn bytes(&self) -> u64 {
-        self.pieces.iter().map(|piece| (piece.to - piece.from) as u64).sum()
+        self.segments.iter().map(|segment| (segment.to - segment.from) as u64).sum()
     }
 
     /// Returns the number of logs that have such records.
     pub fn log_count(&self) -> usize {
-        self.pieces.len()
+        self.segments.len()
     }
 
     /// Returns whether there is a record with this zxid.
@@ -48,7 +49,7 @@ impl Replay {
         self.epochs.iter().any(|(first, last)| *first <= zxid && zxid <= *last)
     }
 
-    /// Returns the zxid of the first record behind this one.
+    /// Returns the zxid of the first record after this one.
     pub fn first_after(&self, zxid: Zxid) -> Option<Zxid> {
         let (first, _) = self.epochs.iter().find(|(_, last)| *last > zxid)?;
         Some((*first).max(zxid.next()))
@@ -56,7 +57,7 @@ impl Replay {
 
     /// Returns the records from the first on.
     pub fn records(&self) -> Records<'_> {
-        Records { replay: self, bytes: None, piece: 0, offset: 0, last: self.base }
+        Records { replay: self, bytes: None, segment: 0, offset: 0, last: self.base }
     }
 }
 
@@ -64,55 +65,59 @@ impl Replay {
 pub struct Records<'a> {
     replay: &'a Replay,
     bytes: Option<LogWindow>,
-    piece: usize,
+    /// The index of the current segment.
+    segment: usize,
     /// The offset of the next record, once the file is open.
     offset: usize,
     last: Zxid,
 }
 
 impl Records<'_> {
-    /// Returns the next record; `None` behind the last.
+    /// Returns the next record; `None` after the last.
     ///
     /// # Errors
     /// When a file cannot be read, or has changed since it was checked.
     pub fn read_next(&mut self) -> Result<Option<Record<'_>>, OpenError> {
+        // The record is looked up again after the loop, because the borrow checker does not let
+        // the loop return a reference into `self.bytes`.
         let (file, at) = loop {
-            let Some(piece) = self.replay.pieces.get(self.piece) else { return Ok(None) };
-            let file = &self.replay.files[piece.file];
-            let io_error = |error| OpenError::Io(PathBuf::from(&file.name), error);
+            let Some(segment) = self.replay.segments.get(self.segment) else { return Ok(None) };
+            let file = &self.replay.files[segment.file];
             if self.bytes.is_none() {
-                self.offset = piece.from;
+                self.offset = segment.from;
             }
             let bytes = self.bytes.get_or_insert_with(|| file.bytes());
-            if self.offset >= piece.to {
+            if self.offset >= segment.to {
                 self.bytes = None;
-                self.piece += 1;
+                self.segment += 1;
                 continue;
             }
+
             let at = self.offset;
-            let Some((zxid, end)) = known_record_at(bytes, at)
-                .map_err(io_error)?
-                .map(|record| (record.zxid, record.end()))
-            else {
-                let reason = format!(
-                    "The transaction log changed while it was being read: {} at offset {at}.",
-                    file.name
-                );
-                return Err(corrupt(
-                    reason,
-                    "Restart the server. If a file is corrupt, the startup error names it.",
-                )
-                .into());
-            };
-            self.offset = end;
-            if zxid > self.last {
-                self.last = zxid;
+            let record = known_record_at(bytes, at).map_err(|error| read_error(file, error))?;
+            let Some(record) = record else { return Err(changed_error(file, at)) };
+            self.offset = record.end();
+
+            // A segment still contains the records that Java has repeated.
+            if record.zxid > self.last {
+                self.last = record.zxid;
                 break (file, at);
             }
         };
+
         let bytes = self.bytes.as_mut().expect("opened above");
-        valid_record_at(bytes, at)
-            .map(Some)
-            .map_err(|error| OpenError::Io(PathBuf::from(&file.name), error))
+        valid_record_at(bytes, at).map(Some).map_err(|error| read_error(file, error))
     }
+}
+
+fn read_error(file: &LogFile, error: io::Error) -> OpenError {
+    OpenError::Io(PathBuf::from(&file.name), error)
+}
+
+fn changed_error(file: &LogFile, offset: usize) -> OpenError {
+    let reason = format!(
+        "The transaction log changed while it was being read: {} at offset {offset}.",
+        file.name
+    );
+    corrupt(reason, "Restart the server. If a file is corrupt, the startup error names it.").into()
 }

@@ -185,6 +185,7 @@ fn foreign_data_reason(
     {
         return Some(ForeignData::OtherTransaction(committed.zxid));
     }
+
     let promised = record.accepted;
     (accepted < promised).then_some(ForeignData::OlderCopy { accepted, promised })
 }
@@ -203,6 +204,7 @@ fn data_loss_reason(
             committed: committed.zxid,
         });
     }
+
     if let Some(zxid) = found.missing_log {
         return Some(DataLoss::MissingLogs(zxid));
     }
@@ -212,6 +214,7 @@ fn data_loss_reason(
     if let Some(zxid) = found.unfinished {
         return Some(DataLoss::UnfinishedSnapshot { last: found.last, snapshot: zxid });
     }
+
     if found.is_empty && epoch >= 1 {
         return Some(DataLoss::Emptied(epoch));
     }

@@ -8,10 +8,10 @@ use oxkeeper_proto::SessionId;
 use std::io;
 use std::path::Path;
 
-/// The most notes of one session that are returned. The newest ones count.
-const MAX_NOTES: usize = 10_000;
+/// Only the newest entries of a session, up to this number, are returned.
+const MAX_ENTRIES: usize = 10_000;
 
-/// Files of notes in memory. A line is decoded only when its session is asked for.
+/// Session log files in memory. A line is decoded only when its session is asked for.
 #[derive(Debug, Default)]
 pub struct SessionLogIndex {
     files: Vec<Vec<u8>>,
@@ -52,9 +52,9 @@ impl SessionLogIndex {
         self.files.len()
     }
 
-    /// Returns the notes of a session, oldest first.
+    /// Returns the entries of a session, oldest first.
     pub fn notes(&self, session: SessionId) -> Vec<SessionLogEntry> {
-        self.entries_with_files(session).into_iter().map(|(note, _)| note).collect()
+        self.entries_with_files(session).into_iter().map(|(entry, _)| entry).collect()
     }
 
     /// Returns the same, each with the index of the first file that has it.
@@ -65,18 +65,20 @@ impl SessionLogIndex {
             let (_, line) = lines(&self.files[file as usize][at as usize..]).next()?;
             Some((SessionLogEntry::decode(line)?, file as usize))
         };
-        let entries = &self.index[from.max(to.saturating_sub(MAX_NOTES))..to];
-        let mut notes: Vec<(SessionLogEntry, usize)> = Vec::new();
-        let mut found: Vec<_> = entries.iter().filter_map(decode).collect();
-        found.sort_by_key(|(note, _)| note.time_ms);
-        for (note, file) in found {
-            // A file may have been added twice.
+
+        let newest = &self.index[from.max(to.saturating_sub(MAX_ENTRIES))..to];
+        let mut found: Vec<_> = newest.iter().filter_map(decode).collect();
+        found.sort_by_key(|(entry, _)| entry.time_ms);
+
+        // A file may have been added twice.
+        let mut distinct: Vec<(SessionLogEntry, usize)> = Vec::new();
+        for (entry, file) in found {
             let mut same_time =
-                notes.iter().rev().take_while(|(known, _)| known.time_ms == note.time_ms);
-            if !same_time.any(|(known, _)| *known == note) {
-                notes.push((note, file));
+                distinct.iter().rev().take_while(|(known, _)| known.time_ms == entry.time_ms);
+            if !same_time.any(|(known, _)| *known == entry) {
+                distinct.push((entry, file));
             }
         }
-        notes
+        distinct
     }
 }

@@ -4,10 +4,10 @@ use super::SessionLogEntry;
 use oxkeeper_base::unpoisoned;
 use std::sync::{Condvar, Mutex, MutexGuard};
 
-/// Notes are dropped while this many bytes wait for the disk.
+/// Entries are dropped while this many bytes wait for the disk.
 pub(super) const QUEUE_BYTES: usize = 1 << 20;
 
-/// Encoded notes that wait for the [`Writer`](super::Writer).
+/// Encoded entries that wait for the [`Writer`](super::Writer).
 #[derive(Debug, Default)]
 pub struct Queue {
     waiting: Mutex<Waiting>,
@@ -25,11 +25,11 @@ struct Waiting {
 }
 
 impl Queue {
-    /// Adds a note, or drops it if the disk is far behind. Never waits for the disk.
-    pub fn push(&self, note: &SessionLogEntry) {
+    /// Adds an entry, or drops it if the disk is far behind. Never waits for the disk.
+    pub fn push(&self, entry: &SessionLogEntry) {
         let mut waiting = self.lock();
         if waiting.lines.len() < QUEUE_BYTES {
-            note.encode(&mut waiting.lines);
+            entry.encode(&mut waiting.lines);
         }
         if std::mem::take(&mut waiting.is_writer_idle) {
             drop(waiting);
@@ -41,19 +41,21 @@ impl Queue {
     pub fn take(&self) -> Option<Vec<u8>> {
         let mut waiting = self.lock();
         while waiting.lines.is_empty() && !waiting.is_closed {
-            (waiting.is_writer_idle, waiting.is_flush_requested) = (true, false);
+            waiting.is_writer_idle = true;
+            waiting.is_flush_requested = false;
             waiting = unpoisoned(self.filled.wait(waiting));
         }
         Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
     }
 
-    /// Lets notes gather for so long, unless the queue is closed. They wake nobody meanwhile.
+    /// Lets entries accumulate for this long, unless the queue is closed or a flush is requested.
+    /// They wake nobody meanwhile.
     pub fn pause(&self, time: std::time::Duration) {
         let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_flush_requested;
         drop(self.filled.wait_timeout_while(self.lock(), time, has_time));
     }
 
-    /// Returns whether the writer has dealt with all notes. If not, it makes no pause until then.
+    /// Returns whether the writer has handled all entries. If not, it does not pause until it has.
     pub fn is_written(&self) -> bool {
         let mut waiting = self.lock();
         waiting.is_flush_requested = !waiting.is_writer_idle;
@@ -61,7 +63,7 @@ impl Queue {
         waiting.is_writer_idle
     }
 
-    /// Ends [`Queue::take`] and [`Queue::pause`].
+    /// Makes [`Queue::take`] and [`Queue::pause`] stop waiting.
     pub fn close(&self) {
         self.lock().is_closed = true;
         self.filled.notify_one();

@@ -20,7 +20,7 @@ pub struct Writer {
     disk: DiskRef,
     directory: PathBuf,
     file_bytes: u64,
-    /// The newer file and its length. `None` before the first note, and after an error.
+    /// The newer file and its length. `None` before the first entry, and after an error.
     open: Option<(FileRef, u64)>,
 }
 
@@ -30,7 +30,8 @@ impl Writer {
         Self { disk: disk.clone(), directory: directory.to_owned(), file_bytes, open: None }
     }
 
-    /// Appends lines from the [`Queue`](super::Queue). `is_open` tells whether a session still exists.
+    /// Appends lines from the [`Queue`](super::Queue). `is_open` tells whether a session still
+    /// exists.
     ///
     /// # Errors
     /// When the disk fails. The lines are lost, and the next call tries again.
@@ -39,6 +40,7 @@ impl Writer {
             Some(open) => open,
             None => self.open_newer()?,
         };
+
         if length + lines.len() as u64 > self.file_bytes {
             let kept = self.still_needed(is_open);
             self.disk
@@ -47,6 +49,7 @@ impl Writer {
             file.write_all_at(&kept, length)?;
             length += kept.len() as u64;
         }
+
         file.write_all_at(lines, length)?;
         self.open = Some((file, length + lines.len() as u64));
         Ok(())
@@ -65,53 +68,62 @@ impl Writer {
             }
             opened => opened?,
         };
+
         let length = file.size()?;
         let mut last = [0];
-        let first = if length == 0 {
+        let prefix = if length == 0 {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             format!("{HEADER_LINE} {:x}\n", now.as_nanos())
         } else if read_full(&*file, &mut last, length - 1)? == 1 && last == *b"\n" {
             String::new()
         } else {
-            // A crash or a full disk has cut the last line, which must not spoil the next one.
+            // A crash or a full disk has truncated the last line, which must not corrupt the next.
             "\n".to_owned()
         };
-        file.write_all_at(first.as_bytes(), length)?;
-        Ok((file, length + first.len() as u64))
+        file.write_all_at(prefix.as_bytes(), length)?;
+        Ok((file, length + prefix.len() as u64))
     }
 
     /// Returns the lines of the older file that must outlive it, up to three quarters of a file.
     ///
-    /// A service may keep its session for months, while short ones fill both files in a day. Its
-    /// connections are therefore carried on while it is open, and for as long as the newer file has
-    /// its end. The end of a connection goes with it, or it would seem to be open. Neither counts
-    /// as a reason to carry them on again, so that a session is forgotten at last.
+    /// A service may keep its session for months, while short ones fill both files in a day. A
+    /// session's connections are therefore carried over while it is open, or while the newer file
+    /// has its end. A connection's disconnect entry goes with it, or it would seem to be open.
+    /// Carried entries are no reason to carry them over again, so every session is forgotten
+    /// eventually.
     fn still_needed(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
-        let (older, newer) = (self.read(OLD_SESSION_LOG), self.read(SESSIONS));
-        let is_connection = |note: &SessionLogEntry| {
-            matches!(note.activity, SessionActivity::Connected(_) | SessionActivity::Identified(_))
-        };
-        let sessions = |are_connections: bool| -> HashSet<SessionId> {
-            let of_kind = notes(&newer).filter(|note| is_connection(note) == are_connections);
-            of_kind.map(|note| note.session).collect()
-        };
-        let (begun, ended) = (sessions(true), sessions(false));
+        let older = self.read(OLD_SESSION_LOG);
+        let newer = self.read(SESSIONS);
+
+        let mut begun = HashSet::default();
+        let mut ended = HashSet::default();
+        for entry in entries(&newer) {
+            match entry.activity {
+                SessionActivity::Connected(_) | SessionActivity::Identified(_) => {
+                    begun.insert(entry.session)
+                }
+                _ => ended.insert(entry.session),
+            };
+        }
         let is_needed = |id| (ended.contains(&id) && !begun.contains(&id)) || is_open(id);
-        let (mut kept, mut carried) = (Vec::new(), HashSet::default());
-        let older = notes(&older).map(|note| (note, true));
-        for (note, is_older) in older.chain(notes(&newer).map(|note| (note, false))) {
+
+        let mut kept = Vec::new();
+        let mut carried = HashSet::default();
+        let older = entries(&older).map(|entry| (entry, true));
+        for (entry, is_older) in older.chain(entries(&newer).map(|entry| (entry, false))) {
+            // Connections may fill only half of the file, which leaves room for their disconnects.
             let has_room = |quarters| (kept.len() as u64) < self.file_bytes / 4 * quarters;
-            match &note.activity {
+            match &entry.activity {
                 SessionActivity::Connected(client) | SessionActivity::Identified(client)
-                    if is_older && has_room(2) && is_needed(note.session) =>
+                    if is_older && has_room(2) && is_needed(entry.session) =>
                 {
-                    carried.insert((note.session, client.address));
-                    note.encode(&mut kept);
+                    carried.insert((entry.session, client.address));
+                    entry.encode(&mut kept);
                 }
                 SessionActivity::Disconnected(address)
-                    if has_room(3) && carried.remove(&(note.session, *address)) =>
+                    if has_room(3) && carried.remove(&(entry.session, *address)) =>
                 {
-                    note.encode(&mut kept)
+                    entry.encode(&mut kept)
                 }
                 _ => {}
             }
@@ -119,30 +131,35 @@ impl Writer {
         kept
     }
 
-    /// Returns lines that end the connections which the files show as open, at `end_ms` or at
-    /// their last note. A process that is killed notes no ends.
+    /// Returns disconnect entries for the connections that the files show as open, dated `end_ms`
+    /// or like their last entry. A process that is killed writes none.
     pub fn missing_disconnects(&self, end_ms: i64) -> Vec<u8> {
-        let (older, newer) = (self.read(OLD_SESSION_LOG), self.read(SESSIONS));
-        let (mut open, mut closed) = (BTreeMap::new(), HashSet::default());
-        for SessionLogEntry { session, time_ms, activity } in notes(&older).chain(notes(&newer)) {
+        let older = self.read(OLD_SESSION_LOG);
+        let newer = self.read(SESSIONS);
+
+        let mut open = BTreeMap::new();
+        let mut closed = HashSet::default();
+        for entry in entries(&older).chain(entries(&newer)) {
+            let SessionLogEntry { session, time_ms, activity } = entry;
             match activity {
                 SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                     open.insert((session, client.address), time_ms.max(end_ms));
                 }
-                SessionActivity::Disconnected(address) => drop(open.remove(&(session, address))),
-                SessionActivity::Closed => drop(closed.insert(session)),
+                SessionActivity::Disconnected(address) => {
+                    open.remove(&(session, address));
+                }
+                SessionActivity::Closed => {
+                    closed.insert(session);
+                }
                 SessionActivity::Ended { .. } => {}
             }
         }
+
         let mut disconnects = Vec::new();
         for ((session, address), time_ms) in open {
             if !closed.contains(&session) {
-                SessionLogEntry {
-                    session,
-                    time_ms,
-                    activity: SessionActivity::Disconnected(address),
-                }
-                .encode(&mut disconnects);
+                let activity = SessionActivity::Disconnected(address);
+                SessionLogEntry { session, time_ms, activity }.encode(&mut disconnects);
             }
         }
         disconnects
@@ -153,7 +170,7 @@ impl Writer {
     }
 }
 
-fn notes(file: &[u8]) -> impl Iterator<Item = SessionLogEntry> {
+fn entries(file: &[u8]) -> impl Iterator<Item = SessionLogEntry> {
     lines(file).filter_map(|(_, line)| SessionLogEntry::decode(line))
 }
 
@@ -199,7 +216,9 @@ mod tests {
     fn rotation_bounds_the_files_and_keeps_entries_of_long_sessions() {
         let (disk, scratch) = (RealDisk::shared(), tempfile::tempdir().unwrap());
         let (directory, backup) = (scratch.path().join("logs"), scratch.path().join("backup"));
-        [&directory, &backup].iter().for_each(|path| std::fs::create_dir(path).unwrap());
+        for path in [&directory, &backup] {
+            std::fs::create_dir(path).unwrap();
+        }
         let mut writer = Writer::new(&disk, &directory, SMALL_FILE_BYTES);
         append(&mut writer, &connected(1), &[1]);
         for session in 2..400 {
@@ -236,7 +255,7 @@ mod tests {
         let activity = SessionActivity::Disconnected(([10, 0, 0, 7], 1).into());
         let expected =
             [connected(1), SessionLogEntry { session: SessionId(1), time_ms: 50, activity }];
-        assert_eq!(super::notes(&disconnects).collect::<Vec<_>>(), expected[1..]);
+        assert_eq!(entries(&disconnects).collect::<Vec<_>>(), expected[1..]);
         for session in 3..300 {
             append(&mut writer, &connected(session), if session < 150 { &[1] } else { &[] });
             let found = notes(directory.path(), 1);

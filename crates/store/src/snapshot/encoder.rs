@@ -32,6 +32,7 @@ impl<W: Write> SnapshotEncoder<W> {
                 Compressor::Snappy(SnappyWriter::new(out))
             }
         };
+
         let mut encoder = Self { compressor, sum: Adler32::new() };
         encoder.write_all(&FILE_HEADER)?;
         Ok(encoder)
@@ -49,6 +50,7 @@ impl<W: Write> SnapshotEncoder<W> {
     /// Ends the body, whose terminator was written, and writes the sections after it.
     pub fn finish(mut self, end: SnapshotEnd) -> io::Result<W> {
         self.seal()?;
+
         if let Some(digest) = end.digest {
             debug_assert!(digest.version >= 2, "older versions wrote text");
             self.write_all(&digest.zxid.0.to_be_bytes())?;
@@ -60,6 +62,7 @@ impl<W: Write> SnapshotEncoder<W> {
             self.write_all(&zxid.0.to_be_bytes())?;
             self.seal()?;
         }
+
         match self.compressor {
             Compressor::None(out) => Ok(out),
             Compressor::Gz(gz) => gz.finish(),

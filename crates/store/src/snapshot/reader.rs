@@ -2,24 +2,29 @@
 
 use super::snappy::SnappyReader;
 use super::{
-    END_BYTES, FILE_HEADER, SnapshotEnd, corrupt, detect_compression, ended, find_tail, read_tail,
+    END_BYTES, FILE_HEADER, SnapshotEnd, corrupt, detect_compression, find_tail, read_tail,
+    truncated,
 };
 use crate::disk::chunk::Chunk;
-use crate::disk::{DiskRef, FileReader, OpenMode};
+use crate::disk::{DiskRef, FileReader, FileRef, OpenMode};
 use crate::names::Compression;
 use simd_adler32::Adler32;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
-/// The most bytes of the sections behind the body, also with a digest in text form (version 1).
+/// The most bytes of the sections after the body, also with a digest in text form (version 1).
 const MAX_TAIL_BYTES: usize = 1024;
 /// The size of a reader's chunk. At most four are in flight.
 const CHUNK_BYTES: usize = 512 << 10;
+/// The number of full chunks that wait for their reader.
+const CHUNKS_AHEAD: usize = 3;
 /// The number of decoded pieces that wait for their reader.
 const PIECES_AHEAD: usize = 4;
 /// The size below which a thread that reads ahead costs more than it saves.
 const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
+/// The buffer between a compressed file and its decoder.
+const COMPRESSED_BUFFER_BYTES: usize = 64 << 10;
 /// Verification reads small chunks, because a disk serves reads before the log's fsyncs.
 const READ_BACK_BYTES: usize = 128 << 10;
 
@@ -33,28 +38,32 @@ pub(crate) fn verify_inline(disk: &DiskRef, path: &Path) -> io::Result<SnapshotE
     verify_all(SnapshotReader::open_ahead(disk, path, false)?, &mut || Ok(()))
 }
 
-/// Does the same as [`verify`] with what the disk holds, and not the page cache. Calls `rest` after
-/// every piece, which may end the verification.
+/// Does the same as [`verify`] with what the disk holds, and not the page cache. Calls `throttle`
+/// after every piece, which may pause, or abort the verification with an error.
 pub fn read_back(
     disk: &DiskRef,
     path: &Path,
-    rest: &mut dyn FnMut() -> io::Result<()>,
+    throttle: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<SnapshotEnd> {
     let _ = disk.open(path, OpenMode::Read)?.evict();
-    verify_all(SnapshotReader::open_ahead(disk, path, false)?, rest)
+    verify_all(SnapshotReader::open_ahead(disk, path, false)?, throttle)
 }
 
 fn verify_all(
     mut reader: SnapshotReader,
-    rest: &mut dyn FnMut() -> io::Result<()>,
+    throttle: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<SnapshotEnd> {
+    // Where the body ends is known only at the end of the file. So the last `END_BYTES` are always
+    // kept out of the sum.
     let mut sum = Adler32::from_checksum(reader.sum());
     let mut last_bytes: Vec<u8> = Vec::with_capacity(2 * END_BYTES);
+
     loop {
         let chunk = reader.fill_buf()?;
         if chunk.is_empty() {
             break;
         }
+
         let n = chunk.len();
         let (front, back) = chunk.split_at(n.saturating_sub(END_BYTES));
         if !front.is_empty() {
@@ -66,18 +75,20 @@ fn verify_all(
         let excess = last_bytes.len().saturating_sub(END_BYTES);
         sum.write(&last_bytes[..excess]);
         last_bytes.drain(..excess);
+
         reader.consume(n);
-        rest()?;
+        throttle()?;
     }
+
     let (_, end) = find_tail(&sum, &last_bytes)?;
     Ok(end)
 }
 
-/// Reads the uncompressed bytes behind the header and sums them. Read the body (this is a
+/// Reads the uncompressed bytes after the header and sums them. Read the body (this is a
 /// [`BufRead`]) up to and including its terminator, then call [`SnapshotReader::finish`].
 pub struct SnapshotReader {
     feed: Feed,
-    /// The chunk of a file that is not read ahead.
+    /// The size of a chunk if no thread reads ahead.
     chunk_bytes: usize,
     chunk: Chunk,
     position: usize,
@@ -110,26 +121,17 @@ impl SnapshotReader {
         })
     }
 
-    fn open_ahead(disk: &DiskRef, path: &Path, ahead: bool) -> io::Result<Self> {
+    fn open_ahead(disk: &DiskRef, path: &Path, may_read_ahead: bool) -> io::Result<Self> {
         let file = disk.open(path, OpenMode::Read)?;
         let size = file.size()?;
-        let compression = detect_compression(&*file)?;
-        let bytes = FileReader { file, offset: 0 };
-        let decompressed: Box<dyn Read + Send> = match compression {
-            Compression::None => Box::new(bytes),
-            Compression::Gz => Box::new(flate2::read::MultiGzDecoder::new(
-                io::BufReader::with_capacity(64 << 10, bytes),
-            )),
-            Compression::Snappy => {
-                Box::new(SnappyReader::new(io::BufReader::with_capacity(64 << 10, bytes)))
-            }
-        };
-        let feed = if ahead && size >= READ_AHEAD_FROM_BYTES {
+        let decompressed = decompress(file)?;
+        let feed = if may_read_ahead && size >= READ_AHEAD_FROM_BYTES {
             read_ahead(decompressed)?
         } else {
             Feed::Inline(decompressed)
         };
-        let chunk_bytes = if ahead { CHUNK_BYTES } else { READ_BACK_BYTES };
+
+        let chunk_bytes = if may_read_ahead { CHUNK_BYTES } else { READ_BACK_BYTES };
         let mut reader = Self {
             feed,
             chunk_bytes,
@@ -138,16 +140,22 @@ impl SnapshotReader {
             sum_before: Adler32::new().finish(),
             version_and_db_id: [0; 12],
         };
+        reader.read_header()?;
+        Ok(reader)
+    }
+
+    fn read_header(&mut self) -> io::Result<()> {
         let mut header = [0; FILE_HEADER.len()];
-        reader.read_exact(&mut header).map_err(|error| {
-            if error.kind() == io::ErrorKind::UnexpectedEof { ended() } else { error }
+        self.read_exact(&mut header).map_err(|error| {
+            if error.kind() == io::ErrorKind::UnexpectedEof { truncated() } else { error }
         })?;
+
         // Java checks neither version nor database id.
         if header[..4] != FILE_HEADER[..4] {
             return Err(corrupt("the snapshot has a bad magic number, expected ZKSN"));
         }
-        reader.version_and_db_id.copy_from_slice(&header[4..]);
-        Ok(reader)
+        self.version_and_db_id.copy_from_slice(&header[4..]);
+        Ok(())
     }
 
     /// Decodes the body in pieces, and passes them to `take` in order. `decode` fills a piece, and
@@ -156,7 +164,7 @@ impl SnapshotReader {
     /// ahead.
     ///
     /// # Errors
-    /// As `decode` or `take`, which ends the decoding, or when there can be no further thread.
+    /// When `decode` or `take` fails, which stops the decoding, or when no thread can be started.
     pub fn decode_in_chunks<P: Default + Send, E: From<io::Error> + Send>(
         &mut self,
         mut decode: impl FnMut(&mut Self, &mut P) -> Result<bool, E> + Send,
@@ -180,19 +188,20 @@ impl SnapshotReader {
         std::thread::scope(|scope| {
             let (decoded, pieces) = sync_channel(PIECES_AHEAD);
             let (used, empty) = sync_channel::<P>(PIECES_AHEAD + 2);
+
             let decoder = std::thread::Builder::new().name("snapshot-decode".to_owned());
             decoder.spawn_scoped(scope, move || {
                 loop {
                     let mut piece = empty.try_recv().unwrap_or_default();
                     let outcome = decode(self, &mut piece);
                     let is_last = !matches!(outcome, Ok(true));
-                    if decoded.send(outcome.map(|is_filled| is_filled.then_some(piece))).is_err()
-                        || is_last
-                    {
+                    let message = outcome.map(|is_filled| is_filled.then_some(piece));
+                    if decoded.send(message).is_err() || is_last {
                         return;
                     }
                 }
             })?;
+
             for piece in pieces {
                 let Some(mut piece) = piece? else { break };
                 take(&mut piece)?;
@@ -214,7 +223,7 @@ impl SnapshotReader {
         self.version_and_db_id
     }
 
-    /// Reads and checks the sections behind the body.
+    /// Reads and checks the sections after the body.
     pub fn finish(mut self) -> io::Result<SnapshotEnd> {
         let sum = self.sum();
         let mut tail = Vec::new();
@@ -230,6 +239,7 @@ impl BufRead for SnapshotReader {
             if matches!(self.feed, Feed::Inline(_)) {
                 self.sum_before = self.sum();
             }
+
             match &mut self.feed {
                 Feed::Inline(bytes) => {
                     self.position = 0;
@@ -243,7 +253,7 @@ impl BufRead for SnapshotReader {
                         self.position = 0;
                     }
                     Ok(Err(error)) => return Err(error),
-                    // The thread has ended with the file.
+                    // The thread has exited at the end of the file.
                     Err(_) => {}
                 },
             }
@@ -267,10 +277,22 @@ impl Read for SnapshotReader {
     }
 }
 
+/// Returns the uncompressed bytes of a snapshot file.
+fn decompress(file: FileRef) -> io::Result<Box<dyn Read + Send>> {
+    let compression = detect_compression(&*file)?;
+    let bytes = FileReader { file, offset: 0 };
+    let buffered = |bytes| io::BufReader::with_capacity(COMPRESSED_BUFFER_BYTES, bytes);
+    Ok(match compression {
+        Compression::None => Box::new(bytes),
+        Compression::Gz => Box::new(flate2::read::MultiGzDecoder::new(buffered(bytes))),
+        Compression::Snappy => Box::new(SnappyReader::new(buffered(bytes))),
+    })
+}
+
 fn read_ahead(mut bytes: Box<dyn Read + Send>) -> io::Result<Feed> {
-    const IN_FLIGHT: usize = 3;
-    let (full_in, full) = sync_channel(IN_FLIGHT);
-    let (empty, empty_out) = sync_channel::<Chunk>(IN_FLIGHT + 1);
+    let (full_in, full) = sync_channel(CHUNKS_AHEAD);
+    let (empty, empty_out) = sync_channel::<Chunk>(CHUNKS_AHEAD + 1);
+
     std::thread::Builder::new().name("snapshot-read".to_owned()).spawn(move || {
         let mut sum = Adler32::new();
         loop {

@@ -1,6 +1,6 @@
 //! The stream format of snappy-java: a header, and then blocks that each follow their length.
 
-use super::{SNAPPY_HEADER, SNAPPY_MAGIC, corrupt, ended};
+use super::{SNAPPY_HEADER, SNAPPY_MAGIC, corrupt, truncated};
 use std::io::{self, BufRead, Read, Write};
 
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
@@ -72,50 +72,59 @@ impl<R: BufRead> SnappyReader<R> {
 
     /// Decompresses the next block. Returns false at the end of the file.
     fn next_block(&mut self) -> io::Result<bool> {
-        let broken = |_| corrupt("a block of the compressed snapshot is corrupt");
         if !self.has_read_header {
-            let mut header = [0; SNAPPY_HEADER.len()];
-            self.bytes.read_exact(&mut header).map_err(|_| ended())?;
-            if header[..8] != SNAPPY_MAGIC {
-                return Err(corrupt("the snapshot has an invalid snappy-java header"));
-            }
-            self.has_read_header = true;
+            self.read_header()?;
         }
-        loop {
-            if self.bytes.fill_buf()?.is_empty() {
-                return Ok(false);
-            }
+
+        while !self.bytes.fill_buf()?.is_empty() {
             let mut length = [0; 4];
-            self.bytes.read_exact(&mut length).map_err(|_| ended())?;
+            self.bytes.read_exact(&mut length).map_err(|_| truncated())?;
+
             // Streams may be concatenated, with a header in place of a length.
             if length == SNAPPY_MAGIC[..4] {
                 let mut rest = [0; SNAPPY_HEADER.len() - 4];
-                self.bytes.read_exact(&mut rest).map_err(|_| ended())?;
+                self.bytes.read_exact(&mut rest).map_err(|_| truncated())?;
                 continue;
             }
-            let length = u32::from_be_bytes(length) as usize;
-            if length > MAX_SNAPPY_BLOCK_BYTES {
-                return Err(corrupt(format!(
-                    "compressed snappy block is too large: {length} bytes"
-                )));
-            }
-            self.compressed.resize(length, 0);
-            self.bytes.read_exact(&mut self.compressed).map_err(|_| ended())?;
-            let decompressed = snap::raw::decompress_len(&self.compressed).map_err(broken)?;
-            if decompressed > MAX_SNAPPY_BLOCK_BYTES {
-                return Err(corrupt(format!(
-                    "uncompressed snappy block is too large: {decompressed} bytes"
-                )));
-            }
-            self.block.resize(decompressed, 0);
-            snap::raw::Decoder::new()
-                .decompress(&self.compressed, &mut self.block)
-                .map_err(broken)?;
-            self.position = 0;
-            if decompressed > 0 {
+
+            self.read_block(u32::from_be_bytes(length) as usize)?;
+            if !self.block.is_empty() {
                 return Ok(true);
             }
         }
+        Ok(false)
+    }
+
+    fn read_header(&mut self) -> io::Result<()> {
+        let mut header = [0; SNAPPY_HEADER.len()];
+        self.bytes.read_exact(&mut header).map_err(|_| truncated())?;
+        if !header.starts_with(&SNAPPY_MAGIC) {
+            return Err(corrupt("the snapshot has an invalid snappy-java header"));
+        }
+        self.has_read_header = true;
+        Ok(())
+    }
+
+    /// Reads and decompresses a block. Both of its lengths are checked before memory is allocated,
+    /// because they may be corrupt.
+    fn read_block(&mut self, length: usize) -> io::Result<()> {
+        if length > MAX_SNAPPY_BLOCK_BYTES {
+            return Err(corrupt(format!("compressed snappy block is too large: {length} bytes")));
+        }
+        self.compressed.resize(length, 0);
+        self.bytes.read_exact(&mut self.compressed).map_err(|_| truncated())?;
+
+        let invalid = |_| corrupt("a block of the compressed snapshot is corrupt");
+        let decompressed = snap::raw::decompress_len(&self.compressed).map_err(invalid)?;
+        if decompressed > MAX_SNAPPY_BLOCK_BYTES {
+            return Err(corrupt(format!(
+                "uncompressed snappy block is too large: {decompressed} bytes"
+            )));
+        }
+        self.block.resize(decompressed, 0);
+        snap::raw::Decoder::new().decompress(&self.compressed, &mut self.block).map_err(invalid)?;
+        self.position = 0;
+        Ok(())
     }
 }
 

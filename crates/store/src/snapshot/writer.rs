@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
-/// Writes a snapshot. The file gets its name when it is whole, durable and verified, and is removed
-/// if this is dropped before. The body is written by [`io::Write`].
+/// Writes a snapshot. The file gets its name when it is complete, durable and verified, and is
+/// removed if this is dropped before. The body is written by [`io::Write`].
 pub struct SnapshotWriter {
     disk: DiskRef,
     directory: PathBuf,
@@ -35,9 +35,7 @@ impl SnapshotWriter {
 
     /// Begins the snapshot of a staged history.
     pub(crate) fn create_staged(disk: &DiskRef, directory: &Path, zxid: Zxid) -> io::Result<Self> {
-        let name =
-            format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
-        Self::create_as(disk, directory, zxid, name, Compression::None)
+        Self::create_as(disk, directory, zxid, names::staged_snapshot_name(zxid), Compression::None)
     }
 
     pub(crate) fn create_as(
@@ -47,7 +45,7 @@ impl SnapshotWriter {
         name: String,
         compression: Compression,
     ) -> io::Result<Self> {
-        let temporary = free_name(disk, directory, &name)?;
+        let temporary = unused_temporary_path(disk, directory, &name)?;
         let file = FileWriter {
             file: disk.open(&temporary, OpenMode::Create)?,
             offset: 0,
@@ -56,6 +54,8 @@ impl SnapshotWriter {
             log_space: None,
             buffer: Vec::with_capacity(WRITE_BUFFER_BYTES),
         };
+
+        // The writer exists before the header is written, so that an error removes the file.
         let mut writer = Self {
             disk: disk.clone(),
             directory: directory.to_owned(),
@@ -87,17 +87,18 @@ impl SnapshotWriter {
         self.finish_throttled(end, &mut || Ok(()))
     }
 
-    /// Does the same as [`SnapshotWriter::finish`], and calls `rest` after every verified piece.
-    /// The callback can pause, or end the verification with an error.
+    /// Does the same as [`SnapshotWriter::finish`], and calls `throttle` after every verified
+    /// piece. It can pause, or abort the verification with an error.
     pub fn finish_throttled(
         mut self,
         end: SnapshotEnd,
-        rest: &mut dyn FnMut() -> io::Result<()>,
+        throttle: &mut dyn FnMut() -> io::Result<()>,
     ) -> io::Result<SnapshotFile> {
         let size_bytes = self.sync(end)?;
+
         // The purge may remove the older snapshots that could replace this one
         // (`read-back-before-purge`).
-        if read_back(&self.disk, &self.temporary, rest)? != end {
+        if read_back(&self.disk, &self.temporary, throttle)? != end {
             return Err(corrupt(
                 "snapshot verification failed: the trailer read back differs from the one written",
             ));
@@ -146,7 +147,7 @@ impl Write for SnapshotWriter {
 
 /// Returns an unused path for an unfinished snapshot. A cancelled attempt at the same zxid may
 /// still be running, and will remove its own file when it ends.
-fn free_name(disk: &DiskRef, directory: &Path, name: &str) -> io::Result<PathBuf> {
+fn unused_temporary_path(disk: &DiskRef, directory: &Path, name: &str) -> io::Result<PathBuf> {
     let mut path = directory.join(format!("{}{name}", names::TEMPORARY_PREFIX));
     let mut number = 0;
     while disk.exists(&path)? {
@@ -183,7 +184,7 @@ struct FileWriter {
 }
 
 impl FileWriter {
-    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn write_to_file(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some((log, reserved_bytes)) = &self.log_space {
             let needed = reserved_bytes + bytes.len() as u64;
             let is_short = |file: &FileRef| file.free_bytes().is_some_and(|free| free < needed);
@@ -194,6 +195,7 @@ impl FileWriter {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
             }
         }
+
         self.file.write_all_at(bytes, self.offset)?;
         self.offset += bytes.len() as u64;
         self.write_back.advance(&*self.file, self.offset, self.pace)
@@ -204,7 +206,7 @@ impl Write for FileWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(WRITE_BUFFER_BYTES - self.buffer.len());
         if taken == WRITE_BUFFER_BYTES {
-            self.put(&bytes[..taken])?;
+            self.write_to_file(&bytes[..taken])?;
         } else {
             self.buffer.extend_from_slice(&bytes[..taken]);
             if self.buffer.len() == WRITE_BUFFER_BYTES {
@@ -216,7 +218,7 @@ impl Write for FileWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         let buffer = std::mem::take(&mut self.buffer);
-        let done = if buffer.is_empty() { Ok(()) } else { self.put(&buffer) };
+        let done = if buffer.is_empty() { Ok(()) } else { self.write_to_file(&buffer) };
         self.buffer = buffer;
         self.buffer.clear();
         done

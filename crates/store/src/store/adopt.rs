@@ -15,6 +15,7 @@
 
 use crate::disk::DiskRef;
 use crate::disk::atomic_file::write_atomically;
+use crate::format::checksum;
 use crate::format::log::scan_bytes;
 use crate::names::{self, Compression};
 use crate::recovery::epochs::mark_as_new_member;
@@ -67,6 +68,7 @@ impl Store {
         self.inventory.logs.reset(last);
         self.found.corrupt_snapshot = None;
         self.read_back.clear();
+
         // The old snapshots are set aside, and the new one was received and loaded.
         let entries = self.disk.list(&self.directories.snapshots())?.into_iter();
         self.own = entries
@@ -75,6 +77,7 @@ impl Store {
             .collect();
         let base = self.own.first().map(|(name, _)| name.clone());
         self.take_inventory(base.as_deref())?;
+
         let newest = self.logs()?.pop().map(|(first, _)| first);
         self.log_directory().record_added_logs(LogState::closed(newest, last));
         Ok(set_aside)
@@ -97,7 +100,7 @@ impl Store {
     }
 }
 
-/// Makes a whole snapshot the only history of directories that are not open, and may be corrupt.
+/// Makes a complete snapshot the only history of directories that are not open and may be corrupt.
 /// Sets the old files aside like [`Store::adopt_restored`]. `snapshot` lies on the same file
 /// system, and the caller holds the locks.
 ///
@@ -120,8 +123,7 @@ pub fn replace_history(
 
     // The staged snapshot must be durable before the plan is. After a power cut a plan without it
     // would be dropped as complete, and the old history would stay.
-    let staged =
-        format!("{}{}", names::STAGED_PREFIX, names::snapshot_name(zxid, Compression::None));
+    let staged = names::staged_snapshot_name(zxid);
     disk.rename(snapshot, &directories.snapshots().join(staged))?;
     disk.sync_directory(&directories.snapshots())?;
 
@@ -142,14 +144,16 @@ fn adopt(
     let files = Files::list(disk, directories)?;
     let label = files.free_label(label_prefix, last);
     let old: Vec<&str> = files.history.iter().map(|file| file.name.as_str()).collect();
+
     // This write is the commit point. After a crash before it, a start removes the staged files.
-    // After a crash behind it, a start adopts them. No old file may be renamed earlier.
+    // After a crash after it, a start adopts them. No old file may be renamed earlier.
     write_atomically(
         disk,
         &directories.snapshots(),
         names::ADOPTION_PLAN,
         &Plan::text(&label, &old),
     )?;
+
     finish_adopting(disk, directories)?;
     Ok(old.iter().map(|name| aside_name(name, &label)).collect())
 }
@@ -161,15 +165,15 @@ fn aside_name(name: &str, label: &str) -> String {
 /// Returns whether a file belongs to a replaced history that the purge may remove: even the oldest
 /// snapshot that the purge retains was taken after the replacement.
 pub fn is_replaced_before(name: &str, oldest_retained: Zxid) -> bool {
-    let label = name
-        .strip_prefix(names::ASIDE_PREFIX)
-        .and_then(|rest| rest.rsplit_once('.'))
-        .map(|(_, label)| label);
-    let zxid = label
-        .and_then(|label| label.strip_prefix(REPLACED))
-        .and_then(|rest| rest.split('-').next());
-    zxid.and_then(|digits| i64::from_str_radix(digits, 16).ok())
-        .is_some_and(|zxid| Zxid(zxid) < oldest_retained)
+    replaced_at(name).is_some_and(|zxid| zxid < oldest_retained)
+}
+
+/// Returns the zxid in a name like `oxkeeper.aside.log.1.replaced-2a`, which may end in a number
+/// such as `-2` that makes the label unique.
+fn replaced_at(name: &str) -> Option<Zxid> {
+    let (_, label) = name.strip_prefix(names::ASIDE_PREFIX)?.rsplit_once('.')?;
+    let digits = label.strip_prefix(REPLACED)?.split('-').next()?;
+    i64::from_str_radix(digits, 16).ok().map(Zxid)
 }
 
 /// Returns the name of a snapshot that a truncation sets aside.
@@ -191,27 +195,26 @@ struct Plan {
 
 impl Plan {
     fn text(label: &str, old: &[&str]) -> Vec<u8> {
-        let lines =
-            format!("{label}\n{}", old.iter().map(|name| format!("{name}\n")).collect::<String>());
-        format!("{:08x}\n{lines}", simd_adler32::adler32(&lines.as_bytes())).into_bytes()
+        let listed: String = old.iter().map(|name| format!("{name}\n")).collect();
+        let lines = format!("{label}\n{listed}");
+        format!("{}\n{lines}", checksum(&lines)).into_bytes()
     }
 
     fn parse(bytes: &[u8]) -> Self {
-        let read = || {
-            let (sum, lines) = std::str::from_utf8(bytes).ok()?.split_once('\n')?;
-            let (label, old) = lines.split_once('\n')?;
-            let is_complete = sum == format!("{:08x}", simd_adler32::adler32(&lines.as_bytes()));
-            let old = old.lines().map(str::to_owned).collect();
-            is_complete.then(|| Self {
-                label: label.to_owned(),
-                old: Some(old),
-                is_set_aside: false,
-            })
-        };
-        read().unwrap_or_else(|| Self {
+        Self::parse_checksummed(bytes).unwrap_or_else(|| Self {
             label: format!("{GIVEN_UP}0"),
             old: None,
             is_set_aside: bytes == b"2\n",
+        })
+    }
+
+    fn parse_checksummed(bytes: &[u8]) -> Option<Self> {
+        let (sum, lines) = std::str::from_utf8(bytes).ok()?.split_once('\n')?;
+        let (label, old) = lines.split_once('\n')?;
+        (sum == checksum(lines)).then(|| Self {
+            label: label.to_owned(),
+            old: Some(old.lines().map(str::to_owned).collect()),
+            is_set_aside: false,
         })
     }
 }
@@ -248,29 +251,33 @@ impl<'a> Files<'a> {
             Self { disk, history: Vec::new(), snapshot: None, logs: Vec::new(), aside: Vec::new() };
         for directory in BTreeSet::from([directories.snapshots(), directories.logs()]) {
             for entry in disk.list(&directory)? {
-                let staged = entry.name.strip_prefix(names::STAGED_PREFIX);
-                let name = staged.unwrap_or(&entry.name);
-                let (log_zxid, snapshot_zxid) = (names::log_zxid(name), names::snapshot_zxid(name));
-                if entry.name.starts_with(names::ASIDE_PREFIX) {
-                    files.aside.push(entry.name);
-                } else if let Some(zxid) = log_zxid.or(snapshot_zxid) {
-                    let is_new = staged.is_some();
-                    let file =
-                        File { directory: directory.clone(), name: entry.name.clone(), zxid };
-                    match (is_new, log_zxid) {
-                        (true, Some(_)) => files.logs.push(file),
-                        (true, None) => files.snapshot = Some(file),
-                        (false, None) if entry.name.contains(ADOPTED) => {
-                            files.snapshot = Some(file)
-                        }
-                        (false, _) => files.history.push(file),
-                    }
-                }
+                files.add(&directory, entry.name);
             }
         }
+
         files.history.sort_by_key(|file| file.zxid);
         files.logs.sort_by_key(|file| file.zxid);
         Ok(files)
+    }
+
+    /// Sorts a file into one of the lists by its name.
+    fn add(&mut self, directory: &Path, name: String) {
+        if name.starts_with(names::ASIDE_PREFIX) {
+            self.aside.push(name);
+            return;
+        }
+
+        let is_staged = name.starts_with(names::STAGED_PREFIX);
+        let final_name = name.strip_prefix(names::STAGED_PREFIX).unwrap_or(&name);
+        let log_zxid = names::log_zxid(final_name);
+        let Some(zxid) = log_zxid.or(names::snapshot_zxid(final_name)) else { return };
+
+        let file = File { directory: directory.to_owned(), name, zxid };
+        match log_zxid {
+            Some(_) if is_staged => self.logs.push(file),
+            None if is_staged || file.name.contains(ADOPTED) => self.snapshot = Some(file),
+            _ => self.history.push(file),
+        }
     }
 
     /// Returns the last zxid of the history, by the names and the last log.
@@ -285,6 +292,7 @@ impl<'a> Files<'a> {
         Ok(scan_bytes(&mut file.bytes(), |_| {})?.last)
     }
 
+    /// Returns a label that no file which is set aside has yet.
     fn free_label(&self, label_prefix: &str, last: Zxid) -> String {
         let plain = format!("{label_prefix}{last:x}");
         let is_free =
@@ -300,6 +308,7 @@ impl<'a> Files<'a> {
         if self.snapshot.is_some() {
             return self.history.iter().any(|file| !old.contains(&file.name));
         }
+
         // The new snapshot has its final name, so all old files are aside. Staged logs are renamed
         // oldest first: a visible file at or after the first staged one cannot be ours.
         self.logs
@@ -320,6 +329,7 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         bytes => Plan::parse(&bytes?),
     };
+
     let mut files = Files::list(disk, directories)?;
     if files.is_continued_by_zookeeper(&plan) {
         log::warn!(
@@ -329,13 +339,14 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
         );
         discard_staged(&files)?;
     } else {
-        // The record must not name a log that is set aside, or a start would miss it. It changes
-        // only now that the plan is durable: it may be the evidence of a member's gap, which the
-        // old history still has.
+        // `oxkeeper.logdir` must not name a log that is set aside, or a start would miss it. It
+        // changes only now that the plan is durable: it may be the evidence of a member's gap,
+        // which the old history still has.
         LogDirectory::new(disk, directories).record_removed_logs(LogState::None)?;
         if let Some(snapshot) = files.snapshot.take() {
             rename_into_place(&files, snapshot, &plan, directories)?;
         }
+
         // The new logs come after the snapshot, or Java would replay them on the old history. They
         // are renamed oldest first, each durably, so that a power cut cannot leave a later log
         // without an earlier one.
@@ -344,6 +355,7 @@ pub(crate) fn finish_adopting(disk: &DiskRef, directories: &Directories) -> io::
             disk.sync_directory(&log.directory)?;
         }
     }
+
     // The plan goes last: after a crash without it, a start would remove what is still staged. The
     // removal must be durable, or after a power cut the old plan could adopt the unfinished files
     // of a later catch-up.
@@ -359,8 +371,10 @@ fn rename_into_place(
     plan: &Plan,
     directories: &Directories,
 ) -> io::Result<()> {
-    let (disk, label) = (files.disk, &plan.label);
-    let (snapshots, logs) = (directories.snapshots(), directories.logs());
+    let disk = files.disk;
+    let label = &plan.label;
+    let snapshots = directories.snapshots();
+    let logs = directories.logs();
     let final_name = snapshot.name.trim_start_matches(names::STAGED_PREFIX).replace(ADOPTED, "");
     let mut left: Vec<&File> =
         if plan.is_set_aside { Vec::new() } else { files.history.iter().collect() };
@@ -414,10 +428,12 @@ fn discard_staged(files: &Files<'_>) -> io::Result<()> {
     for log in &files.logs {
         files.disk.remove(&log.path())?;
     }
+
     let Some(snapshot) = &files.snapshot else { return Ok(()) };
     if snapshot.name.starts_with(names::STAGED_PREFIX) {
         return files.disk.remove(&snapshot.path());
     }
+
     let final_name = snapshot.directory.join(snapshot.name.replace(ADOPTED, ""));
     if files.disk.exists(&final_name)? {
         files.disk.remove(&snapshot.path())

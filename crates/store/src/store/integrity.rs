@@ -105,6 +105,7 @@ impl Store {
             }
             found.extend(Defect::of(is_intact)?.map(|defect| Corruption { path, defect, part }));
         }
+
         earlier.clone_from(&found);
         found.extend_from_slice(&self.inventory.corrupt);
         Ok(found)
@@ -154,6 +155,7 @@ impl Store {
             // A start would fall back to an older snapshot, and need more logs.
             _ => self.newest_snapshot_file(|_| true)?.map_or(Zxid::ZERO, |(zxid, _)| zxid),
         };
+
         for log in self.inventory.logs.needed_after(base) {
             if let Some(Defect::Missing | Defect::Changed) = self.log_defect(&log)? {
                 return Ok(Some(log.first));

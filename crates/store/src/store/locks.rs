@@ -35,30 +35,42 @@ fn has_writer(log: &Path) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 1) && is_open_for_writing(&file)
 }
 
-/// Each directory, its lock, and the identity of the locked file.
-pub(super) struct DirectoryLocks(Vec<(PathBuf, Lock, Option<Identity>)>);
+pub(super) struct DirectoryLocks(Vec<LockedDirectory>);
+
+struct LockedDirectory {
+    path: PathBuf,
+    lock: Lock,
+    /// The identity of the locked file, which shows when that is deleted or replaced.
+    identity: Option<Identity>,
+}
 
 impl DirectoryLocks {
     pub fn acquire(disk: &DiskRef, directories: &Directories) -> Result<Self, OpenError> {
         let mut paths = vec![directories.logs(), directories.snapshots()];
         paths.dedup();
-        let locks = paths.iter().map(|it| Ok((it.clone(), lock(disk, it)?, identity(disk, it))));
-        locks.collect::<Result<_, _>>().map(Self)
+
+        let mut locked = Vec::new();
+        for path in paths {
+            let lock = lock(disk, &path)?;
+            let identity = identity(disk, &path);
+            locked.push(LockedDirectory { path, lock, identity });
+        }
+        Ok(Self(locked))
     }
 
     /// Locks the directories again whose lock file was deleted or replaced.
     pub fn renew(&mut self, disk: &DiskRef) -> Result<(), OpenError> {
-        for (directory, held, known) in &mut self.0 {
-            if identity(disk, directory) != *known {
-                *held = lock(disk, directory)?;
-                *known = identity(disk, directory);
+        for directory in &mut self.0 {
+            if identity(disk, &directory.path) != directory.identity {
+                directory.lock = lock(disk, &directory.path)?;
+                directory.identity = identity(disk, &directory.path);
             }
         }
         Ok(())
     }
 
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.0.iter().filter_map(|(_, lock, _)| lock.warning.clone())
+        self.0.iter().filter_map(|directory| directory.lock.warning.clone())
     }
 }
 

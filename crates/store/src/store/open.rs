@@ -12,12 +12,12 @@ use crate::recovery::epochs::EpochFiles;
 use crate::recovery::log_tail::repair;
 use crate::recovery::standing::StartupFindings;
 use crate::recovery::{
-    self, DataLocation, History, Loaded, LogHandoff, LogSummary, OpenError, OpenOptions, Recovered,
-    Replay,
+    self, DataLocation, Loaded, LogHandoff, LogSummary, OpenError, OpenOptions, Recovered, Replay,
 };
 use crate::snapshot::{SnapshotEnd, SnapshotReader};
 use crate::txn_log::DurableEnd;
 use crate::txn_log::directory::{LogDirectory, Mismatch};
+use crate::txn_log::index::IndexEntry;
 use oxkeeper_proto::lineage::{Mark, Milestone};
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_proto::zxid::Zxid;
@@ -104,133 +104,89 @@ impl Store {
         handoff: &LogHandoff,
         load: impl FnMut(SnapshotReader) -> Result<(T, SnapshotEnd), E>,
     ) -> Result<Opened<T>, OpenError> {
-        let (snapshots, logs) = (directories.snapshots(), directories.logs());
+        let snapshots = directories.snapshots();
+        let logs = directories.logs();
+        let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
+        let log_error = |error| OpenError::Io(logs.clone(), error);
         make_directories(disk, directories, options)?;
         check_misplaced_files(disk, directories)?;
+
+        // From here on, files are reached through the open directories.
         let is_simulated = !disk.is_real();
-        let held = DataDirectories::hold(disk, directories);
-        let held = Arc::new(held.map_err(|error| OpenError::Io(snapshots.clone(), error))?);
+        let held = Arc::new(DataDirectories::hold(disk, directories).map_err(snapshot_error)?);
         let disk = &(held.clone() as DiskRef);
         let locks = DirectoryLocks::acquire(disk, directories)?;
         held.remember_state_files(false);
-        // Staged files have temporary names. If they were removed first, a crash in the middle of
-        // an adoption would lose the new history after part of the old one was set aside.
-        finish_adopting(disk, directories)
-            .map_err(|error| OpenError::Io(snapshots.clone(), error))?;
-        for directory in [&snapshots, &logs] {
-            remove_temporaries(disk, directory)
-                .map_err(|error| OpenError::Io(directory.clone(), error))?;
-        }
+        clean_up_after_crash(disk, directories)?;
+
         // `EpochFiles::load` removes this file, once the records have made its effect durable.
         let initialize = directories.log.join(INITIALIZE);
         let is_initialized =
             disk.exists(&initialize).map_err(|error| OpenError::Io(initialize.clone(), error))?;
         let log_directory = LogDirectory::new(disk, directories);
-        let mismatch = log_directory.check().map_err(|error| OpenError::Io(logs.clone(), error))?;
-        let missing_log = match &mismatch {
-            // A member must not continue either: with the old logs it would win the election, and
-            // undo the restore on the others.
-            Some(old @ Mismatch::Old { .. }) if !is_initialized => {
-                return Err(old.to_startup_error().into());
-            }
-            Some(Mismatch::Missing { log, .. }) => Some(*log),
-            _ => None,
-        };
+        let mismatch = log_directory.check().map_err(log_error)?;
+        let missing_log = check_mismatch(mismatch.as_ref(), is_initialized)?;
+
         let location = DataLocation { disk, snapshots: &snapshots, logs: &logs, is_simulated };
         let is_reload = *handoff != LogHandoff::default();
         let background_copy = if is_reload { None } else { BackgroundCopy::begin(disk, &logs) };
         let mut recovered = recovery::recover_in(&location, options, foreign, handoff, load)?;
+
         let durable_end = DurableEnd::new(disk, &logs);
         let repaired = repair(disk, &logs, &mut recovered, background_copy, handoff);
-        if let Some(prefix) = repaired.map_err(|error| OpenError::Io(logs.clone(), error))? {
+        if let Some(prefix) = repaired.map_err(log_error)? {
             durable_end.advance(prefix);
         }
-        recovered.history.notes.extend(locks.warnings());
-        for Entry { name, .. } in disk.list(&snapshots).unwrap_or_default() {
-            let rescued = name.strip_prefix(names::RESCUE_PREFIX).and_then(names::snapshot_zxid);
-            if rescued > Some(recovered.history.last) {
-                recovered.history.notes.push(format!(
-                    "The rescue snapshot {name} is newer than the recovered data, and is not \
-                     loaded. Restore it if no other server has its data"
-                ));
-            }
-        }
+
+        let log = recovered.replay();
+        let Recovered { snapshot, history, is_empty, .. } = recovered;
+        let mut notes = history.notes;
+        notes.extend(locks.warnings());
+        note_rescue_snapshots(disk, &snapshots, history.last, &mut notes);
         if is_initialized {
-            recovered.history.notes.push(
+            notes.push(
                 "Initialize file found, an empty database will not block voting participation"
                     .to_owned(),
             );
         }
-        let is_lost = recovered.is_empty && !is_initialized && !options.autocreate_database;
-        let log = recovered.replay();
-        let Recovered {
-            snapshot,
-            history:
-                History {
-                    last,
-                    notes,
-                    digest_at_base,
-                    epoch_starts,
-                    last_mark,
-                    index_entries,
-                    unfinished,
-                    corrupt_snapshot,
-                    epochs,
-                    ..
-                },
+
+        let is_lost = is_empty && !is_initialized && !options.autocreate_database;
+        let last_zxid = if is_lost { Zxid(-1) } else { history.last };
+        let found = StartupFindings {
+            last: last_zxid,
             is_empty,
-            ..
-        } = recovered;
-        let last_zxid = if is_lost { Zxid(-1) } else { last };
-        let base = snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+            is_initialized,
+            unfinished: history.unfinished,
+            corrupt_snapshot: history.corrupt_snapshot,
+            missing_log,
+            ..StartupFindings::default()
+        };
+        let logged = LogSummary {
+            snapshot_zxid: snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid),
+            epoch_starts: history.epoch_starts,
+            last: Milestone { zxid: history.last, mark: history.last_mark },
+            mismatch,
+            epochs: history.epochs,
+            logs: Vec::new(),
+        };
+
         let mut store = Self {
             disk: disk.clone(),
             directories: directories.clone(),
             read_back: BTreeMap::new(),
             own: BTreeSet::new(),
-            found: StartupFindings {
-                last: last_zxid,
-                is_empty,
-                is_initialized,
-                unfinished,
-                corrupt_snapshot,
-                missing_log,
-                ..StartupFindings::default()
-            },
-            logged: LogSummary {
-                snapshot_zxid: base,
-                epoch_starts,
-                last: Milestone { zxid: last, mark: last_mark },
-                mismatch,
-                epochs,
-                logs: Vec::new(),
-            },
+            found,
+            logged,
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
                 .with_log_directory(log_directory),
             inventory: Inventory::new(held),
             durable_end,
             locks,
         };
-        store.inventory.logs.reset(last);
-        for (_, end) in store.logged.epochs.iter().filter(|(_, end)| *end < last) {
-            store.inventory.logs.add_epoch_end(*end);
-        }
-        index_entries.into_iter().for_each(|location| store.inventory.logs.add_entry(location));
-        store
-            .take_inventory(snapshot.as_ref().map(|snapshot| &*snapshot.name))
-            .map_err(|error| OpenError::Io(logs.clone(), error))?;
-        store.logged.logs =
-            store.inventory.logs.needed_after(Zxid::ZERO).iter().map(|log| log.first).collect();
-        if let Some(snapshot) = &snapshot
-            && let Ok(file) = disk.open(&snapshots.join(&snapshot.name), OpenMode::Read)
-        {
-            let size = file.size().map_err(|error| OpenError::Io(snapshots.clone(), error))?;
-            store.read_back.insert((snapshot.name.clone(), size), Some(true));
-            store.own.insert((snapshot.name.clone(), size));
-        }
-        if store.logged.last.mark == Mark::UNKNOWN {
-            store.logged.last.mark = store.mark_at(base);
-        }
+        let snapshot_name = snapshot.as_ref().map(|snapshot| &*snapshot.name);
+        store.register_recovered_files(snapshot_name, history.index_entries)?;
+
+        let digest_at_base = history.digest_at_base;
         let is_snapshot_suspect =
             snapshot.as_ref().is_some_and(|snapshot| is_snapshot_suspect(snapshot, digest_at_base));
         Ok(Opened {
@@ -242,6 +198,84 @@ impl Store {
             snapshot,
             notes,
         })
+    }
+
+    /// Fills the index and the inventory with what recovery has read. `snapshot` is the name of the
+    /// loaded one.
+    fn register_recovered_files(
+        &mut self,
+        snapshot: Option<&str>,
+        index_entries: Vec<IndexEntry>,
+    ) -> Result<(), OpenError> {
+        let last = self.logged.last.zxid;
+        self.inventory.logs.reset(last);
+        for (_, end) in self.logged.epochs.iter().filter(|(_, end)| *end < last) {
+            self.inventory.logs.add_epoch_end(*end);
+        }
+        for entry in index_entries {
+            self.inventory.logs.add_entry(entry);
+        }
+
+        self.take_inventory(snapshot)
+            .map_err(|error| OpenError::Io(self.directories.logs(), error))?;
+        self.logged.logs =
+            self.inventory.logs.needed_after(Zxid::ZERO).iter().map(|log| log.first).collect();
+
+        // Loading the snapshot has verified it.
+        let directory = self.directories.snapshots();
+        if let Some(name) = snapshot
+            && let Ok(file) = self.disk.open(&directory.join(name), OpenMode::Read)
+        {
+            let size = file.size().map_err(|error| OpenError::Io(directory.clone(), error))?;
+            self.read_back.insert((name.to_owned(), size), Some(true));
+            self.own.insert((name.to_owned(), size));
+        }
+
+        // If no record follows the snapshot, the log may still have its last transaction.
+        if self.logged.last.mark == Mark::UNKNOWN {
+            self.logged.last.mark = self.mark_at(self.logged.snapshot_zxid);
+        }
+        Ok(())
+    }
+}
+
+/// Finishes an interrupted replacement of the history, and removes unfinished files.
+fn clean_up_after_crash(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
+    // Staged files have temporary names. If they were removed first, a crash in the middle of an
+    // adoption would lose the new history after part of the old one was set aside.
+    finish_adopting(disk, directories)
+        .map_err(|error| OpenError::Io(directories.snapshots(), error))?;
+
+    for directory in [directories.snapshots(), directories.logs()] {
+        remove_temporaries(disk, &directory).map_err(|error| OpenError::Io(directory, error))?;
+    }
+    Ok(())
+}
+
+/// Refuses logs from before a restore. Returns the zxid of a log that is missing, if any.
+fn check_mismatch(
+    mismatch: Option<&Mismatch>,
+    is_initialized: bool,
+) -> Result<Option<Zxid>, OpenError> {
+    match mismatch {
+        // A member must not continue either: with the old logs it would win the election, and undo
+        // the restore on the others.
+        Some(old @ Mismatch::Old { .. }) if !is_initialized => Err(old.to_startup_error().into()),
+        Some(Mismatch::Missing { log, .. }) => Ok(Some(*log)),
+        _ => Ok(None),
+    }
+}
+
+/// Adds a note for each rescue snapshot that is newer than the recovered zxid `last`.
+fn note_rescue_snapshots(disk: &DiskRef, directory: &Path, last: Zxid, notes: &mut Vec<String>) {
+    for Entry { name, .. } in disk.list(directory).unwrap_or_default() {
+        let rescued = name.strip_prefix(names::RESCUE_PREFIX).and_then(names::snapshot_zxid);
+        if rescued > Some(last) {
+            notes.push(format!(
+                "The rescue snapshot {name} is newer than the recovered data, and is not loaded. \
+                 Restore it if no other server has its data"
+            ));
+        }
     }
 }
 
@@ -276,6 +310,7 @@ fn make_directories(
                     directory.display()
                 )));
             }
+
             let created = disk.create_directories(&directory);
             created.map_err(|error| {
                 OpenError::Directory(format!(
@@ -289,6 +324,7 @@ fn make_directories(
                 disk.sync_directory(parent).map_err(io_error)?;
             }
         }
+
         // `synced-before-read`: a process that crashed may have left names that exist only in the
         // cache. We must not build on a file that a power cut would still take away.
         disk.sync_directory(&directory).map_err(io_error)?;
@@ -299,16 +335,19 @@ fn make_directories(
 /// Refuses logs in the snapshot directory and the reverse. They show that dataDir or dataLogDir was
 /// changed, and a start would overlook them.
 fn check_misplaced_files(disk: &DiskRef, directories: &Directories) -> Result<(), OpenError> {
-    let (snapshots, logs) = (directories.snapshots(), directories.logs());
+    let snapshots = directories.snapshots();
+    let logs = directories.logs();
     if snapshots == logs {
         return Ok(());
     }
+
     let has_files = |directory: &Path, prefix: &str| -> Result<bool, OpenError> {
         let entries =
             disk.list(directory).map_err(|error| OpenError::Io(directory.to_owned(), error))?;
         Ok(entries.iter().any(|entry| entry.name.starts_with(prefix)))
     };
     let advice = "check whether dataDir and dataLogDir were changed or swapped";
+
     if has_files(&logs, "snapshot.")? {
         return Err(OpenError::Misplaced(format!(
             "Log directory has snapshot files: {}; {advice}",

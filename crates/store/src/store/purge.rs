@@ -28,7 +28,7 @@ pub struct ObsoleteFiles {
 }
 
 impl Store {
-    /// Notes that a snapshot is whole, because it was just written and read back.
+    /// Notes that a snapshot is intact, because it was just written and read back.
     pub fn mark_verified(&mut self, file: &snapshot::SnapshotFile) {
         self.read_back.insert((file.name.clone(), file.size_bytes), Some(true));
         self.own.insert((file.name.clone(), file.size_bytes));
@@ -64,6 +64,7 @@ impl Store {
         self.read_back.retain(|(name, size), _| {
             entries.iter().any(|entry| entry.name == *name && entry.size == *size)
         });
+
         let mut found: Vec<(Zxid, Entry)> = entries
             .into_iter()
             .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry)))
@@ -85,6 +86,7 @@ impl Store {
             if retained.len() == retain.max(MIN_RETAINED) {
                 break;
             }
+
             let key = (entry.name.clone(), entry.size);
             match self.read_back.get(&key) {
                 Some(Some(true)) => retained.push(*zxid),
@@ -101,12 +103,14 @@ impl Store {
     }
 
     /// Removes all but the newest `retain` snapshots (at least three), and the logs that only older
-    /// ones need. Returns the removed files. Only whole snapshots count, and a corrupt one stays as
-    /// long as it is newer than the oldest that stays. Replaced histories go when the new one has
-    /// as many snapshots.
+    /// ones need. Returns the removed files. Only intact snapshots count, and a corrupt one stays
+    /// if it is newer than the oldest that stays. A replaced history is removed once the new one
+    /// has as many snapshots.
     pub fn purge(&mut self, retain: usize) -> io::Result<Vec<PathBuf>> {
         let obsolete = self.obsolete(retain)?;
-        obsolete.files.iter().try_for_each(|path| self.remove_obsolete(&obsolete, path))?;
+        for path in &obsolete.files {
+            self.remove_obsolete(&obsolete, path)?;
+        }
         Ok(obsolete.files)
     }
 
@@ -117,7 +121,8 @@ impl Store {
             let outcome = snapshot::read_back(&self.disk, &unread.path, &mut || Ok(())).map(drop);
             self.record_verification(unread, outcome);
         }
-        let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
+
+        let snapshots = self.directories.snapshots();
         let found = self.snapshots()?;
         let oldest_retained = self.oldest_retained(&found, retain);
         // The next purge tries the unreadable ones again.
@@ -125,7 +130,7 @@ impl Store {
         let Ok(Some(oldest_retained)) = oldest_retained else {
             return Ok(ObsoleteFiles::default());
         };
-        let mut removed = Vec::new();
+
         let is_verified = |entry: &Entry| {
             self.read_back.get(&(entry.name.clone(), entry.size)) == Some(&Some(true))
         };
@@ -134,31 +139,37 @@ impl Store {
             .find(|(zxid, entry)| *zxid == oldest_retained && is_verified(entry))
             .map(|(_, entry)| snapshots.join(&entry.name))
             .expect("read-back-before-purge: the oldest retained snapshot was verified");
-        // Snapshots go before logs, and both oldest first. If the process ends in between, no
+
+        // Snapshots go before logs, and both oldest first. If the process exits in between, no
         // snapshot is left without the logs after it. One fsync at the end is enough: whatever a
         // power cut brings back is older than the retained snapshots, from which a start begins.
+        let mut removed = Vec::new();
         for (_, entry) in found.iter().rev().filter(|(zxid, _)| *zxid < oldest_retained) {
             removed.push(snapshots.join(&entry.name));
         }
-        let mut found: Vec<(Zxid, String)> = self
+        removed.extend(self.obsolete_logs(oldest_retained)?);
+        removed.extend(self.replaced_before(oldest_retained)?);
+
+        self.own.retain(|(name, _)| names::snapshot_zxid(name) >= Some(oldest_retained));
+        Ok(ObsoleteFiles { files: removed, retained })
+    }
+
+    /// Returns the logs that only snapshots before `oldest_retained` need, oldest first.
+    fn obsolete_logs(&self, oldest_retained: Zxid) -> io::Result<Vec<PathBuf>> {
+        let directory = self.directories.logs();
+        let mut logs: Vec<(Zxid, String)> = self
             .disk
-            .list(&logs)?
+            .list(&directory)?
             .into_iter()
             .filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.name)))
             .collect();
-        found.sort();
-        // The newest log that begins at or before the snapshot may contain transactions behind it.
+        logs.sort();
+
+        // The newest log that begins at or before the snapshot may contain transactions after it.
         let needed =
-            found.iter().filter(|(zxid, _)| *zxid <= oldest_retained).map(|(zxid, _)| *zxid).max();
-        removed.extend(
-            found
-                .iter()
-                .filter(|(zxid, _)| *zxid < oldest_retained && Some(*zxid) != needed)
-                .map(|(_, name)| logs.join(name)),
-        );
-        removed.extend(self.replaced_before(oldest_retained)?);
-        self.own.retain(|(name, _)| names::snapshot_zxid(name) >= Some(oldest_retained));
-        Ok(ObsoleteFiles { files: removed, retained })
+            logs.iter().map(|(zxid, _)| *zxid).filter(|zxid| *zxid <= oldest_retained).max();
+        logs.retain(|(zxid, _)| *zxid < oldest_retained && Some(*zxid) != needed);
+        Ok(logs.iter().map(|(_, name)| directory.join(name)).collect())
     }
 
     /// Removes one of the obsolete files. After the last one, makes the removals durable.
@@ -170,6 +181,7 @@ impl Store {
             let retained = obsolete.retained.display();
             return Err(io::Error::other(format!("the retained snapshot {retained} is missing")));
         }
+
         self.disk.remove(path)?;
         self.inventory.snapshots.remove(path);
         if obsolete.files.last().is_some_and(|last| last == path) {

@@ -10,11 +10,14 @@ use oxkeeper_proto::lineage::Mark;
 use oxkeeper_proto::zxid::Zxid;
 use std::io;
 
+/// The longest log that is searched for a transaction without an entry in the index.
+const MAX_UNINDEXED_BYTES: u64 = 256 << 20;
+
 /// The first zxid of a log, and the name of its file.
 type NamedLog = (Zxid, String);
 
 impl Store {
-    /// Lists the logs, and finds the first one behind `base` that is known and no longer there.
+    /// Lists the logs, and finds the first one after `base` that is known and no longer there.
     fn logs_and_lost(&self, base: Zxid) -> io::Result<(Vec<NamedLog>, Option<Zxid>)> {
         // The index is asked first. The writer of the log runs meanwhile, and creates a file before
         // it tells the index. In the other order, a log that begins between the two steps would be
@@ -26,7 +29,7 @@ impl Store {
         Ok((logs, lost.or(self.inventory.gap_after(base))))
     }
 
-    /// Returns the transactions behind a zxid, those that are not fsynced included. They are
+    /// Returns the transactions after a zxid, those that are not fsynced included. They are
     /// checked here and read again later, also if a purge removes the files meanwhile.
     pub fn read_log(&self, after: Zxid) -> Result<Replay, OpenError> {
         let files = self.open_logs(after)?;
@@ -34,7 +37,7 @@ impl Store {
         Ok(Replay::new(after, files, &history))
     }
 
-    /// Opens the logs with the transactions behind a zxid.
+    /// Opens the logs with the transactions after a zxid.
     pub(super) fn open_logs(&self, after: Zxid) -> Result<Vec<LogFile>, OpenError> {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);
@@ -43,6 +46,7 @@ impl Store {
             let path = directory.join(names::log_name(lost));
             return Err(OpenError::Io(path, io::ErrorKind::NotFound.into()));
         }
+
         let needed =
             &logs[names::first_needed_log_index(logs.iter().map(|(zxid, _)| *zxid), after)..];
         let open = |(first, name): &(Zxid, String)| {
@@ -65,21 +69,16 @@ impl Store {
         let directory = self.directories.logs();
         let io_error = |error| OpenError::Io(directory.clone(), error);
         let logs = self.logs().map_err(io_error)?;
-        let Some(at) = logs.iter().rposition(|(first, _)| *first <= peer) else {
+        let Some((first, name)) = logs.iter().rfind(|(first, _)| *first <= peer) else {
             // A received snapshot may be all there is of the history up to its zxid.
-            let has_snapshot =
-                self.disk.list(&self.directories.snapshots()).map_err(io_error)?.iter().any(
-                    |entry| {
-                        names::is_standard_snapshot_name(&entry.name)
-                            && names::snapshot_zxid(&entry.name) == Some(peer)
-                    },
-                );
-            return if has_snapshot { self.without_hole(peer) } else { Ok(None) };
+            let has_snapshot = self.has_snapshot_at(peer).map_err(io_error)?;
+            return if has_snapshot { self.read_log_without_hole(peer) } else { Ok(None) };
         };
+
         let mut found = None;
-        let file = LogFile::open(&self.disk, &directory, &logs[at].1)
+        let file = LogFile::open(&self.disk, &directory, name)
             .map_err(io_error)?
-            .from(self.inventory.logs.offset(logs[at].0, peer));
+            .from(self.inventory.logs.offset(*first, peer));
         let scanned = visit_records(&mut file.bytes(), |record| {
             if record.zxid <= peer {
                 found = Some(record.zxid);
@@ -87,19 +86,29 @@ impl Store {
             record.zxid < peer
         });
         scanned.map_err(io_error)?;
+
         match found {
-            Some(zxid) => self.without_hole(zxid),
+            Some(zxid) => self.read_log_without_hole(zxid),
             None => Ok(None),
         }
     }
 
-    /// Returns the log behind a zxid if it has the last transaction of every snapshot on the way,
+    fn has_snapshot_at(&self, zxid: Zxid) -> io::Result<bool> {
+        let entries = self.disk.list(&self.directories.snapshots())?;
+        Ok(entries.iter().any(|entry| {
+            names::is_standard_snapshot_name(&entry.name)
+                && names::snapshot_zxid(&entry.name) == Some(zxid)
+        }))
+    }
+
+    /// Returns the log after a zxid if it has the last transaction of every snapshot on the way,
     /// except Java's with counter 0, which have none.
-    fn without_hole(&self, after: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
+    fn read_log_without_hole(&self, after: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
         let replay = self.read_log(after)?;
         let directory = self.directories.snapshots();
         let entries =
             self.disk.list(&directory).map_err(|error| OpenError::Io(directory.clone(), error))?;
+
         let is_missing = |zxid: Zxid| {
             zxid > after && zxid < replay.last() && zxid.counter() != 0 && !replay.contains(zxid)
         };
@@ -124,13 +133,13 @@ impl Store {
 
     /// Finds the record of a transaction. Of equal zxids the first one counts, as in recovery.
     pub(super) fn locate(&self, zxid: Zxid) -> Option<(IndexEntry, Mark)> {
-        const MAX_UNINDEXED_BYTES: u64 = 256 << 20;
         let (log, name) = self.logs().ok()?.into_iter().rfind(|(first, _)| *first <= zxid)?;
         let file = LogFile::open(&self.disk, &self.directories.logs(), &name).ok()?;
         let indexed = self.inventory.logs.offset(log, zxid);
         if indexed.is_none() && file.length() > MAX_UNINDEXED_BYTES {
             return None;
         }
+
         let mut found = None;
         let visited = visit_records(&mut file.from(indexed).bytes(), |record| {
             if record.zxid == zxid {
@@ -142,7 +151,7 @@ impl Store {
         visited.ok().and(found)
     }
 
-    /// Estimates the bytes of the log behind a zxid that [`Store::read_from`] would read, up to
+    /// Estimates the bytes of the log after a zxid that [`Store::read_from`] would read, up to
     /// some megabytes too many.
     ///
     /// # Errors
@@ -153,15 +162,17 @@ impl Store {
         let mut logs: Vec<(Zxid, u64)> =
             logs.filter_map(|entry| Some((names::log_zxid(&entry.name)?, entry.stored))).collect();
         logs.sort_unstable();
+
         let first = logs.iter().rposition(|(zxid, _)| *zxid <= peer).unwrap_or(0);
-        let before = logs
+        let skipped_bytes = logs
             .get(first)
             .and_then(|(log, _)| self.inventory.logs.offset(*log, peer))
             .unwrap_or(0);
-        Ok(logs[first..].iter().map(|(_, stored)| stored).sum::<u64>().saturating_sub(before))
+        let stored_bytes: u64 = logs[first..].iter().map(|(_, stored)| stored).sum();
+        Ok(stored_bytes.saturating_sub(skipped_bytes))
     }
 
-    /// Returns the finished logs in order.
+    /// Returns the logs with standard names, oldest first.
     pub(crate) fn logs(&self) -> io::Result<Vec<NamedLog>> {
         let mut logs: Vec<NamedLog> = self
             .disk

@@ -30,6 +30,7 @@ impl Store {
         if let Some((entry, _)) = self.locate(base) {
             index.add_entry(entry);
         }
+
         let mut size = ReplaySize { txns: index.count_after(base), ..ReplaySize::default() };
         for log in index.opened_after(base) {
             let end = log.end.or_else(|| self.find_log_end(log.first).ok());

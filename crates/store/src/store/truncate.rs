@@ -45,11 +45,12 @@ impl Store {
     pub fn truncate(&mut self, to: Milestone) -> Result<(), OpenError> {
         let Truncation { base, later_snapshots, later_logs, last_record } =
             self.plan_truncation(to)?;
-        let (snapshots, logs) = (self.directories.snapshots(), self.directories.logs());
+        let snapshots = self.directories.snapshots();
+        let logs = self.directories.logs();
         let snapshot_error = |error| OpenError::Io(snapshots.clone(), error);
         let log_error = |error| OpenError::Io(logs.clone(), error);
 
-        // The record must not name a log that is removed below, or a start would miss it.
+        // `oxkeeper.logdir` must not name a log that is removed below, or a start would miss it.
         let kept = self.logs().map_err(log_error)?.into_iter().map(|(first, _)| first);
         let newest = kept.filter(|first| *first <= to.zxid).max();
         self.log_directory()
@@ -81,6 +82,7 @@ impl Store {
             let file = self.disk.open(&logs.join(&log), OpenMode::ReadWrite).map_err(log_error)?;
             file.set_size(end).map_err(log_error)?;
             file.sync_data().map_err(log_error)?;
+
             if let Some(prefix) = durable.filter(|it| Some(it.log) == newest && end <= it.end) {
                 self.durable_end.advance(LogPrefix {
                     last: to.zxid,
@@ -138,6 +140,7 @@ impl Store {
             Some((_, log)) => self.find_record(log, zxid).map_err(log_error)?,
             None => None,
         };
+
         // `common-prefix-decides`, `one-history`: we must have the leader's very transaction.
         match &last_record {
             None if base_zxid != zxid => refuse("the log does not contain that zxid"),

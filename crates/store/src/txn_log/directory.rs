@@ -81,8 +81,11 @@ impl LogDirectoryRecord {
         if sum != checksum(body) || lines.next() != Some(HEADER_LINE) {
             return None;
         }
+
         let zxid = |text: &str| i64::from_str_radix(text, 16).ok().map(Zxid);
-        let (mut data, mut log, mut logs) = (None, None, LogState::None);
+        let mut data = None;
+        let mut log = None;
+        let mut logs = LogState::None;
         for line in lines {
             match line.split_once(' ')? {
                 ("dataDir", path) => data = Some(path.into()),
@@ -103,6 +106,7 @@ impl LogDirectoryRecord {
                 _ => {}
             }
         }
+
         Some(Self { directories: Directories { data: data?, log: log? }, logs })
     }
 
@@ -117,6 +121,7 @@ impl LogDirectoryRecord {
                 format!("\nrestored {snapshot:x} {time_ms}")
             }
         };
+
         let body = format!("{HEADER_LINE}\ndataDir {}\ndataLogDir {}{logs}", line(data), line(log));
         format!("{body}\n{}\n", checksum(&body))
     }
@@ -135,7 +140,7 @@ pub enum Mismatch {
         /// The `dataLogDir` to which it was written.
         written_to: PathBuf,
     },
-    /// There is no log at all, and `oxkeeper.epochs` knows a transaction behind the snapshots. This
+    /// There is no log at all, and `oxkeeper.epochs` knows a transaction after the snapshots. This
     /// is all the evidence in a directory of Oxkeeper 0.1.0.
     Empty {
         /// The directory in which logs were sought.
@@ -231,6 +236,7 @@ impl LogDirectory {
         let snapshot = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name)).max();
         let is_changing = entries.iter().any(|entry| entry.name == names::ADOPTION_PLAN)
             || record != self.record();
+
         // A missing disk takes no snapshots with it. Without any, the history was removed on
         // purpose, and the rules for empty directories apply.
         let Some(snapshot) = snapshot.filter(|_| !is_changing) else { return Ok(None) };
@@ -244,11 +250,13 @@ impl LogDirectory {
             let reached = committed.filter(|zxid| logs.is_empty() && *zxid > snapshot);
             return Ok(reached.map(|reached| Mismatch::Empty { directory, reached }));
         };
+
         // Java does not keep the record up to date, and its leader may have truncated the logs.
         let accepted = read(names::ACCEPTED_EPOCH).and_then(|bytes| parse_epoch(&bytes));
         if !logs.is_empty() && epochs.is_some_and(|epochs| accepted > Some(epochs.accepted)) {
             return Ok(None);
         }
+
         Ok(match record.logs {
             LogState::Restored { snapshot: restored, time_ms }
                 if restored == snapshot && self.is_separate() =>
@@ -284,8 +292,9 @@ impl LogDirectory {
     /// When the directory cannot be read. One that does not exist has no logs.
     pub fn logs(&self) -> io::Result<Vec<Zxid>> {
         let entries = self.list(&self.directories.logs())?;
-        let plain = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
-        let mut logs: Vec<Zxid> = plain.filter_map(|entry| names::log_zxid(&entry.name)).collect();
+        let standard = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
+        let mut logs: Vec<Zxid> =
+            standard.filter_map(|entry| names::log_zxid(&entry.name)).collect();
         logs.sort_unstable();
         Ok(logs)
     }
@@ -295,7 +304,7 @@ impl LogDirectory {
     /// # Errors
     /// When the disk fails.
     pub fn record_restore(&self, snapshot: Zxid, time_ms: i64) -> io::Result<()> {
-        // Also with one directory: the restore may not have been told of the other.
+        // This is written even with one directory: the restore may not know of a `dataLogDir`.
         self.write(LogState::Restored { snapshot, time_ms })
     }
 
@@ -333,6 +342,7 @@ impl LogDirectory {
             LogState::Restored { .. } => true,
             recorded => recorded.newest().is_some_and(|newest| !logs.contains(&newest)),
         });
+
         if is_outdated {
             return self.record_removed_logs(new);
         }
@@ -340,7 +350,7 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Returns the log with the first transaction behind a restored snapshot, if it is from before
+    /// Returns the log with the first transaction after a restored snapshot, if it is from before
     /// the restore. Otherwise Java or Oxkeeper 0.1.0 has continued the restored state.
     fn old_log(&self, logs: &[Zxid], restored: Zxid, time_ms: i64) -> io::Result<Option<PathBuf>> {
         let directory = self.directories.logs();
@@ -353,6 +363,7 @@ impl LogDirectory {
                     next_ms = time_of(record.payload);
                 }
             })?;
+
             // Every server begins a new log when it starts. So a log that spans the snapshot is
             // old whatever the clocks say.
             if let Some(next_ms) = next_ms {
@@ -370,6 +381,7 @@ impl LogDirectory {
         Ok(entries.iter().any(|entry| entry.name.starts_with(&prefix)))
     }
 
+    /// Writes the record, or removes it if the server has only one directory.
     fn store(&self, logs: LogState) -> io::Result<()> {
         if self.is_separate() { self.write(logs) } else { self.remove() }
     }
@@ -379,6 +391,7 @@ impl LogDirectory {
         let directories =
             Directories { data: std::path::absolute(data)?, log: std::path::absolute(log)? };
         let text = LogDirectoryRecord { directories, logs }.to_text();
+
         if self.disk.read(&self.path()).is_ok_and(|bytes| bytes == text.as_bytes()) {
             return Ok(());
         }

@@ -65,12 +65,14 @@ impl DurableEnd {
             return;
         }
         self.unrecorded_bytes.store(0, Ordering::Relaxed);
+
         let Some(LogPrefix { log, end, identity: Some((file, hash)), .. }) = self.prefix() else {
             return;
         };
         let text = SyncProof { log, file, end, hash }.text();
         let temporary =
             self.directory.join(format!("{}{}", names::TEMPORARY_PREFIX, names::CLEAN_MARKER));
+
         // The directory needs no fsync, because the previous proof stays true.
         let written =
             write_durably(&self.disk, &temporary, |to| to.write_all_at(text.as_bytes(), 0))
@@ -87,11 +89,13 @@ impl DurableEnd {
         let _file = unpoisoned(self.file.lock());
         self.unrecorded_bytes.store(0, Ordering::Relaxed);
         let Some(marker) = self.clean_marker() else { return };
+
         // Nothing may vouch for a file that an operator puts in the place of a deleted log.
         if matches!(self.disk.exists(&self.directory.join(&marker.log)), Ok(false)) {
             clean_marker::discard(&self.disk, &self.directory);
             return;
         }
+
         if CleanMarker::read(&self.disk, &self.directory).as_ref() == Some(&marker) {
             return;
         }

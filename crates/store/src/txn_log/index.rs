@@ -13,9 +13,9 @@ use oxkeeper_proto::zxid::Zxid;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// One offset in so many bytes of a log is noted.
+/// The distance between two indexed records of a log.
 const STEP_BYTES: u64 = 4 << 20;
-/// 16 GiB of log.
+/// Enough for 16 GiB of log. It also bounds the lists of logs and of epochs.
 const MAX_ENTRIES: usize = 4096;
 /// Bounds the descriptors from which removed logs can be copied back.
 const MAX_KEPT_LOGS: usize = 16;
@@ -31,7 +31,7 @@ pub struct IndexEntry {
     pub offset: u64,
 }
 
-/// What is noted, in order of zxids.
+/// All lists are in the order of zxids.
 #[derive(Debug, Default)]
 struct IndexState {
     index_entries: VecDeque<IndexEntry>,
@@ -46,7 +46,7 @@ struct IndexState {
     is_logdir_update_requested: bool,
 }
 
-/// Entries and logs; clones share them.
+/// The index of records and the list of logs. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct LogIndex(Arc<Mutex<IndexState>>);
 
@@ -55,12 +55,12 @@ impl LogIndex {
         unpoisoned(self.0.lock())
     }
 
-    /// Whether a record at this offset is worth an entry, if the last one of its log is there.
+    /// Whether a record at `offset` needs an entry, if its log's last entry is at `last_offset`.
     pub fn is_due(last_offset: u64, offset: u64) -> bool {
         offset >= last_offset + STEP_BYTES
     }
 
-    /// Notes an entry; the oldest goes if there are too many.
+    /// Adds an entry, and drops the oldest if there are too many.
     pub fn add_entry(&self, entry: IndexEntry) {
         let entries = &mut self.lock().index_entries;
         if let Err(at) = entries.binary_search_by_key(&entry.zxid, |entry| entry.zxid) {
@@ -77,7 +77,7 @@ impl LogIndex {
 
     /// Notes the last zxid of an epoch that recovery has found before the newest one.
     pub(crate) fn add_epoch_end(&self, zxid: Zxid) {
-        push(&mut self.lock().epoch_ends, zxid);
+        push_bounded(&mut self.lock().epoch_ends, zxid);
     }
 
     /// Counts the synced transactions after a zxid.
@@ -92,13 +92,13 @@ impl LogIndex {
         self.lock().announced = Some(log);
     }
 
-    /// Notes a log behind all others.
+    /// Notes a log after all others.
     pub(crate) fn begin_log(&self, log: KnownLog) {
         let state = &mut *self.lock();
         if state.logs.back().is_some_and(|newest| newest.first == log.first) {
             state.logs.pop_back();
         }
-        push(&mut state.logs, log);
+        push_bounded(&mut state.logs, log);
         state.announced = None;
         if let Some(old) = state.logs.iter_mut().nth_back(MAX_KEPT_LOGS) {
             old.kept_file = None;
@@ -134,6 +134,7 @@ impl LogIndex {
         let is_unneeded = |log: &KnownLog| Some(log.first) < needed || log.is_covered_by(base);
         let unneeded = state.logs.iter_mut().filter(|log| is_unneeded(log));
         let files: Vec<_> = unneeded.filter_map(|log| log.kept_file.take()).collect();
+
         // Closing a removed file frees its space, for which the log writer must not wait.
         drop(state);
         drop(files);
@@ -145,8 +146,9 @@ impl LogIndex {
         if let (Some(previous), Some(last)) = (state.last, last)
             && previous.epoch() < last.epoch()
         {
-            push(&mut state.epoch_ends, previous);
+            push_bounded(&mut state.epoch_ends, previous);
         }
+
         state.last = last;
         if let Some(log) = state.logs.back_mut() {
             log.set_end(last, end, size);
@@ -193,7 +195,7 @@ impl LogIndex {
         self.lock().logs.retain(|log| log.first > first);
     }
 
-    /// Forgets what lies behind a zxid.
+    /// Forgets what lies after a zxid.
     pub fn truncate_after(&self, zxid: Zxid) {
         let state = &mut *self.lock();
         state.last = Some(zxid);
@@ -207,8 +209,8 @@ impl LogIndex {
         *self.lock() = IndexState { last: Some(last), ..IndexState::default() };
     }
 
-    /// Where to begin in a log if nothing up to this zxid is wanted but the transaction itself;
-    /// `None`: at its beginning.
+    /// Returns the offset of the last indexed record of a log that is not after `zxid`. Without
+    /// one, the log must be read from its beginning.
     pub fn offset(&self, log: Zxid, zxid: Zxid) -> Option<u64> {
         self.lock()
             .index_entries
@@ -219,10 +221,10 @@ impl LogIndex {
     }
 }
 
-/// Adds to the end; the oldest goes if there are too many.
-fn push<T>(state: &mut VecDeque<T>, note: T) {
-    if state.len() >= MAX_ENTRIES {
-        state.pop_front();
+/// Appends an item, and drops the oldest if there are too many.
+fn push_bounded<T>(items: &mut VecDeque<T>, item: T) {
+    if items.len() >= MAX_ENTRIES {
+        items.pop_front();
     }
-    state.push_back(note);
+    items.push_back(item);
 }

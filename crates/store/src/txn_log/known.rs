@@ -21,6 +21,7 @@ pub(crate) struct KnownLog {
     pub end: Option<u64>,
     pub identity: Option<Identity>,
     pub fingerprint: Option<Fingerprint>,
+    /// The log writer's descriptor, which is alive while the log is open for appending.
     pub writer: Option<Weak<dyn DiskFile>>,
     pub kept_file: Option<KeptFile>,
 }
@@ -40,8 +41,11 @@ impl KnownLog {
 
     /// Notes that the records end with `last` at offset `end`, in a file of `size` bytes.
     pub fn set_end(&mut self, last: Option<Zxid>, end: u64, size: u64) {
-        (self.last, self.end) = (last, Some(end));
-        self.fingerprint.iter_mut().for_each(|known| known.size = size);
+        self.last = last;
+        self.end = Some(end);
+        if let Some(fingerprint) = &mut self.fingerprint {
+            fingerprint.size = size;
+        }
     }
 
     pub fn is_open(&self) -> bool {
@@ -53,6 +57,7 @@ impl KnownLog {
         !self.is_open() && self.last.is_some_and(|last| last <= snapshot)
     }
 
+    /// Returns whether the file at `path` is this log, up to its last synced record.
     pub fn is_intact(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
         let writer = self.writer.as_ref().and_then(Weak::upgrade);
         let file = match (disk.open(path, OpenMode::Read), &writer) {
@@ -64,6 +69,8 @@ impl KnownLog {
             }
             (Err(error), _) => return Err(error),
         };
+
+        // A copy will not do for the open log, because appends go to the original.
         if let Some(known) = self.identity.filter(|_| writer.is_some())
             && disk.identity(path)?.inode != known.inode
         {
@@ -77,6 +84,7 @@ impl KnownLog {
         // Padding gives an outdated copy the right length, but it has zeros here.
         let mut last_byte = [0];
         read_full(file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;
+
         let found = Fingerprint::of_log(file)?;
         let matches = |known: Fingerprint| known.sample == found.sample && known.size <= found.size;
         Ok(self.fingerprint.is_none_or(matches)

@@ -18,20 +18,26 @@ const READ_AHEAD_FROM_BYTES: usize = 4 << 20;
 /// and is left to the window, which checks the sum before it holds the record.
 const MAX_JOINED_BYTES: usize = 4 << 20;
 
-/// See [`LogFile::bytes_with_read_ahead`]. A range that does not
-/// continue the pass is read through the window.
+/// The bytes of a log, which a thread reads ahead; see [`LogFile::bytes_with_read_ahead`]. A range
+/// that does not continue the pass is read through the window.
 pub struct LogReadAhead {
     window: LogWindow,
-    /// Full chunks from the thread, and the way back for used ones. The thread ends when these are
-    /// dropped.
-    feed: Option<(Receiver<io::Result<Chunk>>, SyncSender<Chunk>)>,
+    /// `None` if no thread reads ahead.
+    feed: Option<Feed>,
     chunk: Chunk,
     /// The offset of the chunk.
     chunk_start: usize,
     /// The last range that reached beyond a chunk.
     joined: Vec<u8>,
-    /// Its offset.
+    /// The offset of `joined`.
     joined_start: usize,
+}
+
+/// The channels to the thread that reads ahead, which exits when they are dropped.
+struct Feed {
+    full: Receiver<io::Result<Chunk>>,
+    /// Returns chunks for reuse.
+    used: SyncSender<Chunk>,
 }
 
 impl LogFile {
@@ -46,9 +52,15 @@ impl LogReadAhead {
     pub(crate) fn new(file: FileRef, window: LogWindow) -> Self {
         let is_long = window.length() >= READ_AHEAD_FROM_BYTES;
         // Without a thread the window does all the work.
-        let feed = is_long.then(|| start(file, window.length()).ok()).flatten();
-        let (chunk, joined) = (Chunk::default(), Vec::new());
-        Self { window, feed, chunk, chunk_start: 0, joined, joined_start: 0 }
+        let feed = if is_long { spawn_reader(file, window.length()).ok() } else { None };
+        Self {
+            window,
+            feed,
+            chunk: Chunk::default(),
+            chunk_start: 0,
+            joined: Vec::new(),
+            joined_start: 0,
+        }
     }
 
     fn chunk_end(&self) -> usize {
@@ -60,6 +72,7 @@ impl LogReadAhead {
         if self.feed.is_none() || range.len() > MAX_JOINED_BYTES {
             return Ok(false);
         }
+
         let in_chunk = self.chunk_start..=self.chunk_end();
         let joined = self.joined_start..self.joined_start + self.joined.len();
         if in_chunk.contains(&range.start) {
@@ -68,6 +81,7 @@ impl LogReadAhead {
         } else if !joined.contains(&range.start) || !in_chunk.contains(&joined.end) {
             return Ok(false);
         }
+
         loop {
             let at = self.joined_start + self.joined.len();
             if at >= range.end {
@@ -84,7 +98,7 @@ impl LogReadAhead {
 
     /// Returns false if the file has become shorter since it was opened.
     fn next_chunk(&mut self) -> io::Result<bool> {
-        let Some((full, used)) = &self.feed else { return Ok(false) };
+        let Some(Feed { full, used }) = &self.feed else { return Ok(false) };
         let Ok(next) = full.recv() else { return Ok(false) };
         let old = std::mem::replace(&mut self.chunk, next?);
         self.chunk_start += old.len();
@@ -93,12 +107,10 @@ impl LogReadAhead {
     }
 }
 
-fn start(
-    file: FileRef,
-    length: usize,
-) -> io::Result<(Receiver<io::Result<Chunk>>, SyncSender<Chunk>)> {
+fn spawn_reader(file: FileRef, length: usize) -> io::Result<Feed> {
     let (filled, full) = sync_channel(CHUNKS_AHEAD);
     let (used, empty) = sync_channel::<Chunk>(CHUNKS_AHEAD + 2);
+
     std::thread::Builder::new().name("log-read".to_owned()).spawn(move || {
         let mut source = FileReader { file, offset: 0 };
         for _ in 0..length.div_ceil(CHUNK_BYTES) {
@@ -110,7 +122,7 @@ fn start(
             }
         }
     })?;
-    Ok((full, used))
+    Ok(Feed { full, used })
 }
 
 impl LogBytes for LogReadAhead {
@@ -155,7 +167,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    /// Records end at, before and behind the ends of chunks, and one is too long to be joined.
+    /// Records end at, before and after the ends of chunks, and one is too long to be joined.
     #[test]
     fn read_ahead_returns_the_same_records_as_plain_reading() {
         let mut bytes = FILE_HEADER.to_vec();
@@ -168,7 +180,9 @@ mod tests {
         }
         for corrupt in [None, Some(1_500_000)] {
             let mut bytes = bytes.clone();
-            corrupt.into_iter().for_each(|at| bytes[at] ^= 1);
+            if let Some(at) = corrupt {
+                bytes[at] ^= 1;
+            }
             let disk = SimDisk::new();
             disk.put(Path::new("/d/log.1"), &bytes);
             let disk: DiskRef = Arc::new(disk);

@@ -20,7 +20,7 @@ pub struct LogFile {
     /// The zxid in its name.
     pub zxid: Zxid,
     pub(crate) file: FileRef,
-    /// Names this file, but has yet to be compared with its content.
+    /// A proof of durability that names this file, but has yet to be compared with its content.
     pub(crate) proof: Option<SyncProof>,
     length: usize,
     begin: usize,
@@ -65,7 +65,7 @@ impl LogFile {
         })
     }
 
-    /// Starts at this offset, at which a record is known to begin.
+    /// Starts reading at this offset, if there is one. A record must be known to begin there.
     #[must_use]
     pub fn from(self, offset: Option<u64>) -> Self {
         Self { begin: offset.map_or(self.begin, |offset| offset as usize), ..self }
@@ -81,23 +81,23 @@ impl LogFile {
         Self { proof, ..self }
     }
 
-    /// Ends at this offset.
+    /// Stops reading at this offset, if there is one.
     pub(crate) fn until(self, end: Option<u64>) -> Self {
         Self { length: end.map_or(self.length, |end| self.length.min(end as usize)), ..self }
     }
 
-    /// The bytes to read.
+    /// The length of the file, without a hole at its end.
     pub fn length(&self) -> u64 {
         self.length as u64
     }
 
-    /// Returns its bytes.
+    /// Returns a window through which its bytes are read.
     pub fn bytes(&self) -> LogWindow {
         LogWindow::new(self.file.clone(), self.length, self.begin)
     }
 }
 
-/// See [`LogFile::bytes`].
+/// The bytes of a log, of which only a sliding window is in memory.
 pub struct LogWindow {
     file: FileRef,
     length: usize,
@@ -142,6 +142,7 @@ impl LogWindow {
             self.window.copy_within(self.start - buffered.start.., 0);
             kept_bytes = buffered.end - self.start;
         }
+
         let length = range.end.max((range.start + WINDOW_BYTES).min(self.length)) - self.start;
         self.window.reserve_exact(length.saturating_sub(self.window.len()));
         self.window.resize(length, 0);
@@ -178,6 +179,7 @@ impl LogBytes for LogWindow {
             visit(&self.window[range.start - self.start..range.end - self.start]);
             return Ok(());
         }
+
         let mut at = range.start;
         while at < range.end {
             let end = (at + WINDOW_BYTES).min(range.end);

@@ -74,14 +74,14 @@ pub enum AppendError {
     /// No file is open, and none can be created for this reason. The batch may be tried again.
     #[error("{0}")]
     NoFile(String),
-    /// The log is in doubt. The process must end without writing anything more.
+    /// The log is in doubt. The process must exit without writing anything more.
     #[error("{0}")]
     Fatal(String),
 }
 
-/// The reason why an fsync has failed. The process must end without writing anything more: a second
-/// fsync would succeed and prove nothing, since the system has forgotten the pages that it could
-/// not write.
+/// The reason why an fsync has failed. The process must exit without writing anything more: a
+/// second fsync would succeed and prove nothing, since the system has forgotten the pages that it
+/// could not write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SyncError(pub String);
@@ -113,6 +113,7 @@ impl Synced {
         let elapsed_ms = elapsed.as_millis();
         let is_slow =
             i128::try_from(elapsed_ms).is_ok_and(|elapsed| elapsed > i128::from(threshold_ms));
+
         is_slow.then(|| {
             format!(
                 "fsync-ing the write ahead log in {thread_name} took {elapsed_ms}ms which will \
@@ -126,8 +127,11 @@ impl Synced {
 
 /// Returns the length that Java gives to a padded log before it writes at `position`.
 pub fn padded_size(position: u64, size: u64, pre_alloc_bytes: i64) -> u64 {
+    /// Java extends the file when the position comes this close to its end.
+    const MARGIN_BYTES: u64 = 4096;
+
     let Ok(step @ 1..) = u64::try_from(pre_alloc_bytes) else { return size };
-    if position + 4096 < size {
+    if position + MARGIN_BYTES < size {
         size
     } else if position > size {
         let size = position + step;
@@ -135,6 +139,12 @@ pub fn padded_size(position: u64, size: u64, pre_alloc_bytes: i64) -> u64 {
     } else {
         size + step
     }
+}
+
+/// Returns the padded length of a new log. Like Java, computes it with the header in place.
+fn initial_size(pre_alloc_bytes: i64) -> u64 {
+    let header_bytes = FILE_HEADER.len() as u64;
+    padded_size(header_bytes, header_bytes, pre_alloc_bytes)
 }
 
 /// The transaction log of a server.
@@ -147,6 +157,7 @@ pub struct TxnLog {
     last: Option<Zxid>,
     /// The last durable zxid.
     last_durable: Option<Zxid>,
+    /// The length of all logs but the current one.
     earlier_bytes: u64,
     buffer: Vec<u8>,
     /// Why the log is in doubt. The helper thread sets it, too.
@@ -157,9 +168,9 @@ pub struct TxnLog {
     prefix: &'static str,
     next: Arc<Mutex<NextFile>>,
     load: WriteLoad,
-    /// The record in the data directory, if that is another one.
+    /// `oxkeeper.logdir`, if the logs have a directory of their own.
     log_directory: Option<LogDirectory>,
-    /// The first zxid of the file that this log has put into that record.
+    /// The first zxid of the file that this log has put into `oxkeeper.logdir`.
     recorded: Option<Zxid>,
     durable_end: Arc<DurableEnd>,
 }
@@ -168,11 +179,11 @@ struct OpenLog {
     file: FileRef,
     path: PathBuf,
     id: Option<FileId>,
-    /// Of the records before `position`.
+    /// The hash of the records before `position`.
     hash: ContentHash,
     /// The zxid in its name.
     first: Zxid,
-    /// The last record in the index.
+    /// The offset of the last record in the index.
     indexed_offset: u64,
     /// The offset of the next record.
     position: u64,
@@ -193,7 +204,7 @@ struct OpenLog {
     evicted_until: u64,
     /// Whether the directory entry of the file is durable.
     is_name_durable: bool,
-    /// Whether the next [`TxnLog::sync`] is to put the file into the data directory's record.
+    /// Whether the next [`TxnLog::sync`] is to put the file into `oxkeeper.logdir`.
     is_to_be_recorded: bool,
     /// Whether the next append tries to begin another file.
     is_due_to_roll: bool,
@@ -209,6 +220,25 @@ impl OpenLog {
             end: self.position,
             identity: self.id.map(|id| (id, self.hash)),
         }
+    }
+
+    /// Removes the written part of a refused batch and the space filled ahead, so that the next
+    /// attempt begins at the same offset over zeros.
+    fn discard_partial_batch(&mut self) -> io::Result<()> {
+        let mut fill_state = lock(&self.fill_state);
+
+        // The truncation must be durable. The zxids of these records will be given out again
+        // (`full-disk-withdraws`), and a power cut must not bring the refused ones back.
+        let truncated = self
+            .file
+            .set_size(self.position)
+            .and_then(|()| self.file.set_size(self.size))
+            .and_then(|()| self.file.sync_data());
+
+        fill_state.written = self.position;
+        fill_state.zeroed = self.position;
+        self.prepared_until = 0;
+        truncated
     }
 
     /// Makes its records and its name durable. A failure is final: see [`SyncError`].
@@ -243,7 +273,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 impl TxnLog {
-    /// Returns a log that continues behind `last` in `directory` (`version-2`). Like Java, it never
+    /// Returns a log that continues after `last` in `directory` (`version-2`). Like Java, it never
     /// continues an existing file, and makes a new one with the first append. `earlier_bytes` is
     /// the length of the existing ones.
     pub fn new(
@@ -279,12 +309,12 @@ impl TxnLog {
         Self { index, ..self }
     }
 
-    /// Reports each fsync there.
+    /// Reports each fsync to `durable_end`.
     pub(crate) fn with_durable_end(self, durable_end: Arc<DurableEnd>) -> Self {
         Self { durable_end, ..self }
     }
 
-    /// Keeps this record up to date.
+    /// Keeps `oxkeeper.logdir` up to date.
     pub(crate) fn with_log_directory(self, log_directory: LogDirectory) -> Self {
         Self { log_directory: log_directory.is_separate().then_some(log_directory), ..self }
     }
@@ -306,20 +336,23 @@ impl TxnLog {
         let first = zxid_of(first.as_ref()).expect("a transaction has a header");
         let bytes: usize =
             payloads.iter().map(|payload| payload.as_ref().len() + RECORD_OVERHEAD_BYTES).sum();
-        let dirty_bytes =
-            self.current.as_ref().map_or(0, |current| current.position - current.durable_position);
+
         // Recovery accepts lost sectors only in the last `MAX_BATCH_BYTES` of a log. With more
         // than that in flight, a power cut could leave something that looks like corruption.
+        let dirty_bytes =
+            self.current.as_ref().map_or(0, |current| current.position - current.durable_position);
         if dirty_bytes > 0 && dirty_bytes + bytes as u64 > MAX_BATCH_BYTES as u64 {
             self.sync()?;
         }
+
         let last = self.check_zxids(payloads)?;
         if !self.try_new_file(first, payloads, bytes as u64)? {
             self.append_to_current(first, payloads, bytes as u64)?;
         }
         self.last = last;
         self.load.record_batch(payloads[0].as_ref().len() + RECORD_OVERHEAD_BYTES, bytes);
-        // The buffer of an unusually long record is given back.
+
+        // An unusually long record must not keep its memory.
         self.buffer.clear();
         self.buffer.shrink_to(PIECE_BYTES);
         Ok(())
@@ -330,6 +363,7 @@ impl TxnLog {
         let mut last = self.last;
         for payload in payloads {
             let zxid = zxid_of(payload.as_ref()).expect("a transaction has a header");
+            // Java may repeat a zxid in an error record.
             if let Some(last) = last
                 && !follows(last, zxid)
                 && (zxid, type_of(payload.as_ref())) != (last, Some(ERROR_TYPE))
@@ -360,6 +394,7 @@ impl TxnLog {
             Err(error @ AppendError::Fatal(_)) => return Err(error),
             Err(error) => error,
         };
+
         let Some(current) = self.current.as_mut().filter(|it| !it.file.is_unlinked()) else {
             self.leave_file();
             return Err(error);
@@ -381,17 +416,13 @@ impl TxnLog {
     ) -> Result<(), AppendError> {
         let path = self.directory.join(format!("{}{}", self.prefix, names::log_name(first)));
         let records_end = FILE_HEADER.len() as u64 + bytes;
-        // Like Java, computes the padding with the header in place.
-        let mut size = padded_size(
-            FILE_HEADER.len() as u64,
-            FILE_HEADER.len() as u64,
-            self.options.pre_alloc_bytes,
-        );
+        let size = initial_size(self.options.pre_alloc_bytes);
         let mut filled = if size > records_end {
             size.min(records_end.next_multiple_of(FIRST_CHUNK_BYTES))
         } else {
             records_end
         };
+
         self.index.announce(first);
         let prepared = self.take_prepared_file(&path, size, records_end);
         let is_new = prepared.is_none();
@@ -402,82 +433,69 @@ impl TxnLog {
             }
             None => self.create_file(&path)?,
         };
-        let (buffer, force_sync) = (&mut self.buffer, self.options.force_sync);
+
         let mut hash = ContentHash::default();
-        let make = || -> io::Result<FileRef> {
-            buffer.clear();
-            buffer.extend_from_slice(&FILE_HEADER);
-            let mut pieces = BatchWriter {
-                file: &*file,
-                buffer,
-                at: 0,
-                window_start: 0,
-                force_sync,
-                hash: &mut hash,
-            };
-            payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
-            if is_new {
-                pieces.buffer.resize((filled - pieces.at) as usize, 0);
-            }
-            pieces.write()?;
-            if is_new && size > filled {
-                file.set_size(size)?;
-            }
-            Ok(file)
+        self.buffer.clear();
+        self.buffer.extend_from_slice(&FILE_HEADER);
+        let batch = BatchWriter {
+            file: &*file,
+            buffer: &mut self.buffer,
+            at: 0,
+            window_start: 0,
+            force_sync: self.options.force_sync,
+            hash: &mut hash,
         };
-        match make() {
-            Ok(file) => {
-                log::info!("Creating new log file: {}", names::log_name(first));
-                self.index.begin_log(KnownLog::created(&self.disk, &path, first, &file));
-                size = size.max(filled);
-                self.leave_file();
-                self.current = Some(OpenLog {
-                    // A staged log is not part of the history yet.
-                    id: file.id().filter(|_| self.prefix.is_empty()),
-                    hash,
-                    file,
-                    path,
-                    first,
-                    indexed_offset: 0,
-                    position: records_end,
-                    durable_position: 0,
-                    fsynced_position: 0,
-                    written_back_until: 0,
-                    records: payloads.len() as u64,
-                    size,
-                    fill_state: Arc::new(Mutex::new(FillState {
-                        written: records_end,
-                        zeroed: filled,
-                        busy: false,
-                    })),
-                    prepared_until: 0,
-                    evicted_until: 0,
-                    is_name_durable: false,
-                    is_to_be_recorded: self.log_directory.is_some() && self.recorded.is_none(),
-                    is_due_to_roll: false,
-                    has_failed_to_roll: false,
-                });
-                Ok(())
+        let padding = is_new.then_some(Padding { filled, size });
+        if let Err(error) = write_first_batch(batch, payloads, padding) {
+            // While the file is open, its removal would free no space.
+            drop(file);
+            return Err(self.discard_new_file(&path, &error));
+        }
+
+        log::info!("Creating new log file: {}", names::log_name(first));
+        self.index.begin_log(KnownLog::created(&self.disk, &path, first, &file));
+        self.leave_file();
+        let fill_state = FillState { written: records_end, zeroed: filled, is_busy: false };
+        self.current = Some(OpenLog {
+            // A staged log is not part of the history yet.
+            id: file.id().filter(|_| self.prefix.is_empty()),
+            hash,
+            file,
+            path,
+            first,
+            indexed_offset: 0,
+            position: records_end,
+            durable_position: 0,
+            fsynced_position: 0,
+            written_back_until: 0,
+            records: payloads.len() as u64,
+            size: size.max(filled),
+            fill_state: Arc::new(Mutex::new(fill_state)),
+            prepared_until: 0,
+            evicted_until: 0,
+            is_name_durable: false,
+            is_to_be_recorded: self.log_directory.is_some() && self.recorded.is_none(),
+            is_due_to_roll: false,
+            has_failed_to_roll: false,
+        });
+        Ok(())
+    }
+
+    /// Removes a new file whose first batch could not be written, and returns the error to report.
+    fn discard_new_file(&mut self, path: &Path, error: &io::Error) -> AppendError {
+        // Some of the records may be in the file. They are refused, and their zxids will be given
+        // out again (`full-disk-withdraws`), so the removal must be durable. Otherwise a power cut
+        // could bring them back as part of the history.
+        let removed =
+            self.disk.remove(path).and_then(|()| self.disk.sync_directory(&self.directory));
+
+        let reason = format!("cannot create the transaction log {}: {error}", path.display());
+        match removed {
+            Err(cause) if cause.kind() != io::ErrorKind::NotFound => {
+                self.fail(format!("{reason}; removing it also failed: {cause}"))
             }
-            // Some of the records may be in the file. They are refused, and their zxids will be
-            // given out again (`full-disk-withdraws`), so the removal must be durable. Otherwise a
-            // power cut could bring them back as part of the history.
-            Err(error) => match self
-                .disk
-                .remove(&path)
-                .and_then(|()| self.disk.sync_directory(&self.directory))
-            {
-                Err(remove) if remove.kind() != io::ErrorKind::NotFound => Err(self.fail(format!(
-                    "cannot create the transaction log {}: {error}; removing it also failed: \
-                     {remove}",
-                    path.display()
-                ))),
-                _ if is_no_space(&error) => Err(AppendError::NoSpace),
-                _ => Err(self.fail(format!(
-                    "cannot create the transaction log {}: {error}",
-                    path.display()
-                ))),
-            },
+            _ if is_no_space(error) => AppendError::NoSpace,
+            _ => self.fail(reason),
         }
     }
 
@@ -494,7 +512,7 @@ impl TxnLog {
         })
     }
 
-    /// Writes records behind the last one.
+    /// Writes records after the last one.
     fn append_to_current<P: AsRef<[u8]>>(
         &mut self,
         first: Zxid,
@@ -504,81 +522,62 @@ impl TxnLog {
         let current = self.current.as_mut().expect("a file is open");
         let size = padded_size(current.position, current.size, self.options.pre_alloc_bytes);
         let end = current.position + bytes;
+
         // Claim the range before writing, so that the helper cannot put zeros over these records.
         lock(&current.fill_state).written = end;
+
         let mut hash = current.hash;
         let mut write = || -> io::Result<()> {
             if size > current.size {
                 current.file.set_size(size)?;
                 current.size = size;
             }
+
             self.buffer.clear();
-            let force_sync = self.options.force_sync;
-            let mut pieces = BatchWriter {
+            let mut batch = BatchWriter {
                 file: &*current.file,
                 buffer: &mut self.buffer,
                 at: current.position,
                 window_start: current.position,
-                force_sync,
+                force_sync: self.options.force_sync,
                 hash: &mut hash,
             };
-            payloads.iter().try_for_each(|payload| pieces.record(payload.as_ref()))?;
-            pieces.write()
+            for payload in payloads {
+                batch.record(payload.as_ref())?;
+            }
+            batch.write()
         };
-        match write() {
-            Ok(()) => {
-                // An error record that repeats a zxid must not hide that transaction.
-                if LogIndex::is_due(current.indexed_offset, current.position)
-                    && Some(first) != self.last
-                {
-                    self.index.add_entry(IndexEntry {
-                        log: current.first,
-                        zxid: first,
-                        offset: current.position,
-                    });
-                    current.indexed_offset = current.position;
-                }
-                current.position = end;
-                current.hash = hash;
-                current.records += payloads.len() as u64;
-                current.size = current.size.max(end);
-                Ok(())
-            }
-            Err(error) if is_no_space(&error) => {
-                // Removes the written part of the batch and the space filled ahead, so that the
-                // next attempt begins at the same offset over zeros.
-                let position = current.position;
-                let size = current.size;
-                let mut fill_state = lock(&current.fill_state);
-                // The cut must be durable. The zxids of these records will be given out again
-                // (`full-disk-withdraws`), and a power cut must not bring the refused ones back.
-                let cut = current
-                    .file
-                    .set_size(position)
-                    .and_then(|()| current.file.set_size(size))
-                    .and_then(|()| current.file.sync_data());
-                fill_state.written = position;
-                fill_state.zeroed = position;
-                current.prepared_until = 0;
-                drop(fill_state);
-                match cut {
-                    Ok(()) => Err(AppendError::NoSpace),
-                    Err(cut) => {
-                        let reason = format!(
-                            "cannot write to the transaction log {}: {error}; truncating the \
-                             partial write also failed: {cut}",
-                            current.path.display()
-                        );
-                        Err(self.fail(reason))
-                    }
-                }
-            }
-            Err(error) => {
-                let reason = format!(
-                    "cannot write to the transaction log {}: {error}",
-                    current.path.display()
-                );
-                Err(self.fail(reason))
+        if let Err(error) = write() {
+            return Err(self.handle_write_error(&error));
+        }
+
+        // An error record that repeats a zxid must not hide that transaction.
+        if LogIndex::is_due(current.indexed_offset, current.position) && Some(first) != self.last {
+            let entry = IndexEntry { log: current.first, zxid: first, offset: current.position };
+            self.index.add_entry(entry);
+            current.indexed_offset = current.position;
+        }
+
+        current.position = end;
+        current.hash = hash;
+        current.records += payloads.len() as u64;
+        current.size = current.size.max(end);
+        Ok(())
+    }
+
+    /// Undoes a write to the current file if the disk is full. Any other error is fatal.
+    fn handle_write_error(&mut self, error: &io::Error) -> AppendError {
+        let current = self.current.as_mut().expect("a file is open");
+        let reason =
+            format!("cannot write to the transaction log {}: {error}", current.path.display());
+        if !is_no_space(error) {
+            return self.fail(reason);
+        }
+
+        match current.discard_partial_batch() {
+            Ok(()) => AppendError::NoSpace,
+            Err(cause) => {
+                self.fail(format!("{reason}; truncating the partial write also failed: {cause}"))
             }
         }
     }
@@ -590,15 +589,17 @@ impl TxnLog {
         let Some(current) = &mut self.current else {
             return Ok(Synced { through: self.last_durable, file_bytes: 0 });
         };
+
         current.is_to_be_recorded |=
             self.log_directory.is_some() && self.index.take_logdir_request();
-        // A file that the record names must survive a power cut, also without `forceSync`.
+        // A file that `oxkeeper.logdir` names must survive a power cut, also without `forceSync`.
         let must_sync = self.options.force_sync || current.is_to_be_recorded;
         if must_sync && current.durable_position < current.position {
             current.make_durable(&self.disk, &self.directory, &self.failed)?;
-            // The record comes before the first acknowledgement, so that a start after any crash
-            // knows that there are logs. Later files are not recorded: that would make each roll
-            // wait for the disk of the snapshots.
+
+            // `oxkeeper.logdir` is written before the first acknowledgement, so that a start after
+            // any crash knows that there are logs. Later files are not recorded: that would make
+            // each roll wait for the disk of the snapshots.
             if std::mem::take(&mut current.is_to_be_recorded)
                 && let Some(log_directory) = &self.log_directory
                 && log_directory.record_added_logs(LogState::Open(current.first))
@@ -610,12 +611,14 @@ impl TxnLog {
             current.is_name_durable || !self.options.force_sync,
             "fsync-is-never-retried: records count only in a file whose name is durable"
         );
+
         current.durable_position = current.position;
         if self.options.force_sync {
             self.durable_end.advance(current.prefix(self.last));
         }
         self.last_durable = self.last;
         self.index.set_end(self.last, current.position, current.size);
+
         let synced = Synced { through: self.last_durable, file_bytes: current.size };
         if self.options.size_limit_bytes.is_some_and(|limit| current.size > limit) {
             current.is_due_to_roll = true;
@@ -623,7 +626,7 @@ impl TxnLog {
         Ok(synced)
     }
 
-    /// Fsyncs and ends the current file. The next append begins another.
+    /// Fsyncs and closes the current file. The next append begins another.
     pub fn roll(&mut self) -> Result<Synced, SyncError> {
         let synced = self.sync()?;
         self.fsync_before_roll()?;
@@ -654,6 +657,7 @@ impl TxnLog {
         Ok(())
     }
 
+    /// Closes the current file, if there is one, without an fsync.
     fn leave_file(&mut self) {
         if let Some(current) = self.current.take() {
             self.earlier_bytes += current.size;
@@ -690,6 +694,33 @@ impl TxnLog {
     fn fail(&mut self, reason: String) -> AppendError {
         AppendError::Fatal(self.failed.get_or_init(|| reason).clone())
     }
+}
+
+/// The space that a new file gets after its first records.
+struct Padding {
+    /// The end of the zeros that are written together with the records.
+    filled: u64,
+    /// The length of the file, whose rest is a hole.
+    size: u64,
+}
+
+/// Writes the first records of a file. A prepared file needs no `padding`.
+fn write_first_batch<P: AsRef<[u8]>>(
+    mut batch: BatchWriter<'_>,
+    payloads: &[P],
+    padding: Option<Padding>,
+) -> io::Result<()> {
+    for payload in payloads {
+        batch.record(payload.as_ref())?;
+    }
+    let Some(Padding { filled, size }) = padding else { return batch.write() };
+
+    batch.buffer.resize((filled - batch.at) as usize, 0);
+    batch.write()?;
+    if size > filled {
+        batch.file.set_size(size)?;
+    }
+    Ok(())
 }
 
 fn sync_failure(path: &Path, error: &io::Error) -> String {

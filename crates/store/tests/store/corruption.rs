@@ -165,9 +165,9 @@ fn an_older_snapshot_does_not_resurrect_replaced_transactions() {
     let at = |epoch: u32, counter: u32| Zxid::new(epoch, counter);
     let log = |first: Zxid, zxids: &[Zxid]| {
         let mut bytes = oxkeeper_store::format::log::FILE_HEADER.to_vec();
-        zxids.iter().for_each(|zxid| {
-            oxkeeper_store::format::log::write_record(&mut bytes, &payload(zxid.0, b"x"))
-        });
+        for zxid in zxids {
+            oxkeeper_store::format::log::write_record(&mut bytes, &payload(zxid.0, b"x"));
+        }
         (format!("log.{first:x}"), bytes)
     };
     let snapshot = |zxid: Zxid| {
@@ -205,9 +205,9 @@ fn irregular_logs_left_by_zookeeper_are_accepted() {
     };
     let log = |name: &str, records: &[Vec<u8>], tail: &[u8]| {
         let mut bytes = oxkeeper_store::format::log::FILE_HEADER.to_vec();
-        records
-            .iter()
-            .for_each(|payload| oxkeeper_store::format::log::write_record(&mut bytes, payload));
+        for payload in records {
+            oxkeeper_store::format::log::write_record(&mut bytes, payload);
+        }
         bytes.extend_from_slice(tail);
         bytes.resize(bytes.len() + 3000, 0);
         (name.to_owned(), bytes)

@@ -659,9 +659,9 @@ fn a_member_with_another_servers_files_still_counts_as_new_after_a_crash() {
 fn an_epoch_record_in_format_1_implies_complete_data() {
     let put = |files: &[(&str, &str)]| {
         let disk = SimDisk::new();
-        files.iter().for_each(|(name, text)| {
-            disk.put(&Path::new("/data/version-2").join(name), text.as_bytes())
-        });
+        for (name, text) in files {
+            disk.put(&Path::new("/data/version-2").join(name), text.as_bytes());
+        }
         open(&disk).unwrap().store.epochs()
     };
     let last = Zxid::new(1, 5);

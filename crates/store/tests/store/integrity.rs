@@ -183,8 +183,12 @@ fn a_corrupt_snapshot_is_not_overwritten_by_one_of_the_same_zxid() {
 #[test]
 fn a_purge_or_an_identical_copy_of_a_closed_file_is_not_corruption() {
     let server = RunningStore::start();
-    ["snapshot.0", "log.1"].iter().for_each(|old| fs::remove_file(server.path(old)).unwrap());
-    [SNAPSHOT, CLOSED].iter().for_each(|name| replace_by_copy(&server.path(name)));
+    for old in ["snapshot.0", "log.1"] {
+        fs::remove_file(server.path(old)).unwrap();
+    }
+    for name in [SNAPSHOT, CLOSED] {
+        replace_by_copy(&server.path(name));
+    }
     assert_eq!(verify(&server.store).unwrap(), []);
     assert!(server.store().has_intact_open_log());
     replace_by_copy(&server.path(OPEN));
@@ -261,7 +265,9 @@ fn deleted_files_are_restored_from_open_descriptors() {
     let read = || paths.each_ref().map(|path| fs::read(path).unwrap());
     let before = read();
     for removed in [&paths[..], &paths[1..], &paths[..1]] {
-        removed.iter().for_each(|path| fs::remove_file(path).unwrap());
+        for path in removed {
+            fs::remove_file(path).unwrap();
+        }
         server.try_repair(TreeState::Uncommitted).0.unwrap();
         assert!(read() == before && verify(&server.store).unwrap().is_empty());
     }

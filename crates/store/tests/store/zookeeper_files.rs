@@ -77,7 +77,9 @@ fn logs_are_written_byte_for_byte_as_java_writes_them() {
             {
                 let (records, scan) = decode_log(&bytes);
                 let mut written = FILE_HEADER.to_vec();
-                records.iter().for_each(|record| write_record(&mut written, record.payload));
+                for record in &records {
+                    write_record(&mut written, record.payload);
+                }
                 assert_eq!(scan.data_end, written.len(), "{version}-{state} {name}");
                 written.resize(bytes.len(), 0);
                 assert!(written == bytes, "{version}-{state} {name}");
@@ -185,7 +187,9 @@ fn all_snapshot_trailer_variants_round_trip() {
                 let mut body: Vec<u8> = (0..size).map(|i: usize| (i ^ (i >> 9)) as u8).collect();
                 body.extend_from_slice(&TERMINATOR);
                 let mut writer = store.snapshot_writer(Zxid(7), compression).unwrap();
-                body.chunks(70_001).for_each(|chunk| writer.write_all(chunk).unwrap());
+                for chunk in body.chunks(70_001) {
+                    writer.write_all(chunk).unwrap();
+                }
                 let name = writer.finish(end).unwrap().name;
                 // Read as the tree does: the body first, then the rest.
                 let mut reader =

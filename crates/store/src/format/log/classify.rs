@@ -8,11 +8,11 @@ use std::io;
 
 /// The unit that a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
-/// The most bytes that are hashed in search of a valid record behind a corrupt one. Hostile data
+/// The most bytes that are hashed in search of a valid record after a corrupt one. Hostile data
 /// can look like the beginning of a record at every byte.
 const SEARCH_BUDGET_BYTES: usize = 256 << 20;
 
-/// A log without a whole header: was it never written, or is it corrupt?
+/// Classifies a log without a valid header as never written, torn or corrupt.
 pub(super) fn classify_header(bytes: &mut impl LogBytes, data_end: usize) -> io::Result<LogEnd> {
     if data_end == 0 {
         return Ok(LogEnd::Clean);
@@ -20,6 +20,7 @@ pub(super) fn classify_header(bytes: &mut impl LogBytes, data_end: usize) -> io:
     if data_end < FILE_HEADER.len() && FILE_HEADER.starts_with(bytes.get(0..data_end)?) {
         return Ok(LogEnd::Torn { records_follow: false });
     }
+
     if data_end <= MAX_BATCH_BYTES
         && bytes.length() >= SECTOR_BYTES
         && is_zero(bytes.get(0..SECTOR_BYTES)?)
@@ -33,7 +34,7 @@ pub(super) fn classify_header(bytes: &mut impl LogBytes, data_end: usize) -> io:
 
 /// Classifies an offset where no valid record begins although data follow.
 ///
-/// An interrupted write leaves new bytes up to some point and zeros behind it, or lacks whole
+/// An interrupted write leaves new bytes up to some point and zeros after it, or lacks whole
 /// sectors, which then hold the zeros that were there before: a disk writes sectors atomically, but
 /// those of one long write in any order. Nothing else looks like that, so corruption of an
 /// acknowledged record is recognised.
@@ -46,20 +47,28 @@ pub(super) fn classify_bad_record(
     let extent = match problem {
         Problem::Length => offset + PAYLOAD_OFFSET,
         Problem::Short => bytes.length().max(offset + PAYLOAD_OFFSET),
-        Problem::Sum(length) | Problem::Mark(length, _) => offset + RECORD_OVERHEAD_BYTES + length,
+        Problem::Checksum { length } | Problem::EndMarker { length, .. } => {
+            offset + RECORD_OVERHEAD_BYTES + length
+        }
     };
-    let follows = find_record(bytes, offset + 1, data_end)?;
-    if follows == Found::Unclear {
+
+    let next = find_record(bytes, offset + 1, data_end)?;
+    if next == Found::Unclear {
         let reason = format!("corrupt record at offset {offset}; valid records may follow");
         return Ok(LogEnd::Corrupt(reason));
     }
-    let records_follow = follows != Found::None;
-    let whole_to = if let Found::At(next) = follows { next } else { data_end };
-    if is_valid_except_length(bytes, offset, whole_to)? {
+    let records_follow = next != Found::None;
+
+    // A corrupt length can make a complete record look as if it were truncated.
+    let next_start = if let Found::At(start) = next { start } else { data_end };
+    if is_valid_except_length(bytes, offset, next_start)? {
         return Ok(LogEnd::Corrupt(format!("invalid record length at offset {offset}")));
     }
+
     if !records_follow {
-        if let (Problem::Mark(length, 0), true) = (problem, data_end < extent) {
+        if let Problem::EndMarker { length, found: 0 } = problem
+            && data_end < extent
+        {
             debug_assert!(length >= TXN_HEADER_BYTES);
             let header =
                 bytes.get(offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + TXN_HEADER_BYTES)?;
@@ -73,41 +82,47 @@ pub(super) fn classify_bad_record(
             return Ok(LogEnd::Torn { records_follow });
         }
     }
-    let explained_by_one_byte = match problem {
-        // A missing end mark would be a second corrupt byte.
-        Problem::Sum(length) => {
+
+    let is_explained_by_one_byte = match problem {
+        // A missing end marker would be a second corrupt byte.
+        Problem::Checksum { length } => {
             bytes.byte(offset + PAYLOAD_OFFSET + length)? == END_OF_RECORD
                 && one_byte_explains(bytes, offset, length)?
         }
         _ => false,
     };
-    let in_flight = match data_end - offset {
-        ..=MAX_BATCH_BYTES => Some(offset),
-        // A record longer than a batch: all but its last piece was fsynced before.
-        _ if whole_to + PIECE_BYTES > data_end => {
-            Some((data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES))
-        }
-        _ => None,
-    };
-    if let (Some(in_flight), false) = (in_flight, explained_by_one_byte)
-        && lacks_a_sector(bytes, in_flight, extent)?
+    if !is_explained_by_one_byte
+        && let Some(unsynced_from) = possibly_unsynced_from(offset, next_start, data_end)
+        && lacks_a_sector(bytes, unsynced_from, extent)?
     {
         return Ok(LogEnd::Torn { records_follow });
     }
+
     let what = match problem {
-        Problem::Length => "invalid record length",
-        Problem::Short => "invalid record length",
-        Problem::Sum(_) => "record checksum mismatch",
-        Problem::Mark(..) => "invalid end-of-record marker",
+        Problem::Length | Problem::Short => "invalid record length",
+        Problem::Checksum { .. } => "record checksum mismatch",
+        Problem::EndMarker { .. } => "invalid end-of-record marker",
     };
     let suffix = if records_follow { "; valid records follow" } else { "" };
     Ok(LogEnd::Corrupt(format!("{what} at offset {offset}{suffix}")))
 }
 
+/// Returns from where a power cut can have torn the record at `offset..next_start`. `None` if so
+/// much data follows that it must have been fsynced.
+fn possibly_unsynced_from(offset: usize, next_start: usize, data_end: usize) -> Option<usize> {
+    if data_end - offset <= MAX_BATCH_BYTES {
+        return Some(offset);
+    }
+    // A record longer than a batch: all but its last piece was fsynced before.
+    (next_start + PIECE_BYTES > data_end)
+        .then(|| (data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES))
+}
+
 /// Returns whether one of the sectors with the bytes of `offset..extent` holds zeros in place of
 /// data.
 fn lacks_a_sector(bytes: &mut impl LogBytes, offset: usize, extent: usize) -> io::Result<bool> {
-    let (length, extent) = (bytes.length(), extent.min(bytes.length()));
+    let length = bytes.length();
+    let extent = extent.min(length);
     for sector in offset / SECTOR_BYTES..extent.div_ceil(SECTOR_BYTES) {
         let start = (sector * SECTOR_BYTES).max(offset);
         let end = ((sector + 1) * SECTOR_BYTES).min(length);
@@ -122,30 +137,39 @@ fn lacks_a_sector(bytes: &mut impl LogBytes, offset: usize, extent: usize) -> io
 /// Returns whether a change of one byte (in checksum, length or payload) would make a record valid.
 /// Then that byte is corrupt, and the record is not one with many zeros that has lost a sector.
 fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) -> io::Result<bool> {
+    /// Adler-32 reduces both of its sums by this prime.
     const MODULUS: i64 = 65521;
+
     let (stored, _) = head_at(bytes, offset)?;
     let payload = offset + PAYLOAD_OFFSET..offset + PAYLOAD_OFFSET + length;
     let actual = u64::from(bytes.sum(payload.clone())?);
+
+    // One byte of the stored checksum may be the corrupt one.
     if (stored ^ actual).to_be_bytes().iter().filter(|byte| **byte != 0).count() == 1 {
         return Ok(true);
     }
     if stored > u64::from(u32::MAX) {
         return Ok(false);
     }
+
     // Adler-32 consists of two sums: of the bytes, and of the bytes each times its distance from
     // the end.
     let difference = |shift: u32| {
         ((stored >> shift & 0xffff) as i64 - (actual >> shift & 0xffff) as i64).rem_euclid(MODULUS)
     };
-    let (a, b) = (difference(0), difference(16));
+    let byte_change = difference(0);
+    let weighted_change = difference(16);
+
     let mut distance = length as i64;
     let mut explains = false;
     bytes.pass(payload, &mut |piece| {
         explains = piece.iter().any(|byte| {
             let weight = distance % MODULUS;
             distance -= 1;
-            let new = (i64::from(*byte) + a).rem_euclid(MODULUS);
-            new <= 255 && a != 0 && (a * weight).rem_euclid(MODULUS) == b
+            let original = (i64::from(*byte) + byte_change).rem_euclid(MODULUS);
+            original <= i64::from(u8::MAX)
+                && byte_change != 0
+                && (byte_change * weight).rem_euclid(MODULUS) == weighted_change
         });
         !explains
     })?;
@@ -163,14 +187,17 @@ fn is_valid_except_length(
     {
         return Ok(false);
     }
+
     let (sum, _) = head_at(bytes, offset)?;
     Ok(sum == u64::from(bytes.sum(offset + PAYLOAD_OFFSET..end - 1)?))
 }
 
+/// The result of [`find_record`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Found {
     None,
     At(usize),
+    /// The search has used up [`SEARCH_BUDGET_BYTES`].
     Unclear,
 }
 
@@ -189,6 +216,7 @@ pub(super) fn find_record(
             offset += other + 1;
             continue;
         }
+
         let (sum, length) = head_at(bytes, offset)?;
         let fits = length >= TXN_HEADER_BYTES as i32
             && length as usize <= data_end - offset - RECORD_OVERHEAD_BYTES;

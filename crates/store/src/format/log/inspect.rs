@@ -1,4 +1,4 @@
-//! Reads all valid records of a log, including those behind corrupt ones.
+//! Reads all valid records of a log, including those after corrupt ones.
 //!
 //! Recovery accepts a missing sector near the end of a log, which a power cut can cause. Backups
 //! and verification are stricter, because a zeroed block of acknowledged writes looks the same.
@@ -40,7 +40,7 @@ impl Inspection {
     }
 }
 
-/// Shows each valid record from [`LogBytes::begin`] on. Holds one record at a time.
+/// Passes each valid record from [`LogBytes::begin`] on to `visit`. Holds one record at a time.
 pub fn inspect(
     bytes: &mut impl LogBytes,
     mut visit: impl FnMut(&Record<'_>) -> io::Result<()>,

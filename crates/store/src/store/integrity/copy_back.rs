@@ -18,6 +18,7 @@ impl Store {
                     let Some(kept_file) = log.kept_file.take().filter(|_| !log.is_open()) else {
                         break;
                     };
+
                     kept_file.copy_to(&self.disk, &path, log.end)?;
                     log.kept_file = KeptFile::open(&self.disk, &path).or(Some(kept_file));
                     self.inventory.logs.update(log);
@@ -25,6 +26,7 @@ impl Store {
                 (Defect::Missing, Part::Snapshot(_)) => {
                     let Some(base) = &mut self.inventory.base else { break };
                     let Some(kept_file) = base.kept_file.clone() else { break };
+
                     kept_file.copy_to(&self.disk, &path, None)?;
                     base.kept_file = KeptFile::open(&self.disk, &path).or(Some(kept_file));
                     self.inventory.record_snapshot(path);

@@ -39,6 +39,7 @@ impl Store {
         Ok(self.later_file()?.or(outdated).or_else(|| self.copied_snapshot()))
     }
 
+    /// Returns a log or snapshot after the base snapshot that this process does not know.
     fn later_file(&self) -> io::Result<Option<PathBuf>> {
         let is_later = |zxid: &Zxid| *zxid > self.inventory.base_zxid();
         for directory in [self.directories.snapshots(), self.directories.logs()] {
@@ -61,6 +62,7 @@ impl Store {
         if log.is_complete(&*file)? {
             return Ok(false);
         }
+
         let file = LogFile::new(file, &names::log_name(log.first))?;
         let scanned = scan_bytes(&mut file.bytes(), |_| {})?;
         Ok(scanned.last.is_some() && matches!(scanned.end, LogEnd::Clean))
@@ -72,10 +74,12 @@ impl Store {
         let base = self.inventory.base.as_ref()?;
         let (zxid, newest) = self.newest_snapshot_file(|_| true).ok()??;
         let path = self.directories.snapshots().join(newest.name);
+
         // This is a snapshot that we are just finishing, or ours after somebody compressed it.
         if zxid >= base.zxid && path != base.path {
             return None;
         }
+
         let created = self.disk.identity(&path).ok()?.created;
         (self.inventory.snapshots.get(&path).copied().flatten() != created).then_some(path)
     }

@@ -77,6 +77,7 @@ impl Inventory {
         let Self { directories, logs, base, .. } = self;
         let disk: DiskRef = directories.clone();
         let mut files = Vec::new();
+
         for path in directories.deleted() {
             files.push((Part::Directory, path.clone(), Err(io::ErrorKind::NotFound.into())));
         }
@@ -87,6 +88,7 @@ impl Inventory {
         if let Some(base) = base {
             files.push((Part::Snapshot(base.zxid), base.path.clone(), base.is_intact(&disk)));
         }
+
         for (file, content) in directories.compare_state_files() {
             let is_intact = content.map(|content| content == Content::Usable);
             files.push((Part::State(file), file.path(&directories.paths), is_intact));
@@ -114,8 +116,8 @@ impl Inventory {
 }
 
 impl Store {
-    /// Takes the current files for ours: at startup, and after the history was replaced. `base` is
-    /// the name of the loaded snapshot.
+    /// Lists the current files as this server's own: at startup, and after the history was
+    /// replaced. `base` is the name of the loaded snapshot.
     pub(crate) fn take_inventory(&mut self, base: Option<&str>) -> io::Result<()> {
         let generation = self.inventory.generation;
         self.inventory = Inventory {
@@ -123,25 +125,35 @@ impl Store {
             logs: self.inventory.logs.clone(),
             ..Inventory::new(self.inventory.directories.clone())
         };
-        let mut found = Vec::new();
+
+        let mut file_names = Vec::new();
         for parent in BTreeSet::from([&self.directories.data, &self.directories.log]) {
             let path = parent.join(names::VERSION_DIRECTORY);
-            found.extend(self.disk.list(&path)?.into_iter().map(|entry| entry.name));
+            file_names.extend(self.disk.list(&path)?.into_iter().map(|entry| entry.name));
         }
-        let found = || found.iter().map(String::as_str);
+        let found = || file_names.iter().map(String::as_str);
+
         self.inventory.later_snapshots().extend(found().filter_map(names::snapshot_zxid));
         for name in found().filter(|name| names::is_standard_snapshot_name(name)) {
             self.inventory.record_snapshot(self.directories.snapshots().join(name));
         }
-        base.into_iter().for_each(|name| self.set_base_snapshot(name));
-        let base = self.inventory.base_zxid();
+        if let Some(name) = base {
+            self.set_base_snapshot(name);
+        }
+
         // A gap after the base belongs to a history that was replaced by a shorter one.
+        let base = self.inventory.base_zxid();
         self.inventory.gap =
             found().filter_map(Gap::parse).filter(|it| it.covered_by <= base).max();
 
         let logs =
             found().filter(|name| names::is_standard_log_name(name)).filter_map(names::log_zxid);
-        let logs: BTreeSet<Zxid> = logs.collect();
+        self.register_logs(&logs.collect(), base)
+    }
+
+    /// Adds existing logs to the index. Those that a start from `base` needs are kept open, so that
+    /// they can be copied back.
+    fn register_logs(&self, logs: &BTreeSet<Zxid>, base: Zxid) -> io::Result<()> {
         let first_needed = names::first_needed_log_index(logs.iter().copied(), base);
         for (at, first) in logs.iter().copied().enumerate() {
             let last = self.last_logged().filter(|_| at + 1 == logs.len());
@@ -163,6 +175,7 @@ impl Store {
         let fingerprint = Fingerprint::of_snapshot(&self.disk, &path).ok();
         let kept_file = KeptFile::open(&self.disk, &path);
         self.inventory.logs.close_unneeded(zxid);
+
         let inventory = &mut self.inventory;
         inventory.record_snapshot(path.clone());
         inventory.base = Some(BaseSnapshot { zxid, path, fingerprint, kept_file });

@@ -50,6 +50,7 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairHooks) -> io::Result
         server.hold_writes(true);
         server.roll_log()?;
     }
+
     let has_lost_history = corruption.iter().any(Corruption::affects_history);
     let reclaimed = lock().reclaim_directories();
     let must_hold = reclaimed.is_err() && has_lost_history && !lock().can_log();
@@ -61,6 +62,7 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairHooks) -> io::Result
         // lost. A failure must not prevent the snapshot, and is reported by the second attempt.
         let _ = lock().restore_state_files(|file| !file.declares_data_complete());
         server.record_committed();
+
         let state = server.wait_for_tree()?;
         let replaced = replace_history(store, server, state);
         // Without a committed tree, our descriptors are the only way to get the files back.
@@ -72,6 +74,8 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairHooks) -> io::Result
         }
         server.record_committed();
     }
+
+    // The epoch files declare the data complete, so they are restored only if it is.
     let mut store = lock();
     let is_complete = !store.check()?.iter().any(Corruption::affects_history);
     let is_due = |file: StateFile| is_complete || !file.declares_data_complete();
@@ -94,16 +98,19 @@ fn replace_history(
     if !matches!(state, TreeState::Serving(_)) {
         locked.copy_back()?;
     }
+
     let corruption = locked.check()?;
     if corruption.iter().any(Corruption::affects_history) {
         let zxid = locked.snapshot_zxid(state);
         let zxid =
             zxid.ok_or_else(|| io::Error::other("cannot take a snapshot without a quorum"))?;
         locked.distrust_snapshot(&corruption, zxid)?;
+
         drop(locked);
         server.take_snapshot(state)?;
         locked = unpoisoned(store.lock());
     }
+
     locked.set_aside_logs(&corruption)
 }
 
@@ -177,17 +184,16 @@ impl Store {
 
     /// Takes the lost logs that the newest snapshot covers out of the history.
     fn set_aside_logs(&mut self, corruption: &[Corruption]) -> io::Result<()> {
-        let (covered_by, directory) = (self.inventory.base_zxid(), self.directories.logs());
+        let covered_by = self.inventory.base_zxid();
+        let directory = self.directories.logs();
+
         for Corruption { path, part, .. } in corruption {
             let Part::Log(log) = *part else { continue };
-            if self
-                .inventory
-                .logs
-                .find(log)
-                .is_some_and(|it| it.is_open() || it.last > Some(covered_by))
-            {
+            let known = self.inventory.logs.find(log);
+            if known.is_some_and(|it| it.is_open() || it.last > Some(covered_by)) {
                 continue;
             }
+
             // A start reads the last log before its snapshot, and would fail on a corrupt one.
             let gap = Gap { covered_by, log };
             let aside = directory.join(gap.name());
@@ -197,10 +203,12 @@ impl Store {
                 self.disk.open(&aside, OpenMode::Create)?;
             }
             self.disk.sync_directory(&directory)?;
+
             self.inventory.gap = self.inventory.gap.max(Some(gap));
             self.inventory.corrupt.retain(|known| known.part != *part);
             self.inventory.logs.forget_through(log);
         }
+
         // The recorded log may be among the lost files. One that the snapshot covers must not take
         // its place: its removal would go unnoticed, and stop a start after a crash.
         let logs = self.inventory.logs.needed_after(covered_by);

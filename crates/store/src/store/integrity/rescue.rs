@@ -21,12 +21,15 @@ impl Store {
     ) -> io::Result<PathBuf> {
         // The exit would close the descriptors anyway.
         self.release_space();
+
         let plain = Compression::None;
         let name = format!("{}{}", names::RESCUE_PREFIX, names::snapshot_name(zxid, plain));
         let create = |disk: &DiskRef, directory: &Path| {
             SnapshotWriter::create_as(disk, directory, zxid, name.clone(), plain)
         };
-        let (held, snapshots) = (&self.inventory.directories, self.directories.snapshots());
+
+        let held = &self.inventory.directories;
+        let snapshots = self.directories.snapshots();
         let (writer, directory) = match create(&self.disk, &snapshots) {
             Ok(writer) => (writer, held.current_path(&snapshots)),
             Err(error) => held

@@ -7,6 +7,8 @@ use crate::recovery::epochs::EpochFiles;
 use crate::recovery::{History, OpenError, validate_logs, validate_logs_with_progress};
 use crate::store::{Directories, Store};
 use crate::txn_log::directory::LogDirectory;
+use crate::txn_log::index::LogIndex;
+use crate::txn_log::known::KnownLog;
 use crate::txn_log::reader::LogFile;
 use crate::{names, snapshot};
 use oxkeeper_base::unpoisoned;
@@ -30,39 +32,21 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Corruption>> {
             return Ok(found);
         };
         locked.refuse_later_files()?;
-        let Store { disk, directories, inventory, .. } = &*locked;
-        let (disk, directories, index) =
-            (disk.clone(), directories.clone(), inventory.logs.clone());
-        let generation = inventory.generation;
+
+        let disk = locked.disk.clone();
+        let directories = locked.directories.clone();
+        let index = locked.inventory.logs.clone();
+        let generation = locked.inventory.generation;
         drop(locked);
 
         let mut corrupt = Vec::new();
-        if let Some(defect) = Defect::of(snapshot::verify_inline(&disk, &base.path).map(|_| true))?
-        {
+        let is_intact = snapshot::verify_inline(&disk, &base.path).map(|_| true);
+        if let Some(defect) = Defect::of(is_intact)? {
             corrupt.push(Corruption { path: base.path, defect, part: Part::Snapshot(base.zxid) });
         }
-        let (known, newest) = (index.needed_after(base.zxid), index.newest().unwrap_or_default());
-        let mut logs = needed_logs(&disk, &directories, base.zxid)?;
-        let mut history = read_logs(&disk, &directories, base.zxid, &logs, None);
-        if history.is_err() && index.newest().is_some_and(|now| now.last != newest.last) {
-            // Appends that overtake the reader can look like corruption. Read only what was synced.
-            logs.retain(|log| Some(*log) <= newest.last || *log < newest.first);
-            let end = newest.end.map(|end| (newest.first, end));
-            history = read_logs(&disk, &directories, base.zxid, &logs, end);
-        }
-        // Recovery takes a corrupt last record for an interrupted write, but we have synced it.
-        let is_complete = history.map(|history| {
-            let has = |zxid| history.epochs.iter().any(|it| (it.0..=it.1).contains(&zxid));
-            known.iter().filter_map(|log| log.last).all(|last| last <= base.zxid || has(last))
-        });
-        // A start needs these logs as one chain, so they are replaced together.
-        if let Some(defect) = Defect::of(is_complete)? {
-            corrupt.extend(logs.into_iter().map(|log| Corruption {
-                path: directories.logs().join(names::log_name(log)),
-                defect: defect.clone(),
-                part: Part::Log(log),
-            }));
-        }
+        let known = index.needed_after(base.zxid);
+        let newest = index.newest().unwrap_or_default();
+        corrupt.extend(verify_logs(&disk, &directories, base.zxid, &index, &known, &newest)?);
 
         // A purge or a leader may have removed files that are no longer needed.
         let mut locked = lock();
@@ -73,7 +57,43 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Corruption>> {
     }
 }
 
-/// Verifies [`Store::newest_snapshot`] and the logs behind it, which must be closed. Returns the
+/// Verifies the logs after `base` while the writer may be appending, and returns the corrupt ones.
+/// `known` and `newest` are what `index` listed before the logs were read.
+fn verify_logs(
+    disk: &DiskRef,
+    directories: &Directories,
+    base: Zxid,
+    index: &LogIndex,
+    known: &[KnownLog],
+    newest: &KnownLog,
+) -> io::Result<Vec<Corruption>> {
+    let mut logs = needed_logs(disk, directories, base)?;
+    let mut history = read_logs(disk, directories, base, &logs, None);
+    if history.is_err() && index.newest().is_some_and(|now| now.last != newest.last) {
+        // Appends that overtake the reader can look like corruption. Read only what was synced.
+        logs.retain(|log| Some(*log) <= newest.last || *log < newest.first);
+        let end = newest.end.map(|end| (newest.first, end));
+        history = read_logs(disk, directories, base, &logs, end);
+    }
+
+    // Recovery takes a corrupt last record for an interrupted write, but we have synced it.
+    let is_complete = history.map(|history| {
+        let has =
+            |zxid| history.epochs.iter().any(|(first, last)| (*first..=*last).contains(&zxid));
+        known.iter().filter_map(|log| log.last).all(|last| last <= base || has(last))
+    });
+    let Some(defect) = Defect::of(is_complete)? else { return Ok(Vec::new()) };
+
+    // A start needs these logs as one chain, so they are replaced together.
+    let to_corruption = |log| Corruption {
+        path: directories.logs().join(names::log_name(log)),
+        defect: defect.clone(),
+        part: Part::Log(log),
+    };
+    Ok(logs.into_iter().map(to_corruption).collect())
+}
+
+/// Verifies [`Store::newest_snapshot`] and the logs after it, which must be closed. Returns the
 /// last zxid that they contain. Unlike [`verify`], it marks nothing for repair.
 ///
 /// # Errors
@@ -83,6 +103,7 @@ pub fn verify_closed(store: &Mutex<Store>, on_progress: &dyn Fn()) -> io::Result
     if let Some(corruption) = locked.check()?.into_iter().find(Corruption::affects_history) {
         return Err(io::Error::other(corruption.to_string()));
     }
+
     let (base, snapshot) =
         locked.newest_snapshot()?.ok_or_else(|| io::Error::other("there is no snapshot"))?;
     let logs = locked.open_logs(base).map_err(io::Error::other)?;
@@ -104,10 +125,12 @@ pub fn verify_unopened(disk: &DiskRef, directories: &Directories) -> io::Result<
     let mut snapshots: Vec<_> =
         snapshots.filter_map(|it| Some((names::snapshot_zxid(&it.name)?, it.name))).collect();
     snapshots.sort();
+
     // A start skips an incomplete snapshot, such as a killed ZooKeeper leaves.
     let intact =
         snapshots.iter().rfind(|(_, name)| snapshot::verify(disk, &directory.join(name)).is_ok());
     let &(base, _) = intact.ok_or_else(|| io::Error::other("there is no intact snapshot"))?;
+
     let newest = snapshots.last().map(|(zxid, _)| *zxid);
     let logs = needed_logs(disk, directories, base)?;
     let last = read_logs(disk, directories, base, &logs, None)?.last;

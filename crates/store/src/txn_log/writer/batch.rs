@@ -70,7 +70,7 @@ impl BatchWriter<'_> {
         self.at + buffered as u64 - self.window_start > MAX_BATCH_BYTES as u64
     }
 
-    /// A single record may be longer than the window.
+    /// Writes the buffer. A single record that exceeds [`MAX_BATCH_BYTES`] is fsynced in pieces.
     pub fn write(&mut self) -> io::Result<()> {
         let buffer = std::mem::take(self.buffer);
         let is_oversized = self.exceeds_window(buffer.len());
@@ -81,6 +81,7 @@ impl BatchWriter<'_> {
             self.file.write_all_at(piece, self.at)?;
             self.at += piece.len() as u64;
         }
+
         *self.buffer = buffer;
         self.buffer.clear();
         Ok(())

@@ -37,6 +37,7 @@ impl LogFlush {
                 }
             }
         }
+
         self.failed.get().map_or(Ok(()), |reason| Err(io::Error::other(reason.clone())))
     }
 }
@@ -53,16 +54,16 @@ impl TxnLog {
         }
     }
 
-    /// Fsyncs, and leaves a mark that the log was closed, so that the next start trusts its end.
+    /// Fsyncs and writes the clean marker, so that the next start trusts the end of the log.
     pub fn close(mut self) -> Result<(), SyncError> {
         self.close_file()
     }
 
     /// Like [`TxnLog::close`], but a later append continues in a new file.
     pub fn close_file(&mut self) -> Result<(), SyncError> {
-        // The records come before the mark. A start does not rewrite a log that has the mark, so
-        // after a crash in the other order it would trust records that are only in the page cache.
-        // Without the mark, the next start is merely slower.
+        // The records come before the marker. A start does not rewrite a log that has the marker,
+        // so after a crash in the other order it would trust records that are only in the page
+        // cache. Without the marker, the next start is merely slower.
         self.sync()?;
         self.fsync_before_roll()?;
 
@@ -71,6 +72,7 @@ impl TxnLog {
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
             *lock(&self.next) = NextFile::Missing;
         }
+
         if let (Some(log_directory), Some(newest), Some(end)) =
             (&self.log_directory, self.recorded.take(), self.last)
         {

@@ -7,13 +7,13 @@ use crate::names;
 use std::io;
 
 impl TxnLog {
-    /// Tries whether so many further bytes can be written, after an append has failed.
+    /// Tests whether this many further bytes can be written, after an append has failed.
     ///
     /// Only a write tells. Free bytes say nothing of inodes or of a user's quota, and some file
     /// systems report none. A permanent error counts as room, so that the next append reports it.
     pub fn has_room(&mut self, bytes: u64) -> bool {
         let outcome = match &self.current {
-            // An open file needs no new inode. Zeros behind its records are padding.
+            // An open file needs no new inode. Zeros after its records are padding.
             Some(current) => {
                 let written = write_zeros(&*current.file, current.position, bytes);
                 if current.position + bytes > current.size {
@@ -29,6 +29,7 @@ impl TxnLog {
                 written
             }
         };
+
         !outcome.is_err_and(|error| is_temporary(&error) || is_missing(&error))
     }
 
@@ -38,16 +39,14 @@ impl TxnLog {
         if self.has_reserve || self.options.reserve_bytes == 0 {
             return Ok(true);
         }
+
         let path = self.directory.join(names::RESERVE);
-        if self
-            .disk
-            .open(&path, OpenMode::Read)
-            .and_then(|file| file.size())
-            .is_ok_and(|size| size == self.options.reserve_bytes)
-        {
+        let existing_bytes = self.disk.open(&path, OpenMode::Read).and_then(|file| file.size());
+        if existing_bytes.is_ok_and(|size| size == self.options.reserve_bytes) {
             self.has_reserve = true;
             return Ok(true);
         }
+
         let file = self.disk.open(&path, OpenMode::Create);
         match file.and_then(|file| write_zeros(&*file, 0, self.options.reserve_bytes)) {
             Ok(()) => self.has_reserve = true,
@@ -75,7 +74,9 @@ impl TxnLog {
 
 fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
     let zeros = vec![0; PIECE_BYTES];
-    (0..bytes).step_by(PIECE_BYTES).try_for_each(|done| {
-        file.write_all_at(&zeros[..PIECE_BYTES.min((bytes - done) as usize)], offset + done)
-    })
+    for done in (0..bytes).step_by(PIECE_BYTES) {
+        let length = PIECE_BYTES.min((bytes - done) as usize);
+        file.write_all_at(&zeros[..length], offset + done)?;
+    }
+    Ok(())
 }

@@ -8,7 +8,7 @@
 //! one is written, under a temporary name. Otherwise the batches that come when it begins would
 //! wait for space one after the other. Large batches and large records get no zeros (`load`).
 
-use super::{TxnLog, lock, padded_size, sync_failure};
+use super::{TxnLog, initial_size, lock, sync_failure};
 use crate::disk::write_back::{Pace, WriteBack};
 use crate::disk::{DiskRef, FileRef, OpenMode};
 use crate::format::log::FILE_HEADER;
@@ -26,27 +26,27 @@ const ZERO_AHEAD_BYTES: u64 = 8 << 20;
 /// The space that is filled beyond the expected end of a file. Half of it must be used up before
 /// more is filled.
 const ZERO_SPARE_BYTES: u64 = 512 << 10;
-/// The end of a saturated log that stays in the page cache, and the steps in which the rest leaves
-/// it.
+/// The end of a saturated log that stays in the page cache.
 const CACHED_BYTES: u64 = 8 << 20;
-const EVICTED_BYTES: u64 = 2 << 20;
+/// The steps in which the rest leaves it.
+const EVICTION_STEP_BYTES: u64 = 2 << 20;
 /// The steps in which a log is written back without `force_sync`.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
 /// The helper records the durable end after this much log, which bounds what a start rewrites.
 const MAX_UNRECORDED_BYTES: u64 = 32 << 20;
 
-/// The next file is prepared when this part of the current one is used. A log of few transactions
-/// needs none.
-const NEXT_FROM_PART: u64 = 16;
+/// The next file is prepared once the current one has used `1 / PREPARE_NEXT_DIVISOR` of its size.
+/// A log of few transactions needs none.
+const PREPARE_NEXT_DIVISOR: u64 = 16;
 
-/// The file that is prepared for the records behind the current one.
+/// The file that is prepared for the records after the current one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum NextFile {
     #[default]
     Missing,
-    /// A helper is to make it.
+    /// A helper is to create it.
     Begun,
-    /// It could not be made.
+    /// It could not be created.
     Failed,
     /// It has this length, and is filled with its header and zeros up to here.
     Ready { size: u64, filled: u64 },
@@ -60,7 +60,7 @@ pub(super) struct FillState {
     /// The end of the space that is filled with zeros.
     pub(super) zeroed: u64,
     /// Whether a helper is running.
-    pub(super) busy: bool,
+    pub(super) is_busy: bool,
 }
 
 /// Prepares space for a log, on a thread that may wait for the disk.
@@ -68,7 +68,7 @@ pub struct ZeroAhead(Task);
 
 enum Task {
     Fill(FillTask),
-    Begin(CreateTask),
+    Create(CreateTask),
     Evict { file: FileRef, until: u64 },
     WriteBack { file: FileRef, until: u64 },
     Record(Arc<DurableEnd>),
@@ -80,8 +80,8 @@ impl ZeroAhead {
     /// disk itself.
     pub fn run(self) -> io::Result<()> {
         match self.0 {
-            Task::Fill(filling) => filling.run(),
-            Task::Begin(beginning) => beginning.run(),
+            Task::Fill(task) => task.run(),
+            Task::Create(task) => task.run(),
             Task::Evict { file, until } => file.evict_range(0..until),
             // A call that does not wait leaves any write error for the log's own fsync to report.
             Task::WriteBack { file, until } => file.write_back(0..until, false),
@@ -108,6 +108,7 @@ impl CreateTask {
         if created.is_err() {
             let _ = self.disk.remove(&self.path);
         }
+
         *lock(&self.next) = if created.is_ok() {
             NextFile::Ready { size: self.size, filled }
         } else {
@@ -120,6 +121,7 @@ impl CreateTask {
         // Create a new file rather than truncate an old one, which a helper may still have open.
         let _ = self.disk.remove(&self.path);
         let file = self.disk.open(&self.path, OpenMode::Create)?;
+
         // The file gets the name of a log before its first records. After a crash in between, Java
         // starts on a log without records, but not on one that has zeros in place of its header.
         let mut chunk = vec![0; ZERO_CHUNK_BYTES];
@@ -131,6 +133,7 @@ impl CreateTask {
             chunk[..FILE_HEADER.len()].fill(0);
             write_back.advance(&*file, start + n, Pace::Background)?;
         }
+
         file.set_size(self.size)?;
         file.sync_data()
     }
@@ -153,30 +156,34 @@ impl FillTask {
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
         let fail = |error: &io::Error| drop(self.failed.set(sync_failure(&self.path, error)));
+
         let mut write_back = None;
         let mut last_end = None;
         loop {
             let mut fill_state = lock(&self.fill_state);
             let start = fill_state.zeroed.max(fill_state.written);
-            // The frontier moves back when the disk is full.
+            // The log moves both offsets back when the disk is full.
             if start >= self.until || last_end > Some(start) {
                 break;
             }
+
             let end = self.until.min(start + ZERO_CHUNK_BYTES as u64);
             file.write_all_at(&zeros[..(end - start) as usize], start)?;
             fill_state.zeroed = end;
             drop(fill_state);
+
             last_end = Some(end);
             let write_back = write_back.get_or_insert_with(|| WriteBack::starting_at(start));
             write_back.advance(&*file, end, Pace::Background).inspect_err(fail)?;
         }
+
         if last_end.is_some() { file.sync_data().inspect_err(fail) } else { Ok(()) }
     }
 }
 
 impl Drop for FillTask {
     fn drop(&mut self) {
-        lock(&self.fill_state).busy = false;
+        lock(&self.fill_state).is_busy = false;
     }
 }
 
@@ -188,18 +195,18 @@ impl TxnLog {
     }
 
     /// As [`TxnLog::preallocate`], for a caller that will roll the log after so many further
-    /// transactions. Zeros behind them would take the disk's time and space for nothing.
+    /// transactions. Zeros after them would take the disk's time and space for nothing.
     pub fn preallocate_for(&mut self, txns: u64) -> Option<ZeroAhead> {
         if self.durable_end.unrecorded_bytes() > MAX_UNRECORDED_BYTES {
             return Some(ZeroAhead(Task::Record(self.durable_end.clone())));
         }
         if !self.options.force_sync
-            && let Some(task) = self.prepare_roll()
+            && let Some(task) = self.write_back_task()
         {
             return Some(task);
         }
         if self.load.is_saturated() {
-            return self.prepare_cache();
+            return self.eviction_task();
         }
         if self.load.has_mostly_large_records() {
             return None;
@@ -210,13 +217,15 @@ impl TxnLog {
             return None;
         }
         let mut fill_state = lock(&current.fill_state);
-        if self.failed.get().is_some() || fill_state.busy {
+        if self.failed.get().is_some() || fill_state.is_busy {
             return None;
         }
+
         let expected = txns.saturating_mul(current.position.div_ceil(current.records));
         let ahead = expected.saturating_add(ZERO_SPARE_BYTES).min(ZERO_AHEAD_BYTES);
         let min_ahead = (ahead - ZERO_SPARE_BYTES / 2).min(ZERO_AHEAD_BYTES / 2);
         let until = (current.position + ahead).min(current.size);
+
         // Where only the first fsync sees a write error, the helper must not sync the open log: the
         // writer could acknowledge lost records before it hears of the error.
         if !current.file.reports_errors_per_handle()
@@ -225,52 +234,58 @@ impl TxnLog {
         {
             let enough_until = fill_state.zeroed.saturating_sub(min_ahead);
             drop(fill_state);
-            return self.prepare_next(enough_until);
+            return self.next_file_task(enough_until);
         }
-        fill_state.busy = true;
-        let (path, fill_state) = (current.path.clone(), current.fill_state.clone());
-        let (disk, failed) = (self.disk.clone(), self.failed.clone());
-        Some(ZeroAhead(Task::Fill(FillTask { disk, path, fill_state, until, failed })))
+
+        fill_state.is_busy = true;
+        Some(ZeroAhead(Task::Fill(FillTask {
+            disk: self.disk.clone(),
+            path: current.path.clone(),
+            fill_state: current.fill_state.clone(),
+            until,
+            failed: self.failed.clone(),
+        })))
     }
 
-    /// Has unsynced records written back, so that the fsync at the next roll has little to wait for.
-    fn prepare_roll(&mut self) -> Option<ZeroAhead> {
+    /// Returns a task that writes unsynced records back, so that the fsync at the next roll has
+    /// little to wait for.
+    fn write_back_task(&mut self) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
         let until = current.position / WRITE_BACK_BYTES * WRITE_BACK_BYTES;
         (std::mem::replace(&mut current.written_back_until, until) < until)
             .then(|| ZeroAhead(Task::WriteBack { file: current.file.clone(), until }))
     }
 
-    /// Has old records of a saturated log dropped from the page cache. The next ones then get the
-    /// same pages, which is faster than new ones, and much faster in a virtual machine whose host
-    /// has to provide them first.
-    fn prepare_cache(&mut self) -> Option<ZeroAhead> {
+    /// Returns a task that drops old records of a saturated log from the page cache. The next ones
+    /// then get the same pages, which is faster than new ones, and much faster in a virtual machine
+    /// whose host has to provide them first.
+    fn eviction_task(&mut self) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
-        let until =
-            current.durable_position.saturating_sub(CACHED_BYTES) / EVICTED_BYTES * EVICTED_BYTES;
+        let evictable = current.durable_position.saturating_sub(CACHED_BYTES);
+        let until = evictable / EVICTION_STEP_BYTES * EVICTION_STEP_BYTES;
         (std::mem::replace(&mut current.evicted_until, until) < until)
             .then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
     }
 
-    /// The current file has enough space until `enough_until`.
-    fn prepare_next(&mut self, enough_until: u64) -> Option<ZeroAhead> {
+    /// Returns a task that creates the next file, if that is due. The current one has enough zeros
+    /// until its position reaches `enough_until`.
+    fn next_file_task(&mut self, enough_until: u64) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
-        let size = padded_size(
-            FILE_HEADER.len() as u64,
-            FILE_HEADER.len() as u64,
-            self.options.pre_alloc_bytes,
-        );
-        let is_long = size > FILE_HEADER.len() as u64 && current.position >= size / NEXT_FROM_PART;
+        let size = initial_size(self.options.pre_alloc_bytes);
+        let long_from = size / PREPARE_NEXT_DIVISOR;
+        let is_long = size > FILE_HEADER.len() as u64 && current.position >= long_from;
+
         let mut next = lock(&self.next);
         if !is_long || *next != NextFile::Missing || !self.prefix.is_empty() {
             // A file that is not long yet may become so earlier.
             current.prepared_until =
-                if is_long { enough_until } else { enough_until.min(size / NEXT_FROM_PART) };
+                if is_long { enough_until } else { enough_until.min(long_from) };
             return None;
         }
+
         *next = NextFile::Begun;
         let path = self.directory.join(names::NEXT_LOG);
-        Some(ZeroAhead(Task::Begin(CreateTask {
+        Some(ZeroAhead(Task::Create(CreateTask {
             disk: self.disk.clone(),
             path,
             size,
@@ -292,6 +307,7 @@ impl TxnLog {
             return None;
         }
         *next = NextFile::Missing;
+
         // Nothing may fail after the rename. If the old file were continued then, recovery would
         // skip it for this empty one.
         let prepared = self.directory.join(names::NEXT_LOG);
