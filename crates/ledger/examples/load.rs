@@ -53,11 +53,14 @@ fn main() {
         let store = Store::open(&disk, &directories, &OpenOptions::default(), no_snapshot)
             .expect("opens")
             .store;
+
         let mut tree = Tree::new(TreeOptions::default());
         let mut filler = Filler::new(&mut tree);
         filler.fill(shape, nodes);
         let created = filler.nodes;
-        let (zxid, digest) = (tree.last_zxid(), tree.digest());
+
+        let zxid = tree.last_zxid();
+        let digest = tree.digest();
         let end = SnapshotEnd {
             digest: Some(SnapshotDigest { zxid, version: DIGEST_VERSION, digest }),
             last_zxid: Some(zxid),
@@ -70,9 +73,13 @@ fn main() {
         .expect("there is room");
         drop((tree, store));
 
-        let (resident, cpu_ms, start_time) = (resident_bytes(), cpu_time_ms(), Instant::now());
+        let resident = resident_bytes();
+        let cpu_ms_before = cpu_time_ms();
+        let start_time = Instant::now();
         let opened = start(&directories);
-        let (wall, cpu_ms) = (start_time.elapsed().as_millis(), cpu_time_ms() - cpu_ms);
+        let wall = start_time.elapsed().as_millis();
+        let cpu_ms = cpu_time_ms() - cpu_ms_before;
+
         let loaded = opened.snapshot.expect("just written").state;
         assert_eq!((loaded.digest(), loaded.node_count()), (digest, created + 5));
         let grown = resident_bytes().saturating_sub(resident) >> 20;

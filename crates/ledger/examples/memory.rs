@@ -20,14 +20,18 @@ static ALLOCATOR: PeakAlloc = PeakAlloc;
 fn main() {
     let nodes =
         std::env::args().nth(1).map_or(100_000, |text| text.parse().expect("a number of nodes"));
+
     // All trees stay, so that none uses the freed memory of another.
     let mut trees = Vec::new();
     for (name, shape) in SHAPES {
-        let (allocated, resident) = (ALLOCATOR.current_usage(), resident_bytes());
+        let allocated = ALLOCATOR.current_usage();
+        let resident = resident_bytes();
         let mut tree = Tree::new(TreeOptions::default());
         let mut filler = Filler::new(&mut tree);
         filler.fill(shape, nodes);
-        let (created, contents) = (filler.nodes, filler.name_and_data_bytes);
+
+        let created = filler.nodes;
+        let contents = filler.name_and_data_bytes;
         let beside = |bytes: usize| (bytes as f64 - contents as f64) / created as f64;
         println!(
             "{name}: {created} nodes with {:.1} bytes of name and data; beside them {:.1} \

@@ -20,10 +20,10 @@ use oxkeeper_zab::{PacketKind, SyncJob, SyncPlan, plan_from_log};
 use std::io::{self, BufRead};
 use std::sync::{Mutex, MutexGuard};
 
-/// The bytes of packets that are sent at once.
+/// Packets are buffered up to this length before they are sent.
 const PIECE_BYTES: usize = 64 << 10;
 /// The longest part of the log that is sent, unless the newest snapshot is longer. A learner may
-/// buffer everything behind DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
+/// buffer everything after DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
 /// snapshot is better beyond that.
 pub const MAX_LOG_BYTES: u64 = 16 << 20;
 /// The same for a learner whose clients a snapshot would disconnect ([`SyncJob::wants_diff`]). It
@@ -31,7 +31,7 @@ pub const MAX_LOG_BYTES: u64 = 16 << 20;
 const MAX_WANTED_LOG_BYTES: u64 = 256 << 20;
 /// By how much [`Store::log_bytes_from`] may overestimate: zeros written ahead, and the distance
 /// from the last indexed record.
-const SPARE_BYTES: u64 = 16 << 20;
+const ESTIMATE_ERROR_BYTES: u64 = 16 << 20;
 
 /// The reason why a catch-up has failed.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub enum SyncError {
     /// Nothing was sent.
     #[error("{0}")]
     TooEarly(String),
-    /// The link has failed.
+    /// The connection to the learner has failed.
     #[error("the connection to the learner failed: {0}")]
     Link(io::Error),
 }
@@ -94,6 +94,7 @@ pub struct SyncOutcome {
 struct SyncWriter<'a> {
     piece: Vec<u8>,
     send: &'a mut dyn FnMut(&[u8]) -> io::Result<()>,
+    /// The last transaction that the learner has, or was sent.
     last: Zxid,
     /// The version of the learner, if it may be too old for some transactions.
     version: Option<ZooKeeperVersion>,
@@ -131,6 +132,7 @@ impl SyncWriter<'_> {
                 "ZooKeeper {version} cannot read transaction {zxid}; see oxkeeper.compatibleWith"
             )));
         }
+
         self.last = zxid;
         self.packet(PacketKind::PROPOSAL, zxid, Some(payload))?;
         self.packet(PacketKind::COMMIT, zxid, None)
@@ -156,8 +158,13 @@ pub fn sync_learner(
     resources: SyncResources<'_>,
     send: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<SyncOutcome, SyncError> {
-    let (piece, version) = (Vec::with_capacity(2 * PIECE_BYTES), job.reader.map(|it| it.version));
-    let mut out = SyncWriter { piece, send, last: Zxid::ZERO, version };
+    let mut out = SyncWriter {
+        piece: Vec::with_capacity(2 * PIECE_BYTES),
+        send,
+        last: Zxid::ZERO,
+        version: job.reader.map(|it| it.version),
+    };
+
     let from_log = if job.must_snap {
         Ok(None)
     } else {
@@ -165,16 +172,7 @@ pub fn sync_learner(
     };
     let (plan, replay) = match from_log {
         Ok(Some((plan, replay))) => {
-            let (kind, zxid) = match plan {
-                SyncPlan::Trunc { to } => (PacketKind::TRUNC, to),
-                _ => (PacketKind::DIFF, job.through),
-            };
-            out.last = if let SyncPlan::Diff { after } = plan { after } else { zxid };
-            // `one-history`: an Oxkeeper learner truncates only if it has the same transaction at
-            // that zxid, so it gets our mark.
-            let mark = || encode_milestones(&[Milestone { zxid, mark: lock(store).mark_at(zxid) }]);
-            let marks = (kind == PacketKind::TRUNC && job.epoch_starts.is_some()).then(mark);
-            out.packet(kind, zxid, marks.as_deref())?;
+            send_diff_or_trunc(store, job, plan, &mut out)?;
             (plan, Some(replay))
         }
         Err(SyncError::TooEarly(reason)) if resources.waits_for_log => {
@@ -187,18 +185,20 @@ pub fn sync_learner(
                     job.peer_last
                 );
             }
-            if let Some(objection) = resources.snapshot_refusal {
-                return Err(SyncError::Files(objection.to_owned()));
+            if let Some(refusal) = resources.snapshot_refusal {
+                return Err(SyncError::Files(refusal.to_owned()));
             }
             (SyncPlan::Snap, send_snapshot(store, job, resources.take, &mut out)?)
         }
     };
+
     if let Some(replay) = replay {
         out.log(&replay, job.files_through)?;
     }
     for (zxid, payload) in &job.cached {
         out.txn(*zxid, payload)?;
     }
+
     if out.last < job.through {
         return Err(SyncError::Files(format!(
             "the data files end at zxid {}, before the committed zxid {}",
@@ -207,6 +207,26 @@ pub fn sync_learner(
     }
     out.flush()?;
     Ok(SyncOutcome { plan, last: out.last })
+}
+
+/// Sends the packet that begins a sync from the log.
+fn send_diff_or_trunc(
+    store: &Mutex<Store>,
+    job: &SyncJob,
+    plan: SyncPlan,
+    out: &mut SyncWriter<'_>,
+) -> Result<(), SyncError> {
+    let (kind, zxid) = match plan {
+        SyncPlan::Trunc { to } => (PacketKind::TRUNC, to),
+        _ => (PacketKind::DIFF, job.through),
+    };
+    out.last = if let SyncPlan::Diff { after } = plan { after } else { zxid };
+
+    // `one-history`: an Oxkeeper learner truncates only if it has the same transaction at that
+    // zxid, so it gets our mark.
+    let mark = || encode_milestones(&[Milestone { zxid, mark: lock(store).mark_at(zxid) }]);
+    let marks = (kind == PacketKind::TRUNC && job.epoch_starts.is_some()).then(mark);
+    out.packet(kind, zxid, marks.as_deref())
 }
 
 /// Plans a catch-up from the log alone; `None` if a snapshot is needed.
@@ -222,30 +242,21 @@ fn plan_by_log(
         None => MAX_LOG_BYTES.max(snapshot_bytes),
     };
     let max_bytes = if job.wants_diff { max_bytes.max(MAX_WANTED_LOG_BYTES) } else { max_bytes };
+
     // An estimate first, so that no gigabytes are read only to be counted.
     let estimated_bytes = lock(store).log_bytes_from(job.peer_last)?;
-    if estimated_bytes > max_bytes.saturating_add(SPARE_BYTES) {
+    if estimated_bytes > max_bytes.saturating_add(ESTIMATE_ERROR_BYTES) {
         info!(
-            "Syncing a learner by snapshot: it is behind by about {estimated_bytes} bytes of transaction \
-             log, and the newest snapshot has {snapshot_bytes} bytes"
+            "Syncing a learner by snapshot: it is behind by about {estimated_bytes} bytes of \
+             transaction log, and the newest snapshot has {snapshot_bytes} bytes"
         );
         return Ok(None);
     }
+
     // `common-prefix-decides`: DIFF and TRUNC start from a transaction that both histories have.
     let common = lock(store).read_from(job.peer_last)?;
-    if common.is_some() && job.peer_mark != Mark::UNKNOWN {
-        let (is_logged, mark) = {
-            let store = lock(store);
-            (store.is_logged(job.peer_last)?, store.mark_at(job.peer_last))
-        };
-        // Only a received snapshot covers the learner's last zxid, so there is no mark to compare.
-        if !is_logged {
-            return Ok(None);
-        }
-        // `one-history`: the learner has another transaction under this zxid.
-        if mark.differs(job.peer_mark) && !mutant!(HistoriesMixed) {
-            return Ok(None);
-        }
+    if common.is_some() && may_have_diverged(store, job)? {
+        return Ok(None);
     }
     // `only-committed-is-served`: our log may continue beyond what is committed.
     let Some((zxid, replay)) = common.filter(|(zxid, _)| *zxid <= job.files_through) else {
@@ -254,6 +265,7 @@ fn plan_by_log(
     if !log_reaches_cache(zxid, &replay, job)? {
         return Ok(None);
     }
+
     // Transactions that are also in memory are sent from there.
     let in_memory: usize = job.cached.iter().map(|(_, payload)| payload.len()).sum();
     let log_bytes = replay.bytes().saturating_sub(in_memory as u64);
@@ -267,11 +279,31 @@ fn plan_by_log(
     if needs_later_snapshot(job, zxid, Some(&replay))? {
         return Ok(None);
     }
+
     let cached =
         job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
     let next = replay.first_after(job.peer_last.max(zxid)).or(cached);
     let plan = plan_from_log(job.peer_last, job.is_oxkeeper, std::iter::once(zxid).chain(next));
     Ok((plan != SyncPlan::Snap).then_some((plan, replay)))
+}
+
+/// Returns whether the learner has sent the mark of its last transaction, and our log does not
+/// confirm it.
+fn may_have_diverged(store: &Mutex<Store>, job: &SyncJob) -> io::Result<bool> {
+    if job.peer_mark == Mark::UNKNOWN {
+        return Ok(false);
+    }
+
+    let store = lock(store);
+    let is_logged = store.is_logged(job.peer_last)?;
+    let mark = store.mark_at(job.peer_last);
+
+    // Only a received snapshot covers the learner's last zxid, so there is no mark to compare.
+    if !is_logged {
+        return Ok(true);
+    }
+    // `one-history`: the learner has another transaction under this zxid.
+    Ok(mark.differs(job.peer_mark) && !mutant!(HistoriesMixed))
 }
 
 /// Returns whether a learner on an older ZooKeeper cannot read a transaction after `zxid`, in this
@@ -283,6 +315,7 @@ fn needs_later_snapshot(
 ) -> Result<bool, SyncError> {
     let Some(reader) = job.reader.filter(|reader| reader.may_snap) else { return Ok(false) };
     let is_unreadable = |at: Zxid, payload: &[u8]| at > zxid && !reader.version.can_read(payload);
+
     if let Some(mut records) = log.map(Replay::records) {
         while let Some(record) = records.read_next()?.filter(|it| it.zxid <= job.files_through) {
             if is_unreadable(record.zxid, record.payload) {
@@ -318,8 +351,9 @@ fn send_snapshot(
     // `only-committed-is-served`: a learner can truncate a log, but not a snapshot. A tree in doubt
     // is sent only if the files cannot serve, since the quorum may depend on this learner.
     let open = || open_snapshot(&lock(store), job);
-    let is_readable =
-        |base: &Base| matches!(needs_later_snapshot(job, base.zxid, base.log.as_ref()), Ok(false));
+    let is_readable = |file: &StoredSnapshot| {
+        matches!(needs_later_snapshot(job, file.zxid, file.log.as_ref()), Ok(false))
+    };
     let file = if job.is_tree_committed { None } else { open().ok().filter(is_readable) };
     let stream = take.filter(|_| file.is_none()).and_then(|take| {
         take(job.files_through)
@@ -328,6 +362,7 @@ fn send_snapshot(
             })
             .ok()
     });
+
     let log = if let Some(SnapshotStream { zxid, chunks, .. }) = stream {
         announce_snapshot(zxid, job, out)?;
         for chunk in chunks {
@@ -335,11 +370,12 @@ fn send_snapshot(
         }
         None
     } else {
-        let Base { zxid, reader, log } = file.map_or_else(open, Ok)?;
+        let StoredSnapshot { zxid, reader, log } = file.map_or_else(open, Ok)?;
         announce_snapshot(zxid, job, out)?;
         send_file(zxid, reader, out)?;
         log
     };
+
     (out.send)(SIGNATURE).map_err(SyncError::Link)?;
     Ok(log)
 }
@@ -352,7 +388,7 @@ fn announce_snapshot(zxid: Zxid, job: &SyncJob, out: &mut SyncWriter<'_>) -> Res
 }
 
 /// A snapshot file, and the log between it and the transactions in memory.
-struct Base {
+struct StoredSnapshot {
     zxid: Zxid,
     reader: SnapshotReader,
     log: Option<Replay>,
@@ -360,14 +396,15 @@ struct Base {
 
 /// Opens the newest snapshot that this process has written or started with. Other files may belong
 /// to another history.
-fn open_snapshot(store: &Store, job: &SyncJob) -> Result<Base, SyncError> {
+fn open_snapshot(store: &Store, job: &SyncJob) -> Result<StoredSnapshot, SyncError> {
     let (zxid, reader) = store
         .newest_own_snapshot()?
         .filter(|(zxid, _)| *zxid <= job.through)
         .ok_or_else(|| SyncError::Files("there is no snapshot of committed state".to_owned()))?;
     if zxid >= job.files_through {
-        return Ok(Base { zxid, reader, log: None });
+        return Ok(StoredSnapshot { zxid, reader, log: None });
     }
+
     let log = store.read_log(zxid)?;
     if !log_reaches_cache(zxid, &log, job)? {
         return Err(SyncError::Files(format!(
@@ -375,9 +412,10 @@ fn open_snapshot(store: &Store, job: &SyncJob) -> Result<Base, SyncError> {
             job.files_through
         )));
     }
-    Ok(Base { zxid, reader, log: Some(log) })
+    Ok(StoredSnapshot { zxid, reader, log: Some(log) })
 }
 
+/// Sends the body of a snapshot file, without its header and the sections after it.
 fn send_file(
     zxid: Zxid,
     mut reader: SnapshotReader,
@@ -389,6 +427,7 @@ fn send_file(
         if piece.is_empty() {
             return Err(SyncError::Files(format!("snapshot {zxid} is truncated")));
         }
+
         let end = scanner.feed(piece).map_err(|error| SyncError::Files(error.to_string()))?;
         let length = end.unwrap_or(piece.len());
         (out.send)(&piece[..length]).map_err(SyncError::Link)?;
@@ -397,6 +436,7 @@ fn send_file(
             break;
         }
     }
+
     // The body is sent already. If the file is corrupt, the link is closed and the learner drops
     // it.
     reader.finish()?;

@@ -9,7 +9,7 @@ use crate::running_tree::RunningTree;
 use log::{info, warn};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Milestone, Zxid, mutant};
-use oxkeeper_store::disk::is_temporary;
+use oxkeeper_store::disk::{is_no_space, is_temporary};
 use oxkeeper_store::snapshot::SnapshotEnd;
 use oxkeeper_store::{AppendError, LogOptions, OpenError, Store, Synced, TxnLog};
 use oxkeeper_tree::{Tree, TreeOptions};
@@ -78,7 +78,7 @@ pub struct Ledger {
     /// Absent only during a step.
     log: Option<TxnLog>,
     options: LedgerOptions,
-    /// After a refused step, everything that was queued behind it assumes that it succeeded. Steps
+    /// After a refused step, everything that was queued after it assumes that it succeeded. Steps
     /// and appends are ignored until this step shows that the core has seen the refusal.
     ignores_until: Option<DiskStep>,
     /// The zxid of a leader's snapshot that is staged: on disk, but not yet part of our history.
@@ -170,7 +170,7 @@ impl Ledger {
             }
             DiskStep::AnnounceEpoch(epoch) => {
                 // The first transaction of a later epoch follows. Any epoch may follow any zxid, so
-                // if it were logged behind a removed log, a start after a crash would not see that
+                // if it were logged after a removed log, a start after a crash would not see that
                 // the end of the earlier epoch is missing, and would serve a history with a hole.
                 self.check_logs()?;
                 epoch_outcome("currentEpoch.tmp", self.store().epochs().announce_current(epoch))
@@ -200,6 +200,7 @@ impl Ledger {
             self.check_logs()?;
             return epoch_outcome("currentEpoch", self.store().epochs().set_current(epoch));
         };
+
         self.store()
             .epochs()
             .set_current(epoch)
@@ -258,6 +259,7 @@ impl Ledger {
         let zxid = to.zxid;
         let applied = running.last_zxid;
         warn!("Truncating log to get in sync with the leader {zxid}");
+
         // An open log would continue writing at its old offset, or into a file that is removed.
         self.close_log()?;
         let outcome = self.store().truncate(to);
@@ -273,7 +275,7 @@ impl Ledger {
             Err(_) if mutant!(FailedCutIgnored) => {
                 return self.reopen_log().map(|()| StepOutcome::Unchanged);
             }
-            // Any other failure may have left the files half truncated, so the process must end.
+            // Any other failure may have left the files half truncated, so the process must exit.
             Err(error) => return Err(LedgerError::new(error)),
         }
 
@@ -282,6 +284,7 @@ impl Ledger {
         if applied <= zxid || mutant!(TreeNotCut) {
             return Ok(StepOutcome::Unchanged);
         }
+
         running.release_if_recoverable(&self.store, zxid, &|| {});
         let tree = load_tree(&self.store(), self.options.tree)?;
         if tree.last_zxid() != zxid && !mutant!(SnapshotNotCut) {
@@ -310,26 +313,13 @@ impl Ledger {
         let failed = |e: io::Error| {
             LedgerError::new(format!("cannot install snapshot {zxid} from the leader: {e}"))
         };
+
         let tree = match received.filter(|received| received.zxid == zxid) {
             Some(received) => match self.load_received(received, &mut running) {
                 Ok(tree) => tree,
                 // The disk is full, or the body is not a snapshot. The old history is intact.
-                Err(e)
-                    if matches!(
-                        e.kind(),
-                        io::ErrorKind::StorageFull
-                            | io::ErrorKind::QuotaExceeded
-                            | io::ErrorKind::InvalidData
-                    ) =>
-                {
-                    self.reopen_log()?;
-                    (self.staged, self.ignores_until) =
-                        (Some(zxid), Some(DiskStep::AbandonSnapshot));
-
-                    // A reload, a repair or a shutdown may come before the next step.
-                    let reload = || load_tree(&self.store(), self.options.tree).map(Box::new);
-                    let reloaded = running.is_released().then(reload).transpose()?;
-                    return Ok(StepOutcome::SnapshotRefused { reason: failed(e).reason, reloaded });
+                Err(e) if is_no_space(&e) || e.kind() == io::ErrorKind::InvalidData => {
+                    return self.refuse_snapshot(zxid, failed(e).reason, &running);
                 }
                 Err(e) => return Err(failed(e)),
             },
@@ -346,10 +336,28 @@ impl Ledger {
                 )));
             }
         };
+
         let log = self.store().staged_log(self.options.log.clone(), zxid);
         self.log = Some(log);
         self.staged = Some(zxid);
         Ok(StepOutcome::Replaced(Box::new(tree)))
+    }
+
+    /// Continues the old history after the leader's snapshot at `zxid` has proved unusable.
+    fn refuse_snapshot(
+        &mut self,
+        zxid: Zxid,
+        reason: String,
+        running: &RunningTree<'_>,
+    ) -> Result<StepOutcome, LedgerError> {
+        self.reopen_log()?;
+        self.staged = Some(zxid);
+        self.ignores_until = Some(DiskStep::AbandonSnapshot);
+
+        // A reload, a repair or a shutdown may come before the next step.
+        let reload = || load_tree(&self.store(), self.options.tree).map(Box::new);
+        let reloaded = running.is_released().then(reload).transpose()?;
+        Ok(StepOutcome::SnapshotRefused { reason, reloaded })
     }
 
     /// Makes a leader's snapshot durable and loads its tree.
@@ -366,6 +374,7 @@ impl Ledger {
         let mut tree =
             tree.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e.to_string()))?;
         reader.finish()?;
+
         tree.set_last_zxid(zxid);
         // A Java leader's snapshot is fuzzy: it is written while transactions are applied. Digests
         // can be compared again when the catch-up is complete (`StepOutcome::Adopted`).
@@ -377,6 +386,7 @@ impl Ledger {
     fn adopt(&mut self) -> Result<Option<StepOutcome>, LedgerError> {
         let Some(zxid) = self.staged.take() else { return Ok(None) };
         let last = self.log().last_appended().unwrap_or(zxid).max(zxid);
+
         // The staged log must be durable first. From the first write of `adopt_staged` on, a start
         // after a crash completes the replacement with whatever the staged files contain.
         self.close_log()?;
@@ -409,12 +419,14 @@ impl Ledger {
         if self.staged.take().is_none() {
             return Ok(StepOutcome::Unchanged);
         }
+
         // The staged log is removed, so it is dropped without an fsync.
         self.log = None;
         self.store().drop_staged().map_err(|e| {
             LedgerError::new(format!("cannot discard the snapshot of an aborted sync: {e}"))
         })?;
         self.reopen_log()?;
+
         let tree = if self.is_lost()? {
             let mut tree = Tree::new(self.options.tree);
             tree.set_last_zxid(LOST);
@@ -443,7 +455,7 @@ fn epoch_outcome(file: &str, written: io::Result<()>) -> Result<StepOutcome, Led
 /// The last zxid of a lost history.
 const LOST: Zxid = Zxid(-1);
 
-/// Loads the newest snapshot and replays the log behind it.
+/// Loads the newest snapshot and replays the log after it.
 ///
 /// # Errors
 /// When either cannot be read.
@@ -457,6 +469,7 @@ pub fn load_tree(store: &Store, options: TreeOptions) -> Result<Tree, LedgerErro
     let mut tree = crate::load(&mut reader, options).map_err(LedgerError::new)?;
     let end = reader.finish().map_err(LedgerError::new)?;
     set_snapshot_zxid(&mut tree, zxid, end.digest);
+
     let log = store.read_log(zxid).map_err(LedgerError::new)?;
     let mut mismatches = MismatchLog::default();
     replay(&mut tree, &log, |_, _| {}, |mismatch| mismatches.report_replayed(mismatch))?;
@@ -717,7 +730,9 @@ mod tests {
             .into_iter()
             .filter(|entry| entry.name.starts_with("log."))
             .collect();
-        logs.iter().for_each(|log| disk.remove(&directory.join(&log.name)).expect("is there"));
+        for log in &logs {
+            disk.remove(&directory.join(&log.name)).expect("is there");
+        }
         assert_eq!(logs.len(), 1);
         let refused = ledger.step(step, None, Zxid::ZERO, &mut || {});
         assert!(refused.is_err_and(|error| error.to_string().contains("was removed")));

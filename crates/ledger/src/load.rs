@@ -7,7 +7,7 @@ use oxkeeper_tree::{PrefaultRange, Tree, TreeOptions};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
-/// Announcements that may wait.
+/// Further ranges are not prefaulted while this many wait.
 const MAX_QUEUED_PREFAULTS: usize = 16;
 
 /// Reads the body.
@@ -24,7 +24,9 @@ pub(crate) fn load_with_progress(
     options: TreeOptions,
     on_progress: &dyn Fn(),
 ) -> Result<Tree, LoadError> {
-    let (mut decoder, mut builder) = (Decoder::new(options, prefaulter()), Builder::new(options));
+    let mut decoder = Decoder::new(options, prefaulter());
+    let mut builder = Builder::new(options);
+
     reader.decode_in_chunks(
         |reader, piece| decoder.next_piece(reader, piece),
         |piece| {
@@ -35,21 +37,24 @@ pub(crate) fn load_with_progress(
     builder.finish(on_two_threads)
 }
 
-/// Has a thread provide the memory that is announced. It begins with the first announcement, and
-/// ends with the result of this function.
+/// Returns a callback that passes memory ranges to a thread, which prefaults their pages. The
+/// thread starts with the first range, and exits when the callback is dropped.
 fn prefaulter() -> impl FnMut(PrefaultRange) {
-    let mut thread: Option<SyncSender<PrefaultRange>> = None;
-    move |ahead| {
-        let _ = thread.get_or_insert_with(prefault_queued).try_send(ahead);
+    let mut sender: Option<SyncSender<PrefaultRange>> = None;
+    move |range| {
+        let _ = sender.get_or_insert_with(spawn_prefaulter).try_send(range);
     }
 }
 
-fn prefault_queued() -> SyncSender<PrefaultRange> {
-    let (sender, announced) = sync_channel::<PrefaultRange>(MAX_QUEUED_PREFAULTS);
+fn spawn_prefaulter() -> SyncSender<PrefaultRange> {
+    let (sender, ranges) = sync_channel::<PrefaultRange>(MAX_QUEUED_PREFAULTS);
     let prefault = move || {
-        announced.iter().for_each(|PrefaultRange { next, block }| prefault_pages(&next, &block))
+        for PrefaultRange { next, block } in ranges {
+            prefault_pages(&next, &block);
+        }
     };
-    // Without it, the memory is provided when it is used.
+
+    // Without the thread, the pages are faulted in when they are used.
     let _ = thread::Builder::new().name("snapshot-memory".to_owned()).spawn(prefault);
     sender
 }

@@ -46,11 +46,13 @@ fn is_proposed_file_valid(
     if proposed.version <= known.active.version || known.copy.was_active(proposed) {
         return true;
     }
+
     // `config-has-its-transaction`: the file lies beside zoo.cfg, and survives when the data
     // directory is emptied. Without this check it could demand a quorum of servers that are gone.
     if history_reaches(proposed.version, tree, epoch) {
         return true;
     }
+
     warn!(
         "Ignoring the uncommitted dynamic configuration {:x}: the local data ends at zxid {}, \
          before that reconfig. The data directory was probably emptied or restored",

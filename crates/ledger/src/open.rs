@@ -41,6 +41,7 @@ pub fn open_after_reload(
             crate::load(reader, tree)
         })
     };
+
     let mut foreign = Vec::new();
     loop {
         let opened = open(&foreign)?;

@@ -3,21 +3,22 @@
 use crate::ledger::LedgerError;
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::recovery::Replay;
-use std::sync::mpsc::sync_channel;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
 /// A second thread takes longer to start than it takes to read smaller logs.
 const MIN_READ_AHEAD_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// Bytes after which a batch is passed on.
 const BATCH_BYTES: usize = if cfg!(test) { 100 } else { 64 << 10 };
-/// Batches that may wait.
+/// The number of batches that may wait for the replay.
 const BATCHES_AHEAD: usize = 8;
 
-/// Records, one behind the other.
+/// Consecutive records.
 #[derive(Default)]
 struct Batch {
+    /// Their payloads, concatenated.
     bytes: Vec<u8>,
-    /// Zxid and end of each.
+    /// The zxid of each, and its end in `bytes`.
     records: Vec<(Zxid, usize)>,
 }
 
@@ -25,8 +26,8 @@ struct Batch {
 /// ahead.
 ///
 /// # Errors
-/// That of `take`, which is not called again, or the log cannot be read. Then `take` has got all
-/// records before.
+/// When `take` fails, after which it is not called again. Or when the log cannot be read, in which
+/// case `take` has received all earlier records.
 pub(crate) fn for_each_record(
     log: &Replay,
     take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
@@ -44,29 +45,11 @@ fn read_on_two_threads(
 ) -> Result<(), LedgerError> {
     thread::scope(|scope| {
         let (sender, batches) = sync_channel(BATCHES_AHEAD);
-        let read_ahead = move || {
-            let mut batch = Batch::default();
-            let outcome = read(log, |zxid, payload| {
-                batch.bytes.extend_from_slice(payload);
-                batch.records.push((zxid, batch.bytes.len()));
-                if batch.bytes.len() >= BATCH_BYTES {
-                    sender.send(Ok(std::mem::take(&mut batch))).map_err(|_| LedgerError {
-                        reason: "transaction log replay has stopped".to_owned(),
-                    })?;
-                }
-                Ok(())
-            });
-            // Nobody receives them after an error of `take`.
-            let _ = sender.send(Ok(batch));
-            let _ = sender.send(outcome.map(|()| Batch::default()));
-        };
-        if thread::Builder::new()
-            .name("log-read".to_owned())
-            .spawn_scoped(scope, read_ahead)
-            .is_err()
-        {
+        let reader = thread::Builder::new().name("log-read".to_owned());
+        if reader.spawn_scoped(scope, move || send_batches(log, &sender)).is_err() {
             return read(log, take);
         }
+
         for batch in batches {
             let Batch { bytes, records } = batch?;
             let mut start = 0;
@@ -77,6 +60,25 @@ fn read_on_two_threads(
         }
         Ok(())
     })
+}
+
+/// Sends all records of the log, and then the outcome of reading it.
+fn send_batches(log: &Replay, sender: &SyncSender<Result<Batch, LedgerError>>) {
+    let mut batch = Batch::default();
+    let outcome = read(log, |zxid, payload| {
+        batch.bytes.extend_from_slice(payload);
+        batch.records.push((zxid, batch.bytes.len()));
+        if batch.bytes.len() >= BATCH_BYTES {
+            sender.send(Ok(std::mem::take(&mut batch))).map_err(|_| LedgerError {
+                reason: "transaction log replay has stopped".to_owned(),
+            })?;
+        }
+        Ok(())
+    });
+
+    // Nobody receives these if the replay has failed.
+    let _ = sender.send(Ok(batch));
+    let _ = sender.send(outcome.map(|()| Batch::default()));
 }
 
 fn read(

@@ -20,16 +20,16 @@ const TRAILER_BYTES: usize = 256;
 /// Limit for the memory that is reserved for data that has only been announced.
 const MAX_RESERVED_BYTES: usize = 2 << 20;
 
-/// Something that has come in.
+/// What a [`LinkReader`] has decoded.
 #[derive(Debug)]
 pub enum Incoming {
     /// A packet.
     Packet(Packet),
-    /// The whole snapshot behind the last packet.
+    /// The complete snapshot that followed the last packet.
     Snapshot(Received),
 }
 
-/// Splits the bytes of a link.
+/// Splits the bytes of a quorum connection into packets and snapshots.
 #[derive(Default)]
 pub struct LinkReader {
     input: BytesMut,
@@ -37,16 +37,17 @@ pub struct LinkReader {
 }
 
 impl LinkReader {
-    /// Whether a snapshot is coming in.
+    /// Whether a snapshot is being received.
     pub fn is_receiving(&self) -> bool {
         self.receiving.is_some()
     }
 
-    /// Takes bytes. `max_length` bounds the data and each identity of a packet, and half of a
-    /// packet. `store` takes a snapshot; a leader expects none and gives `None`.
+    /// Takes received bytes, and passes whatever they complete to `arrived`. `max_length` bounds
+    /// the data and each identity of a packet, and twice that bounds a whole packet. A snapshot is
+    /// staged in `store`; a leader expects none and passes `None`.
     ///
     /// # Errors
-    /// When the bytes are no packets, or the snapshot cannot be written. The link must be closed.
+    /// When the bytes are not packets, or the snapshot cannot be written. The link must be closed.
     pub fn feed(
         &mut self,
         mut bytes: &[u8],
@@ -55,7 +56,7 @@ impl LinkReader {
         mut arrived: impl FnMut(Incoming),
     ) -> io::Result<()> {
         while !bytes.is_empty() {
-            let (piece, rest) = bytes.split_at(self.reserve_piece(bytes.len()));
+            let (piece, rest) = bytes.split_at(self.reserve_next_piece(bytes.len()));
             self.feed_piece(piece, max_length, store, &mut arrived)?;
             bytes = rest;
         }
@@ -64,7 +65,7 @@ impl LinkReader {
 
     /// Returns how many of the available bytes to buffer next. A large packet gets its memory in
     /// one step, because each growth of the buffer would copy it again.
-    fn reserve_piece(&mut self, available_bytes: usize) -> usize {
+    fn reserve_next_piece(&mut self, available_bytes: usize) -> usize {
         // `Packet::decode` has already checked this length.
         let length = self.input.get(HEAD_BYTES - 4..HEAD_BYTES).map_or(0, |mut it| it.get_i32());
         let packet_bytes = HEAD_BYTES + usize::try_from(length).unwrap_or(0) + TRAILER_BYTES;
@@ -87,8 +88,9 @@ impl LinkReader {
         store: Option<&Mutex<Store>>,
         mut arrived: impl FnMut(Incoming),
     ) -> io::Result<()> {
-        let remaining = self.receive(bytes, &mut arrived)?;
+        let remaining = self.feed_snapshot(bytes, &mut arrived)?;
         self.input.extend_from_slice(remaining);
+
         while self.receiving.is_none() {
             let decoded = Packet::decode(&mut self.input, max_length);
             let Some(packet) =
@@ -96,19 +98,23 @@ impl LinkReader {
             else {
                 break;
             };
+
             if packet.kind == PacketKind::SNAP
                 && let Some(store) = store
             {
                 let receiver = SnapshotReceiver::new(&unpoisoned(store.lock()), packet.zxid)?;
                 arrived(Incoming::Packet(packet));
                 self.receiving = Some(receiver);
+
+                // The buffered bytes after the packet are the beginning of the snapshot.
                 let rest = self.input.split();
-                let remaining = self.receive(&rest, &mut arrived)?;
+                let remaining = self.feed_snapshot(&rest, &mut arrived)?;
                 self.input.extend_from_slice(remaining);
             } else {
                 arrived(Incoming::Packet(packet));
             }
         }
+
         if self.input.len() > max_length.saturating_mul(2).saturating_add(bytes.len()) {
             // A packet may announce thousands of identities, each within its own bound.
             return Err(io::Error::new(
@@ -119,8 +125,8 @@ impl LinkReader {
         Ok(())
     }
 
-    /// Takes a piece of a snapshot if one is coming in. Returns the bytes behind it.
-    fn receive<'a>(
+    /// Takes a piece of a snapshot if one is being received. Returns the bytes after its end.
+    fn feed_snapshot<'a>(
         &mut self,
         bytes: &'a [u8],
         arrived: &mut impl FnMut(Incoming),

@@ -9,10 +9,10 @@ use oxkeeper_tree::body_scanner::BodyScanner;
 use std::fmt;
 use std::io::{self, Write};
 
-/// The jute string that a leader sends behind the body.
+/// The jute string that a leader sends after the body.
 pub(crate) const SIGNATURE: &[u8] = b"\0\0\0\x0aBenWasHere";
 
-/// A whole body, in a staged file.
+/// A leader's snapshot that has arrived completely, in a staged file.
 pub struct Received {
     /// The zxid that the leader announced.
     pub zxid: Zxid,
@@ -41,7 +41,7 @@ impl SnapshotReceiver {
     /// Begins the snapshot that a SNAP packet with this zxid announces.
     ///
     /// # Errors
-    /// When the file cannot be made.
+    /// When the file cannot be created.
     pub fn new(store: &Store, zxid: Zxid) -> io::Result<Self> {
         info!("Getting a snapshot from leader {zxid}");
         let writer = store.staged_snapshot_writer(zxid).map_err(write_error)?;
@@ -51,24 +51,10 @@ impl SnapshotReceiver {
     /// Takes the next piece. Returns `Some(n)` if the snapshot ends with the first n bytes of it.
     ///
     /// # Errors
-    /// When the bytes are no snapshot, or cannot be written.
+    /// When the bytes are not a snapshot, or cannot be written.
     pub fn feed(&mut self, piece: &[u8]) -> io::Result<Option<usize>> {
-        let mut at = 0;
-        if self.signature_bytes.is_none() {
-            let end = self
-                .scanner
-                .feed(piece)
-                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            at = end.unwrap_or(piece.len());
-            self.writer.write_all(&piece[..at]).map_err(write_error)?;
-            self.bytes += at as u64;
-            if end.is_some() {
-                // A full disk must fail the transfer, which is retried. NEWLEADER follows at once,
-                // and a failure after it is fatal.
-                self.writer.flush().map_err(write_error)?;
-                self.signature_bytes = Some(0);
-            }
-        }
+        let at = if self.signature_bytes.is_none() { self.feed_body(piece)? } else { 0 };
+
         let Some(signature_bytes) = &mut self.signature_bytes else { return Ok(None) };
         let taken = (SIGNATURE.len() - *signature_bytes).min(piece.len() - at);
         if piece[at..at + taken] != SIGNATURE[*signature_bytes..*signature_bytes + taken] {
@@ -81,7 +67,26 @@ impl SnapshotReceiver {
         Ok((*signature_bytes == SIGNATURE.len()).then_some(at + taken))
     }
 
-    /// The whole body.
+    /// Writes the part of a piece that belongs to the body, and returns its length.
+    fn feed_body(&mut self, piece: &[u8]) -> io::Result<usize> {
+        let end = self
+            .scanner
+            .feed(piece)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let length = end.unwrap_or(piece.len());
+        self.writer.write_all(&piece[..length]).map_err(write_error)?;
+        self.bytes += length as u64;
+
+        if end.is_some() {
+            // A full disk must fail the transfer, which is retried. NEWLEADER follows at once, and
+            // a failure after it is fatal.
+            self.writer.flush().map_err(write_error)?;
+            self.signature_bytes = Some(0);
+        }
+        Ok(length)
+    }
+
+    /// Returns the complete snapshot.
     ///
     /// # Panics
     /// If [`SnapshotReceiver::feed`] has not returned the end.

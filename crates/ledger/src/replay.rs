@@ -24,7 +24,7 @@ pub fn set_snapshot_zxid(tree: &mut Tree, zxid: Zxid, digest: Option<SnapshotDig
     }
 }
 
-/// Applies the log behind a snapshot, and reports each record before it is applied and each digest
+/// Applies the log after a snapshot, and reports each record before it is applied and each digest
 /// that differs. Returns whether the last digest in the log matches. If so, the tree is right,
 /// even if earlier digests differed. An excusable mismatch counts as no digest.
 ///
@@ -44,8 +44,8 @@ pub fn replay(
 pub struct ReplayTarget {
     /// Its last transaction.
     pub at: Milestone,
-    /// Whether the log may continue behind it. Only a member learns later what becomes of that
-    /// part.
+    /// Whether the log may continue after it. Only an ensemble member learns later whether those
+    /// transactions are committed.
     pub may_have_tail: bool,
 }
 
@@ -54,13 +54,13 @@ pub struct ReplayTarget {
 pub struct ReplayOutcome {
     /// The result of [`replay`], for the transactions that were applied.
     pub digests_match: bool,
-    /// The transactions behind the stop, which were not applied. `None` if there was no stop or
+    /// The transactions after the stop, which were not applied. `None` if there was no stop or
     /// the files do not hold it, so that the whole log was applied.
     pub tail: Option<Tail>,
 }
 
 /// Does the same as [`replay`], but leaves the tree at `stop` if the files hold that transaction
-/// (`resume-needs-same-tree`). Records behind it are reported, too.
+/// (`resume-needs-same-tree`). Records after it are reported, too.
 ///
 /// A fuzzy snapshot needs no care here. A server serves only when it has applied everything that
 /// its snapshot may contain, so a stop never lies inside that range.
@@ -99,9 +99,11 @@ fn replay_until(
     mut record: impl FnMut(Zxid, &[u8]),
     mut mismatch: impl FnMut(DigestMismatch),
 ) -> Result<ReplayOutcome, LedgerError> {
-    let (mut digests_match, mut tail) = (true, is_at_stop.then(Tail::new));
+    let mut digests_match = true;
+    let mut tail = is_at_stop.then(Tail::new);
     let trim_interval = trim_interval_bytes(tree);
     let mut untrimmed_bytes = 0;
+
     for_each_record(log, |zxid, payload| {
         let txn = LoggedTxn::read(payload).map_err(|e| LedgerError {
             reason: format!("cannot decode transaction {zxid} in the log: {e}"),
@@ -125,6 +127,7 @@ fn replay_until(
         if let Some(digest_mismatch) = digest_mismatch {
             mismatch(digest_mismatch);
         }
+
         if stop.is_some_and(|stop| stop.zxid == zxid && !stop.mark.differs(Mark::of(payload))) {
             tail = Some(Tail::new());
         }
@@ -143,6 +146,7 @@ pub fn write_tree_snapshot(
     end: SnapshotEnd,
 ) -> io::Result<SnapshotFile> {
     const CHUNK_BYTES: usize = 1 << 20;
+
     let mut view = tree.begin_view();
     let mut chunk = Vec::new();
     loop {
@@ -153,6 +157,7 @@ pub fn write_tree_snapshot(
             break;
         }
     }
+
     tree.end_view(view);
     writer.finish(end)
 }

@@ -7,11 +7,15 @@ use oxkeeper_store::store::integrity::verify_closed;
 use oxkeeper_tree::Tree;
 use std::sync::Mutex;
 
+const MIN_TRIM_INTERVAL_BYTES: i64 = 16 << 20;
+/// The trim interval of a large tree is its data size divided by this.
+const TRIMS_PER_TREE: i64 = 32;
+
 /// Returns after how many bytes of transactions a replay or a DIFF returns freed memory. glibc
 /// keeps a replaced value in the arena of the thread that loaded it, where the applying thread
 /// cannot reuse it. The interval grows with the tree, as the cost of a trim does.
 pub fn trim_interval_bytes(tree: &Tree) -> u64 {
-    (tree.approximate_data_size() / 32).max(16 << 20).cast_unsigned()
+    (tree.approximate_data_size() / TRIMS_PER_TREE).max(MIN_TRIM_INTERVAL_BYTES).cast_unsigned()
 }
 
 /// The tree that a step may replace.

@@ -21,25 +21,16 @@ pub fn load_durable_state(
     me: Sid,
     is_allowed_by_operator: bool,
 ) -> Result<DurableState, EpochError> {
-    let (found, logged) = (store.startup_findings(), store.log_summary());
+    let found = store.startup_findings();
+    let logged = store.log_summary();
     let epochs = store.epochs().load(
         StartupFindings { server: Some(me.0), is_allowed_by_operator, ..found },
         logged,
         |zxid| store.mark_at(zxid),
     )?;
     store.data_directories().remember_state_files(true);
-    match epochs.evidence {
-        Some(evidence @ Evidence::Loss(_)) => warn!(
-            "{evidence} This server cannot vote until it has synced with a leader. Check that the \
-             dataLogDir disk is mounted; if it is, wait for the other servers to form a quorum. \
-             Only if they never can, because the data is permanently lost or all servers were \
-             restored from an older copy: start the others first, then create the file \
-             `initialize` in dataLogDir (or dataDir, if that is not set) and restart this server."
-        ),
-        Some(evidence @ (Evidence::Foreign(_) | Evidence::AcceptedLoss(_))) => {
-            warn!("{evidence} This server joins the ensemble like a new member.")
-        }
-        None => {}
+    if let Some(evidence) = epochs.evidence {
+        warn_of_evidence(evidence);
     }
 
     let mut durable = DurableState {
@@ -72,4 +63,19 @@ pub fn load_durable_state(
         durable.mark_diverged();
     }
     Ok(durable)
+}
+
+fn warn_of_evidence(evidence: Evidence) {
+    match evidence {
+        Evidence::Loss(_) => warn!(
+            "{evidence} This server cannot vote until it has synced with a leader. Check that the \
+             dataLogDir disk is mounted; if it is, wait for the other servers to form a quorum. \
+             Only if they never can, because the data is permanently lost or all servers were \
+             restored from an older copy: start the others first, then create the file \
+             `initialize` in dataLogDir (or dataDir, if that is not set) and restart this server."
+        ),
+        Evidence::Foreign(_) | Evidence::AcceptedLoss(_) => {
+            warn!("{evidence} This server joins the ensemble like a new member.")
+        }
+    }
 }

@@ -14,6 +14,8 @@ use std::sync::{Arc, Mutex};
 
 /// The bytes that are copied under one lock of the tree.
 const CHUNK_BYTES: usize = 64 << 10;
+/// Room for the znode with which a chunk exceeds [`CHUNK_BYTES`], unless that is a large one.
+const CHUNK_SLACK_BYTES: usize = 4096;
 /// The chunks that are spilled for each one that is sent. Sending continues meanwhile, so that the
 /// learner does not time out.
 const SPILLED_CHUNKS: usize = 256;
@@ -54,23 +56,16 @@ impl SnapshotStream {
         let zxid = view.zxid();
         let digest = view.digest();
         let source = Source { tree, view: Some(view) };
-        Self {
-            zxid,
-            digest,
-            chunks: Box::new(Chunks {
-                source,
-                store,
-                max_saved_bytes,
-                min_free_bytes,
-                wait_for_room,
-                spill: None,
-            }),
-        }
+
+        let chunks =
+            Chunks { source, store, max_saved_bytes, min_free_bytes, wait_for_room, spill: None };
+        Self { zxid, digest, chunks: Box::new(chunks) }
     }
 
     /// Serialises a small tree at once.
     pub fn buffered(tree: &mut Tree) -> Self {
-        let (mut view, mut body) = (tree.begin_view(), Vec::new());
+        let mut view = tree.begin_view();
+        let mut body = Vec::new();
         while !view.next_chunk(tree, &mut body, CHUNK_BYTES) {}
         tree.end_view(view);
         Self {
@@ -90,13 +85,15 @@ struct Source<T: SharedTree> {
 impl<T: SharedTree> Source<T> {
     fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
         let Some(view) = &mut self.view else { return Ok(None) };
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES + 4096);
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES + CHUNK_SLACK_BYTES);
         let is_last = self.tree.with_tree(|tree| {
             view.saved_bytes(tree).map(|_| view.next_chunk(tree, &mut chunk, CHUNK_BYTES))
         });
-        if is_last.ok_or_else(|| {
+        let is_last = is_last.ok_or_else(|| {
             io::Error::other("the data tree was replaced during the snapshot transfer")
-        })? {
+        })?;
+
+        if is_last {
             self.end();
         }
         Ok(Some(chunk))
@@ -125,8 +122,8 @@ struct Spill {
     file: FileRef,
     written: u64,
     sent: u64,
-    /// The checksums of both. The learner gets none, and the file is never fsynced, so nothing else
-    /// would show that the disk has lost a page.
+    /// The checksums of the written and of the sent bytes. The learner gets no checksum, and the
+    /// file is never fsynced, so nothing else would show that the disk has lost a page.
     written_sum: Adler32,
     sent_sum: Adler32,
 }
@@ -171,6 +168,7 @@ impl<T: SharedTree> Chunks<T> {
         while self.source.view.is_some() && !(self.wait_for_room)() {
             self.spill_if_needed()?;
         }
+
         match &mut self.spill {
             None => self.source.read(),
             Some(spill) if spill.sent == spill.written && self.source.view.is_none() => Ok(None),
@@ -184,6 +182,7 @@ impl<T: SharedTree> Chunks<T> {
             let file = unpoisoned(self.store.lock()).spill_file()?;
             self.spill = Some(Spill::new(file));
         }
+
         let Some(spill) = &mut self.spill else { return Ok(()) };
         for _ in 0..SPILLED_CHUNKS {
             let Some(chunk) = self.source.read()? else { break };

@@ -265,7 +265,9 @@ fn a_learner_is_synchronised_despite_missing_or_corrupt_leader_files() {
         }),
         ("all is removed", |leader, names| {
             let disk: DiskRef = Arc::new(leader.disk.clone());
-            names.iter().for_each(|name| disk.remove(&Path::new(DIRECTORY).join(name)).unwrap());
+            for name in names {
+                disk.remove(&Path::new(DIRECTORY).join(name)).unwrap();
+            }
         }),
         ("the log is removed, and a snapshot of another history is there", |leader, names| {
             let disk: DiskRef = Arc::new(leader.disk.clone());

@@ -55,6 +55,7 @@ impl<'a> Filler<'a> {
         if self.tree.get(parent).is_none() {
             self.create(parent, b"");
         }
+
         let zxid = self.tree.last_zxid().0 + 1;
         let header =
             TxnHeader { zxid, time: 1_700_000_000_000 + zxid, kind: 1, ..TxnHeader::default() };
@@ -66,13 +67,15 @@ impl<'a> Filler<'a> {
             parent_c_version: -1,
         };
         self.tree.apply(&LoggedTxn { header, txn: Txn::Create(txn), digest: None }, &mut NoopSink);
+
         self.nodes += 1;
         self.name_and_data_bytes += name.len() + data.len();
     }
 }
 
 fn long_path(number: usize) -> String {
-    let (table, group) = (number / 256, number / 16 % 16);
+    let table = number / 256;
+    let group = number / 16 % 16;
     format!(
         "/production/tables/{table:08x}-7b1c-4e0f-9a55-{table:012x}/shard-01/replicas/\
          parts-{group:05}/all_{number:08}_{number:08}_00"
