@@ -1,5 +1,5 @@
 //! Shared test support: the server launcher, waits, ports, temporary directories, seeded
-//! randomness, the manual, and guards that clean up after a failing test.
+//! randomness, the manual, the layer check, and guards that clean up after a failing test.
 
 #![forbid(unsafe_code)]
 

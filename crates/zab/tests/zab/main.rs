@@ -3,7 +3,6 @@
 mod cluster;
 mod elections;
 mod failure_detection;
-mod layers;
 mod operator_mutants;
 mod protocol;
 mod slow_links;

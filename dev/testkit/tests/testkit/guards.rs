@@ -1,5 +1,5 @@
-//! Tests of the guards. They have a process of their own, because a child holds copies of all open
-//! files until its `exec`, which would keep the locks that the tests of `ports` release.
+//! Tests of the guards. They are not unit tests, because a child holds copies of all open files
+//! until its `exec`, which would keep the locks that the tests of `ports` release.
 
 use std::path::Path;
 use std::process::Command;
