@@ -5,18 +5,20 @@
 //! belong to one server only. `replica` makes the transactions and checks permissions, and `store`
 //! has the files.
 //!
-//! The modules are grouped by subject:
+//! The modules are layers. Each uses only those before it, which a test enforces:
 //!
-//! - `memory` and `tables`: allocators and collections.
-//! - `znode`: data, children, ACLs, owners and digests.
-//! - `tree`: lookups, quotas and scans.
-//! - `txn`: applying transactions.
-//! - [`snapshot`]: reading and writing the body of a snapshot.
-//! - [`watches`]: watches and their index.
+//! 1. `options`: the options of a tree.
+//! 2. `memory` and `tables`: allocators and collections.
+//! 3. `znode`: data, children, ACLs, owners and digests.
+//! 4. `tree`: lookups, quotas, scans, and copy on write for snapshots.
+//! 5. `txn`: applying transactions.
+//! 6. [`snapshot`]: reading and writing the body of a snapshot.
+//! 7. [`watches`]: watches and their index.
 
 #![forbid(unsafe_code)]
 
 mod memory;
+mod options;
 pub mod snapshot;
 mod tables;
 mod tree;
@@ -26,19 +28,21 @@ mod znode;
 
 pub use memory::blocks::PrefaultRange;
 pub use memory::shared;
+pub use options::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, TreeOptions};
 pub use snapshot::body_scanner;
 pub use snapshot::view::{SavedBytes, View};
-pub use tree::outliers::{CLIENT_LIMIT_BYTES, LONG_REPLY_BYTES, OutlierKind};
+pub use tree::Tree;
+pub use tree::charset::CHARSET_EXPLANATION;
+pub use tree::node::{Node, NodeId};
+pub use tree::outliers::OutlierKind;
 pub use tree::owned::ReapCursor;
 pub use tree::parent_cache::ParentCache;
 pub use tree::quota;
 pub use tree::quota::{QuotaStatus, StatsTrack};
-pub use tree::reports::EphemeralCursor;
+pub use tree::reports::{EphemeralCursor, path_visit_cost};
 pub use tree::shrinking::ShrinkCursor;
-pub use tree::{Node, Tree, TreeOptions};
 pub use txn::apply::{Applied, Change, ChangeSink, DigestMismatch, NoopSink, OpResult, SubResult};
-pub use txn::charset::CHARSET_EXPLANATION;
-pub use txn::plan::{ChildKey, NodeId, Plan, PlannedOp, enable_plan_verification};
+pub use txn::plan::{ChildKey, Plan, PlannedOp, enable_plan_verification};
 pub use znode::digest;
 pub use znode::digest::NodeDigest;
 pub use znode::owners::{CONTAINER as CONTAINER_OWNER, OwnerKind, TtlChanges, ttl_owner};

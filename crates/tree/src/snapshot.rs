@@ -25,11 +25,12 @@ pub mod body_scanner;
 pub(crate) mod view;
 
 use crate::memory::blocks::PrefaultRange;
+use crate::options::TreeOptions;
 use crate::tables::id_table::TableBuilder;
+use crate::tree::charset;
 use crate::tree::outliers::{self, OutlierKind};
 use crate::tree::parent_cache;
-use crate::tree::{NewNode, ROOT, Tree, TreeOptions, utf16_length};
-use crate::txn::charset;
+use crate::tree::{NewNode, ROOT, Tree, utf16_length};
 use crate::znode::acls;
 use crate::znode::contents::{Contents, NO_ADDRESS, NewContent};
 use crate::znode::digest::{self, NodeDigest};

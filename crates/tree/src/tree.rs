@@ -5,6 +5,8 @@
 //! The slot of a child is always greater than that of its parent. A scan of the slots therefore
 //! reaches parents first, as the snapshot needs it (`view`). Transactions are applied in `apply`.
 
+pub(crate) mod charset;
+pub(crate) mod node;
 pub(crate) mod outliers;
 pub(crate) mod owned;
 pub(crate) mod parent_cache;
@@ -12,52 +14,28 @@ mod placeholder;
 pub mod quota;
 pub(crate) mod reports;
 pub(crate) mod shrinking;
+pub(crate) mod views;
 
-use self::outliers::{CHILD_LIST_OVERHEAD_BYTES, LONG_REPLY_BYTES, OutlierKind, OutlierSlots};
+use self::charset::CharsetEvidence;
+use self::node::{Node, NodeId};
+use self::outliers::{CHILD_LIST_OVERHEAD_BYTES, OutlierKind, OutlierSlots};
 use self::parent_cache::ParentCache;
 use self::quota::QuotaRoots;
-use crate::snapshot::view::ActiveView;
+use self::views::ActiveView;
+use crate::memory::shared::Shared;
+use crate::options::{LONG_REPLY_BYTES, TreeOptions};
 use crate::tables::id_table::{IdTable, Vacancy};
-use crate::txn::charset::CharsetEvidence;
-use crate::txn::plan::NodeId;
 use crate::znode::acls::{self, Acls};
-use crate::znode::contents::{Content, ModifiedStat, NewContent};
+use crate::znode::contents::NewContent;
 use crate::znode::digest::{self, NodeDigest};
-use crate::znode::owners::{OwnerKind, Owners};
+use crate::znode::owners::{OwnerKind, Owners, TtlChanges};
 use crate::znode::slots::{ExtraFields, NONE, Record, Slots};
 use oxkeeper_proto::collections::SeededState;
-use oxkeeper_proto::records::{Stat, StatPersisted};
+use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{AclList, SessionId, Zxid, java_string};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::hash::{BuildHasher, Hasher};
-
-/// Options of a tree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TreeOptions {
-    /// Whether an owner whose top byte is 0xff contains a time to live
-    /// (`zookeeper.extendedTypesEnabled`).
-    pub extended_types: bool,
-    /// Whether a negative owner contains a time to live, as in release 3.5.3
-    /// (`zookeeper.emulate353TTLNodes`).
-    pub emulate_353_ttl: bool,
-    /// Whether to keep a digest, and to compare it with those of transactions
-    /// (`zookeeper.digest.enabled`).
-    pub digest_enabled: bool,
-    /// Nodes with this much data are [outliers](Tree::outliers): 80 % of `jute.maxbuffer`.
-    pub large_data_bytes: usize,
-}
-
-impl Default for TreeOptions {
-    fn default() -> Self {
-        Self {
-            extended_types: false,
-            emulate_353_ttl: false,
-            digest_enabled: true,
-            large_data_bytes: LONG_REPLY_BYTES,
-        }
-    }
-}
 
 /// Slot of the root.
 pub(crate) const ROOT: u32 = 0;
@@ -308,7 +286,7 @@ impl Tree {
     }
 
     /// Returns how many nodes with a time to live this tree has gained and lost.
-    pub fn ttl_changes(&self) -> crate::TtlChanges {
+    pub fn ttl_changes(&self) -> TtlChanges {
         self.owners.ttl_changes
     }
 
@@ -404,10 +382,16 @@ impl Tree {
         self.node(node.0)
     }
 
-    #[inline(always)]
-    pub(crate) fn node(&self, slot: u32) -> Node<'_> {
-        let record = self.slots.get(slot);
-        Node { tree: self, record, slot, content: self.slots.content(record) }
+    /// Returns the length of the names of a node's children in a reply, in constant time. Each
+    /// character beyond U+FFFF takes two more bytes there.
+    pub fn child_list_bytes_of(&self, node: NodeId) -> usize {
+        self.slots.extra(node.0).map_or(0, |extra| extra.children.bytes())
+    }
+
+    /// Returns what [`Node::write_children`] appends, if the list is a
+    /// long one. All callers get the same memory while one of them holds it and the list stays.
+    pub fn shared_children(&self, node: NodeId) -> Option<Shared> {
+        self.slots.extra(node.0)?.children.shared()
     }
 
     pub(crate) fn find(&self, path: &str) -> Option<u32> {
@@ -666,189 +650,6 @@ fn hash(hasher: &SeededState, parent: u32, name: &[u8]) -> u64 {
     state.finish()
 }
 
-/// Returns the Stat that clients see of a node with these fields.
-#[inline(always)]
-pub(crate) fn stat_of(
-    persisted: &StatPersisted,
-    data_length: usize,
-    child_count: usize,
-    owner_kind: OwnerKind,
-) -> Stat {
-    let num_children = child_count as i32;
-    Stat {
-        czxid: persisted.czxid,
-        mzxid: persisted.mzxid,
-        ctime: persisted.ctime,
-        mtime: persisted.mtime,
-        version: persisted.version,
-        // The stored counter counts creates only. Clients see creates and deletes.
-        cversion: persisted.cversion.wrapping_mul(2).wrapping_sub(num_children),
-        aversion: persisted.aversion,
-        ephemeral_owner: match owner_kind {
-            OwnerKind::Ephemeral(session) => session.0,
-            OwnerKind::Void | OwnerKind::Container | OwnerKind::Ttl(_) => 0,
-        },
-        data_length: data_length as i32,
-        num_children,
-        pzxid: persisted.pzxid,
-    }
-}
-
-/// A reference to a node.
-#[derive(Clone, Copy, Debug)]
-pub struct Node<'a> {
-    tree: &'a Tree,
-    record: &'a Record,
-    slot: u32,
-    content: Content<'a>,
-}
-
-impl<'a> Node<'a> {
-    /// Returns the Stat that clients see.
-    #[inline]
-    pub fn stat(&self) -> Stat {
-        stat_of(
-            &self.persisted(),
-            self.content.data_length(),
-            self.child_count(),
-            self.owner_kind(),
-        )
-    }
-
-    /// Returns the Stat that snapshots and digests contain. Its `cversion` counts creates only.
-    #[inline]
-    pub fn persisted(&self) -> StatPersisted {
-        self.persisted_after(self.changed())
-    }
-
-    /// Returns what [`Node::persisted`] returns after a change of the data.
-    #[inline]
-    pub(crate) fn persisted_after(
-        &self,
-        ModifiedStat { mzxid, mtime, version }: ModifiedStat,
-    ) -> StatPersisted {
-        let (pzxid, cversion, aversion) = match self.extra() {
-            Some(extra) => (extra.pzxid, extra.cversion, extra.aversion),
-            None => (self.record.czxid, 0, 0),
-        };
-        StatPersisted {
-            czxid: self.record.czxid,
-            mzxid,
-            ctime: self.record.ctime,
-            mtime,
-            version,
-            cversion,
-            aversion,
-            ephemeral_owner: self.tree.owners.get(self.content.owner()).raw,
-            pzxid,
-        }
-    }
-
-    #[inline]
-    pub(crate) fn content(&self) -> &Content<'a> {
-        &self.content
-    }
-
-    #[inline]
-    pub(crate) fn changed(&self) -> ModifiedStat {
-        self.content.changed().unwrap_or(self.record.initial_modified_stat())
-    }
-
-    #[inline]
-    fn extra(&self) -> Option<&'a ExtraFields> {
-        self.tree.slots.extra_of(self.record)
-    }
-
-    /// Returns the data. Null and empty data differ.
-    #[inline]
-    pub fn data(&self) -> Option<&'a [u8]> {
-        self.content.data()
-    }
-
-    /// Returns where the node is.
-    #[inline]
-    pub fn id(&self) -> NodeId {
-        NodeId(self.slot)
-    }
-
-    /// Returns the ACL.
-    #[inline]
-    pub fn acl(&self) -> &'a AclList {
-        self.tree.acls.list(self.record.acl)
-    }
-
-    /// Returns the number of children.
-    #[inline]
-    pub fn child_count(&self) -> usize {
-        self.extra().map_or(0, |extra| extra.children.count() as usize)
-    }
-
-    /// Returns the number of all descendants.
-    pub fn descendant_count(&self) -> usize {
-        self.extra().map_or(0, |extra| extra.descendants as usize)
-    }
-
-    /// Returns the length of the data of the node and all its descendants.
-    pub fn subtree_data_bytes(&self) -> u64 {
-        self.content.data_length() as u64 + self.extra().map_or(0, |extra| extra.descendant_bytes)
-    }
-
-    /// Returns the bytes that the names of the children take in a reply, with their lengths.
-    pub(crate) fn child_list_bytes(&self) -> usize {
-        self.extra().map_or(0, |extra| extra.children.bytes())
-    }
-
-    /// Returns the names of the children, in any order.
-    pub fn children(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.extra().into_iter().flat_map(|extra| extra.children.iter())
-    }
-
-    /// Returns the children with their names, in any order.
-    pub fn child_nodes(&self) -> impl Iterator<Item = (&'a str, Node<'a>)> + use<'a> {
-        let (tree, slot) = (self.tree, self.slot);
-        self.children().filter_map(move |name| {
-            Some((name, tree.node(tree.find_child(slot, name.as_bytes())?)))
-        })
-    }
-
-    /// Returns the names of some hundred children; `None` behind the last part. A child never
-    /// changes its part: one that stays is found once, although the tree changes between two calls.
-    pub fn children_page(&self, number: usize) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
-        self.extra()?.children.part(number)
-    }
-
-    /// Appends the names of the children as a list of strings, in Java's order.
-    pub fn write_children(&self, out: &mut Vec<u8>) {
-        match self.extra() {
-            Some(extra) => extra.children.write(out),
-            None => out.extend_from_slice(&0i32.to_be_bytes()),
-        }
-    }
-
-    /// Returns what the owner of the node means.
-    #[inline]
-    pub fn owner_kind(&self) -> OwnerKind {
-        self.tree.owners.get(self.content.owner()).kind
-    }
-
-    /// Returns the share of the node in the digest of the tree.
-    #[inline]
-    pub fn digest(&self) -> NodeDigest {
-        self.record.digest
-    }
-
-    /// Returns the number of children created so far, which is the next number of a sequential
-    /// child.
-    pub fn cversion(&self) -> i32 {
-        self.extra().map_or(0, |extra| extra.cversion)
-    }
-
-    /// Builds the path of the node, which is "/" for the root.
-    pub fn path(&self) -> String {
-        if self.slot == ROOT { "/".to_string() } else { self.tree.path_of(self.slot) }
-    }
-}
-
 /// Returns the length of a string as Java counts it.
 #[inline]
 pub(crate) fn utf16_length(path: &str) -> i64 {
@@ -863,6 +664,7 @@ pub(crate) fn utf16_length(path: &str) -> i64 {
 mod tests {
     use super::*;
     use crate::NoopSink;
+    use oxkeeper_proto::records::Stat;
     use oxkeeper_proto::txn::LoggedTxn;
 
     fn hex(text: &str) -> Vec<u8> {

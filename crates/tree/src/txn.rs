@@ -1,5 +1,4 @@
 //! Applies transactions to the tree, and checks their digests.
 
 pub(crate) mod apply;
-pub(crate) mod charset;
 pub(crate) mod plan;

@@ -14,7 +14,10 @@ mod reports;
 
 pub use index::WatchIndex;
 pub use reload::WatchKinds;
-pub use reports::{WatchSummary, path_visit_cost};
+pub use reports::WatchSummary;
+
+// TEMPORARY PATH
+pub use crate::tree::reports::path_visit_cost;
 
 use self::index::Kind;
 use crate::memory::slab::Slab;

@@ -6,92 +6,13 @@
 //!
 //! Views are independent of each other, so a slow reader delays no other snapshot.
 
-use crate::memory::heap::{Buffer, Heap};
+use crate::tree::views::{ACLS, ActiveView, DONE, NODES, SESSIONS, SavedNodes, write_rest};
 use crate::tree::{ROOT, Tree};
-use crate::znode::contents::MAX_CELL;
-use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::{Record as _, Write as _, Zxid, acl};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU32, Ordering};
-
-/// Sections of the body, in order.
-const SESSIONS: u8 = 0;
-const ACLS: u8 = 1;
-const NODES: u8 = 2;
-const DONE: u8 = 3;
-
-/// The tree's part of a view: the progress of the scan, and the saved bytes.
-#[derive(Debug)]
-pub(crate) struct ActiveView {
-    /// Shared with the [`View`]. Unlike a number, it matches no view of another tree.
-    identity: Arc<()>,
-    section: AtomicU8,
-    /// Sessions up to this id are written.
-    session: AtomicI64,
-    acl: AtomicU32,
-    /// Slots below this one are written.
-    slot: AtomicU32,
-    session_count: usize,
-    acl_count: u32,
-    acls_end: u32,
-    slots_end: u32,
-    /// Timeouts of changed sessions at the beginning of the view; `None` for a session that did not
-    /// exist.
-    sessions_before: BTreeMap<i64, Option<i32>>,
-    before: SavedNodes,
-}
-
-/// Number of slots in a part of [`SavedNodes`].
-const PART: u32 = 4096;
-/// Number of written records that are freed when another one is saved.
-const FREE_BATCH: usize = 4;
-
-/// Records of changed slots at the beginning of the view; empty for a slot without a node. They are
-/// in a table for each part of the slots, since a single one would stand still to grow, the longer
-/// the more there are.
-#[derive(Debug, Default)]
-struct SavedNodes {
-    /// The length of all records that were inserted.
-    bytes: usize,
-    /// Holds the large records. In the tree's own heap, they would leave holes between its values.
-    heap: Heap,
-    parts: Vec<HashMap<u32, Buffer>>,
-    /// Parts below this one are written and removed.
-    removed: usize,
-    /// What is left of the part that was removed last.
-    freed: std::collections::hash_map::IntoIter<u32, Buffer>,
-}
-
-impl SavedNodes {
-    fn get(&self, slot: u32) -> Option<&[u8]> {
-        self.parts.get((slot / PART) as usize)?.get(&slot).map(|record| &**record)
-    }
-
-    fn insert(&mut self, slot: u32, record: Vec<u8>) {
-        let part = (slot / PART) as usize;
-        if part >= self.parts.len() {
-            self.parts.resize_with(part + 1, HashMap::default);
-        }
-        self.bytes += record.len();
-        let record = if record.len() > MAX_CELL { self.heap.copy(&record) } else { record.into() };
-        self.parts[part].insert(slot, record);
-    }
-
-    /// Frees some of the records below the slot `written`.
-    fn free(&mut self, written: u32) {
-        for _ in 0..FREE_BATCH {
-            if self.freed.next().is_none() {
-                if self.removed >= self.parts.len().min((written / PART) as usize) {
-                    return;
-                }
-                self.freed = std::mem::take(&mut self.parts[self.removed]).into_iter();
-                self.removed += 1;
-            }
-        }
-    }
-}
 
 /// The bytes that a finished view had saved. Drop them without the tree's lock, since there may be
 /// many.
@@ -209,14 +130,6 @@ impl View {
     }
 }
 
-/// Writes the record of a node, except for its path.
-fn write_rest(tree: &Tree, slot: u32, out: &mut Vec<u8>) {
-    let node = tree.node(slot);
-    out.buffer(node.data());
-    out.long(tree.acls.entry(tree.slots.get(slot).acl).id);
-    node.persisted().write(out);
-}
-
 impl ActiveView {
     fn write_sessions(&self, tree: &Tree, out: &mut Vec<u8>, end: usize) -> bool {
         let mut after = Bound::Included(i64::MIN);
@@ -292,40 +205,5 @@ impl Tree {
             self.acls.thaw();
         }
         SavedBytes { _view: active }
-    }
-
-    /// Saves a slot for the view. Call this before a change of its node, and before a new node.
-    #[inline]
-    pub(crate) fn preserve(&mut self, slot: u32) {
-        for index in 0..self.views.len() {
-            self.save_for_views(index, slot);
-        }
-    }
-
-    fn save_for_views(&mut self, index: usize, slot: u32) {
-        let view = &mut self.views[index];
-        let written = *view.slot.get_mut();
-        view.before.free(written);
-        if slot < written || slot >= view.slots_end || view.before.get(slot).is_some() {
-            return;
-        }
-        let mut bytes = Vec::new();
-        if !self.slots.get(slot).is_vacant() {
-            let path = self.path_of(slot);
-            bytes.reserve_exact(path.len() + self.node(slot).data().map_or(0, <[u8]>::len) + 76);
-            bytes.ustring(Some(&path));
-            write_rest(self, slot, &mut bytes);
-        }
-        self.views[index].before.insert(slot, bytes);
-    }
-
-    /// Saves a session for the view. Call this before each change of it.
-    pub(crate) fn preserve_session(&mut self, id: i64) {
-        for view in &mut self.views {
-            let written = view.session.load(Ordering::Relaxed);
-            if *view.section.get_mut() == SESSIONS && (id > written || written == i64::MIN) {
-                view.sessions_before.entry(id).or_insert_with(|| self.sessions.get(&id).copied());
-            }
-        }
     }
 }

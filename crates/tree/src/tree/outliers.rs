@@ -4,13 +4,11 @@
 //! reached. Entries are not updated when a znode shrinks or is deleted; readers recheck each slot.
 //! This is not replicated state.
 
-use crate::tree::{Node, Tree};
+use crate::options::LONG_REPLY_BYTES;
+use crate::tree::Tree;
+use crate::tree::node::Node;
 use std::collections::BTreeSet;
 
-/// The longest reply that Java's client accepts unless its `jute.maxbuffer` is raised, bytes.
-pub const CLIENT_LIMIT_BYTES: usize = 0xf_ffff;
-/// 80 % of that.
-pub const LONG_REPLY_BYTES: usize = CLIENT_LIMIT_BYTES / 5 * 4;
 /// The rest of a reply that lists children: its header, their number, and a Stat.
 pub(crate) const CHILD_LIST_OVERHEAD_BYTES: usize = 16 + 4 + 68;
 /// 90 % of the range of a counter.

@@ -2,8 +2,8 @@
 //! lookup can start there and skip the earlier path components. Other lookups start at the nearest
 //! common ancestor.
 
-use crate::tree::{Node, ROOT, Tree};
-use crate::txn::plan::NodeId;
+use crate::tree::node::{Node, NodeId};
+use crate::tree::{ROOT, Tree};
 use crate::znode::slots::NONE;
 use oxkeeper_proto::path;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,9 @@
 //! `/zookeeper/quota/a/zookeeper_limits` contains the limits for `/a`, and `zookeeper_stats` beside
 //! it the usage, which each server updates by itself. `replica` checks writes against the limits.
 
-use crate::tree::{Node, Tree};
+use crate::tree::Tree;
+use crate::tree::node::Node;
+use crate::znode::contents::NewContent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -262,6 +264,18 @@ impl Tree {
         if let Some(slot) = self.find(&path) {
             self.write_quota_stats(slot, &path, usage.to_string().as_bytes());
         }
+    }
+
+    /// Replaces the usage of a quota, without a change of version or zxid and without events.
+    fn write_quota_stats(&mut self, slot: u32, path: &str, data: &[u8]) {
+        self.preserve(slot);
+        let old = self.slots.content(self.slots.get(slot));
+        let new = NewContent { data: Some(data), changed: old.changed(), owner: old.owner() };
+        let difference = data.len() as i64 - old.data_length() as i64;
+        self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
+        let digest = self.digest_of(path, Some(data), &self.persisted(slot));
+        let before = self.slots.set_content(slot, &new, digest);
+        self.update_digest(before, digest);
     }
 
     /// Finds all quotas after loading, and computes their usage.

@@ -1,8 +1,8 @@
 //! Tree scans for admin commands. Each is resumable, so that a long report holds the tree's lock
 //! only briefly at a time.
 
-use crate::tree::{Node, ROOT, Tree};
-use crate::watches::path_visit_cost;
+use crate::tree::node::Node;
+use crate::tree::{ROOT, Tree};
 use crate::znode::owners::OwnerKind;
 use oxkeeper_proto::SessionId;
 
@@ -16,6 +16,11 @@ pub struct EphemeralCursor {
 impl EphemeralCursor {
     /// The beginning of a walk.
     pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
+}
+
+/// Returns what it costs to visit and copy a path, in the unit of the budgets of slices.
+pub fn path_visit_cost(path: &str) -> usize {
+    1 + path.len() / 64
 }
 
 impl Tree {

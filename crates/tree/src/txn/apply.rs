@@ -4,11 +4,12 @@
 //! replayed after them. So a create may find its node, and a delete may find none. Both are handled
 //! as in Java.
 
+use crate::tree::charset;
+use crate::tree::node::stat_of;
 use crate::tree::outliers::{self, OutlierKind};
 use crate::tree::parent_cache;
 use crate::tree::quota;
-use crate::tree::{NewNode, ROOT, Tree, stat_of, utf16_length};
-use crate::txn::charset;
+use crate::tree::{NewNode, ROOT, Tree, utf16_length};
 use crate::txn::plan::ChildKey;
 use crate::znode::contents::{ModifiedStat, NewContent};
 use crate::znode::digest::NodeDigest;
@@ -772,18 +773,6 @@ impl Tree {
     /// loading for sessions that do not exist. `zxid` becomes the parents' `pzxid`.
     pub fn kill_session(&mut self, session: SessionId, zxid: Zxid, sink: &mut impl ChangeSink) {
         self.close_session(session, &[], zxid.0, sink);
-    }
-
-    /// Replaces the usage of a quota, without a change of version or zxid and without events.
-    pub(crate) fn write_quota_stats(&mut self, slot: u32, path: &str, data: &[u8]) {
-        self.preserve(slot);
-        let old = self.slots.content(self.slots.get(slot));
-        let new = NewContent { data: Some(data), changed: old.changed(), owner: old.owner() };
-        let difference = data.len() as i64 - old.data_length() as i64;
-        self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
-        let digest = self.digest_of(path, Some(data), &self.persisted(slot));
-        let before = self.slots.set_content(slot, &new, digest);
-        self.update_digest(before, digest);
     }
 }
 

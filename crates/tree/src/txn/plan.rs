@@ -6,6 +6,7 @@
 //! computes the digest from the tree.
 
 use crate::tree::Tree;
+use crate::tree::node::NodeId;
 use crate::tree::parent_cache;
 use crate::txn::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, TxnStamp};
 use crate::znode::digest::NodeDigest;
@@ -27,19 +28,6 @@ static VERIFIES_PLANS: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
 /// difference panics.
 pub fn enable_plan_verification() {
     VERIFIES_PLANS.store(true, Ordering::Relaxed);
-}
-
-/// Where a node is in its tree, until it is deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct NodeId(pub(crate) u32);
-
-impl NodeId {
-    /// Returns the number of the slot. Nodes that are created one after the other usually get
-    /// consecutive ones.
-    #[inline]
-    pub fn number(self) -> u32 {
-        self.0
-    }
 }
 
 /// Identifies a child of a node, which need not exist.

@@ -4,6 +4,7 @@
 
 use super::{Kind, Mode, Table, Watches};
 use crate::tables::id_set::IdSet;
+use crate::tree::reports::path_visit_cost;
 
 /// Counts for `wchs`. As in Java they cover the data table only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,11 +16,6 @@ pub struct WatchSummary {
     pub paths: usize,
     /// Number of pairs of a watcher and a path.
     pub watches: usize,
-}
-
-/// Returns what it costs to visit and copy a path, in the unit of the budgets of slices.
-pub fn path_visit_cost(path: &str) -> usize {
-    1 + path.len() / 64
 }
 
 impl Watches {

@@ -13,8 +13,6 @@
 //! Once it has been sorted it keeps its order, since a lock lists its contenders after each change.
 
 use crate::memory::shared::{Shared, SharedCache};
-use crate::tree::Tree;
-use crate::txn::plan::NodeId;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Write as _, java_string};
 use std::sync::{Mutex, MutexGuard};
@@ -104,20 +102,6 @@ impl<T> Cached<T> {
 impl<T: Default> Clone for Cached<T> {
     fn clone(&self) -> Self {
         Self::default()
-    }
-}
-
-impl Tree {
-    /// Returns the length of the names of a node's children in a reply, in constant time. Each
-    /// character beyond U+FFFF takes two more bytes there.
-    pub fn child_list_bytes_of(&self, node: NodeId) -> usize {
-        self.slots.extra(node.0).map_or(0, |extra| extra.children.bytes())
-    }
-
-    /// Returns what [`Node::write_children`](crate::Node::write_children) appends, if the list is a
-    /// long one. All callers get the same memory while one of them holds it and the list stays.
-    pub fn shared_children(&self, node: NodeId) -> Option<Shared> {
-        self.slots.extra(node.0)?.children.shared()
     }
 }
 
@@ -423,7 +407,8 @@ impl ChildNames {
         }
     }
 
-    fn shared(&self) -> Option<Shared> {
+    /// Returns what [`ChildNames::write`] appends, if the list is long enough to be cached.
+    pub fn shared(&self) -> Option<Shared> {
         let Names::Many(many) = &self.names else { return None };
         // Other reactors wait here for the list, which takes no longer than to encode their own.
         Some(many.encoded.lock().get_or_insert_with(|| {

@@ -14,7 +14,6 @@ use crate::memory::blocks::{Blocks, PrefaultRange};
 use crate::memory::heap::Heap;
 use crate::memory::shared::{Allocation, Shared};
 use crate::memory::slab::Slab;
-use crate::tree::Node;
 use crate::znode::owners;
 use bytes::BytesMut;
 use oxkeeper_proto::records::StatPersisted;
@@ -91,15 +90,6 @@ pub(crate) struct Content<'a> {
     allocation: Option<&'a Allocation>,
 }
 
-impl Node<'_> {
-    /// Returns the data without a copy, if it is long enough to have an allocation of its own.
-    /// Later changes of the node leave these bytes as they are.
-    pub fn shared_data(&self) -> Option<Shared> {
-        let Content { bytes, allocation, .. } = self.content();
-        Some((*allocation)?.share_suffix(bytes.len()))
-    }
-}
-
 impl<'a> Content<'a> {
     #[inline(always)]
     fn new(cell: &'a [u8], allocation: Option<&'a Allocation>) -> Self {
@@ -116,6 +106,12 @@ impl<'a> Content<'a> {
     #[inline]
     pub fn data(&self) -> Option<&'a [u8]> {
         if self.flags & IS_NULL == 0 { Some(self.bytes) } else { None }
+    }
+
+    /// Returns the data without a copy, unless the content is a cell.
+    #[inline]
+    pub fn shared_data(&self) -> Option<Shared> {
+        Some(self.allocation?.share_suffix(self.bytes.len()))
     }
 
     #[inline]

@@ -1,7 +1,7 @@
 //! The owners of nodes: what `ephemeralOwner` means, and which nodes an owner has.
 
+use crate::options::TreeOptions;
 use crate::tables::id_set::IdSet;
-use crate::tree::TreeOptions;
 use oxkeeper_proto::SessionId;
 use std::collections::BTreeMap;
 

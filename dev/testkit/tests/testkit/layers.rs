@@ -33,6 +33,10 @@ const PACKAGES: &[(&str, &[&str])] = &[
         &["names", "disk", "format", "txn_log", "snapshot", "session_log", "recovery", "store"],
     ),
     (
+        "crates/tree",
+        &["options", "memory", "tables", "znode", "tree", "txn", "snapshot", "watches"],
+    ),
+    (
         "server",
         &[
             "system",
