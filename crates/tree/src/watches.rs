@@ -24,7 +24,7 @@ use crate::memory::slab::Slab;
 use crate::tables::id_set::IdSet;
 use crate::tables::id_table::IdTable;
 use crate::tree::Tree;
-use crate::txn::apply::Change;
+use crate::txn::change::Change;
 use oxkeeper_proto::collections::SeededState;
 use oxkeeper_proto::records::SetWatches2;
 use oxkeeper_proto::{AclList, EventType, Zxid};

@@ -8,7 +8,8 @@
 use crate::tree::Tree;
 use crate::tree::node::NodeId;
 use crate::tree::parent_cache;
-use crate::txn::apply::{ChangeSink, DigestMismatch, NewChild, NewData, NodePath, TxnStamp};
+use crate::txn::apply::{DigestMismatch, NewChild, NewData, NodePath, TxnStamp};
+use crate::txn::change::ChangeSink;
 use crate::znode::digest::NodeDigest;
 use crate::znode::owners::{CONTAINER, OwnerKind, ttl_owner};
 use crate::znode::slots::NONE;

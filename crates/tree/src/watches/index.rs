@@ -12,7 +12,7 @@
 //! relaxed accesses here. Removals may race with a lookup; that too only costs a search.
 
 use super::{hash, parent};
-use crate::txn::apply::Change;
+use crate::txn::change::Change;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::collections::{HashMap, SeededState};
 use std::collections::hash_map::Entry;

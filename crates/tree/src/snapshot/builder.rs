@@ -1,0 +1,238 @@
+//! The second stage of loading a snapshot: puts the decoded nodes into a tree.
+
+use super::LoadError;
+use super::piece::{Decoded, Parent, Piece, RareFields};
+use crate::options::TreeOptions;
+use crate::tables::id_table::TableBuilder;
+use crate::tree::{NewNode, ROOT, Tree};
+use crate::znode::acls;
+use crate::znode::owners::OwnerKind;
+use crate::znode::slots::NONE;
+use oxkeeper_proto::AclList;
+use oxkeeper_proto::collections::HashMap;
+use oxkeeper_proto::records::StatPersisted;
+
+/// Number of parents that a [`Builder`] remembers.
+const PARENTS: usize = 1024;
+
+/// Builds a tree from the pieces of a body.
+#[derive(Debug)]
+pub struct Builder {
+    tree: Tree,
+    /// Places of the ACLs by their ids.
+    acls: HashMap<i64, u32>,
+    /// The id and place of the ACL that was looked up last.
+    last_acl: (i64, u32),
+    /// A cache of the paths and slots of recent parents, by a hash of the path.
+    parents: Vec<(String, u32)>,
+    /// Collects all nodes for the final index. Until `finish` the tree has the provisional one.
+    index: TableBuilder,
+    /// All nodes before this slot are in the provisional index.
+    indexed_until: u32,
+    /// Addresses of contents with their owners' numbers, to be set when the contents arrive with
+    /// the last piece.
+    owned: Vec<(u32, u32)>,
+}
+
+/// Guesses from its Stat whether a node has children. A wrong guess only costs time. It misses the
+/// parent in a fuzzy snapshot whose child was created after the parent was written. Nodes with
+/// czxid 0, such as `/zookeeper`, get children without a change of their Stat.
+fn is_likely_parent(stat: &StatPersisted) -> bool {
+    stat.czxid == 0 || stat.pzxid != stat.czxid || stat.cversion != 0
+}
+
+impl Builder {
+    /// Begins a tree.
+    pub fn new(options: TreeOptions) -> Self {
+        let parents = vec![(String::new(), ROOT); PARENTS];
+        let (tree, acls, index) =
+            (Tree::empty(options), HashMap::default(), TableBuilder::default());
+        Self {
+            tree,
+            acls,
+            last_acl: (-1, acls::OPEN),
+            parents,
+            index,
+            indexed_until: 1,
+            owned: Vec::new(),
+        }
+    }
+
+    /// Adds the next piece.
+    ///
+    /// # Errors
+    /// A parent is missing, or a path occurs twice.
+    pub fn add(&mut self, piece: &mut Piece) -> Result<(), LoadError> {
+        self.tree.sessions.extend(piece.sessions.drain(..));
+        for (id, list) in piece.acls.drain(..) {
+            self.add_acl(id, list);
+        }
+        self.tree.digest = self.tree.digest.wrapping_add(piece.digest);
+        self.tree.data_size += piece.data_size;
+        self.tree.charset.paths += piece.non_ascii_paths;
+        let (mut names, mut rare) = (&*piece.names, piece.rare.iter());
+        for node in &piece.nodes {
+            let parent = match node.parent {
+                Parent::Nothing => NONE,
+                Parent::Node(slot) => slot,
+                Parent::OfNode(slot) => self.tree.slots.get(slot).parent,
+                Parent::Unknown(length) => {
+                    let path = &names[..length as usize + 1 + node.name_length as usize];
+                    names = &names[length as usize + 1..];
+                    self.parent(&path[..length as usize])?
+                        .ok_or_else(|| LoadError::NoParent(path.to_owned()))?
+                }
+            };
+            let name;
+            (name, names) = names.split_at(node.name_length as usize);
+            let rare = if node.has_rare_fields { rare.next() } else { None };
+            self.insert(node, rare, name, parent)?;
+        }
+        for (measure, slot) in piece.outliers.drain(..) {
+            self.tree.record_outlier(measure, slot);
+        }
+        if let Some(mut contents) = piece.contents.take() {
+            self.owned.drain(..).for_each(|(content, owner)| contents.set_owner(content, owner));
+            self.tree.slots.set_contents(contents);
+        }
+        Ok(())
+    }
+
+    /// Builds the index, and returns the tree. For a large tree `run_on_threads` gets the work. It
+    /// must call it at least once, and may call it on several threads at the same time.
+    ///
+    /// # Errors
+    /// There is no node, or a path occurs twice.
+    pub fn finish(
+        mut self,
+        run_on_threads: impl FnOnce(&(dyn Fn() + Sync)),
+    ) -> Result<Tree, LoadError> {
+        if self.tree.slots.len() == 0 {
+            return Err(LoadError::NoRoot);
+        }
+        let (tree, slots) = (&self.tree, &self.tree.slots);
+        let have_same_path =
+            |a, b| slots.get(a).parent == slots.get(b).parent && slots.name(a) == slots.name(b);
+        let hash_of = |slot| tree.hash(slots.get(slot).parent, slots.name(slot));
+        self.tree.table = match self.index.build(have_same_path, hash_of, run_on_threads) {
+            Ok(table) => table,
+            Err(duplicate) => return Err(LoadError::BadPath(tree.path_of(duplicate))),
+        };
+        self.tree.is_loading = false;
+        self.tree.slots.propagate_totals();
+        self.tree.load_quotas();
+        self.tree.acls.purge_unused();
+        Ok(self.tree)
+    }
+
+    fn add_acl(&mut self, id: i64, list: AclList) {
+        // -1 is the open ACL, even if the table has another one.
+        if id != -1 {
+            let place = self.tree.acls.load(id, list);
+            self.acls.insert(id, place);
+        }
+    }
+
+    fn acl(&mut self, id: i64) -> u32 {
+        if id == -1 {
+            return acls::OPEN;
+        }
+        let tree = &mut self.tree;
+        if self.last_acl.0 != id {
+            self.last_acl =
+                (id, *self.acls.entry(id).or_insert_with(|| tree.acls.load_unknown(id)));
+        }
+        tree.acls.retain(self.last_acl.1);
+        self.last_acl.1
+    }
+
+    /// Finds the parent with this path.
+    fn parent(&mut self, path: &str) -> Result<Option<u32>, LoadError> {
+        let place = self.tree.hash(0, path.as_bytes()) as usize % PARENTS;
+        if self.parents[place].0 != path {
+            let Some(slot) = self.find(path)? else { return Ok(None) };
+            self.parents[place] = (path.to_owned(), slot);
+        }
+        Ok(Some(self.parents[place].1))
+    }
+
+    fn find(&mut self, path: &str) -> Result<Option<u32>, LoadError> {
+        // In a snapshot only "" is the root.
+        if path == "/" {
+            return Ok(None);
+        }
+        let found = self.tree.find(path);
+        if found.is_some() {
+            return Ok(found);
+        }
+        // The parent is missing, or its Stat did not show its children. Index all nodes so far.
+        for slot in self.indexed_until..self.tree.slots.len() {
+            let (parent, name) =
+                (self.tree.slots.get(slot).parent, self.tree.slots.name(slot).to_vec());
+            match self.tree.vacancy(parent, &name) {
+                Ok(vacancy) => self.tree.table.fill(vacancy, slot),
+                Err(earlier) if earlier == slot => {}
+                Err(_) => return Err(LoadError::BadPath(self.tree.path_of(slot))),
+            }
+        }
+        self.indexed_until = self.tree.slots.len();
+        Ok(self.tree.find(path))
+    }
+
+    fn insert(
+        &mut self,
+        node: &Decoded,
+        rare: Option<&RareFields>,
+        name: &str,
+        parent: u32,
+    ) -> Result<(), LoadError> {
+        let &Decoded { czxid, ctime, content, digest, .. } = node;
+        let defaults = RareFields {
+            pzxid: czxid,
+            cversion: 0,
+            aversion: 0,
+            owner: 0,
+            owner_kind: OwnerKind::Void,
+            path_bytes: 0,
+        };
+        let &RareFields { pzxid, cversion, aversion, owner, owner_kind, path_bytes } =
+            rare.unwrap_or(&defaults);
+        let stat = StatPersisted {
+            czxid,
+            ctime,
+            pzxid,
+            cversion,
+            aversion,
+            ephemeral_owner: owner,
+            ..StatPersisted::default()
+        };
+        let vacancy = if parent != NONE && is_likely_parent(&stat) {
+            let vacancy = self.tree.vacancy(parent, name.as_bytes());
+            Some(vacancy.map_err(|_| LoadError::BadPath(self.tree.path_of(parent) + "/" + name))?)
+        } else {
+            None
+        };
+        let acl = self.acl(node.acl);
+        let slot = self.tree.slots.next_slot(parent);
+        if owner != 0 {
+            self.owned.push((content, self.tree.owners.add(owner, owner_kind, slot, path_bytes)));
+        }
+        let new = NewNode {
+            parent,
+            vacancy,
+            name: name.as_bytes(),
+            path_bytes,
+            data: None,
+            digest,
+            acl,
+            owner_kind,
+            stat,
+        };
+        self.tree.insert_at(slot, &new, content);
+        if parent != NONE {
+            self.tree.slots.add_to_parent_totals(parent, node.data_length);
+            self.index.push(self.tree.hash(parent, name.as_bytes()), slot);
+        }
+        Ok(())
+    }
+}

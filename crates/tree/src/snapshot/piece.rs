@@ -1,0 +1,98 @@
+//! What the decoder of a snapshot passes to the builder of the tree.
+
+use crate::tree::outliers::OutlierKind;
+use crate::znode::contents::Contents;
+use crate::znode::digest::NodeDigest;
+use crate::znode::owners::OwnerKind;
+use oxkeeper_proto::AclList;
+
+/// A decoded part of a body.
+#[derive(Debug, Default)]
+pub struct Piece {
+    pub(super) sessions: Vec<(i64, i32)>,
+    pub(super) acls: Vec<(i64, AclList)>,
+    pub(super) nodes: Vec<Decoded>,
+    /// One entry for each node with `has_rare_fields`, in the same order.
+    pub(super) rare: Vec<RareFields>,
+    /// Names of the nodes, one behind the other. Before the name is the path of the parent, unless
+    /// the parent is known.
+    pub(super) names: String,
+    /// The contents of all nodes, in the last piece.
+    pub(super) contents: Option<Contents>,
+    /// What these nodes add to the tree's digest.
+    pub(super) digest: u64,
+    /// What these nodes add to [`crate::Tree::approximate_data_size`].
+    pub(super) data_size: i64,
+    /// How many of them count for [`crate::Tree::has_non_ascii_path`].
+    pub(super) non_ascii_paths: usize,
+    /// The numbers of those nodes whose data or version is near its limit.
+    pub(super) outliers: Vec<(OutlierKind, u32)>,
+}
+
+impl Piece {
+    /// Empties the piece without freeing its memory.
+    pub(super) fn clear(&mut self) {
+        let Self {
+            sessions,
+            acls,
+            nodes,
+            rare,
+            names,
+            contents,
+            digest,
+            data_size,
+            non_ascii_paths,
+            outliers,
+        } = self;
+        outliers.clear();
+        sessions.clear();
+        acls.clear();
+        nodes.clear();
+        rare.clear();
+        names.clear();
+        (*contents, *digest, *data_size) = (None, 0, 0);
+        *non_ascii_paths = 0;
+    }
+}
+
+/// A node in a [`Piece`]. It is small, since each of its cache lines has to move to the processor
+/// that builds the tree.
+#[derive(Debug)]
+pub(super) struct Decoded {
+    pub czxid: i64,
+    pub ctime: i64,
+    pub acl: i64,
+    pub parent: Parent,
+    pub name_length: u32,
+    pub data_length: u32,
+    /// Address in [`Piece::contents`].
+    pub content: u32,
+    pub digest: NodeDigest,
+    pub has_rare_fields: bool,
+}
+
+/// Fields that have their default in a persistent node without children or ACL changes, as most
+/// nodes are. They are stored apart so that [`Decoded`] stays small.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RareFields {
+    pub pzxid: i64,
+    pub cversion: i32,
+    pub aversion: i32,
+    pub owner: i64,
+    pub owner_kind: OwnerKind,
+    pub path_bytes: usize,
+}
+
+/// What a decoder knows of a node's parent. Nodes are numbered from the root on, and these numbers
+/// become their slots.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Parent {
+    /// The node is the root.
+    Nothing,
+    /// The node with this number.
+    Node(u32),
+    /// The same parent as that of the node with this number.
+    OfNode(u32),
+    /// The builder must look it up. Its path has this length, and is in [`Piece::names`].
+    Unknown(u32),
+}

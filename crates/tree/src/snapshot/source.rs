@@ -1,0 +1,110 @@
+//! Reads the fields of a snapshot's body from a buffered reader.
+
+use super::LoadError;
+use super::piece::Piece;
+use oxkeeper_proto::{AclEntry, AclList, java_string};
+use std::io;
+
+/// Length of a node's record behind the data: the id of its ACL, and the Stat.
+pub(super) const TAIL: usize = 8 + 60;
+
+/// The parts of a node's record, not decoded.
+pub(super) struct NodeBytes<'a> {
+    pub path: &'a [u8],
+    pub data: Option<&'a [u8]>,
+    pub tail: &'a [u8; TAIL],
+}
+
+impl<'a> NodeBytes<'a> {
+    /// Returns the record at the beginning of `bytes` and its length. `None` if it is incomplete,
+    /// the terminator, or corrupt: the slow path handles these.
+    pub fn whole(bytes: &'a [u8]) -> Option<(Self, usize)> {
+        let (length, rest) = bytes.split_first_chunk::<4>()?;
+        let (path, rest) =
+            rest.split_at_checked(usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
+        let (length, rest) = rest.split_first_chunk::<4>()?;
+        let (data, rest) = match i32::from_be_bytes(*length) {
+            -1 => (None, rest),
+            length => {
+                let (data, rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+                (Some(data), rest)
+            }
+        };
+        let (tail, rest) = rest.split_first_chunk::<TAIL>()?;
+        (path != b"/").then_some((Self { path, data, tail }, bytes.len() - rest.len()))
+    }
+}
+
+/// The slow path: reads fields that may span several fillings of the reader's buffer.
+pub(super) struct Source<'r, R> {
+    pub reader: &'r mut R,
+    pub scratch: Vec<u8>,
+}
+
+impl<R: io::BufRead> Source<'_, R> {
+    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], LoadError> {
+        let mut array = [0; N];
+        self.reader.read_exact(&mut array)?;
+        Ok(array)
+    }
+
+    fn count(&mut self, what: &'static str) -> Result<u32, LoadError> {
+        let count = i32::from_be_bytes(self.array()?);
+        u32::try_from(count).map_err(|_| LoadError::Length(what, count))
+    }
+
+    /// Reads a length; -1 stands for null.
+    pub fn length(&mut self, what: &'static str) -> Result<Option<usize>, LoadError> {
+        match i32::from_be_bytes(self.array()?) {
+            -1 => Ok(None),
+            length => {
+                usize::try_from(length).map(Some).map_err(|_| LoadError::Length(what, length))
+            }
+        }
+    }
+
+    /// Reads this many bytes. Memory is allocated as they arrive.
+    pub fn bytes(&mut self, length: usize) -> Result<&[u8], LoadError> {
+        self.scratch.clear();
+        while self.scratch.len() < length {
+            let bytes = match self.reader.fill_buf() {
+                Ok([]) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
+                Ok(bytes) => bytes,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(error.into()),
+            };
+            let taken = bytes.len().min(length - self.scratch.len());
+            self.scratch.extend_from_slice(&bytes[..taken]);
+            self.reader.consume(taken);
+        }
+        Ok(&self.scratch)
+    }
+
+    pub fn sessions_and_acls(&mut self, piece: &mut Piece) -> Result<(), LoadError> {
+        for _ in 0..self.count("number of sessions")? {
+            piece
+                .sessions
+                .push((i64::from_be_bytes(self.array()?), i32::from_be_bytes(self.array()?)));
+        }
+        for _ in 0..self.count("number of ACLs")? {
+            piece.acls.push((i64::from_be_bytes(self.array()?), self.acl()?));
+        }
+        Ok(())
+    }
+
+    fn text(&mut self) -> Result<Box<str>, LoadError> {
+        match self.length("string")? {
+            Some(length) => Ok(java_string::decode(self.bytes(length)?).into()),
+            None => Ok("".into()),
+        }
+    }
+
+    fn acl(&mut self) -> Result<AclList, LoadError> {
+        let mut list = Vec::new();
+        for _ in 0..self.count("number of ACL entries")? {
+            let perms = i32::from_be_bytes(self.array()?);
+            list.push(AclEntry { perms, scheme: self.text()?, id: self.text()? });
+        }
+        Ok(list.into())
+    }
+}
