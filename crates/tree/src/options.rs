@@ -2,7 +2,7 @@
 
 /// The longest reply that Java's client accepts unless its `jute.maxbuffer` is raised, bytes.
 pub const CLIENT_LIMIT_BYTES: usize = 0xf_ffff;
-/// 80 % of that.
+/// Health checks warn of replies from this length: 80 % of [`CLIENT_LIMIT_BYTES`].
 pub const LONG_REPLY_BYTES: usize = CLIENT_LIMIT_BYTES / 5 * 4;
 
 /// Options of a tree.

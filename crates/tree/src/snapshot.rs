@@ -2,8 +2,8 @@
 //! handles the header before it and the checksums after it.
 //!
 //! A [`Decoder`] does what needs no tree: it decodes, checks and sums up, and stores the contents.
-//! A [`Builder`] puts the nodes into the tree. They may run on two threads. [`load`] runs them in
-//! turns.
+//! A [`Builder`] puts the nodes into the tree. They may run on two threads. [`load`] alternates
+//! between them.
 //!
 //! The index that finds a node by parent and name (the tree's hash table) is built last, in
 //! [`Builder::finish`]. Inserting nodes as they come would touch a random bucket for each, which is
@@ -14,8 +14,8 @@
 //! works:
 //!
 //! 1. It is an ancestor of the previous node, as always in Java's depth-first order
-//!    (`Decoder::parent`).
-//! 2. It is in a small cache of recent parents (`Builder::parent`).
+//!    (`Decoder::find_parent`).
+//! 2. It is in a small cache of recent parents (`Builder::find_parent`).
 //! 3. It is in a provisional index of the nodes whose Stat shows children (`is_likely_parent`).
 //! 4. All nodes so far are added to the provisional index (`Builder::find`).
 //!
@@ -43,7 +43,7 @@ pub enum LoadError {
     /// The source has failed, or ended too early.
     #[error("{0}")]
     Io(io::Error),
-    /// A length or count is invalid: what it is of, and its value.
+    /// A length or count is invalid: the name of the field, and its value.
     #[error("invalid length or count for {0}: {1}")]
     Length(&'static str, i32),
     /// The first node is not the root.
@@ -64,8 +64,8 @@ impl From<io::Error> for LoadError {
 }
 
 /// Reads a body including its terminator. The zxid of the state is not in it: see
-/// [`Tree::set_last_zxid`]. Lengths in the body are not trusted with memory before the bytes are
-/// there. A reader with a buffer of a few hundred KiB is fastest.
+/// [`Tree::set_last_zxid`]. Memory is allocated only as bytes arrive, so a corrupt length cannot
+/// exhaust it. A reader with a buffer of a few hundred KiB is fastest.
 ///
 /// # Errors
 /// The source fails, or the body is corrupt.

@@ -3,7 +3,7 @@
 //! Nodes are in slots (`slots`). A hash table finds a slot by the slot of the parent and the name.
 //!
 //! The slot of a child is always greater than that of its parent. A scan of the slots therefore
-//! reaches parents first, as the snapshot needs it (`view`). Transactions are applied in `apply`.
+//! reaches parents first, as a snapshot requires. Transactions are applied in `txn`.
 
 pub(crate) mod charset;
 pub(crate) mod node;
@@ -43,7 +43,7 @@ pub(crate) const ROOT: u32 = 0;
 /// The parts of a new node.
 pub(crate) struct NewNode<'a> {
     pub parent: u32,
-    /// Place in the table, which the root does not have.
+    /// Its place in the hash table. `None` for the root, and for most nodes while loading.
     pub vacancy: Option<Vacancy>,
     pub name: &'a [u8],
     /// Length of the whole path.
@@ -60,6 +60,7 @@ pub(crate) struct NewNode<'a> {
 pub struct Tree {
     pub(crate) options: TreeOptions,
     pub(crate) slots: Slots,
+    /// Slots by the parent's slot and the name.
     pub(crate) table: IdTable,
     hasher: SeededState,
     pub(crate) acls: Acls,
@@ -68,10 +69,12 @@ pub struct Tree {
     pub(crate) sessions: BTreeMap<i64, i32>,
     pub(crate) last_zxid: Zxid,
     pub(crate) digest: u64,
-    /// Whether changes update the digest. Not where it is known, see [`crate::Plan`], or disabled.
+    /// Whether changes update the digest. False if digests are disabled, and while a
+    /// [`crate::Plan`] is applied, which knows the result.
     pub(crate) updates_digest: bool,
-    /// Number of nodes. Java counts the root twice, under "" and "/".
+    /// Number of nodes, with the root counted once.
     pub(crate) nodes: usize,
+    /// See [`Tree::approximate_data_size`].
     pub(crate) data_size: i64,
     /// See [`Tree::digest_history`].
     pub(crate) history: VecDeque<(Zxid, u64)>,
@@ -80,7 +83,7 @@ pub struct Tree {
     pub(crate) charset: CharsetEvidence,
     pub(crate) quotas: QuotaRoots,
     pub(crate) views: Vec<ActiveView>,
-    /// Number of this tree, which no other has.
+    /// Identifies this tree within the process, so that no plan is applied to another one.
     pub(crate) number: u64,
     /// See [`parent_cache::next_generation`].
     pub(crate) generation: u64,
@@ -88,7 +91,7 @@ pub struct Tree {
     pub(crate) parent_cache: ParentCache,
     /// The nodes near a limit, by [`OutlierKind`].
     pub(crate) outliers: [OutlierSlots; OutlierKind::ALL.len()],
-    /// A snapshot is being loaded, whose contents come last.
+    /// Whether a snapshot is being loaded. The nodes have no readable data until it is complete.
     pub(crate) is_loading: bool,
     /// See [`Tree::keeper_flags_changes`].
     pub(crate) keeper_flags_changes: u32,
@@ -96,8 +99,8 @@ pub struct Tree {
 
 impl fmt::Debug for Tree {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut it = f.debug_struct("Tree");
-        it.field("last_zxid", &self.last_zxid)
+        f.debug_struct("Tree")
+            .field("last_zxid", &self.last_zxid)
             .field("digest", &self.digest)
             .field("nodes", &self.nodes)
             .finish_non_exhaustive()
@@ -112,10 +115,12 @@ impl Tree {
         let stat = StatPersisted::default();
         tree.add_root(Some(b""), acls::OPEN, OwnerKind::Void, &stat);
         tree.digest = u64::from(tree.slots.get(ROOT).digest.0);
+
         tree.add_built_in(ROOT, "/zookeeper");
         let zookeeper = tree.find("/zookeeper").expect("just added");
         tree.add_built_in(zookeeper, "/zookeeper/quota");
         tree.ensure_config_node();
+
         tree.is_loading = false;
         tree
     }
@@ -151,10 +156,12 @@ impl Tree {
     }
 
     fn add_built_in(&mut self, parent: u32, path: &str) -> u32 {
-        let name = &path[path.rfind('/').map_or(0, |at| at + 1)..];
+        let name = &path.as_bytes()[path.rfind('/').map_or(0, |at| at + 1)..];
         self.data_size += path.len() as i64;
-        let vacancy = Some(self.vacancy(parent, name.as_bytes()).expect("the node is missing"));
-        let (name, data, stat) = (name.as_bytes(), Some(&b""[..]), StatPersisted::default());
+        let vacancy = Some(self.vacancy(parent, name).expect("the node is missing"));
+
+        let data = Some(&b""[..]);
+        let stat = StatPersisted::default();
         let digest = self.digest_of(path, data, &stat);
         self.insert(&NewNode {
             parent,
@@ -176,6 +183,7 @@ impl Tree {
         if self.find("/zookeeper/config").is_some() {
             return;
         }
+
         self.preserve(parent);
         let slot = self.add_built_in(parent, "/zookeeper/config");
         self.slots.get_mut(slot).acl = self.acls.acquire_list(oxkeeper_proto::acl::read_only());
@@ -193,6 +201,7 @@ impl Tree {
         assert!(self.slots.len() == 0, "the root is the first node");
         // Java counts the root under both of its names.
         self.data_size += 1 + data.map_or(0, <[u8]>::len) as i64;
+
         let digest = self.digest_of("", data, stat);
         self.insert_without_digest(&NewNode {
             parent: NONE,
@@ -265,7 +274,7 @@ impl Tree {
         self.fuzzy_until = (zxid > self.last_zxid).then_some((zxid, digest));
     }
 
-    /// Returns whether a view is being read, for which the tree saves what changes.
+    /// Returns whether a view is open, for which the tree copies nodes before it changes them.
     pub fn has_view(&self) -> bool {
         !self.views.is_empty()
     }
@@ -285,13 +294,13 @@ impl Tree {
         self.owners.ephemeral_count()
     }
 
-    /// Returns how many nodes with a time to live this tree has gained and lost.
+    /// Returns how many TTL nodes have been created and deleted in this tree.
     pub fn ttl_changes(&self) -> TtlChanges {
         self.owners.ttl_changes
     }
 
     /// Returns a number that changes when a transaction creates or deletes the node at
-    /// [`oxkeeper_proto::clickhouse::FLAGS_PATH`]. To compare it is cheaper than to look the node
+    /// [`oxkeeper_proto::clickhouse::FLAGS_PATH`]. Comparing it is cheaper than looking the node
     /// up.
     #[inline]
     pub fn keeper_flags_changes(&self) -> u32 {
@@ -313,8 +322,8 @@ impl Tree {
         self.sessions.len()
     }
 
-    /// Returns the owners of ephemeral nodes with their number of nodes. Some may be no known
-    /// session.
+    /// Returns the owners of ephemeral nodes with their number of nodes. Some may not be known
+    /// sessions.
     pub fn ephemeral_owners(&self) -> impl Iterator<Item = (SessionId, usize)> {
         self.owners.iter().filter_map(|owner| match owner.kind {
             OwnerKind::Ephemeral(session) => Some((session, owner.nodes.len())),
@@ -322,7 +331,7 @@ impl Tree {
         })
     }
 
-    /// Returns the owners of ephemeral nodes that are no known session. A server deletes their
+    /// Returns the owners of ephemeral nodes that are not known sessions. A server deletes their
     /// nodes after loading.
     pub fn orphaned_owners(&self) -> Vec<SessionId> {
         self.ephemeral_owners()
@@ -343,11 +352,11 @@ impl Tree {
     /// Visits a node and its descendants, parents first.
     pub(crate) fn walk(&self, slot: u32, mut visit: impl FnMut(u32)) {
         // No recursion, since a path may have half a million components.
-        let mut left = vec![slot];
-        while let Some(slot) = left.pop() {
+        let mut stack = vec![slot];
+        while let Some(slot) = stack.pop() {
             visit(slot);
             if let Some(extra) = self.slots.extra(slot) {
-                left.extend(
+                stack.extend(
                     extra.children.iter().filter_map(|name| self.find_child(slot, name.as_bytes())),
                 );
             }
@@ -363,20 +372,20 @@ impl Tree {
         self.find(path).map(|slot| self.node(slot))
     }
 
-    /// Returns the ACL of a node that was not deleted since its id was asked for.
+    /// Returns the ACL of a node, which must still exist.
     #[inline]
     pub fn acl_of(&self, node: NodeId) -> &AclList {
         self.acls.list(self.slots.get(node.0).acl)
     }
 
-    /// Returns whether the ACL of a node that was not deleted since is the usual one, which allows
-    /// everything to everybody.
+    /// Returns whether a node, which must still exist, has the ACL that allows everything to
+    /// everybody.
     #[inline]
     pub fn is_open(&self, node: NodeId) -> bool {
         self.slots.get(node.0).acl == acls::OPEN
     }
 
-    /// Returns a node that was not deleted since its id was asked for.
+    /// Returns a node, which must still exist.
     #[inline]
     pub fn get_by_id(&self, node: NodeId) -> Node<'_> {
         self.node(node.0)
@@ -388,8 +397,8 @@ impl Tree {
         self.slots.extra(node.0).map_or(0, |extra| extra.children.bytes())
     }
 
-    /// Returns what [`Node::write_children`] appends, if the list is a
-    /// long one. All callers get the same memory while one of them holds it and the list stays.
+    /// Returns what [`Node::write_children`] appends, if the list is a long one. Callers share
+    /// the bytes while one holds them and the list is unchanged.
     pub fn shared_children(&self, node: NodeId) -> Option<Shared> {
         self.slots.extra(node.0)?.children.shared()
     }
@@ -411,7 +420,7 @@ impl Tree {
             .find(self.hash(parent, name), |slot| self.slots.is_child(slot, parent, names, name))
     }
 
-    /// Returns whether a node has a child with this name. `hash` is that of both.
+    /// Returns whether a node has a child with this name. `hash` is [`Tree::hash`] of both.
     pub(crate) fn has_child_at(&self, hash: u64, parent: u32, name: &[u8]) -> bool {
         let Some(ExtraFields { children: names, .. }) = self.slots.extra(parent) else {
             return false;
@@ -424,9 +433,10 @@ impl Tree {
         hash(&self.hasher, parent, name)
     }
 
-    /// Finds a child, as an error, or else the place in the table for a new one.
+    /// Returns the place in the table for a new child. The error is the slot of an existing one.
     pub(crate) fn vacancy(&mut self, parent: u32, name: &[u8]) -> Result<Vacancy, u32> {
-        let (slots, hasher) = (&self.slots, &self.hasher);
+        let slots = &self.slots;
+        let hasher = &self.hasher;
         let names = slots.extra(parent).map(|extra| &extra.children);
         let is_match = |slot| names.is_some_and(|names| slots.is_child(slot, parent, names, name));
         self.table.vacancy(hash(hasher, parent, name), is_match, hash_of_slot(slots, hasher))
@@ -452,6 +462,7 @@ impl Tree {
             slots.push(at);
             at = self.slots.get(at).parent;
         }
+
         for slot in slots.iter().rev() {
             path.push('/');
             path.push_str(std::str::from_utf8(self.slots.name(*slot)).expect("names are UTF-8"));
@@ -479,6 +490,7 @@ impl Tree {
         let owner = self.owners.add(new.stat.ephemeral_owner, new.owner_kind, slot, new.path_bytes);
         let content = self.slots.add_content(&NewContent::of(new.data, &new.stat, owner));
         self.insert_at(slot, new, content);
+
         let data_length = new.data.map_or(0, <[u8]>::len);
         self.slots.add_to_ancestor_totals(new.parent, 1, data_length as i64);
         if new.data.is_some() && data_length >= self.options.large_data_bytes {
@@ -487,7 +499,8 @@ impl Tree {
         slot
     }
 
-    /// Puts a node into an empty slot. Its owner and the content at this address are known already.
+    /// Puts a node into an empty slot. The caller has added it to its owner, and has stored its
+    /// content at the address `content`.
     pub(crate) fn insert_at(&mut self, slot: u32, new: &NewNode<'_>, content: u32) {
         let stat = &new.stat;
         let name = if new.parent == NONE {
@@ -500,6 +513,7 @@ impl Tree {
             }
             name
         };
+
         let record = Record {
             czxid: stat.czxid,
             ctime: stat.ctime,
@@ -511,10 +525,12 @@ impl Tree {
             extra: NONE,
         };
         self.slots.put(slot, record);
+
         if stat.pzxid != stat.czxid || stat.cversion != 0 || stat.aversion != 0 {
             let extra = self.slots.extra_mut(slot);
-            (extra.pzxid, extra.cversion, extra.aversion) =
-                (stat.pzxid, stat.cversion, stat.aversion);
+            extra.pzxid = stat.pzxid;
+            extra.cversion = stat.cversion;
+            extra.aversion = stat.aversion;
             if outliers::is_near_overflow(stat.cversion) {
                 self.record_outlier(OutlierKind::Sequence, slot);
             }
@@ -522,6 +538,7 @@ impl Tree {
                 self.record_outlier(OutlierKind::Version, slot);
             }
         }
+
         if let Some(vacancy) = new.vacancy {
             self.table.fill(vacancy, slot);
         }
@@ -533,15 +550,20 @@ impl Tree {
         self.preserve(slot);
         let record = *self.slots.get(slot);
         self.update_digest(record.digest, NodeDigest::default());
+
         let content = self.slots.content(&record);
-        let (owner, data_length) = (content.owner(), content.data_length());
+        let owner = content.owner();
+        let data_length = content.data_length();
         self.slots.add_to_ancestor_totals(record.parent, -1, -(data_length as i64));
+
         self.table.remove(hash(&self.hasher, record.parent, self.slots.name(slot)), slot);
         if let Some(chunk) = self.slots.extra_mut(record.parent).children.remove(record.name) {
             self.compact_names(record.parent, chunk);
         }
+
         self.acls.release(record.acl);
         self.owners.remove(owner, slot, path_bytes);
+        // Only nodes with extra fields can be in a parent cache.
         if record.extra != NONE {
             self.generation = parent_cache::next_generation();
         }
@@ -634,9 +656,13 @@ fn hash_of_slot(slots: &Slots, hasher: &SeededState) -> impl Fn(u32) -> u64 {
 fn hash(hasher: &SeededState, parent: u32, name: &[u8]) -> u64 {
     let mut state = hasher.build_hasher();
     state.write_u64(u64::from(parent) | (name.len() as u64) << 32);
+
     let (words, rest) = name.as_chunks::<8>();
-    words.iter().for_each(|word| state.write_u64(u64::from_le_bytes(*word)));
-    // The last word may contain bytes of the one before it, and a short name may be in it twice.
+    for word in words {
+        state.write_u64(u64::from_le_bytes(*word));
+    }
+
+    // The rest is read with overlapping loads of a fixed size, which need no loop.
     let word = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes));
     match (rest, name.last_chunk::<8>(), name.first_chunk::<4>(), name.last_chunk::<4>()) {
         ([], ..) => {}

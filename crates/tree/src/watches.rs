@@ -5,8 +5,8 @@
 //! its watchers. [`Watches::fire`] turns a [`Change`] into events. The front checks whether a
 //! watcher may read the node.
 //!
-//! The caller holds a lock that serving needs. So no call takes a time that grows with the number
-//! of paths: `reports` keeps counts and walks in slices, and so does [`Watches::remove_batch`].
+//! The caller holds a lock that blocks requests, so no call may take longer with more paths. Counts
+//! are kept up to date, and `reports` and [`Watches::remove_batch`] work in batches.
 
 mod index;
 mod reload;
@@ -168,7 +168,8 @@ impl WatchedPath {
     /// Returns whether the path has watchers, by [`Kind`].
     #[inline]
     fn kinds(&self) -> [bool; 3] {
-        let (data, child) = (!self.data.is_empty(), !self.child.is_empty());
+        let data = !self.data.is_empty();
+        let child = !self.child.is_empty();
         let Some(persistent) = &self.persistent else { return [data, child, false] };
         let recursive = !persistent.recursive.is_empty();
         [
@@ -193,11 +194,11 @@ impl WatchedPath {
                 Table::Child => into.extend(persistent.child.iter()),
             }
         }
-        sort_once(into);
+        sort_and_dedup(into);
     }
 }
 
-fn sort_once(watchers: &mut Vec<u32>) {
+fn sort_and_dedup(watchers: &mut Vec<u32>) {
     // The sets are sorted, so this seldom has to sort.
     if !watchers.is_sorted() {
         watchers.sort_unstable();
@@ -245,7 +246,7 @@ pub struct Watches {
     hasher: SeededState,
     /// Paths of each watcher, in both tables.
     watchers: Vec<WatcherPaths>,
-    /// For each slot the generation of the last connection that has ended.
+    /// For each slot, the generation of the last connection that was closed.
     closed: Vec<Option<u32>>,
     /// Number of pairs of path and watcher in the data table.
     data_watches: usize,
@@ -257,7 +258,7 @@ pub struct Watches {
     index: Option<(Arc<WatchIndex>, u8)>,
     /// See [`WatchSummary::connections`].
     listed_watchers: usize,
-    /// Watchers of the current event, and those that have already got it. Their memory is reused.
+    /// Watchers of the current event, and those already notified. Their memory is reused.
     fired: Vec<u32>,
     notified: Vec<u32>,
 }
@@ -300,11 +301,12 @@ impl Watches {
         self.table.find(self.hash(path), |id| &*self.paths.get(id).path == path)
     }
 
-    /// Adds a watch. Returns false if it was there. Recursive ones always go into the data table.
+    /// Adds a watch. Returns false if it exists. Recursive ones always go into the data table.
     pub fn add(&mut self, path: &str, watcher: u32, mode: Mode, table: Table) -> bool {
         let table = if mode == Mode::PersistentRecursive { Table::Data } else { table };
         let hash = self.hash(path);
         let id = self.find_or_insert(path, hash);
+
         let watched = self.paths.get_mut(id);
         let was_in = watched.is_in(table, watcher);
         let before = watched.kinds();
@@ -314,32 +316,47 @@ impl Watches {
         if watched.kinds() != before {
             self.update_path(id, hash, before);
         }
-        if was_in {
-            return true;
+
+        // A watcher counts once for each path and table, whatever its modes.
+        if !was_in {
+            self.add_to_watcher(id, watcher, table);
         }
+        true
+    }
+
+    /// Counts a watcher's first watch on a path in one table.
+    #[inline]
+    fn add_to_watcher(&mut self, id: u32, watcher: u32, table: Table) {
         *self.count_mut(table) += 1;
         if watcher as usize >= self.watchers.len() {
             self.watchers.resize_with(watcher as usize + 1, WatcherPaths::default);
         }
+
         let watcher_paths = &mut self.watchers[watcher as usize];
         watcher_paths.counts[table as usize] += 1;
         watcher_paths.id_count += u32::from(watcher_paths.ids.insert(id));
         if table == Table::Data && !std::mem::replace(&mut watcher_paths.is_listed, true) {
             self.listed_watchers += 1;
         }
+
         if watcher_paths.id_count.saturating_sub(UNSWEPT_PATHS) / 2 > watcher_paths.count() {
             self.sweep(watcher);
         }
-        true
     }
 
     /// Removes some of the paths whose watch has fired from the set of a watcher.
     fn sweep(&mut self, watcher: u32) {
         let watcher_paths = &mut self.watchers[watcher as usize];
         let mut ids = [0; SWEEP_BATCH];
-        let next = ids.iter_mut().zip(watcher_paths.ids.ascending_from(watcher_paths.sweep_from));
-        let count = next.map(|(place, id)| *place = id).count();
+        let mut count = 0;
+        for (place, id) in
+            ids.iter_mut().zip(watcher_paths.ids.ascending_from(watcher_paths.sweep_from))
+        {
+            *place = id;
+            count += 1;
+        }
         watcher_paths.sweep_from = if count == SWEEP_BATCH { ids[count - 1] + 1 } else { 0 };
+
         for id in &ids[..count] {
             if !self.paths.get(*id).is_watched_by(watcher) {
                 watcher_paths.forget(*id);
@@ -365,13 +382,13 @@ impl Watches {
     }
 
     fn find_or_insert(&mut self, path: &str, path_hash: u64) -> u32 {
-        let (paths, hasher) = (&self.paths, &self.hasher);
-        let is_match = |id| &*paths.get(id).path == path;
-        let vacancy =
-            match self.table.vacancy(path_hash, is_match, |id| hash(hasher, &paths.get(id).path)) {
-                Ok(vacancy) => vacancy,
-                Err(id) => return id,
-            };
+        let is_match = |id| &*self.paths.get(id).path == path;
+        let hash_of = |id| hash(&self.hasher, &self.paths.get(id).path);
+        let vacancy = match self.table.vacancy(path_hash, is_match, hash_of) {
+            Ok(vacancy) => vacancy,
+            Err(id) => return id,
+        };
+
         let new = WatchedPath {
             path: path.into(),
             data: IdSet::default(),
@@ -401,6 +418,7 @@ impl Watches {
             }
             let count = &mut self.path_counts[at];
             *count = if after[at] { *count + 1 } else { *count - 1 };
+
             let Some((index, front)) = &self.index else { continue };
             if after[at] {
                 index.add(*front, kind, &watched.path, hash, *count == 1);
@@ -408,8 +426,10 @@ impl Watches {
                 index.remove(*front, kind, &watched.path, hash, *count == 0);
             }
         }
+
         if after == [false; 3] {
-            (watched.path, watched.persistent) = Default::default();
+            watched.path = Box::default();
+            watched.persistent = None;
             self.table.remove(hash, id);
             self.free.push(id);
         }
@@ -444,22 +464,25 @@ impl Watches {
             WatcherType::PersistentRecursive => &[(Table::Data, &[Mode::PersistentRecursive])],
             WatcherType::Any => ALL_KINDS,
         };
-        let [is_of_data, is_of_children] = self.take_all(id, watcher, targets);
-        if is_of_data && self.watchers[watcher as usize].counts[Table::Data as usize] == 0 {
+
+        let [had_data_watch, had_child_watch] = self.take_all(id, watcher, targets);
+        if had_data_watch && self.watchers[watcher as usize].counts[Table::Data as usize] == 0 {
             self.unlist(watcher);
         }
-        is_of_data || is_of_children
+        had_data_watch || had_child_watch
     }
 
     /// Removes a watcher's watches of these kinds from a path. Returns whether there were any, by
     /// [`Table`].
     fn take_all(&mut self, id: u32, watcher: u32, kinds: &[(Table, &[Mode])]) -> [bool; 2] {
-        let (mut is_removed, before) = ([false; 2], self.paths.get(id).kinds());
+        let before = self.paths.get(id).kinds();
+        let mut is_removed = [false; 2];
         for (table, modes) in kinds {
             for mode in *modes {
                 is_removed[*table as usize] |= self.take(id, watcher, *table, *mode);
             }
         }
+
         let watched = self.paths.get(id);
         if !watched.is_watched_by(watcher)
             && let Some(watcher_paths) = self.watchers.get_mut(watcher as usize)
@@ -481,6 +504,7 @@ impl Watches {
         if !watched.contains(table, mode, watcher) {
             return false;
         }
+
         watched.set_mut(table, mode).remove(watcher);
         let is_still_in = watched.is_in(table, watcher);
         if !is_still_in {
@@ -490,6 +514,7 @@ impl Watches {
         true
     }
 
+    /// Stops counting a watcher in [`WatchSummary::connections`].
     fn unlist(&mut self, watcher: u32) {
         if let Some(watcher_paths) = self.watchers.get_mut(watcher as usize) {
             self.listed_watchers -= usize::from(std::mem::take(&mut watcher_paths.is_listed));
@@ -502,7 +527,7 @@ impl Watches {
         self.remove_batch(watcher, usize::MAX);
     }
 
-    /// Notes that a connection has ended. Its watches continue firing until [`Self::remove_batch`]
+    /// Records that a connection closed. Its watches continue firing until [`Self::remove_batch`]
     /// has removed them all. Only then may its slot be reused, with a later generation.
     pub fn mark_closed(&mut self, watcher: u32, generation: u32) {
         if self.closed.len() <= watcher as usize {
@@ -511,10 +536,11 @@ impl Watches {
         self.closed[watcher as usize] = Some(generation);
     }
 
-    /// Returns whether this connection has ended. No watch may be set for it then, since its slot
+    /// Returns whether this connection is closed. No watch may be set for it then, since its slot
     /// may have a new connection.
     pub fn is_closed(&self, watcher: u32, generation: u32) -> bool {
         let closed = self.closed.get(watcher as usize).copied().flatten();
+        // Generations wrap around.
         closed.is_some_and(|closed| closed.wrapping_sub(generation) as i32 >= 0)
     }
 
@@ -522,14 +548,14 @@ impl Watches {
     pub fn remove_batch(&mut self, watcher: u32, limit: usize) -> bool {
         self.unlist(watcher);
         let Some(watcher_paths) = self.watchers.get(watcher as usize) else { return true };
-        let ids: Vec<u32> = watcher_paths
-            .ids
-            .iter()
-            .take(if watcher_paths.count() == 0 { 0 } else { limit })
-            .collect();
+
+        // If all watches have fired, `ids` has only stale entries and is dropped as a whole.
+        let limit = if watcher_paths.count() == 0 { 0 } else { limit };
+        let ids: Vec<u32> = watcher_paths.ids.iter().take(limit).collect();
         for id in ids {
             self.take_all(id, watcher, ALL_KINDS);
         }
+
         let watcher_paths = &mut self.watchers[watcher as usize];
         let is_done = watcher_paths.count() == 0;
         if is_done {
@@ -544,6 +570,7 @@ impl Watches {
         if self.is_empty() {
             return;
         }
+
         match *change {
             Change::Created { path, acl, parent_acl } => {
                 self.fire_at(Table::Data, EventType::NodeCreated, path, acl, fired);
@@ -557,6 +584,7 @@ impl Watches {
             }
             Change::Deleted { path, acl, parent_acl } => {
                 self.fire_at(Table::Data, EventType::NodeDeleted, path, acl, fired);
+
                 // Watchers in both tables get this event once.
                 std::mem::swap(&mut self.fired, &mut self.notified);
                 self.consume(Table::Child, path);
@@ -570,6 +598,7 @@ impl Watches {
                         watchers: &self.fired,
                     });
                 }
+
                 self.fire_at(
                     Table::Child,
                     EventType::NodeChildrenChanged,
@@ -605,36 +634,52 @@ impl Watches {
         if *self.count_mut(table) == 0 {
             return;
         }
+
         let hash = self.hash(path);
         if let Some(id) = self.table.find(hash, |id| &*self.paths.get(id).path == path) {
-            let watched = self.paths.get_mut(id);
-            watched.watchers(table, &mut self.fired);
-            let before = watched.kinds();
-            let once = std::mem::take(watched.set_mut(table, Mode::Standard));
-            if !once.is_empty() {
-                let mut removed = 0;
-                for watcher in once.iter() {
-                    if watched.persistent.is_none() || !watched.is_in(table, watcher) {
-                        self.watchers[watcher as usize].counts[table as usize] -= 1;
-                        removed += 1;
-                    }
-                }
-                *self.count_mut(table) -= removed;
-                self.update_path(id, hash, before);
-            }
+            self.consume_path(table, id, hash);
         }
         if table == Table::Data && self.path_counts[Kind::Descendants as usize] > 0 {
-            let mut above = path;
-            while above.len() > 1 {
-                above = parent(above);
-                if let Some(id) = self.find(above)
-                    && let Some(persistent) = &self.paths.get(id).persistent
-                {
-                    self.fired.extend(persistent.recursive.iter());
-                }
-            }
-            sort_once(&mut self.fired);
+            self.collect_recursive_watchers(path);
         }
+    }
+
+    /// Collects the watchers of the changed path itself, and removes its standard watches.
+    #[inline]
+    fn consume_path(&mut self, table: Table, id: u32, hash: u64) {
+        let watched = self.paths.get_mut(id);
+        watched.watchers(table, &mut self.fired);
+        let before = watched.kinds();
+        let standard = std::mem::take(watched.set_mut(table, Mode::Standard));
+        if standard.is_empty() {
+            return;
+        }
+
+        // A watcher that also has a persistent watch here still counts.
+        let mut removed = 0;
+        for watcher in standard.iter() {
+            if watched.persistent.is_none() || !watched.is_in(table, watcher) {
+                self.watchers[watcher as usize].counts[table as usize] -= 1;
+                removed += 1;
+            }
+        }
+        *self.count_mut(table) -= removed;
+        self.update_path(id, hash, before);
+    }
+
+    /// Adds the recursive watchers of a path's ancestors to `self.fired`.
+    #[inline]
+    fn collect_recursive_watchers(&mut self, path: &str) {
+        let mut ancestor = path;
+        while ancestor.len() > 1 {
+            ancestor = parent(ancestor);
+            if let Some(id) = self.find(ancestor)
+                && let Some(persistent) = &self.paths.get(id).persistent
+            {
+                self.fired.extend(persistent.recursive.iter());
+            }
+        }
+        sort_and_dedup(&mut self.fired);
     }
 
     /// Registers the watches of a reconnected client, and returns the events that it has missed
@@ -658,6 +703,7 @@ impl Watches {
                 }
             }
         }
+
         for path in list(&request.exist_watches) {
             match tree.get(path) {
                 Some(_) => missed.push(MissedEvent { kind: EventType::NodeCreated, path }),
@@ -666,6 +712,7 @@ impl Watches {
                 }
             }
         }
+
         for path in list(&request.child_watches) {
             match tree.get(path) {
                 None => missed.push(MissedEvent { kind: EventType::NodeDeleted, path }),
@@ -677,6 +724,7 @@ impl Watches {
                 }
             }
         }
+
         for path in list(&request.persistent_watches) {
             self.add_persistent(path, watcher, false);
         }
@@ -718,7 +766,9 @@ mod tests {
         for (end, step) in [(3, 1), (140_000, 1000), (140_000, 3)] {
             let ids: Vec<u32> = (0..end).step_by(step).collect();
             let mut set = IdSet::default();
-            ids.iter().for_each(|id| assert!(set.insert(*id)));
+            for id in &ids {
+                assert!(set.insert(*id));
+            }
             for first in (0..70).chain(65_400..65_610).chain([139_999, 140_000, 200_000]) {
                 let rest = ids[ids.partition_point(|id| *id < first)..].iter().copied();
                 assert!(set.ascending_from(first).take(50).eq(rest.take(50)), "{step} {first}");

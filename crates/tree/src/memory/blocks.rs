@@ -5,31 +5,33 @@
 use bytes::BytesMut;
 use std::ops::Range;
 
-/// Number of pages in a block. Memory that is not used is not touched either.
+/// Number of pages in a block. Unused pages are never touched, so they are not resident.
 const PAGES: usize = 512;
-/// Number of pages that are announced together.
+/// Number of pages in one [`PrefaultRange`].
 const PREFAULT_PAGES: usize = 32;
 
-/// Memory that is used soon, as addresses.
+/// Addresses that the loader will write soon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PrefaultRange {
-    /// The next bytes.
+    /// The bytes to fault in.
     pub next: Range<usize>,
     /// The allocation that they belong to.
     pub block: Range<usize>,
 }
 
-/// The blocks.
+/// A pool of pages, which are allocated [`PAGES`] at a time.
 #[derive(Debug, Default)]
 pub(crate) struct Blocks {
     blocks: Vec<Block>,
-    /// Whether there may be further blocks.
+    /// Whether new blocks may be allocated.
     pub may_grow: bool,
-    pub ahead: Vec<PrefaultRange>,
+    /// Ranges that the loader has not collected yet.
+    pub to_prefault: Vec<PrefaultRange>,
 }
 
 #[derive(Debug)]
 struct Block {
+    /// Address of the first page.
     start: usize,
     free: Vec<BytesMut>,
     used: usize,
@@ -46,14 +48,17 @@ impl Blocks {
         };
         let block = &mut self.blocks[number];
         let page = block.free.pop()?;
+
+        // Prefaulting stays one range ahead of the pages in use.
         if self.may_grow && block.used.is_multiple_of(PREFAULT_PAGES) {
-            let at = |page: usize| block.start + page.min(PAGES) * page_bytes;
+            let address_of = |page: usize| block.start + page.min(PAGES) * page_bytes;
             let first = if block.used == 0 { 0 } else { block.used + PREFAULT_PAGES };
-            self.ahead.push(PrefaultRange {
-                next: at(first)..at(block.used + 2 * PREFAULT_PAGES),
-                block: at(0)..at(PAGES),
+            self.to_prefault.push(PrefaultRange {
+                next: address_of(first)..address_of(block.used + 2 * PREFAULT_PAGES),
+                block: address_of(0)..address_of(PAGES),
             });
         }
+
         block.used += 1;
         Some((page, number as u16))
     }
@@ -66,7 +71,7 @@ impl Blocks {
         self.blocks.len() - 1
     }
 
-    /// Takes a page back. The memory of a block is freed with the last one.
+    /// Takes a page back. A block is freed when its last page comes back.
     pub fn recycle(&mut self, mut page: BytesMut, block: u16) {
         let block = &mut self.blocks[usize::from(block)];
         page.clear();
@@ -92,8 +97,11 @@ mod tests {
             let (page, block) = blocks.take(PAGE_BYTES).expect("it may grow");
             assert_eq!((page.capacity(), usize::from(block)), (PAGE_BYTES, taken / PAGES));
             let start = page.as_ptr().addr();
-            let mine =
-                blocks.ahead.iter().filter(|ahead| ahead.next.contains(&start)).collect::<Vec<_>>();
+            let mine = blocks
+                .to_prefault
+                .iter()
+                .filter(|ahead| ahead.next.contains(&start))
+                .collect::<Vec<_>>();
             assert!(
                 matches!(mine[..], [PrefaultRange { block, .. }] if block.contains(&start) && block.len() == PAGES * PAGE_BYTES),
                 "{taken}"
@@ -101,7 +109,7 @@ mod tests {
             pages.push((page, block));
         }
         assert_eq!(
-            blocks.ahead.iter().map(|ahead| ahead.next.len()).sum::<usize>(),
+            blocks.to_prefault.iter().map(|ahead| ahead.next.len()).sum::<usize>(),
             2 * PAGES * PAGE_BYTES
         );
 

@@ -1,6 +1,6 @@
 //! Immutable bytes that replies share with each other and with the tree.
 //!
-//! Such bytes count in an [`MemoryAccount`] for exactly as long as replies alone keep them alive:
+//! Such bytes count in a [`MemoryAccount`] for exactly as long as replies alone keep them alive:
 //! from the moment the tree replaces or deletes them until the last reply is sent. They count once,
 //! however many threads hold them.
 
@@ -15,12 +15,13 @@ const NOT_IN_TREE: u8 = 1;
 const HAS_ACCOUNT: u8 = 2;
 const CHARGED: u8 = NOT_IN_TREE | HAS_ACCOUNT;
 
-/// A sum of memory. It has cache lines of its own, since all reactors read it in each turn.
+/// Counts the memory that queued replies hold. It has cache lines of its own, since all reactors
+/// read it in each iteration of their event loops.
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct MemoryAccount {
     bytes: AtomicUsize,
-    /// What single blocks have beyond `max_block_bytes`.
+    /// The bytes by which single blocks exceed `max_block_bytes`.
     oversize_bytes: AtomicUsize,
     max_block_bytes: usize,
 }
@@ -48,7 +49,8 @@ impl MemoryAccount {
     }
 
     fn replace_block(&self, old_bytes: usize, new_bytes: usize) {
-        let [old, new] = [old_bytes, new_bytes].map(|bytes| bytes.min(self.max_block_bytes));
+        let old = old_bytes.min(self.max_block_bytes);
+        let new = new_bytes.min(self.max_block_bytes);
         self.replace(old, new);
         self.oversize_bytes.fetch_add((new_bytes - new).wrapping_sub(old_bytes - old), Relaxed);
     }
@@ -67,7 +69,8 @@ impl Block {
         Arc::new(Self { bytes: bytes.into(), account: OnceLock::new(), flags: flags.into() })
     }
 
-    fn set(&self, flag: u8) {
+    /// Sets a flag. The thread that sets the second one charges the account.
+    fn set_flag(&self, flag: u8) {
         if self.flags.fetch_or(flag, AcqRel) == CHARGED ^ flag
             && let Some(account) = self.account.get()
         {
@@ -105,7 +108,7 @@ impl Shared {
     /// the same bytes has an effect.
     pub fn charge_to(&self, account: &Arc<MemoryAccount>) {
         if self.block.account.get().is_none() && self.block.account.set(account.clone()).is_ok() {
-            self.block.set(HAS_ACCOUNT);
+            self.block.set_flag(HAS_ACCOUNT);
         }
     }
 
@@ -186,7 +189,7 @@ impl Allocation {
         Arc::strong_count(&self.0) > 1
     }
 
-    /// Returns the bytes for a change, which replies do not see.
+    /// Returns the bytes for a change. They are copied first if a reply holds them.
     pub fn make_mut(&mut self, heap: &Heap) -> &mut [u8] {
         if self.is_shared() {
             *self = Self(Block::new(heap.copy(self.bytes()), 0));
@@ -203,7 +206,7 @@ impl Allocation {
 impl Drop for Allocation {
     fn drop(&mut self) {
         if self.is_shared() {
-            self.0.set(NOT_IN_TREE);
+            self.0.set_flag(NOT_IN_TREE);
         }
     }
 }

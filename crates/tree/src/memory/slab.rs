@@ -1,6 +1,7 @@
 //! Storage that grows by segments, so that an insert does not copy existing items.
 
 const SHIFT: u32 = 12;
+/// Number of items in a segment.
 pub(crate) const SEGMENT: usize = 1 << SHIFT;
 
 /// Items by number. Only the first segment grows by doubling, so that a small slab stays small.
@@ -31,6 +32,7 @@ impl<T> Slab<T> {
             self.segments.push(Vec::with_capacity(SEGMENT));
         }
         self.segments[segment].push(item);
+
         // The highest number stands for "none".
         assert!(number < u32::MAX - 1, "the slab is full");
         self.length = number + 1;
@@ -46,7 +48,7 @@ impl<T> Slab<T> {
         }
     }
 
-    /// Replaces an item. If its segment was released, the others become copies of `unused`.
+    /// Replaces an item. If its segment was released, `unused` makes the segment's other items.
     #[inline]
     pub fn put(&mut self, number: u32, item: T, unused: impl FnMut() -> T) {
         let items = &mut self.segments[(number >> SHIFT) as usize];

@@ -7,7 +7,7 @@ enum Part {
     /// Number of sessions.
     SessionCount,
     /// Sessions, each with id and timeout.
-    Sessions(u32),
+    Sessions,
     /// Number of ACLs.
     AclCount,
     /// Id of an ACL, and the number of its entries.
@@ -33,11 +33,13 @@ enum Part {
 #[error("malformed snapshot data")]
 pub struct MalformedBody;
 
-const SESSION_BYTES: u64 = 12;
-const ACL_HEAD_BYTES: u64 = 12;
-const ENTRY_HEAD_BYTES: u64 = 8;
+/// Length of a count or a length.
+const INT_BYTES: usize = 4;
+const SESSION_BYTES: u64 = 8 + 4;
+const ACL_ID_BYTES: u64 = 8;
+const PERMISSIONS_BYTES: u64 = 4;
 /// Length of an ACL's id and a `StatPersisted`.
-const AFTER_DATA_BYTES: u64 = 8 + 60;
+const AFTER_DATA_BYTES: u64 = ACL_ID_BYTES + 60;
 /// The path that marks the end.
 const END: &[u8] = b"/";
 
@@ -46,7 +48,7 @@ pub struct BodyScanner {
     part: Part,
     /// Bytes of the part that are skipped first.
     skip: u64,
-    /// Bytes behind them that the next step needs, as far as they have arrived.
+    /// Bytes after them that the next step needs, as far as they have arrived.
     gathered: Vec<u8>,
     /// Number of bytes that the next step needs.
     wanted: usize,
@@ -54,7 +56,7 @@ pub struct BodyScanner {
 
 impl Default for BodyScanner {
     fn default() -> Self {
-        Self { part: Part::SessionCount, skip: 0, gathered: Vec::new(), wanted: 4 }
+        Self { part: Part::SessionCount, skip: 0, gathered: Vec::new(), wanted: INT_BYTES }
     }
 }
 
@@ -72,12 +74,14 @@ impl BodyScanner {
             if self.skip > 0 {
                 return Ok(None);
             }
+
             let taken = (self.wanted - self.gathered.len()).min(piece.len() - at);
             self.gathered.extend_from_slice(&piece[at..at + taken]);
             at += taken;
             if self.gathered.len() < self.wanted {
                 return Ok(None);
             }
+
             let is_end = self.step()?;
             self.gathered.clear();
             if is_end {
@@ -88,7 +92,7 @@ impl BodyScanner {
 
     /// Decodes the last four gathered bytes.
     fn number(&self) -> i32 {
-        let bytes = self.gathered.last_chunk::<4>().expect("numbers have four bytes");
+        let bytes = self.gathered.last_chunk::<INT_BYTES>().expect("numbers have four bytes");
         i32::from_be_bytes(*bytes)
     }
 
@@ -106,20 +110,22 @@ impl BodyScanner {
 
     /// Expects this part next: `skip` bytes to ignore, then `wanted` bytes to gather.
     fn expect(&mut self, part: Part, skip: u64, wanted: usize) {
-        (self.part, self.skip, self.wanted) = (part, skip, wanted);
+        self.part = part;
+        self.skip = skip;
+        self.wanted = wanted;
     }
 
     fn next_acl(&mut self, left: u32) {
         match left {
-            0 => self.expect(Part::PathLength, 0, 4),
-            left => self.expect(Part::Acl(left), ACL_HEAD_BYTES - 4, 4),
+            0 => self.expect(Part::PathLength, 0, INT_BYTES),
+            left => self.expect(Part::Acl(left), ACL_ID_BYTES, INT_BYTES),
         }
     }
 
     fn next_entry(&mut self, acls: u32, left: u32) {
         match left {
             0 => self.next_acl(acls - 1),
-            entries => self.expect(Part::Entry { acls, entries }, ENTRY_HEAD_BYTES - 4, 4),
+            entries => self.expect(Part::Entry { acls, entries }, PERMISSIONS_BYTES, INT_BYTES),
         }
     }
 
@@ -128,9 +134,9 @@ impl BodyScanner {
         match self.part {
             Part::SessionCount => {
                 let count = self.count()?;
-                self.expect(Part::Sessions(count), u64::from(count) * SESSION_BYTES, 0);
+                self.expect(Part::Sessions, u64::from(count) * SESSION_BYTES, 0);
             }
-            Part::Sessions(_) => self.expect(Part::AclCount, 0, 4),
+            Part::Sessions => self.expect(Part::AclCount, 0, INT_BYTES),
             Part::AclCount => {
                 let count = self.count()?;
                 self.next_acl(count);
@@ -142,7 +148,7 @@ impl BodyScanner {
             }
             Part::Entry { acls, entries } => {
                 let length = self.length()?;
-                self.expect(Part::Scheme { acls, entries }, length, 4);
+                self.expect(Part::Scheme { acls, entries }, length, INT_BYTES);
             }
             Part::Scheme { acls, entries } => {
                 let length = self.length()?;
@@ -154,20 +160,20 @@ impl BodyScanner {
                 if length == END.len() as u64 {
                     self.expect(Part::Path, 0, END.len());
                 } else {
-                    self.expect(Part::DataLength, length, 4);
+                    self.expect(Part::DataLength, length, INT_BYTES);
                 }
             }
             Part::Path => {
                 if self.gathered == END {
                     return Ok(true);
                 }
-                self.expect(Part::DataLength, 0, 4);
+                self.expect(Part::DataLength, 0, INT_BYTES);
             }
             Part::DataLength => {
                 let length = self.length()?;
                 self.expect(Part::Data, length + AFTER_DATA_BYTES, 0);
             }
-            Part::Data => self.expect(Part::PathLength, 0, 4),
+            Part::Data => self.expect(Part::PathLength, 0, INT_BYTES),
         }
         Ok(false)
     }

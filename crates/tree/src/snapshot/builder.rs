@@ -1,27 +1,25 @@
 //! The second stage of loading a snapshot: puts the decoded nodes into a tree.
 
 use super::LoadError;
-use super::piece::{Decoded, Parent, Piece, RareFields};
+use super::piece::{DecodedNode, Parent, Piece, RareFields};
 use crate::options::TreeOptions;
 use crate::tables::id_table::TableBuilder;
 use crate::tree::{NewNode, ROOT, Tree};
 use crate::znode::acls;
-use crate::znode::owners::OwnerKind;
 use crate::znode::slots::NONE;
 use oxkeeper_proto::AclList;
 use oxkeeper_proto::collections::HashMap;
 use oxkeeper_proto::records::StatPersisted;
 
-/// Number of parents that a [`Builder`] remembers.
-const PARENTS: usize = 1024;
+const CACHED_PARENTS: usize = 1024;
 
 /// Builds a tree from the pieces of a body.
 #[derive(Debug)]
 pub struct Builder {
     tree: Tree,
-    /// Places of the ACLs by their ids.
+    /// Indexes of the ACLs by their ids.
     acls: HashMap<i64, u32>,
-    /// The id and place of the ACL that was looked up last.
+    /// The id and index of the ACL that was looked up last.
     last_acl: (i64, u32),
     /// A cache of the paths and slots of recent parents, by a hash of the path.
     parents: Vec<(String, u32)>,
@@ -44,15 +42,12 @@ fn is_likely_parent(stat: &StatPersisted) -> bool {
 impl Builder {
     /// Begins a tree.
     pub fn new(options: TreeOptions) -> Self {
-        let parents = vec![(String::new(), ROOT); PARENTS];
-        let (tree, acls, index) =
-            (Tree::empty(options), HashMap::default(), TableBuilder::default());
         Self {
-            tree,
-            acls,
-            last_acl: (-1, acls::OPEN),
-            parents,
-            index,
+            tree: Tree::empty(options),
+            acls: HashMap::default(),
+            last_acl: (acls::OPEN_ID, acls::OPEN),
+            parents: vec![(String::new(), ROOT); CACHED_PARENTS],
+            index: TableBuilder::default(),
             indexed_until: 1,
             owned: Vec::new(),
         }
@@ -67,32 +62,20 @@ impl Builder {
         for (id, list) in piece.acls.drain(..) {
             self.add_acl(id, list);
         }
+
         self.tree.digest = self.tree.digest.wrapping_add(piece.digest);
         self.tree.data_size += piece.data_size;
         self.tree.charset.paths += piece.non_ascii_paths;
-        let (mut names, mut rare) = (&*piece.names, piece.rare.iter());
-        for node in &piece.nodes {
-            let parent = match node.parent {
-                Parent::Nothing => NONE,
-                Parent::Node(slot) => slot,
-                Parent::OfNode(slot) => self.tree.slots.get(slot).parent,
-                Parent::Unknown(length) => {
-                    let path = &names[..length as usize + 1 + node.name_length as usize];
-                    names = &names[length as usize + 1..];
-                    self.parent(&path[..length as usize])?
-                        .ok_or_else(|| LoadError::NoParent(path.to_owned()))?
-                }
-            };
-            let name;
-            (name, names) = names.split_at(node.name_length as usize);
-            let rare = if node.has_rare_fields { rare.next() } else { None };
-            self.insert(node, rare, name, parent)?;
+
+        self.add_nodes(piece)?;
+        for (kind, slot) in piece.outliers.drain(..) {
+            self.tree.record_outlier(kind, slot);
         }
-        for (measure, slot) in piece.outliers.drain(..) {
-            self.tree.record_outlier(measure, slot);
-        }
+
         if let Some(mut contents) = piece.contents.take() {
-            self.owned.drain(..).for_each(|(content, owner)| contents.set_owner(content, owner));
+            for (content, owner) in self.owned.drain(..) {
+                contents.set_owner(content, owner);
+            }
             self.tree.slots.set_contents(contents);
         }
         Ok(())
@@ -110,7 +93,9 @@ impl Builder {
         if self.tree.slots.len() == 0 {
             return Err(LoadError::NoRoot);
         }
-        let (tree, slots) = (&self.tree, &self.tree.slots);
+
+        let tree = &self.tree;
+        let slots = &tree.slots;
         let have_same_path =
             |a, b| slots.get(a).parent == slots.get(b).parent && slots.name(a) == slots.name(b);
         let hash_of = |slot| tree.hash(slots.get(slot).parent, slots.name(slot));
@@ -118,6 +103,7 @@ impl Builder {
             Ok(table) => table,
             Err(duplicate) => return Err(LoadError::BadPath(tree.path_of(duplicate))),
         };
+
         self.tree.is_loading = false;
         self.tree.slots.propagate_totals();
         self.tree.load_quotas();
@@ -125,18 +111,44 @@ impl Builder {
         Ok(self.tree)
     }
 
+    fn add_nodes(&mut self, piece: &Piece) -> Result<(), LoadError> {
+        let mut names = &*piece.names;
+        let mut rare = piece.rare.iter();
+        for node in &piece.nodes {
+            let parent = match node.parent {
+                Parent::Nothing => NONE,
+                Parent::Node(slot) => slot,
+                Parent::OfNode(slot) => self.tree.slots.get(slot).parent,
+                Parent::Unknown(length) => {
+                    let path = &names[..length as usize + 1 + node.name_length as usize];
+                    names = &names[length as usize + 1..];
+                    self.find_parent(&path[..length as usize])?
+                        .ok_or_else(|| LoadError::NoParent(path.to_owned()))?
+                }
+            };
+
+            let (name, rest) = names.split_at(node.name_length as usize);
+            names = rest;
+            let rare = if node.has_rare_fields { rare.next() } else { None };
+            self.insert(node, rare, name, parent)?;
+        }
+        Ok(())
+    }
+
     fn add_acl(&mut self, id: i64, list: AclList) {
-        // -1 is the open ACL, even if the table has another one.
-        if id != -1 {
-            let place = self.tree.acls.load(id, list);
-            self.acls.insert(id, place);
+        // This id means the open ACL, even if the snapshot's table has another list for it.
+        if id != acls::OPEN_ID {
+            let index = self.tree.acls.load(id, list);
+            self.acls.insert(id, index);
         }
     }
 
-    fn acl(&mut self, id: i64) -> u32 {
-        if id == -1 {
+    /// Adds a use of the ACL with this id, and returns its index.
+    fn acquire_acl(&mut self, id: i64) -> u32 {
+        if id == acls::OPEN_ID {
             return acls::OPEN;
         }
+
         let tree = &mut self.tree;
         if self.last_acl.0 != id {
             self.last_acl =
@@ -146,14 +158,14 @@ impl Builder {
         self.last_acl.1
     }
 
-    /// Finds the parent with this path.
-    fn parent(&mut self, path: &str) -> Result<Option<u32>, LoadError> {
-        let place = self.tree.hash(0, path.as_bytes()) as usize % PARENTS;
-        if self.parents[place].0 != path {
+    /// Works like [`Builder::find`], with a cache.
+    fn find_parent(&mut self, path: &str) -> Result<Option<u32>, LoadError> {
+        let entry = self.tree.hash(0, path.as_bytes()) as usize % CACHED_PARENTS;
+        if self.parents[entry].0 != path {
             let Some(slot) = self.find(path)? else { return Ok(None) };
-            self.parents[place] = (path.to_owned(), slot);
+            self.parents[entry] = (path.to_owned(), slot);
         }
-        Ok(Some(self.parents[place].1))
+        Ok(Some(self.parents[entry].1))
     }
 
     fn find(&mut self, path: &str) -> Result<Option<u32>, LoadError> {
@@ -165,10 +177,11 @@ impl Builder {
         if found.is_some() {
             return Ok(found);
         }
+
         // The parent is missing, or its Stat did not show its children. Index all nodes so far.
         for slot in self.indexed_until..self.tree.slots.len() {
-            let (parent, name) =
-                (self.tree.slots.get(slot).parent, self.tree.slots.name(slot).to_vec());
+            let parent = self.tree.slots.get(slot).parent;
+            let name = self.tree.slots.name(slot).to_vec();
             match self.tree.vacancy(parent, &name) {
                 Ok(vacancy) => self.tree.table.fill(vacancy, slot),
                 Err(earlier) if earlier == slot => {}
@@ -181,20 +194,13 @@ impl Builder {
 
     fn insert(
         &mut self,
-        node: &Decoded,
+        node: &DecodedNode,
         rare: Option<&RareFields>,
         name: &str,
         parent: u32,
     ) -> Result<(), LoadError> {
-        let &Decoded { czxid, ctime, content, digest, .. } = node;
-        let defaults = RareFields {
-            pzxid: czxid,
-            cversion: 0,
-            aversion: 0,
-            owner: 0,
-            owner_kind: OwnerKind::Void,
-            path_bytes: 0,
-        };
+        let &DecodedNode { czxid, ctime, content, digest, .. } = node;
+        let defaults = RareFields::defaults(czxid);
         let &RareFields { pzxid, cversion, aversion, owner, owner_kind, path_bytes } =
             rare.unwrap_or(&defaults);
         let stat = StatPersisted {
@@ -206,17 +212,19 @@ impl Builder {
             ephemeral_owner: owner,
             ..StatPersisted::default()
         };
+
         let vacancy = if parent != NONE && is_likely_parent(&stat) {
             let vacancy = self.tree.vacancy(parent, name.as_bytes());
             Some(vacancy.map_err(|_| LoadError::BadPath(self.tree.path_of(parent) + "/" + name))?)
         } else {
             None
         };
-        let acl = self.acl(node.acl);
+        let acl = self.acquire_acl(node.acl);
         let slot = self.tree.slots.next_slot(parent);
         if owner != 0 {
             self.owned.push((content, self.tree.owners.add(owner, owner_kind, slot, path_bytes)));
         }
+
         let new = NewNode {
             parent,
             vacancy,
@@ -229,6 +237,7 @@ impl Builder {
             stat,
         };
         self.tree.insert_at(slot, &new, content);
+
         if parent != NONE {
             self.tree.slots.add_to_parent_totals(parent, node.data_length);
             self.index.push(self.tree.hash(parent, name.as_bytes()), slot);

@@ -1,8 +1,8 @@
 //! The first stage of loading a snapshot: decodes the records, and computes their digests.
 
 use super::LoadError;
-use super::piece::{Decoded, Parent, Piece, RareFields};
-use super::source::{NodeBytes, Source, TAIL};
+use super::piece::{DecodedNode, Parent, Piece, RareFields};
+use super::source::{NodeBytes, Source, TAIL_BYTES};
 use crate::memory::blocks::PrefaultRange;
 use crate::options::TreeOptions;
 use crate::tree::outliers::{self, OutlierKind};
@@ -14,10 +14,10 @@ use oxkeeper_proto::records::StatPersisted;
 use oxkeeper_proto::{Reader, Record as _, java_string};
 use std::io;
 
-/// Bytes of nodes from which a piece takes no further ones.
+/// A piece is full when it has this many bytes of node records.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// Number of an owner until the builder has numbered it.
+/// Stands for a node's owner until the builder has given the owner a number.
 const UNNUMBERED: u32 = u32::MAX;
 
 /// Decodes a body, piece by piece.
@@ -29,21 +29,20 @@ pub struct Decoder<A> {
     /// An error after the nodes of the last piece. The next call returns it, so that the builder
     /// can first report an earlier error among those nodes.
     failure: Option<LoadError>,
+    /// Number of nodes so far, which is the number of the next one.
     nodes: u32,
     contents: Contents,
     prefault: A,
     /// Path of the last node.
     last_path: String,
-    /// Length of the path of the last node and its ancestors, among which the parent of the next
-    /// node usually is.
+    /// The last node and its ancestors, each with the length of its path. The parent of the next
+    /// node is usually one of them.
     branch: Vec<(usize, Parent)>,
 }
 
 impl<A: FnMut(PrefaultRange)> Decoder<A> {
     /// Begins a body. `prefault` is told which memory a large tree uses next.
     pub fn new(options: TreeOptions, prefault: A) -> Self {
-        let (last_path, branch) = (String::new(), Vec::new());
-        let contents = Contents::default();
         Self {
             options,
             keeps_data: true,
@@ -51,10 +50,10 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
             has_ended: false,
             failure: None,
             nodes: 0,
-            contents,
+            contents: Contents::default(),
             prefault,
-            last_path,
-            branch,
+            last_path: String::new(),
+            branch: Vec::new(),
         }
     }
 
@@ -74,24 +73,28 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         if self.has_ended {
             return Ok(false);
         }
+
         piece.clear();
         let mut source = Source { reader, scratch: Vec::new() };
         if !self.has_begun {
             self.has_begun = true;
             source.sessions_and_acls(piece)?;
         }
-        if let Err(failure) = self.nodes(&mut source, piece) {
+        if let Err(failure) = self.decode_nodes(&mut source, piece) {
             self.failure = Some(failure);
             return Ok(true);
         }
-        self.contents.set_block_allocation(!self.has_ended).for_each(&mut self.prefault);
+
+        for range in self.contents.set_block_allocation(!self.has_ended) {
+            (self.prefault)(range);
+        }
         if self.has_ended {
             piece.contents = Some(std::mem::take(&mut self.contents));
         }
         Ok(true)
     }
 
-    fn nodes(
+    fn decode_nodes(
         &mut self,
         source: &mut Source<'_, impl io::BufRead>,
         piece: &mut Piece,
@@ -101,9 +104,9 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
             // Most records are complete in the reader's buffer, and are read from there.
             let buffer = source.reader.fill_buf();
             let taken = match buffer {
-                Ok(bytes) => match NodeBytes::whole(bytes) {
+                Ok(bytes) => match NodeBytes::parse(bytes) {
                     Some((node, length)) => {
-                        self.node(&node, piece)?;
+                        self.decode_node(&node, piece)?;
                         length
                     }
                     None => 0,
@@ -116,97 +119,91 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
                 bytes += taken;
                 continue;
             }
+
+            // The record spans a refill of the buffer, is the terminator, or is corrupt.
             let path_length = source.length("path")?.ok_or(LoadError::Length("path", -1))?;
             let path = source.bytes(path_length)?.to_vec();
             if path == b"/" {
                 self.has_ended = true;
                 return if self.nodes == 0 { Err(LoadError::NoRoot) } else { Ok(()) };
             }
+
             let data_length = source.length("data")?;
             let data = match data_length {
                 Some(length) => Some(source.bytes(length)?.to_vec()),
                 None => None,
             };
-            let tail: [u8; TAIL] = source.array()?;
-            self.node(&NodeBytes { path: &path, data: data.as_deref(), tail: &tail }, piece)?;
-            bytes += path_length + data_length.unwrap_or(0) + TAIL;
+            let tail: [u8; TAIL_BYTES] = source.array()?;
+            self.decode_node(
+                &NodeBytes { path: &path, data: data.as_deref(), tail: &tail },
+                piece,
+            )?;
+            bytes += path_length + data_length.unwrap_or(0) + TAIL_BYTES;
         }
         Ok(())
     }
 
-    fn node(&mut self, node: &NodeBytes<'_>, piece: &mut Piece) -> Result<(), LoadError> {
+    fn decode_node(&mut self, node: &NodeBytes<'_>, piece: &mut Piece) -> Result<(), LoadError> {
         let path = java_string::decode(node.path);
-        let mut r = Reader::new(node.tail);
-        let (Ok(acl), Ok(stat)) = (r.long(), StatPersisted::read(&mut r)) else {
+        let mut tail = Reader::new(node.tail);
+        let (Ok(acl), Ok(stat)) = (tail.long(), StatPersisted::read(&mut tail)) else {
             unreachable!("the tail has the length of both")
         };
         let owner_kind = OwnerKind::of(stat.ephemeral_owner, self.options);
-        let (above, name) = match (self.nodes, parent_cache::split(&path)) {
+
+        let (parent_path, name) = match (self.nodes, parent_cache::split(&path)) {
             (0, _) if path.is_empty() => ("", ""),
             (0, _) => return Err(LoadError::NoRoot),
             (_, None) => return Err(LoadError::BadPath(path.into_owned())),
             (_, Some(parts)) => parts,
         };
-        let parent = if self.nodes == 0 { Parent::Nothing } else { self.parent(above) };
+        let parent = if self.nodes == 0 { Parent::Nothing } else { self.find_parent(parent_path) };
+
         let digest = if self.options.digest_enabled {
             digest::node_digest(&path, node.data, &stat)
         } else {
             NodeDigest::default()
         };
-        piece.digest = piece.digest.wrapping_add(u64::from(digest.0));
-        let data_length = node.data.map_or(0, <[u8]>::len) as i64;
-        let path_length = utf16_length(&path);
-        piece.non_ascii_paths += usize::from(charset::affects_digest(path.as_bytes(), path_length));
-        // Java counts the root under both of its names.
-        piece.data_size +=
-            path_length + data_length + if path.is_empty() { 1 + data_length } else { 0 };
-        let StatPersisted {
-            czxid, ctime, pzxid, cversion, aversion, ephemeral_owner: owner, ..
-        } = stat;
+        let data_length = node.data.map_or(0, <[u8]>::len);
+        add_to_totals(piece, &path, data_length as i64, digest);
+
         let data = node.data.filter(|_| self.keeps_data || path.starts_with("/zookeeper"));
-        let content = self.contents.put(
-            NO_ADDRESS,
-            &NewContent::of(data, &stat, if owner == 0 { NO_OWNER } else { UNNUMBERED }),
-        );
-        if data_length as usize >= self.options.large_data_bytes {
+        let owner = if stat.ephemeral_owner == 0 { NO_OWNER } else { UNNUMBERED };
+        let content = self.contents.put(NO_ADDRESS, &NewContent::of(data, &stat, owner));
+
+        if data_length >= self.options.large_data_bytes {
             piece.outliers.push((OutlierKind::Data, self.nodes));
         }
         if outliers::is_near_overflow(stat.version) {
             piece.outliers.push((OutlierKind::Version, self.nodes));
         }
-        let has_rare_fields = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
-        if has_rare_fields {
-            let path_bytes = path.len();
-            piece.rare.push(RareFields {
-                pzxid,
-                cversion,
-                aversion,
-                owner,
-                owner_kind,
-                path_bytes,
-            });
+
+        let rare = RareFields::of(&stat, owner_kind, path.len());
+        if let Some(rare) = rare {
+            piece.rare.push(rare);
         }
         piece.names.push_str(if matches!(parent, Parent::Unknown(_)) { &path } else { name });
-        piece.nodes.push(Decoded {
-            czxid,
-            ctime,
+        piece.nodes.push(DecodedNode {
+            czxid: stat.czxid,
+            ctime: stat.ctime,
             acl,
             parent,
             name_length: name.len() as u32,
             data_length: data_length as u32,
             content,
             digest,
-            has_rare_fields,
+            has_rare_fields: rare.is_some(),
         });
-        self.last_path.truncate(above.len());
-        self.last_path.push_str(&path[above.len()..]);
+
+        self.last_path.truncate(parent_path.len());
+        self.last_path.push_str(&path[parent_path.len()..]);
         self.branch.push((path.len(), Parent::Node(self.nodes)));
         self.nodes += 1;
         Ok(())
     }
 
     /// Returns what is known of a parent, and truncates `branch` and `last_path` to it.
-    fn parent(&mut self, path: &str) -> Parent {
+    fn find_parent(&mut self, path: &str) -> Parent {
         if self.last_path.starts_with(path) {
             while let Some((length, parent)) = self.branch.last().copied() {
                 if length == path.len() {
@@ -218,10 +215,24 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
                 self.branch.pop();
             }
         }
+
+        // The builder will look this parent up. The next siblings refer to that result.
         self.branch.clear();
         self.branch.extend([(0, Parent::Node(ROOT)), (path.len(), Parent::OfNode(self.nodes))]);
         self.last_path.clear();
         self.last_path.push_str(path);
         Parent::Unknown(path.len() as u32)
     }
+}
+
+/// Adds a node to what its piece contributes to the tree's digest and counts.
+#[inline(always)]
+fn add_to_totals(piece: &mut Piece, path: &str, data_length: i64, digest: NodeDigest) {
+    piece.digest = piece.digest.wrapping_add(u64::from(digest.0));
+
+    let path_length = utf16_length(path);
+    piece.non_ascii_paths += usize::from(charset::affects_digest(path.as_bytes(), path_length));
+    // Java counts the root under both of its names.
+    piece.data_size +=
+        path_length + data_length + if path.is_empty() { 1 + data_length } else { 0 };
 }

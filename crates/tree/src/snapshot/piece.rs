@@ -5,17 +5,17 @@ use crate::znode::contents::Contents;
 use crate::znode::digest::NodeDigest;
 use crate::znode::owners::OwnerKind;
 use oxkeeper_proto::AclList;
+use oxkeeper_proto::records::StatPersisted;
 
 /// A decoded part of a body.
 #[derive(Debug, Default)]
 pub struct Piece {
     pub(super) sessions: Vec<(i64, i32)>,
     pub(super) acls: Vec<(i64, AclList)>,
-    pub(super) nodes: Vec<Decoded>,
+    pub(super) nodes: Vec<DecodedNode>,
     /// One entry for each node with `has_rare_fields`, in the same order.
     pub(super) rare: Vec<RareFields>,
-    /// Names of the nodes, one behind the other. Before the name is the path of the parent, unless
-    /// the parent is known.
+    /// The concatenated names of the nodes. A node with [`Parent::Unknown`] has its whole path.
     pub(super) names: String,
     /// The contents of all nodes, in the last piece.
     pub(super) contents: Option<Contents>,
@@ -44,13 +44,16 @@ impl Piece {
             non_ascii_paths,
             outliers,
         } = self;
+
         outliers.clear();
         sessions.clear();
         acls.clear();
         nodes.clear();
         rare.clear();
         names.clear();
-        (*contents, *digest, *data_size) = (None, 0, 0);
+        *contents = None;
+        *digest = 0;
+        *data_size = 0;
         *non_ascii_paths = 0;
     }
 }
@@ -58,7 +61,7 @@ impl Piece {
 /// A node in a [`Piece`]. It is small, since each of its cache lines has to move to the processor
 /// that builds the tree.
 #[derive(Debug)]
-pub(super) struct Decoded {
+pub(super) struct DecodedNode {
     pub czxid: i64,
     pub ctime: i64,
     pub acl: i64,
@@ -72,7 +75,7 @@ pub(super) struct Decoded {
 }
 
 /// Fields that have their default in a persistent node without children or ACL changes, as most
-/// nodes are. They are stored apart so that [`Decoded`] stays small.
+/// nodes are. They are stored apart so that [`DecodedNode`] stays small.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RareFields {
     pub pzxid: i64,
@@ -81,6 +84,29 @@ pub(super) struct RareFields {
     pub owner: i64,
     pub owner_kind: OwnerKind,
     pub path_bytes: usize,
+}
+
+impl RareFields {
+    /// Returns the fields of a node unless all have their default.
+    #[inline]
+    pub fn of(stat: &StatPersisted, owner_kind: OwnerKind, path_bytes: usize) -> Option<Self> {
+        let StatPersisted { czxid, pzxid, cversion, aversion, ephemeral_owner: owner, .. } = *stat;
+        let is_rare = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
+        is_rare.then_some(Self { pzxid, cversion, aversion, owner, owner_kind, path_bytes })
+    }
+
+    /// Returns the fields of a node for which [`RareFields::of`] returned `None`.
+    #[inline]
+    pub fn defaults(czxid: i64) -> Self {
+        Self {
+            pzxid: czxid,
+            cversion: 0,
+            aversion: 0,
+            owner: 0,
+            owner_kind: OwnerKind::Void,
+            path_bytes: 0,
+        }
+    }
 }
 
 /// What a decoder knows of a node's parent. Nodes are numbered from the root on, and these numbers

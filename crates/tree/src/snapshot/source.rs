@@ -5,23 +5,24 @@ use super::piece::Piece;
 use oxkeeper_proto::{AclEntry, AclList, java_string};
 use std::io;
 
-/// Length of a node's record behind the data: the id of its ACL, and the Stat.
-pub(super) const TAIL: usize = 8 + 60;
+/// Length of a node's record after the data: the id of its ACL, and the Stat.
+pub(super) const TAIL_BYTES: usize = 8 + 60;
 
 /// The parts of a node's record, not decoded.
 pub(super) struct NodeBytes<'a> {
     pub path: &'a [u8],
     pub data: Option<&'a [u8]>,
-    pub tail: &'a [u8; TAIL],
+    pub tail: &'a [u8; TAIL_BYTES],
 }
 
 impl<'a> NodeBytes<'a> {
     /// Returns the record at the beginning of `bytes` and its length. `None` if it is incomplete,
     /// the terminator, or corrupt: the slow path handles these.
-    pub fn whole(bytes: &'a [u8]) -> Option<(Self, usize)> {
+    pub fn parse(bytes: &'a [u8]) -> Option<(Self, usize)> {
         let (length, rest) = bytes.split_first_chunk::<4>()?;
         let (path, rest) =
             rest.split_at_checked(usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
+
         let (length, rest) = rest.split_first_chunk::<4>()?;
         let (data, rest) = match i32::from_be_bytes(*length) {
             -1 => (None, rest),
@@ -30,12 +31,13 @@ impl<'a> NodeBytes<'a> {
                 (Some(data), rest)
             }
         };
-        let (tail, rest) = rest.split_first_chunk::<TAIL>()?;
+
+        let (tail, rest) = rest.split_first_chunk::<TAIL_BYTES>()?;
         (path != b"/").then_some((Self { path, data, tail }, bytes.len() - rest.len()))
     }
 }
 
-/// The slow path: reads fields that may span several fillings of the reader's buffer.
+/// The slow path: reads fields that may span several refills of the reader's buffer.
 pub(super) struct Source<'r, R> {
     pub reader: &'r mut R,
     pub scratch: Vec<u8>,
@@ -82,12 +84,14 @@ impl<R: io::BufRead> Source<'_, R> {
 
     pub fn sessions_and_acls(&mut self, piece: &mut Piece) -> Result<(), LoadError> {
         for _ in 0..self.count("number of sessions")? {
-            piece
-                .sessions
-                .push((i64::from_be_bytes(self.array()?), i32::from_be_bytes(self.array()?)));
+            let id = i64::from_be_bytes(self.array()?);
+            let timeout_ms = i32::from_be_bytes(self.array()?);
+            piece.sessions.push((id, timeout_ms));
         }
+
         for _ in 0..self.count("number of ACLs")? {
-            piece.acls.push((i64::from_be_bytes(self.array()?), self.acl()?));
+            let id = i64::from_be_bytes(self.array()?);
+            piece.acls.push((id, self.acl()?));
         }
         Ok(())
     }

@@ -2,11 +2,11 @@
 //!
 //! A view scans the slots of the tree, parents before their children. Before a transaction changes
 //! a slot that the scan has not reached, the old bytes are saved and written later (copy on write).
-//! No step under the tree's lock takes longer than to write or save these bytes.
+//! No step under the tree's lock takes longer than writing or saving these bytes.
 //!
 //! Views are independent of each other, so a slow reader delays no other snapshot.
 
-use crate::tree::views::{ACLS, ActiveView, DONE, NODES, SESSIONS, SavedNodes, write_rest};
+use crate::tree::views::{ACLS, ActiveView, DONE, NODES, SESSIONS, SavedNodes, write_after_path};
 use crate::tree::{ROOT, Tree};
 use oxkeeper_proto::{Record as _, Write as _, Zxid, acl};
 use std::collections::BTreeMap;
@@ -32,9 +32,8 @@ pub struct View {
     paths: Vec<(u32, String)>,
 }
 
-/// Size of the cache of paths.
-const PATHS: usize = 64;
-/// A chunk skips as many vacant slots as it may have bytes, and at least this many.
+const CACHED_PATHS: usize = 64;
+/// One call may skip a vacant slot for each byte that it may write, and at least this many.
 const MIN_VACANT: usize = 4096;
 
 impl View {
@@ -50,7 +49,7 @@ impl View {
 
     /// Returns how many bytes the tree has saved for this view so far; `None` for another tree.
     pub fn saved_bytes(&self, tree: &Tree) -> Option<usize> {
-        self.index_in(tree).map(|index| tree.views[index].before.bytes)
+        self.index_in(tree).map(|index| tree.views[index].nodes_before.bytes)
     }
 
     fn index_in(&self, tree: &Tree) -> Option<usize> {
@@ -64,6 +63,7 @@ impl View {
     pub fn next_chunk(&mut self, tree: &Tree, out: &mut Vec<u8>, max_bytes: usize) -> bool {
         let active = &tree.views[self.index_in(tree).expect("the view belongs to this tree")];
         let end = out.len().saturating_add(max_bytes);
+
         if !self.has_begun {
             self.has_begun = true;
             out.int(active.session_count as i32);
@@ -83,9 +83,11 @@ impl View {
             out.ustring(Some("/"));
             active.section.store(DONE, Ordering::Relaxed);
         }
+
         active.section.load(Ordering::Relaxed) == DONE
     }
 
+    /// Appends records until `out` has the length `end`. Returns true after the last one.
     fn write_nodes(
         &mut self,
         active: &ActiveView,
@@ -96,8 +98,9 @@ impl View {
         let mut slot = active.slot.load(Ordering::Relaxed);
         // Vacant slots add no bytes, and there may be millions in a row after a mass deletion.
         let mut vacant_left = end.saturating_sub(out.len()).max(MIN_VACANT);
+
         while slot < active.slots_end && out.len() < end && vacant_left > 0 {
-            match active.before.get(slot) {
+            match active.nodes_before.get(slot) {
                 Some(bytes) => out.extend_from_slice(bytes),
                 None if tree.slots.get(slot).is_vacant() => vacant_left -= 1,
                 None => self.write_node(tree, slot, out),
@@ -112,31 +115,33 @@ impl View {
         if slot == ROOT {
             out.ustring(Some(""));
         } else {
-            let above = tree.slots.get(slot).parent;
-            let (parent, path) = &mut self.paths[above as usize % PATHS];
-            if *parent != above {
-                *parent = above;
+            let parent = tree.slots.get(slot).parent;
+            let (cached_parent, path) = &mut self.paths[parent as usize % CACHED_PATHS];
+            if *cached_parent != parent {
+                *cached_parent = parent;
                 path.clear();
-                tree.append_path(above, path);
+                tree.append_path(parent, path);
             }
+
             let name = std::str::from_utf8(tree.slots.name(slot)).expect("names are UTF-8");
-            let length_at = path.len();
+            let parent_length = path.len();
             path.push('/');
             path.push_str(name);
             out.ustring(Some(path));
-            path.truncate(length_at);
+            path.truncate(parent_length);
         }
-        write_rest(tree, slot, out);
+        write_after_path(tree, slot, out);
     }
 }
 
 impl ActiveView {
+    /// Appends sessions until `out` has the length `end`. Returns true after the last one.
     fn write_sessions(&self, tree: &Tree, out: &mut Vec<u8>, end: usize) -> bool {
-        let mut after = Bound::Included(i64::MIN);
         let written = self.session.load(Ordering::Relaxed);
-        if written != i64::MIN {
-            after = Bound::Excluded(written);
-        }
+        let after =
+            if written == i64::MIN { Bound::Included(i64::MIN) } else { Bound::Excluded(written) };
+
+        // Merges the current sessions with the saved ones, which take precedence.
         let mut now = tree.sessions.range((after, Bound::Unbounded)).peekable();
         let mut before = self.sessions_before.range((after, Bound::Unbounded)).peekable();
         while out.len() < end {
@@ -148,6 +153,7 @@ impl ActiveView {
             let current = now.next_if(|(i, _)| **i == id).map(|(_, timeout_ms)| *timeout_ms);
             let timeout_ms =
                 before.next_if(|(i, _)| **i == id).map_or(current, |(_, timeout_ms)| *timeout_ms);
+
             if let Some(timeout_ms) = timeout_ms {
                 out.long(id);
                 out.int(timeout_ms);
@@ -157,17 +163,18 @@ impl ActiveView {
         now.peek().is_none() && before.peek().is_none()
     }
 
+    /// Appends ACLs until `out` has the length `end`. Returns true after the last one.
     fn write_acls(&self, tree: &Tree, out: &mut Vec<u8>, end: usize) -> bool {
-        let mut place = self.acl.load(Ordering::Relaxed);
-        while place < self.acls_end && out.len() < end {
-            if let Some(entry) = tree.acls.snapshot_entry(place) {
+        let mut index = self.acl.load(Ordering::Relaxed);
+        while index < self.acls_end && out.len() < end {
+            if let Some(entry) = tree.acls.snapshot_entry(index) {
                 out.long(entry.id);
                 out.vector(Some(&acl::to_records(&entry.list)), |out, acl| acl.write(out));
             }
-            place += 1;
+            index += 1;
         }
-        self.acl.store(place, Ordering::Relaxed);
-        place == self.acls_end
+        self.acl.store(index, Ordering::Relaxed);
+        index == self.acls_end
     }
 }
 
@@ -187,14 +194,15 @@ impl Tree {
             acls_end: self.acls.freeze(),
             slots_end: self.slots.len(),
             sessions_before: BTreeMap::new(),
-            before: SavedNodes::default(),
+            nodes_before: SavedNodes::default(),
         });
+
         View {
             identity,
             zxid: self.last_zxid,
             digest: self.digest,
             has_begun: false,
-            paths: vec![(u32::MAX, String::new()); PATHS],
+            paths: vec![(u32::MAX, String::new()); CACHED_PATHS],
         }
     }
 

@@ -1,6 +1,6 @@
-//! The set of free slots, which returns the smallest one behind a given slot.
+//! The set of free slots, which returns the smallest one after a given slot.
 //!
-//! A child's slot must be behind its parent's, since snapshots scan the slots in order. Three
+//! A child's slot must be greater than its parent's, since snapshots scan the slots in order. Three
 //! levels of bitmaps find such a slot in a few steps.
 
 const LEVELS: usize = 3;
@@ -29,6 +29,8 @@ impl FreeSlots {
     /// Removes and returns the smallest number greater than `after`.
     pub fn take_next_after(&mut self, after: u32) -> Option<u32> {
         let number = self.find(0, after as usize + 1)?;
+
+        // A level changes only if the word below it has become 0.
         let mut at = number;
         for level in &mut self.levels {
             let word = at / 64;
@@ -41,6 +43,7 @@ impl FreeSlots {
         Some(number as u32)
     }
 
+    /// Returns the first set bit of a level at or after `from`.
     fn find(&self, level: usize, from: usize) -> Option<usize> {
         let words = &self.levels[level];
         let word = from / 64;
@@ -48,6 +51,8 @@ impl FreeSlots {
         if first != 0 {
             return Some(word * 64 + first.trailing_zeros() as usize);
         }
+
+        // The level above says which word is the next one with a set bit.
         let next = if level + 1 == LEVELS {
             word + 1 + words[word + 1..].iter().position(|w| *w != 0)?
         } else {

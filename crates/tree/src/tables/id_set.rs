@@ -4,7 +4,7 @@ use roaring::RoaringBitmap;
 
 const INLINE: usize = 3;
 
-/// A set of 16 bytes, plus the bitmap of a larger one.
+/// A set of ids. It takes 16 bytes, plus a bitmap if it outgrows [`INLINE`].
 #[derive(Clone, Debug)]
 pub(crate) enum IdSet {
     Few { length: u8, ids: [u32; INLINE] },
@@ -41,16 +41,17 @@ impl IdSet {
         }
     }
 
-    /// Adds a number. Returns false if it was there.
+    /// Adds a number. Returns false if it was present.
     pub fn insert(&mut self, id: u32) -> bool {
         match self {
             IdSet::Few { length, ids } => {
-                let n = usize::from(*length);
-                if ids[..n].contains(&id) {
+                let count = usize::from(*length);
+                if ids[..count].contains(&id) {
                     return false;
                 }
-                if n < INLINE {
-                    ids[n] = id;
+
+                if count < INLINE {
+                    ids[count] = id;
                     *length += 1;
                 } else {
                     let mut bits: RoaringBitmap = ids.iter().copied().collect();
@@ -63,13 +64,13 @@ impl IdSet {
         }
     }
 
-    /// Removes a number. Returns false if it was not there.
+    /// Removes a number. Returns false if it was absent.
     pub fn remove(&mut self, id: u32) -> bool {
         match self {
             IdSet::Few { length, ids } => {
-                let n = usize::from(*length);
-                let Some(at) = ids[..n].iter().position(|i| *i == id) else { return false };
-                ids[at] = ids[n - 1];
+                let count = usize::from(*length);
+                let Some(at) = ids[..count].iter().position(|i| *i == id) else { return false };
+                ids[at] = ids[count - 1];
                 *length -= 1;
                 true
             }

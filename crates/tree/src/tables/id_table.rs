@@ -11,15 +11,17 @@ mod builder;
 
 pub(crate) use builder::TableBuilder;
 
+/// Number of buckets in a segment.
 const BUCKETS: usize = 64;
+/// Number of ids in a bucket. Each is in a *place*, with its tag.
 const PLACES: usize = 10;
-/// Number of ids from which a segment is split. Most ids are then in their own bucket.
+/// Number of ids at which a segment is split. Most ids are then still in their [`home`] bucket.
 const MAX_LIVE: u16 = (BUCKETS * PLACES / 8 * 7) as u16;
 
 /// Tag of an empty place.
 const EMPTY: u16 = 0;
-/// The most splits for which the bits of the tags are enough. The next one computes the hashes
-/// again, and new tags.
+/// A split reads its bit of the hash from the tags. After at most this many splits, it computes the
+/// hashes again, and new tags.
 const SPLITS_PER_TAG: u8 = 8;
 
 #[derive(Clone, Copy)]
@@ -61,8 +63,9 @@ struct Segment {
     depth: u8,
     /// Position of the tag's 16 bits in the hash.
     tags_from: u8,
+    /// Number of ids.
     live: u16,
-    /// Those leading bits.
+    /// The `depth` leading bits that all ids have in common.
     prefix: u32,
 }
 
@@ -77,13 +80,14 @@ impl Segment {
         (hash << self.tags_from >> 48) as u16 | 1
     }
 
-    /// Finds the id with this hash that `is_match` accepts, as an error, or else the first bucket
-    /// with room for a new one. The segment must have room.
+    /// Returns the first bucket with room for a new id. The error is an id with this hash that
+    /// `is_match` accepts. The segment must have room.
     #[inline]
     fn vacancy(&self, hash: u64, mut is_match: impl FnMut(u32) -> bool) -> Result<usize, u32> {
         let tag = self.tag(hash);
         let mut with_room = None;
         let mut at = home(hash);
+
         for _ in 0..BUCKETS {
             let bucket = &self.buckets[at];
             if let Some(id) = bucket.find(tag, &mut is_match) {
@@ -97,16 +101,19 @@ impl Segment {
             }
             at = (at + 1) % BUCKETS;
         }
+
         Ok(with_room.expect("the segment is not full"))
     }
 
-    /// Puts an id into a free place from the bucket `from` on. The buckets before it are full.
+    /// Puts an id into the first free place at or after the bucket `from`. The buckets from `home`
+    /// up to `from` must be full.
     fn place(&mut self, home: usize, from: usize, tag: u16, id: u32) {
         let mut at = home;
         while at != from {
             self.buckets[at].overflow_count += 1;
             at = (at + 1) % BUCKETS;
         }
+
         loop {
             let bucket = &mut self.buckets[at];
             if let Some(place) = bucket.tags.iter().position(|t| *t == EMPTY) {
@@ -120,11 +127,62 @@ impl Segment {
             at = (at + 1) % BUCKETS;
         }
     }
+
+    /// Divides the ids by the next bit of their hashes, and returns the lower and the upper half.
+    fn split(&self, keeps_tags: bool, hash_of: &impl Fn(u32) -> u64) -> [Segment; 2] {
+        let depth = self.depth;
+        let tags_from = if keeps_tags { self.tags_from } else { depth };
+        let mut halves = [Segment::new(depth + 1, tags_from), Segment::new(depth + 1, tags_from)];
+        halves[0].prefix = self.prefix << 1;
+        halves[1].prefix = self.prefix << 1 | 1;
+        let half_of = |tag: u16| usize::from(tag << (depth - tags_from) >> 15);
+
+        // Ids in their home bucket stay there. They go first, so that there is room for them.
+        for (at, bucket) in self.buckets.iter().enumerate() {
+            let mut counts = [0; 2];
+            for place in 0..PLACES {
+                let mut tag = bucket.tags[place];
+                let id = bucket.ids[place];
+                if tag == EMPTY || bucket.displaced >> place & 1 != 0 {
+                    continue;
+                }
+                if !keeps_tags {
+                    tag = halves[0].tag(hash_of(id));
+                }
+
+                let half = half_of(tag);
+                let new = &mut halves[half].buckets[at];
+                let count = &mut counts[half];
+                new.tags[*count] = tag;
+                new.ids[*count] = id;
+                *count += 1;
+            }
+            halves[0].live += counts[0] as u16;
+            halves[1].live += counts[1] as u16;
+        }
+
+        // Only its hash tells where a displaced id belongs.
+        for bucket in self.buckets.iter().filter(|bucket| bucket.displaced != 0) {
+            for place in (0..PLACES).filter(|place| bucket.displaced >> place & 1 != 0) {
+                let hash = hash_of(bucket.ids[place]);
+                let tag = halves[0].tag(hash);
+                halves[half_of(tag)].place(home(hash), home(hash), tag, bucket.ids[place]);
+            }
+        }
+        halves
+    }
 }
 
+/// Returns the bucket in which the search for a hash begins.
 #[inline]
 fn home(hash: u64) -> usize {
     hash as usize % BUCKETS
+}
+
+#[inline]
+fn leading_bits(hash: u64, count: u8) -> usize {
+    // Two shifts, since a single one by 64 (for no bits) would overflow.
+    ((hash >> 1) >> (63 - count)) as usize
 }
 
 /// A free place for an id, as found by [`IdTable::vacancy`]. It is valid until the table changes.
@@ -132,11 +190,10 @@ fn home(hash: u64) -> usize {
 pub(crate) struct Vacancy {
     hash: u64,
     segment: u32,
-    /// All buckets from the home of the hash on to this one are full.
+    /// The buckets between the home of the hash and this one are full.
     bucket: u32,
 }
 
-/// The table.
 #[derive(Clone)]
 pub(crate) struct IdTable {
     /// Segment numbers by the leading `depth` bits of the hash.
@@ -160,8 +217,7 @@ impl Default for IdTable {
 impl IdTable {
     #[inline]
     fn segment_number(&self, hash: u64) -> usize {
-        // Two shifts, since a single one by 64 (at depth 0) would overflow.
-        self.directory[((hash >> 1) >> (63 - self.depth)) as usize] as usize
+        self.directory[leading_bits(hash, self.depth)] as usize
     }
 
     /// Finds the id with this hash that `is_match` accepts.
@@ -170,6 +226,7 @@ impl IdTable {
         let segment = &self.segments[self.segment_number(hash)];
         let tag = segment.tag(hash);
         let home = home(hash);
+
         let mut at = home;
         loop {
             let bucket = &segment.buckets[at];
@@ -178,15 +235,15 @@ impl IdTable {
                 return found;
             }
             at = (at + 1) % BUCKETS;
-            // All buckets have been full.
+            // Every bucket has overflowed, so nothing else would end the search.
             if at == home {
                 return None;
             }
         }
     }
 
-    /// Finds the id with this hash that `is_match` accepts, as an error, or else a place for a new
-    /// one. `hash_of` computes the hash of any id in the table.
+    /// Returns a place for a new id. The error is an id with this hash that `is_match` accepts.
+    /// `hash_of` computes the hash of any id in the table.
     #[inline]
     pub fn vacancy(
         &mut self,
@@ -210,7 +267,7 @@ impl IdTable {
         }
     }
 
-    /// Returns the number of the segment for a hash, which is split before if it is full.
+    /// Returns the number of the segment for a hash, after splitting it if it is full.
     #[inline]
     fn segment_with_room(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) -> usize {
         let mut number = self.segment_number(hash);
@@ -233,6 +290,7 @@ impl IdTable {
     pub fn remove(&mut self, hash: u64, id: u32) {
         let number = self.segment_number(hash);
         let segment = &mut self.segments[number];
+
         let mut at = home(hash);
         for _ in 0..BUCKETS {
             let bucket = &mut segment.buckets[at];
@@ -258,44 +316,17 @@ impl IdTable {
             self.directory = self.directory.iter().flat_map(|s| [*s, *s]).collect();
             self.depth += 1;
         }
-        let old_from = self.segments[number].tags_from;
+
         // All segments are full at nearly the same size of the table, and new tags are most of a
         // split's cost. So some get them earlier.
-        let has_bits = depth - old_from < SPLITS_PER_TAG - (number % 4) as u8;
-        let tags_from = if has_bits { old_from } else { depth };
         let old = &self.segments[number];
-        let mut halves = [Segment::new(depth + 1, tags_from), Segment::new(depth + 1, tags_from)];
-        let half_of = |tag: u16| usize::from(tag << (depth - tags_from) >> 15);
-        // Ids in their own bucket stay there. They go first, so that there is room for them.
-        for (at, bucket) in old.buckets.iter().enumerate() {
-            let mut counts = [0; 2];
-            for place in 0..PLACES {
-                let (mut tag, id) = (bucket.tags[place], bucket.ids[place]);
-                if tag == EMPTY || bucket.displaced >> place & 1 != 0 {
-                    continue;
-                }
-                if !has_bits {
-                    tag = halves[0].tag(hash_of(id));
-                }
-                let half = half_of(tag);
-                let (new, count) = (&mut halves[half].buckets[at], &mut counts[half]);
-                (new.tags[*count], new.ids[*count]) = (tag, id);
-                *count += 1;
-            }
-            (0..2).for_each(|half| halves[half].live += counts[half] as u16);
-        }
-        for bucket in old.buckets.iter().filter(|bucket| bucket.displaced != 0) {
-            for place in (0..PLACES).filter(|place| bucket.displaced >> place & 1 != 0) {
-                let hash = hash_of(bucket.ids[place]);
-                let tag = halves[0].tag(hash);
-                halves[half_of(tag)].place(home(hash), home(hash), tag, bucket.ids[place]);
-            }
-        }
-        let [mut lower, mut upper] = halves;
-        (lower.prefix, upper.prefix) = (old.prefix << 1, old.prefix << 1 | 1);
+        let keeps_tags = depth - old.tags_from < SPLITS_PER_TAG - (number % 4) as u8;
+        let [lower, upper] = old.split(keeps_tags, hash_of);
         self.segments[number] = lower;
+
+        // The upper half takes over the second half of the old segment's directory entries.
         let span = 1usize << (self.depth - depth);
-        let first = ((hash >> 1) >> (63 - self.depth)) as usize / span * span;
+        let first = leading_bits(hash, self.depth) / span * span;
         self.directory[first + span / 2..first + span].fill(self.segments.len() as u32);
         self.segments.push(upper);
     }
@@ -314,31 +345,34 @@ impl IdTable {
         while let Some(&Segment { depth, prefix, live, .. }) =
             self.segments.get(number).filter(|segment| segment.depth > 0)
         {
-            let other = self.directory[((prefix ^ 1) as usize) << (self.depth - depth)] as usize;
-            if self.segments[other].depth != depth
-                || live + self.segments[other].live > MAX_LIVE / 2
+            let sibling = self.directory[((prefix ^ 1) as usize) << (self.depth - depth)] as usize;
+            if self.segments[sibling].depth != depth
+                || live + self.segments[sibling].live > MAX_LIVE / 2
             {
                 return;
             }
+
             let mut merged = Segment { prefix: prefix >> 1, ..Segment::new(depth - 1, depth - 1) };
-            for bucket in [number, other].iter().flat_map(|half| &*self.segments[*half].buckets) {
+            for bucket in [number, sibling].iter().flat_map(|half| &*self.segments[*half].buckets) {
                 for (_, id) in bucket.tags.iter().zip(bucket.ids).filter(|(tag, _)| **tag != EMPTY)
                 {
                     let hash = hash_of(id);
                     merged.place(home(hash), home(hash), merged.tag(hash), id);
                 }
             }
-            let gone = number.max(other);
-            number = number.min(other);
+
+            let removed = number.max(sibling);
+            number = number.min(sibling);
             self.segments[number] = merged;
-            self.segments.swap_remove(gone);
-            self.enter(number);
-            self.enter(gone);
+            self.segments.swap_remove(removed);
+            self.update_directory(number);
+            // `swap_remove` has given this number to the last segment.
+            self.update_directory(removed);
         }
     }
 
     /// Points the directory at the segment with this number, if there is one.
-    fn enter(&mut self, number: usize) {
+    fn update_directory(&mut self, number: usize) {
         let Some(segment) = self.segments.get(number) else { return };
         let shift = self.depth - segment.depth;
         self.directory[(segment.prefix as usize) << shift..][..1 << shift].fill(number as u32);

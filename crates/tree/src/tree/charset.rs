@@ -19,7 +19,7 @@ pub const CHARSET_EXPLANATION: &str = "the tree has a non-ASCII path, which ZooK
 
 #[derive(Default)]
 pub(crate) struct CharsetEvidence {
-    /// The nodes whose share in the digest depends on the charset.
+    /// Number of nodes whose share in the digest depends on the charset.
     pub paths: usize,
     /// The last epoch in which a transaction's digest has matched with such a node present.
     pub utf8_epoch: Option<u32>,

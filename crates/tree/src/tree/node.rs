@@ -9,7 +9,7 @@ use crate::znode::slots::{ExtraFields, Record};
 use oxkeeper_proto::AclList;
 use oxkeeper_proto::records::{Stat, StatPersisted};
 
-/// Where a node is in its tree, until it is deleted.
+/// Identifies a node in its tree by its slot. It is valid until the node is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct NodeId(pub(crate) u32);
 
@@ -54,7 +54,7 @@ impl<'a> Node<'a> {
     /// Returns the Stat that snapshots and digests contain. Its `cversion` counts creates only.
     #[inline]
     pub fn persisted(&self) -> StatPersisted {
-        self.persisted_after(self.changed())
+        self.persisted_after(self.modified_stat())
     }
 
     /// Returns what [`Node::persisted`] returns after a change of the data.
@@ -86,8 +86,8 @@ impl<'a> Node<'a> {
     }
 
     #[inline]
-    pub(crate) fn changed(&self) -> ModifiedStat {
-        self.content.changed().unwrap_or(self.record.initial_modified_stat())
+    pub(crate) fn modified_stat(&self) -> ModifiedStat {
+        self.content.modified_stat().unwrap_or(self.record.initial_modified_stat())
     }
 
     #[inline]
@@ -107,7 +107,7 @@ impl<'a> Node<'a> {
         self.content.shared_data()
     }
 
-    /// Returns where the node is.
+    /// Returns an id that finds the node again without a lookup.
     #[inline]
     pub fn id(&self) -> NodeId {
         NodeId(self.slot)
@@ -147,14 +147,15 @@ impl<'a> Node<'a> {
 
     /// Returns the children with their names, in any order.
     pub fn child_nodes(&self) -> impl Iterator<Item = (&'a str, Node<'a>)> + use<'a> {
-        let (tree, slot) = (self.tree, self.slot);
+        let tree = self.tree;
+        let slot = self.slot;
         self.children().filter_map(move |name| {
             Some((name, tree.node(tree.find_child(slot, name.as_bytes())?)))
         })
     }
 
-    /// Returns the names of some hundred children; `None` behind the last part. A child never
-    /// changes its part: one that stays is found once, although the tree changes between two calls.
+    /// Returns the names of a few hundred children; `None` after the last page. A child never
+    /// changes its page, so it is found once even if the tree changes between two calls.
     pub fn children_page(&self, number: usize) -> Option<impl Iterator<Item = &'a str> + use<'a>> {
         self.extra()?.children.part(number)
     }
@@ -167,7 +168,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Returns what the owner of the node means.
+    /// Returns whether the node is persistent, ephemeral, a container or a TTL node.
     #[inline]
     pub fn owner_kind(&self) -> OwnerKind {
         self.tree.owners.get(self.content.owner()).kind

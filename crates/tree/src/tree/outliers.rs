@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 pub(crate) const CHILD_LIST_OVERHEAD_BYTES: usize = 16 + 4 + 68;
 /// 90 % of the range of a counter.
 const NEAR_OVERFLOW: u32 = (1 << 31) / 10 * 9;
-/// Bound on the noted nodes of each measure.
+/// The most slots that are recorded for each kind.
 const MAX_CANDIDATES: usize = 1024;
 
 /// A quantity of a node that has a limit.
@@ -30,7 +30,7 @@ pub enum OutlierKind {
 }
 
 impl OutlierKind {
-    /// Every one.
+    /// All kinds, in the order of their discriminants.
     pub const ALL: [Self; 4] = [Self::ChildList, Self::Data, Self::Sequence, Self::Version];
 
     /// Returns the quantity. A counter that has overflowed is 2^31 or more.
@@ -38,85 +38,87 @@ impl OutlierKind {
         match self {
             Self::ChildList => (node.child_list_bytes() + CHILD_LIST_OVERHEAD_BYTES) as u64,
             Self::Data => node.data().map_or(0, <[u8]>::len) as u64,
-            Self::Sequence => count(node.cversion()).into(),
+            Self::Sequence => counter_value(node.cversion()).into(),
             Self::Version => {
                 let stat = node.persisted();
-                count(stat.version).max(count(stat.aversion)).into()
+                counter_value(stat.version).max(counter_value(stat.aversion)).into()
             }
         }
     }
 }
 
-/// Returns how far a counter has counted. -1 is the version of `/zookeeper/config`.
+/// Reads a counter as unsigned. -1 counts as 0, because it is the version of `/zookeeper/config`.
 #[inline]
-fn count(counter: i32) -> u32 {
+fn counter_value(counter: i32) -> u32 {
     if counter == -1 { 0 } else { counter.cast_unsigned() }
 }
 
-/// Returns whether a counter is near its end, or has passed it.
+/// Returns whether a counter is about to overflow, or has overflowed.
 #[inline]
 pub(crate) fn is_near_overflow(counter: i32) -> bool {
     counter.cast_unsigned() >= NEAR_OVERFLOW && counter != -1
 }
 
-/// The noted slots of one measure.
+/// The recorded slots of one [`OutlierKind`].
 #[derive(Debug, Default)]
 pub(crate) struct OutlierSlots {
     slots: BTreeSet<u32>,
-    /// The slot that was noted last. It saves the search while one node is written again and again.
+    /// The slot that was recorded last. It saves the search while one node is written repeatedly.
     last: Option<u32>,
-    /// Slots that were not noted since the last clean-up, because there was no room.
+    /// Number of slots that found no room since the last clean-up.
     refused: usize,
 }
 
 impl Tree {
-    /// Notes that the node in a slot has reached the bound of a measure.
+    /// Records that the node in a slot has reached the threshold of a kind.
     #[inline]
-    pub(crate) fn record_outlier(&mut self, measure: OutlierKind, slot: u32) {
-        if self.outliers[measure as usize].last != Some(slot) {
-            self.add_outlier(measure, slot);
+    pub(crate) fn record_outlier(&mut self, kind: OutlierKind, slot: u32) {
+        if self.outliers[kind as usize].last != Some(slot) {
+            self.add_outlier(kind, slot);
         }
     }
 
     #[cold]
-    fn add_outlier(&mut self, measure: OutlierKind, slot: u32) {
-        let mut candidates = std::mem::take(&mut self.outliers[measure as usize]);
+    fn add_outlier(&mut self, kind: OutlierKind, slot: u32) {
+        let mut candidates = std::mem::take(&mut self.outliers[kind as usize]);
         if candidates.slots.len() >= MAX_CANDIDATES {
-            // A clean-up that finds nothing is repeated only after as many notes as it has cost.
-            // While a snapshot is loaded, no data can be read yet, and nothing is outdated.
+            // A clean-up visits every slot, so one that frees nothing is repeated only after as
+            // many refusals. While a snapshot is loaded, no data is readable and nothing is stale.
             if candidates.refused == 0 && !self.is_loading {
-                candidates.slots.retain(|slot| self.outlier(measure, *slot).is_some());
+                candidates.slots.retain(|slot| self.outlier(kind, *slot).is_some());
                 candidates.last = None;
             }
             candidates.refused = (candidates.refused + 1) % MAX_CANDIDATES;
         }
+
         if candidates.slots.len() < MAX_CANDIDATES {
             candidates.slots.insert(slot);
-            (candidates.last, candidates.refused) = (Some(slot), 0);
+            candidates.last = Some(slot);
+            candidates.refused = 0;
         }
-        self.outliers[measure as usize] = candidates;
+        self.outliers[kind as usize] = candidates;
     }
 
-    /// Returns the quantity of the node in a slot, if there is one and it reaches the bound.
-    fn outlier(&self, measure: OutlierKind, slot: u32) -> Option<u64> {
-        let bound = match measure {
+    /// Returns the quantity of the node in a slot, if there is one and it reaches the threshold.
+    fn outlier(&self, kind: OutlierKind, slot: u32) -> Option<u64> {
+        let threshold = match kind {
             OutlierKind::ChildList => LONG_REPLY_BYTES as u64,
             OutlierKind::Data => self.options.large_data_bytes as u64,
             OutlierKind::Sequence | OutlierKind::Version => NEAR_OVERFLOW.into(),
         };
+
         let is_used = slot < self.slots.len() && !self.slots.get(slot).is_vacant();
-        is_used.then(|| measure.of(self.node(slot))).filter(|quantity| *quantity >= bound)
+        is_used.then(|| kind.of(self.node(slot))).filter(|quantity| *quantity >= threshold)
     }
 
     /// Returns the paths and quantities of at most `limit` nodes that are near the limit of a
-    /// measure, the nearest first.
-    pub fn outliers(&self, measure: OutlierKind, limit: usize) -> Vec<(String, u64)> {
-        let slots = self.outliers[measure as usize].slots.iter();
+    /// kind, the nearest first.
+    pub fn outliers(&self, kind: OutlierKind, limit: usize) -> Vec<(String, u64)> {
+        let slots = self.outliers[kind as usize].slots.iter();
         let mut found: Vec<(u32, u64)> =
-            slots.filter_map(|slot| Some((*slot, self.outlier(measure, *slot)?))).collect();
+            slots.filter_map(|slot| Some((*slot, self.outlier(kind, *slot)?))).collect();
         found.sort_by_key(|(_, quantity)| std::cmp::Reverse(*quantity));
-        let path = |slot| Some(self.path_of(slot)).filter(|path| !path.is_empty());
-        let named = |(slot, quantity)| (path(slot).unwrap_or_else(|| "/".to_owned()), quantity);
-        found.into_iter().take(limit).map(named).collect()
+        found.truncate(limit);
+        found.into_iter().map(|(slot, quantity)| (self.node(slot).path(), quantity)).collect()
     }
 }

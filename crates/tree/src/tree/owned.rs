@@ -10,8 +10,8 @@ use oxkeeper_proto::{SessionId, Write as _};
 /// A path of this length counts as one more node in the work of a search.
 const PATH_BYTES_PER_NODE: usize = 16;
 
-/// How far a search for containers and TTL nodes has come. The tree may change between two steps:
-/// a node that stays is visited once.
+/// The position of a search for containers and TTL nodes. The tree may change between two steps: a
+/// node that exists throughout is visited once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReapCursor {
     owner: i64,
@@ -23,8 +23,8 @@ impl ReapCursor {
     pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
 }
 
-fn joined(above: &str, name: &[u8]) -> String {
-    [above, std::str::from_utf8(name).expect("names are UTF-8")].concat()
+fn joined(parent_path: &str, name: &[u8]) -> String {
+    [parent_path, std::str::from_utf8(name).expect("names are UTF-8")].concat()
 }
 
 impl Tree {
@@ -42,28 +42,34 @@ impl Tree {
     /// within a name. A blank prefix or "/" selects all.
     pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
         let mut paths = Vec::new();
-        self.visit_ephemerals(session, prefix, |above, name| paths.push(joined(above, name)));
+        self.visit_ephemerals(session, prefix, |parent_path, name| {
+            paths.push(joined(parent_path, name))
+        });
         paths
     }
 
     /// Appends what [`Tree::ephemerals_with_prefix`] returns as a list of strings.
     pub fn write_ephemerals(&self, session: SessionId, prefix: &str, out: &mut Vec<u8>) {
-        let (start, mut count) = (out.len(), 0_i32);
+        // The count is filled in at the end.
+        let start = out.len();
         out.int(0);
-        self.visit_ephemerals(session, prefix, |above, name| {
-            if is_ascii(above.as_bytes()) && is_ascii(name) {
-                out.int((above.len() + name.len()) as i32);
-                out.extend_from_slice(above.as_bytes());
+
+        let mut count = 0_i32;
+        self.visit_ephemerals(session, prefix, |parent_path, name| {
+            if is_ascii(parent_path.as_bytes()) && is_ascii(name) {
+                out.int((parent_path.len() + name.len()) as i32);
+                out.extend_from_slice(parent_path.as_bytes());
                 out.extend_from_slice(name);
             } else {
-                out.ustring(Some(&joined(above, name)));
+                out.ustring(Some(&joined(parent_path, name)));
             }
             count += 1;
         });
+
         out[start..start + 4].copy_from_slice(&count.to_be_bytes());
     }
 
-    /// `visit` gets the parent's path with a slash behind it, and the name.
+    /// `visit` gets the parent's path with a trailing slash, and the name.
     fn visit_ephemerals(
         &self,
         session: SessionId,
@@ -74,30 +80,38 @@ impl Tree {
         // Like Java's `trim`, which removes control characters, too.
         let is_blank = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
         let prefix = if is_blank { "" } else { prefix };
+
         // Most ephemerals have the same parent as the one before, whose path is then reused.
-        let (mut path, mut parent) = (String::new(), NONE);
+        let mut parent = NONE;
+        let mut parent_path = String::new();
         // The parent's names, and how a wanted one begins. `None` if the prefix excludes them all.
         let mut wanted = None;
         for slot in owner.nodes.iter() {
             let record = self.slots.get(slot);
-            let above = record.parent;
-            if above == NONE {
+            if record.parent == NONE {
                 // Only a faulty snapshot gives the root an owner.
                 continue;
             }
-            if above != parent {
-                path.clear();
-                self.append_path(above, &mut path);
-                path.push('/');
-                parent = above;
-                let names = &self.slots.extra(above).expect("a parent has names").children;
-                let rest = path.starts_with(prefix).then_some("").or(prefix.strip_prefix(&path));
-                wanted = rest.map(|rest| (names, rest.as_bytes()));
+
+            if record.parent != parent {
+                parent = record.parent;
+                parent_path.clear();
+                self.append_path(parent, &mut parent_path);
+                parent_path.push('/');
+
+                let names = &self.slots.extra(parent).expect("a parent has names").children;
+                let name_prefix = if parent_path.starts_with(prefix) {
+                    Some("")
+                } else {
+                    prefix.strip_prefix(&parent_path)
+                };
+                wanted = name_prefix.map(|name_prefix| (names, name_prefix.as_bytes()));
             }
-            if let Some((names, rest)) = wanted {
+
+            if let Some((names, name_prefix)) = wanted {
                 let name = names.name(record.name);
-                if rest.is_empty() || name.starts_with(rest) {
-                    visit(&path, name);
+                if name_prefix.is_empty() || name.starts_with(name_prefix) {
+                    visit(&parent_path, name);
                 }
             }
         }
@@ -128,12 +142,14 @@ impl Tree {
                     return Some(ReapCursor { owner: owner.raw, slot });
                 }
                 work += 1;
-                // The sessions of servers with a high number have negative ids, too.
+
+                // The sessions of servers with a high id have negative ids, too.
                 if matches!(owner.kind, OwnerKind::Ephemeral(_)) {
                     break;
                 }
+
                 let node = self.node(slot);
-                let idle_ms = now_ms.saturating_sub(node.changed().mtime);
+                let idle_ms = now_ms.saturating_sub(node.modified_stat().mtime);
                 if node.child_count() == 0
                     && owner.kind.is_reapable(node.cversion(), idle_ms, max_never_used_ms)
                 {

@@ -11,17 +11,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The parent of the node that a caller has found last, in any tree. Each thread has its own.
 #[derive(Clone, Debug, Default)]
 pub struct ParentCache {
-    /// The parent's path, without a slash behind it.
+    /// The parent's path, without a trailing slash.
     path: String,
     slot: u32,
     /// The nodes from below the root to the parent: where each one's path ends, and its slot.
     ancestors: Vec<(u32, u32)>,
-    /// They are in their slots while the tree has this number.
+    /// The slots are valid while the tree has this generation.
     generation: u64,
 }
 
-/// Returns a new number for a tree: at its creation, and when a node goes that may be a remembered
-/// parent.
+impl ParentCache {
+    /// Returns the path length and the slot of the last cached ancestor, or of the root.
+    #[inline]
+    fn deepest_ancestor(&self) -> (usize, u32) {
+        self.ancestors.last().map_or((0, ROOT), |(end, slot)| (*end as usize, *slot))
+    }
+}
+
+/// Returns a generation that no tree has had. A tree takes one at its creation, and whenever it
+/// deletes a node that may be in a cache.
 pub(crate) fn next_generation() -> u64 {
     static LAST: AtomicU64 = AtomicU64::new(0);
     LAST.fetch_add(1, Ordering::Relaxed) + 1
@@ -34,7 +42,7 @@ pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
     Some((&path[..at], &path[at + 1..]))
 }
 
-/// Returns the length of the common beginning.
+/// Compares eight bytes at a time, and then the rest.
 fn common_prefix_length(a: &[u8], b: &[u8]) -> usize {
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let at = 8 * words.take_while(|(a, b)| a == b).count();
@@ -49,7 +57,7 @@ impl Tree {
         self.find_cached(path, parent_cache).map(|slot| self.node(slot))
     }
 
-    /// Returns the place of the node that [`Tree::get_cached`] returns.
+    /// Returns the id of the node that [`Tree::get_cached`] returns.
     #[inline]
     pub fn id_cached(&self, path: &str, parent_cache: &mut ParentCache) -> Option<NodeId> {
         self.find_cached(path, parent_cache).map(NodeId)
@@ -65,10 +73,11 @@ impl Tree {
         if path.len() <= 1 {
             return self.find(path);
         }
+
         if parent_cache.generation == self.generation
             && let Some(rest) = path.as_bytes().strip_prefix(parent_cache.path.as_bytes())
         {
-            // Who creates or deletes a node asks for its parent, too.
+            // A create or delete also looks up the parent itself.
             let Some((b'/', name)) = rest.split_first() else {
                 return if rest.is_empty() {
                     Some(parent_cache.slot)
@@ -76,8 +85,9 @@ impl Tree {
                     self.find_on_cache_miss(path, parent_cache)
                 };
             };
+
             let found = self.find_child(parent_cache.slot, name);
-            // No name has a slash, so this is only searched for where nothing was found.
+            // A name that was found has no slash, so only a miss needs the search for one.
             if found.is_some() || path::last_slash(name).is_none() {
                 return found;
             }
@@ -86,13 +96,14 @@ impl Tree {
     }
 
     fn find_on_cache_miss(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
-        let (above, name) = split(path)?;
+        let (parent_path, name) = split(path)?;
         // "/" names the root, but no path begins with it and another slash.
-        let parent = if above == "/" { None } else { self.descend(above, parent_cache) }?;
+        let parent =
+            if parent_path == "/" { None } else { self.descend(parent_path, parent_cache) }?;
         self.find_child(parent, name.as_bytes())
     }
 
-    /// Does the same as [`Tree::find`], and remembers the node as a parent.
+    /// Does the same as [`Tree::find`], and caches the node as a parent.
     pub(crate) fn find_parent(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
         if path.len() <= 1 {
             return self.find(path);
@@ -103,7 +114,7 @@ impl Tree {
         self.descend(path, parent_cache)
     }
 
-    /// Finds a node from the nearest remembered ancestor on, and remembers the nodes on the way.
+    /// Finds a node starting at the nearest cached ancestor, and caches the nodes on the way.
     fn descend(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
         let bytes = path.as_bytes();
         let shared = if parent_cache.generation == self.generation {
@@ -113,30 +124,32 @@ impl Tree {
         };
         let is_ancestor = |end: usize| end <= shared && bytes.get(end).is_none_or(|b| *b == b'/');
         while parent_cache.ancestors.pop_if(|(end, _)| !is_ancestor(*end as usize)).is_some() {}
-        let last = |parent_cache: &ParentCache| {
-            parent_cache.ancestors.last().map_or((0, ROOT), |(end, at)| (*end as usize, *at))
-        };
-        let (start, mut slot) = last(parent_cache);
+
+        let (start, mut slot) = parent_cache.deepest_ancestor();
         let mut names = bytes[start..].split(|byte| *byte == b'/');
         let mut end = start;
+        // The rest of the path must be empty or begin with a slash.
         let is_found = names.next() == Some(&[])
             && names.all(|name| {
                 let Some(child) = self.find_child(slot, name) else { return false };
-                (slot, end) = (child, end + 1 + name.len());
-                // Without an extra, the node could go and the era stay.
+                slot = child;
+                end += 1 + name.len();
+                // Deleting a node without extra fields does not change the generation.
                 if self.slots.get(child).extra != NONE {
                     parent_cache.ancestors.push((end as u32, child));
                 }
                 true
             });
-        let (end, parent) = last(parent_cache);
-        (parent_cache.slot, parent_cache.generation) = (parent, self.generation);
+
+        let (end, parent) = parent_cache.deepest_ancestor();
+        parent_cache.slot = parent;
+        parent_cache.generation = self.generation;
         parent_cache.path.truncate(start);
         parent_cache.path.push_str(&path[start..end]);
         is_found.then_some(slot)
     }
 
-    /// Works like [`Tree::find_cached`], for a change.
+    /// Works like [`Tree::find_cached`], with the tree's own cache.
     pub(crate) fn find_for_write(&mut self, path: &str) -> Option<u32> {
         let mut parent_cache = std::mem::take(&mut self.parent_cache);
         let found = self.find_cached(path, &mut parent_cache);
@@ -144,7 +157,7 @@ impl Tree {
         found
     }
 
-    /// Works like [`Tree::find_parent`], for a change.
+    /// Works like [`Tree::find_parent`], with the tree's own cache.
     pub(crate) fn find_parent_for_write(&mut self, path: &str) -> Option<u32> {
         let mut parent_cache = std::mem::take(&mut self.parent_cache);
         let found = self.find_parent(path, &mut parent_cache);
@@ -208,7 +221,9 @@ mod tests {
         create(&mut tree, "/a");
         let deep =
             ["/a/b", "/a/bb", "/a/b/çççç", "/a/b/çççç/d", "/a/bb/d", "/a/b/çççé", "/a/b/çççé/e"];
-        deep.iter().for_each(|path| create(&mut tree, path));
+        for path in deep {
+            create(&mut tree, path);
+        }
         let paths = [
             "/a/b/çççç/d",
             "/a/b/çççç/d/e",

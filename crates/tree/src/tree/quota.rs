@@ -4,7 +4,6 @@
 //! it the usage, which each server updates by itself. `replica` checks writes against the limits.
 
 use crate::tree::Tree;
-use crate::tree::node::Node;
 use crate::znode::contents::NewContent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +18,7 @@ const BYTES: &str = "bytes";
 const COUNT_HARD_LIMIT: &str = "countHardLimit";
 const BYTE_HARD_LIMIT: &str = "byteHardLimit";
 
-/// A text is not the content of a quota's node.
+/// The data of a quota node cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid quota field, expected key=number")]
 pub struct StatsTrackError;
@@ -32,21 +31,23 @@ pub struct StatsTrack {
 
 impl StatsTrack {
     /// Parses a text such as `count=2,bytes=5=;byteHardLimit=7` as Java does. Runs of `,` and `;`
-    /// separate its parts, of which the first two pieces between `=` count. The last of equal keys
-    /// wins.
+    /// separate the `key=value` parts. Anything after a second `=` is ignored, and the last of
+    /// equal keys wins.
     ///
     /// # Errors
-    /// A part has no value, or one that is no 64-bit number.
+    /// A part has no value, or one that is not a 64-bit number.
     pub fn parse(text: &str) -> Result<Self, StatsTrackError> {
         let mut values = BTreeMap::new();
         if text.is_empty() {
             return Ok(Self { values });
         }
+
         // Java's `split` keeps an empty part at the beginning, but none at the end.
         let rest = text.trim_end_matches([',', ';']);
         let has_empty_first = !rest.is_empty() && rest.starts_with([',', ';']);
         let parts = rest.split([',', ';']).filter(|part| !part.is_empty());
         let parts = has_empty_first.then_some("").into_iter().chain(parts);
+
         for part in parts {
             // For the same reason "a=" has no value at all.
             let part = part.trim_end_matches('=');
@@ -82,7 +83,7 @@ impl StatsTrack {
         self.values.insert(COUNT.to_string(), count);
     }
 
-    /// Bytes of data: the usage, or the soft limit.
+    /// Returns the bytes of data: the usage, or the soft limit.
     pub fn bytes(&self) -> i64 {
         self.value(BYTES)
     }
@@ -111,6 +112,7 @@ fn java_long(text: &str) -> Option<i64> {
 impl fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.count(), self.bytes())?;
+
         let mut others =
             self.values.iter().filter(|(key, _)| *key != COUNT && *key != BYTES).peekable();
         if others.peek().is_some() {
@@ -141,7 +143,7 @@ pub(crate) struct QuotaRoots {
     roots: BTreeSet<String>,
 }
 
-/// Removes blank names from a path, which Java's table of quotas ignores.
+/// Removes blank names from a path, which ZooKeeper's `PathTrie` ignores.
 fn canonical(path: &str) -> String {
     let mut canonical = String::with_capacity(path.len());
     for name in path.split('/').filter(|name| !name.trim_matches(|c| c <= ' ').is_empty()) {
@@ -169,7 +171,7 @@ impl QuotaRoots {
     }
 
     /// Returns the nearest root at or above a path. The quota of "/" does not count.
-    fn of(&self, path: &str) -> Option<&str> {
+    fn nearest_root(&self, path: &str) -> Option<&str> {
         if self.roots.is_empty() {
             return None;
         }
@@ -196,13 +198,13 @@ fn stats_path(root: &str) -> String {
 impl Tree {
     /// Returns the root of the quota that applies to a path.
     pub fn quota_root(&self, path: &str) -> Option<&str> {
-        self.quotas.of(path)
+        self.quotas.nearest_root(path)
     }
 
     /// Returns the quota that applies to a path. `None` if there is none, or if one of its nodes is
     /// missing or unreadable.
     pub fn quota(&self, path: &str) -> Option<QuotaStatus> {
-        let root = self.quotas.of(path)?;
+        let root = self.quotas.nearest_root(path)?;
         let read = |path: String| StatsTrack::from_data(self.get(&path)?.data()).ok();
         Some(QuotaStatus {
             root: root.to_string(),
@@ -221,7 +223,7 @@ impl Tree {
         self.quotas.roots.range(first.to_owned()..).map(String::as_str)
     }
 
-    /// Updates the quotas after the creation of a node, which may belong to one.
+    /// Updates the quotas if the created node holds the limits or the usage of one.
     pub(crate) fn quota_created(&mut self, parent_path: &str, name: &str) {
         let Some(root) = parent_path.strip_prefix(QUOTAS) else { return };
         if name == LIMITS {
@@ -231,7 +233,7 @@ impl Tree {
         }
     }
 
-    /// Updates the quotas after the deletion of a node, which may belong to one.
+    /// Updates the quotas if the deleted node held the limits of one.
     pub(crate) fn quota_deleted(&mut self, parent_path: &str, name: &str) {
         if name == LIMITS
             && let Some(root) = parent_path.strip_prefix(QUOTAS)
@@ -242,9 +244,10 @@ impl Tree {
 
     /// Updates the usage of the quota that applies to a path.
     pub(crate) fn quota_changed(&mut self, path: &str, bytes: i64, count: i64) {
-        let Some(root) = self.quotas.of(path) else { return };
+        let Some(root) = self.quotas.nearest_root(path) else { return };
         let path = stats_path(root);
         let Some(slot) = self.find(&path) else { return };
+
         // A client may have overwritten the usage with another text, which then stays.
         let Ok(mut usage) = StatsTrack::from_data(self.node(slot).data()) else { return };
         usage.set_count(usage.count().wrapping_add(count));
@@ -260,6 +263,7 @@ impl Tree {
         let mut usage = StatsTrack::default();
         usage.set_count(count);
         usage.set_bytes(bytes);
+
         let path = stats_path(root);
         if let Some(slot) = self.find(&path) {
             self.write_quota_stats(slot, &path, usage.to_string().as_bytes());
@@ -270,9 +274,11 @@ impl Tree {
     fn write_quota_stats(&mut self, slot: u32, path: &str, data: &[u8]) {
         self.preserve(slot);
         let old = self.slots.content(self.slots.get(slot));
-        let new = NewContent { data: Some(data), changed: old.changed(), owner: old.owner() };
+        let new =
+            NewContent { data: Some(data), modified: old.modified_stat(), owner: old.owner() };
         let difference = data.len() as i64 - old.data_length() as i64;
         self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
+
         let digest = self.digest_of(path, Some(data), &self.persisted(slot));
         let before = self.slots.set_content(slot, &new, digest);
         self.update_digest(before, digest);
@@ -283,11 +289,12 @@ impl Tree {
         let Some(top) = self.find(QUOTAS) else { return };
         let mut limits = Vec::new();
         self.walk(top, |slot| {
-            let node: Node<'_> = self.node(slot);
+            let node = self.node(slot);
             if node.child_count() == 0 && self.slots.name(slot) == LIMITS.as_bytes() {
                 limits.push(self.path_of(slot));
             }
         });
+
         for path in limits {
             // Like Java, cut the path at its first "/zookeeper_limits".
             let end = path.find("/zookeeper_limits").unwrap_or(path.len());

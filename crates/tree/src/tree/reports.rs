@@ -6,7 +6,7 @@ use crate::tree::{ROOT, Tree};
 use crate::znode::owners::OwnerKind;
 use oxkeeper_proto::SessionId;
 
-/// How far a walk over all ephemeral nodes has come.
+/// The position of a walk over all ephemeral nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EphemeralCursor {
     owner: i64,
@@ -18,7 +18,7 @@ impl EphemeralCursor {
     pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
 }
 
-/// Returns what it costs to visit and copy a path, in the unit of the budgets of slices.
+/// Returns how much of a resumable scan's `budget` it takes to visit and copy a path.
 pub fn path_visit_cost(path: &str) -> usize {
     1 + path.len() / 64
 }
@@ -31,7 +31,7 @@ impl Tree {
 
     /// Visits ephemeral nodes in the order of their owners, until `budget` is used up
     /// ([`path_visit_cost`]). Returns where the walk continues; `None` at its end. The tree may
-    /// change between two calls: a node that stays is visited once.
+    /// change between two calls: a node that exists throughout is visited once.
     pub fn visit_all_ephemerals(
         &self,
         from: EphemeralCursor,
@@ -48,6 +48,7 @@ impl Tree {
                     *budget -= 1;
                     break;
                 };
+
                 let path = self.path_of(slot);
                 *budget = budget.saturating_sub(path_visit_cost(&path));
                 visit(session, path);
@@ -112,7 +113,9 @@ mod tests {
     #[test]
     fn walking_a_path_stops_at_the_first_missing_node() {
         let mut tree = Tree::new(TreeOptions::default());
-        ["/a", "/a/b", "/a/b/c"].iter().for_each(|path| create(&mut tree, 0, path));
+        for path in ["/a", "/a/b", "/a/b/c"] {
+            create(&mut tree, 0, path);
+        }
         for (path, nodes) in [("/", 1), ("/a/b", 3), ("/a/b/c/d", 4), ("/a/x/b", 2), ("a", 1)] {
             assert_eq!(tree.nodes_on_path(path).count(), nodes, "{path}");
         }

@@ -8,7 +8,7 @@ use crate::tree::Tree;
 /// Segments of the hash table that one step looks at.
 const SEGMENTS_IN_STEP: usize = 16;
 
-/// How far the shrinking of a tree has come. Any value is harmless for any tree.
+/// The next step in shrinking a tree. Any value is harmless for any tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShrinkCursor(Step);
 
@@ -40,7 +40,9 @@ impl Tree {
             Step::Table(0) => return None,
             Step::Table(end) => {
                 let first = end.saturating_sub(SEGMENTS_IN_STEP);
-                (first..end).rev().for_each(|number| self.merge_segment(number));
+                for number in (first..end).rev() {
+                    self.merge_segment(number);
+                }
                 Step::Table(first)
             }
         }))

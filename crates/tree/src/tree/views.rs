@@ -18,7 +18,8 @@ pub(crate) const ACLS: u8 = 1;
 pub(crate) const NODES: u8 = 2;
 pub(crate) const DONE: u8 = 3;
 
-/// The tree's part of a view: the progress of the scan, and the saved bytes.
+/// The tree's part of a view: the progress of the scan, and the saved bytes. The progress is
+/// atomic because the scan holds only the tree's read lock.
 #[derive(Debug)]
 pub(crate) struct ActiveView {
     /// Shared with the [`View`](crate::View). Unlike a number, it matches no view of another tree.
@@ -26,9 +27,11 @@ pub(crate) struct ActiveView {
     pub section: AtomicU8,
     /// Sessions up to this id are written.
     pub session: AtomicI64,
+    /// ACLs below this index are written.
     pub acl: AtomicU32,
     /// Slots below this one are written.
     pub slot: AtomicU32,
+    // These four are as they were at the beginning of the view.
     pub session_count: usize,
     pub acl_count: u32,
     pub acls_end: u32,
@@ -36,17 +39,18 @@ pub(crate) struct ActiveView {
     /// Timeouts of changed sessions at the beginning of the view; `None` for a session that did not
     /// exist.
     pub sessions_before: BTreeMap<i64, Option<i32>>,
-    pub before: SavedNodes,
+    pub nodes_before: SavedNodes,
 }
 
 /// Number of slots in a part of [`SavedNodes`].
 const PART: u32 = 4096;
 /// Number of written records that are freed when another one is saved.
 const FREE_BATCH: usize = 4;
+/// Length of a node's record without path and data: their lengths, the ACL's id and the Stat.
+const FIXED_RECORD_BYTES: usize = 4 + 4 + 8 + 60;
 
-/// Records of changed slots at the beginning of the view; empty for a slot without a node. They are
-/// in a table for each part of the slots, since a single one would stand still to grow, the longer
-/// the more there are.
+/// Records of changed slots at the beginning of the view; empty for a slot without a node. Each
+/// part of the slots has its own table, because growing a single large one would stall writes.
 #[derive(Debug, Default)]
 pub(crate) struct SavedNodes {
     /// The length of all records that were inserted.
@@ -90,32 +94,34 @@ impl SavedNodes {
 }
 
 impl Tree {
-    /// Saves a slot for the view. Call this before a change of its node, and before a new node.
+    /// Saves a slot for all views. Call this before a change of its node, and before a new node.
     #[inline]
     pub(crate) fn preserve(&mut self, slot: u32) {
         for index in 0..self.views.len() {
-            self.save_for_views(index, slot);
+            self.save_for_view(index, slot);
         }
     }
 
-    fn save_for_views(&mut self, index: usize, slot: u32) {
+    fn save_for_view(&mut self, index: usize, slot: u32) {
         let view = &mut self.views[index];
         let written = *view.slot.get_mut();
-        view.before.free(written);
-        if slot < written || slot >= view.slots_end || view.before.get(slot).is_some() {
+        view.nodes_before.free(written);
+        if slot < written || slot >= view.slots_end || view.nodes_before.get(slot).is_some() {
             return;
         }
+
         let mut bytes = Vec::new();
         if !self.slots.get(slot).is_vacant() {
             let path = self.path_of(slot);
-            bytes.reserve_exact(path.len() + self.node(slot).data().map_or(0, <[u8]>::len) + 76);
+            let data_length = self.node(slot).data().map_or(0, <[u8]>::len);
+            bytes.reserve_exact(path.len() + data_length + FIXED_RECORD_BYTES);
             bytes.ustring(Some(&path));
-            write_rest(self, slot, &mut bytes);
+            write_after_path(self, slot, &mut bytes);
         }
-        self.views[index].before.insert(slot, bytes);
+        self.views[index].nodes_before.insert(slot, bytes);
     }
 
-    /// Saves a session for the view. Call this before each change of it.
+    /// Saves a session for all views. Call this before each change of it.
     pub(crate) fn preserve_session(&mut self, id: i64) {
         for view in &mut self.views {
             let written = view.session.load(Ordering::Relaxed);
@@ -127,7 +133,7 @@ impl Tree {
 }
 
 /// Writes the record of a node, except for its path.
-pub(crate) fn write_rest(tree: &Tree, slot: u32, out: &mut Vec<u8>) {
+pub(crate) fn write_after_path(tree: &Tree, slot: u32, out: &mut Vec<u8>) {
     let node = tree.node(slot);
     out.buffer(node.data());
     out.long(tree.acls.entry(tree.slots.get(slot).acl).id);

@@ -21,6 +21,10 @@ use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Zxid, clickhouse, java_string, path};
 use std::borrow::Cow;
 
+/// As in ZooKeeper, [`Tree::digest_history`] has one digest for this many zxids.
+const DIGEST_HISTORY_INTERVAL: i64 = 128;
+const MAX_DIGEST_HISTORY: usize = 1024;
+
 /// The result of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
@@ -75,7 +79,7 @@ fn split(path: &str) -> Option<(&str, &str)> {
     Some((if parent.is_empty() { "/" } else { parent }, name))
 }
 
-/// The path of a node in a transaction. Its text is decoded only for those who need it.
+/// The path of a node in a transaction. Its text is decoded only where it is needed.
 #[derive(Clone, Copy)]
 pub(crate) struct NodePath<'a> {
     bytes: &'a [u8],
@@ -87,7 +91,7 @@ impl<'a> NodePath<'a> {
         Self { bytes: text.as_bytes(), text: Some(text) }
     }
 
-    /// Takes the path of a node that exists, or may be created, as the transaction has it.
+    /// Wraps the undecoded bytes of a valid path.
     pub fn encoded(bytes: &'a [u8]) -> Self {
         Self { bytes, text: None }
     }
@@ -125,11 +129,11 @@ struct Create<'a> {
     owner: i64,
 }
 
-/// A create with everything that has to be found out for it.
+/// A create whose parent and ACL have been looked up.
 pub(crate) struct NewChild<'a> {
     pub parent: u32,
     pub path: NodePath<'a>,
-    /// `None` if it has to be found out whether the node exists.
+    /// `None` unless a plan has established that the node does not exist.
     pub key: Option<ChildKey>,
     pub data: Option<&'a [u8]>,
     /// `None` if it has to be computed.
@@ -172,10 +176,10 @@ impl Tree {
         }
 
         let stamp = TxnStamp { zxid: header.zxid, time: header.time };
+        let session = SessionId(header.client_id);
         let (err, result) = match &txn.txn {
             Txn::Multi(txns) => {
-                let (err, results) =
-                    self.apply_multi(txns, SessionId(header.client_id), stamp, sink);
+                let (err, results) = self.apply_multi(txns, session, stamp, sink);
                 (err, OpResult::Multi(results))
             }
             Txn::SetAcl(t) => match self.set_acl(text(&t.path), t.acl.as_deref(), t.version) {
@@ -190,10 +194,10 @@ impl Tree {
             Txn::CloseSession(t) => {
                 let listed =
                     t.as_ref().and_then(|t| t.paths2_delete.as_deref()).unwrap_or_default();
-                self.close_session(SessionId(header.client_id), listed, header.zxid, sink);
+                self.close_session(session, listed, header.zxid, sink);
                 (ErrorCode::OK, OpResult::Nothing)
             }
-            single => match self.apply_one(single, SessionId(header.client_id), stamp, sink) {
+            single => match self.apply_one(single, session, stamp, sink) {
                 (err, Some(stat)) => (err, OpResult::Stat(stat)),
                 (err, None) => (err, OpResult::Nothing),
             },
@@ -206,7 +210,7 @@ impl Tree {
         Applied { err, result, digest_mismatch }
     }
 
-    /// Returns whether a transaction begins an epoch that no fuzzy snapshot reaches into.
+    /// Returns whether a transaction begins an epoch, and is later than any fuzzy snapshot's end.
     fn begins_epoch(&self, zxid: Zxid) -> bool {
         zxid.epoch() > self.last_zxid.epoch()
             && self.fuzzy_until.is_none_or(|(target, _)| target < zxid)
@@ -216,6 +220,8 @@ impl Tree {
     pub(crate) fn finish(&mut self, zxid: Zxid, announced: Option<u64>) -> Option<DigestMismatch> {
         self.last_zxid = self.last_zxid.max(zxid);
         let actual = self.digest;
+
+        // A fuzzy snapshot may be ahead of the transactions before its end, and of their digests.
         if let Some((target, expected)) = self.fuzzy_until {
             if zxid < target {
                 return None;
@@ -228,8 +234,9 @@ impl Tree {
                 return (announced != actual).then_some(mismatch);
             }
         }
-        if zxid.0 % 128 == 0 {
-            if self.history.len() == 1024 {
+
+        if zxid.0 % DIGEST_HISTORY_INTERVAL == 0 {
+            if self.history.len() == MAX_DIGEST_HISTORY {
                 self.history.pop_front();
             }
             self.history.push_back((zxid, actual));
@@ -255,12 +262,15 @@ impl Tree {
         let has_failed = txns.iter().any(|t| matches!(t, Txn::Error(_)));
         let mut first_error = ErrorCode::OK;
         let mut is_past_error = false;
-        let results = txns.iter().map(|txn| {
+        let mut results = Vec::with_capacity(txns.len());
+
+        for txn in txns {
             let result = match txn {
                 Txn::Error(error) => {
                     is_past_error = true;
                     SubResult { op: OpCode::ERROR, err: ErrorCode(error.err), stat: None }
                 }
+                // As in ZooKeeper, a failed multi applies nothing, and each part has an error code.
                 _ if has_failed => {
                     let err = if is_past_error {
                         ErrorCode::RUNTIME_INCONSISTENCY
@@ -274,12 +284,12 @@ impl Tree {
                     SubResult { op: txn.op(), err, stat }
                 }
             };
+
             if first_error == ErrorCode::OK {
                 first_error = result.err;
             }
-            result
-        });
-        let results = results.collect();
+            results.push(result);
+        }
         (first_error, results)
     }
 
@@ -291,41 +301,45 @@ impl Tree {
         stamp: TxnStamp,
         sink: &mut impl ChangeSink,
     ) -> (ErrorCode, Option<Stat>) {
-        let create = |path, data, acl, parent_cversion, owner| Create {
-            path,
-            data,
-            acl,
-            parent_cversion,
-            owner,
-        };
         let result = match txn {
             Txn::Create(t) | Txn::Create2(t) => {
-                let owner = if t.ephemeral { session.0 } else { 0 };
-                let new =
-                    create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
+                let new = Create {
+                    path: text(&t.path),
+                    data: t.data,
+                    acl: t.acl.as_deref(),
+                    parent_cversion: t.parent_c_version,
+                    owner: if t.ephemeral { session.0 } else { 0 },
+                };
                 let result = self.create(&new, stamp, sink);
+                // A fuzzy snapshot may contain the node without its effect on the parent. ZooKeeper
+                // repairs that only for a plain `create`.
                 if matches!((txn, &result), (Txn::Create(_), Err(ErrorCode::NODE_EXISTS))) {
-                    self.bump_parent(new.path, new.parent_cversion, stamp.zxid);
+                    self.count_replayed_creation(new.path, new.parent_cversion, stamp.zxid);
                 }
                 result.map(Some)
             }
             Txn::CreateTtl(t) => match owners::ttl_owner(t.ttl) {
                 Some(owner) => {
-                    let new =
-                        create(text(&t.path), t.data, t.acl.as_deref(), t.parent_c_version, owner);
+                    let new = Create {
+                        path: text(&t.path),
+                        data: t.data,
+                        acl: t.acl.as_deref(),
+                        parent_cversion: t.parent_c_version,
+                        owner,
+                    };
                     self.create(&new, stamp, sink).map(Some)
                 }
                 // Oxkeeper never writes such a transaction, and ZooKeeper exits on reading one.
                 None => Err(ErrorCode::BAD_ARGUMENTS),
             },
             Txn::CreateContainer(t) => {
-                let new = create(
-                    text(&t.path),
-                    t.data,
-                    t.acl.as_deref(),
-                    t.parent_c_version,
-                    owners::CONTAINER,
-                );
+                let new = Create {
+                    path: text(&t.path),
+                    data: t.data,
+                    acl: t.acl.as_deref(),
+                    parent_cversion: t.parent_c_version,
+                    owner: owners::CONTAINER,
+                };
                 self.create(&new, stamp, sink).map(Some)
             }
             Txn::Delete(t) | Txn::DeleteContainer(t) => {
@@ -341,6 +355,7 @@ impl Tree {
                 Err(ErrorCode::UNIMPLEMENTED)
             }
         };
+
         match result {
             Ok(stat) => (ErrorCode::OK, stat),
             Err(err) => (err, None),
@@ -356,10 +371,11 @@ impl Tree {
         let path = new.path;
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         // Only a faulty leader creates nodes without a name. In a snapshot such a node would look
-        // like the end.
+        // like the terminator.
         if path.starts_with("//") || name.is_empty() && path.len() > 1 {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
+
         let owner_kind = OwnerKind::of(new.owner, self.options);
         let child = NewChild {
             parent: self.find_parent_for_write(parent_path).ok_or(ErrorCode::NO_NODE)?,
@@ -397,8 +413,10 @@ impl Tree {
                 return Err(ErrorCode::NODE_EXISTS);
             }
         };
+
         self.preserve(parent);
         self.count_creation(parent, parent_path, new.parent_cversion, stamp.zxid);
+
         let stat = StatPersisted {
             czxid: stamp.zxid,
             mzxid: stamp.zxid,
@@ -411,25 +429,26 @@ impl Tree {
             pzxid: stamp.zxid,
         };
         let digest = new.digest.unwrap_or_else(|| self.digest_of(&path.text(), data, &stat));
-        let (acl, owner_kind) = (new.acl, new.owner_kind);
-        let path_bytes = path.bytes.len();
+        let NewChild { acl, owner_kind, .. } = *new;
         self.insert(&NewNode {
             parent,
             vacancy,
             name,
-            path_bytes,
+            path_bytes: path.bytes.len(),
             data,
             digest,
             acl,
             owner_kind,
             stat,
         });
+
         let data_length = data.map_or(0, <[u8]>::len) as i64;
         let path_length = path.length();
         self.data_size += path_length + data_length;
         self.charset.paths += usize::from(charset::affects_digest(path.bytes, path_length));
         self.track_keeper_flags(path);
-        // The reply has the Stat before the next lines, which may rewrite the usage of a new quota.
+
+        // The reply has the Stat as created, even if this is a quota node that is rewritten below.
         let created = stat_of(&stat, data_length as usize, 0, owner_kind);
         if parent_path.starts_with(quota::QUOTAS.as_bytes()) {
             let text = path.text();
@@ -439,21 +458,28 @@ impl Tree {
         if self.quotas.has_any() {
             self.quota_changed(&path.text(), data_length, 1);
         }
+
         if !sink.is_idle() {
-            let (acl, parent_acl) = (self.acls.list(acl), self.node(parent).acl());
+            let acl = self.acls.list(acl);
+            let parent_acl = self.node(parent).acl();
             sink.change(Zxid(stamp.zxid), &Change::Created { path: &path.text(), acl, parent_acl });
         }
         Ok(created)
     }
 
-    /// Counts a new child of a node. -1 stands for the next number.
+    /// Updates a parent's `cversion` and `pzxid` for a new child. -1 stands for the next version.
     fn count_creation(&mut self, parent: u32, parent_path: &[u8], cversion: i32, zxid: i64) {
         let updates_digest = self.updates_digest;
         let extra = self.slots.extra_mut(parent);
         let cversion = if cversion == -1 { extra.cversion.wrapping_add(1) } else { cversion };
         self.charset.record_version(extra.cversion, cversion);
+
+        // After a fuzzy snapshot, the parent may be ahead of this transaction.
         if cversion > extra.cversion {
-            let change = |extra: &mut ExtraFields| (extra.cversion, extra.pzxid) = (cversion, zxid);
+            let change = |extra: &mut ExtraFields| {
+                extra.cversion = cversion;
+                extra.pzxid = zxid;
+            };
             if updates_digest {
                 self.change_stat(parent, parent_path, change)
             } else {
@@ -466,7 +492,7 @@ impl Tree {
     }
 
     /// Counts a child whose node existed before its `create` was replayed.
-    fn bump_parent(&mut self, path: &str, cversion: i32, zxid: i64) {
+    fn count_replayed_creation(&mut self, path: &str, cversion: i32, zxid: i64) {
         let Some((parent_path, _)) = split(path) else { return };
         let Some(parent) = self.find(parent_path) else { return };
         self.preserve(parent);
@@ -481,14 +507,17 @@ impl Tree {
     ) -> Result<(), ErrorCode> {
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent = self.find_parent_for_write(parent_path).ok_or(ErrorCode::NO_NODE)?;
+
         // Also if the node is gone: a fuzzy snapshot may contain its deletion without the effect on
         // the parent.
         self.count_deletion(parent, parent_path.as_bytes(), zxid);
+
         let slot = self.find_child(parent, name.as_bytes()).ok_or(ErrorCode::NO_NODE)?;
         self.delete_child(slot, NodePath::of(path), zxid, sink);
         Ok(())
     }
 
+    /// Updates a parent's `pzxid` for a deleted child.
     fn count_deletion(&mut self, parent: u32, parent_path: &[u8], zxid: i64) {
         let pzxid =
             self.slots.extra(parent).map_or(self.slots.get(parent).czxid, |extra| extra.pzxid);
@@ -520,16 +549,18 @@ impl Tree {
         let parent = self.slots.get(slot).parent;
         self.preserve(parent);
         if self.node(slot).child_count() != 0 {
-            self.delete_below(slot);
+            self.delete_descendants(slot);
         }
+
         let acl = (!sink.is_idle()).then(|| self.node(slot).acl().clone());
-        let data_length = self.remove_counted(slot, path);
+        let data_length = self.remove_and_update_totals(slot, path);
         if self.quotas.has_any() {
             let text = path.text();
             let (parent_path, name) = split(&text).expect("the path has a slash");
             self.quota_deleted(parent_path, name);
             self.quota_changed(&text, -data_length, -1);
         }
+
         if let Some(acl) = acl {
             sink.change(
                 Zxid(zxid),
@@ -542,7 +573,8 @@ impl Tree {
         }
     }
 
-    fn remove_counted(&mut self, slot: u32, path: NodePath<'_>) -> i64 {
+    /// Returns the length of the removed data.
+    fn remove_and_update_totals(&mut self, slot: u32, path: NodePath<'_>) -> i64 {
         let data_length = self.node(slot).data().map_or(0, <[u8]>::len) as i64;
         let path_length = path.length();
         self.data_size -= path_length + data_length;
@@ -562,14 +594,16 @@ impl Tree {
     /// Deletes the descendants of a node. Only a replay over a fuzzy snapshot deletes a node with
     /// children: they belong to a later node at the same path, whose transactions follow and create
     /// them again. (Java keeps them without a parent.)
-    fn delete_below(&mut self, slot: u32) {
-        let mut below = Vec::new();
-        self.walk(slot, |child| below.push(child));
-        for child in below[1..].iter().rev() {
+    fn delete_descendants(&mut self, slot: u32) {
+        let mut subtree = Vec::new();
+        self.walk(slot, |child| subtree.push(child));
+
+        // Children before their parents, and without the node itself.
+        for child in subtree[1..].iter().rev() {
             let path = self.path_of(*child);
             let parent = self.slots.get(*child).parent;
             self.preserve(parent);
-            let data_length = self.remove_counted(*child, NodePath::of(&path));
+            let data_length = self.remove_and_update_totals(*child, NodePath::of(&path));
             let (parent_path, name) = split(&path).expect("a path of a node");
             self.quota_deleted(parent_path, name);
             self.quota_changed(&path, -data_length, -1);
@@ -642,17 +676,20 @@ impl Tree {
     ) -> Stat {
         let NewData { path, data, .. } = *new;
         self.preserve(slot);
+
         let node = self.node(slot);
-        let (old_length, owner) = (node.content().data_length(), node.content().owner());
-        let changed = ModifiedStat { mzxid: stamp.zxid, mtime: stamp.time, version: new.version };
-        let after = node.persisted_after(changed);
+        let old_length = node.content().data_length();
+        let owner = node.content().owner();
+        let modified = ModifiedStat { mzxid: stamp.zxid, mtime: stamp.time, version: new.version };
+        let after = node.persisted_after(modified);
         let stat =
             stat_of(&after, data.map_or(0, <[u8]>::len), node.child_count(), node.owner_kind());
         let digest = new.digest.unwrap_or_else(|| self.digest_of(&path.text(), data, &after));
         let difference = data.map_or(0, <[u8]>::len) as i64 - old_length as i64;
+
         let before = self.slots.set_content(
             slot,
-            &NewContent { data, changed: Some(changed), owner },
+            &NewContent { data, modified: Some(modified), owner },
             digest,
         );
         self.update_digest(before, digest);
@@ -660,6 +697,7 @@ impl Tree {
             self.data_size += difference;
             self.slots.add_to_ancestor_totals(self.slots.get(slot).parent, 0, difference);
         }
+
         if data.is_some_and(|data| data.len() >= self.options.large_data_bytes) {
             self.record_outlier(OutlierKind::Data, slot);
         }
@@ -669,6 +707,7 @@ impl Tree {
         if self.quotas.has_any() {
             self.quota_changed(&path.text(), difference, 0);
         }
+
         if !sink.is_idle() {
             sink.change(
                 Zxid(stamp.zxid),
@@ -689,6 +728,7 @@ impl Tree {
         let acl = self.acls.acquire(acl);
         let old = std::mem::replace(&mut self.slots.get_mut(slot).acl, acl);
         self.acls.release(old);
+
         if version != 0 || self.slots.extra(slot).is_some() {
             self.change_stat(slot, path.as_bytes(), |extra| extra.aversion = version);
         }
@@ -708,6 +748,7 @@ impl Tree {
     ) {
         self.preserve_session(session.0);
         self.sessions.remove(&session.0);
+
         for path in listed {
             let _ = self.delete(text(path), zxid, sink);
         }

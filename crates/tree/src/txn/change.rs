@@ -4,7 +4,7 @@ use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::txn::OpSummary;
 use oxkeeper_proto::{AclList, Zxid};
 
-/// A change of one node, with the ACLs that decide which watchers may hear of it.
+/// A change of one node, with the ACLs that decide which watchers may be notified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
     /// The node was created.
@@ -39,7 +39,7 @@ pub trait ChangeSink {
     /// Handles a change that the transaction `zxid` has made. Changes come in order.
     fn change(&mut self, zxid: Zxid, change: &Change<'_>);
 
-    /// Returns whether nobody would hear of a change, which may then be left out.
+    /// Returns whether the sink would ignore any change, so that none has to be reported.
     fn is_idle(&self) -> bool {
         false
     }

@@ -34,14 +34,14 @@ pub fn enable_plan_verification() {
 /// Identifies a child of a node, which need not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChildKey {
-    /// Hash of the parent's place and the name.
+    /// Hash of the parent's slot and the name.
     pub(crate) hash: u64,
     parent: u32,
     /// Position of the last slash in the path.
     pub(crate) slash: u32,
 }
 
-/// What is known of a part of a transaction.
+/// The lookups and digests that the leader has computed for one operation of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedOp {
     /// Hash and slash of a [`ChildKey`], for a create whose parent is in `slot`.
@@ -89,7 +89,7 @@ impl PlannedOp {
     }
 }
 
-/// What a leader knows of a transaction.
+/// The lookups and digests that the leader has computed for a transaction.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Number of the tree in which the slots are valid.
@@ -107,7 +107,7 @@ enum Parts {
 }
 
 impl Plan {
-    /// Makes the plan of a transaction that is no multi.
+    /// Makes the plan of a transaction that is not a multi.
     pub fn new(tree: &Tree, digest_change: u64, part: PlannedOp) -> Self {
         Self { tree: tree.number, digest_change, parts: Parts::One(part) }
     }
@@ -156,9 +156,11 @@ impl Tree {
         plan: &Plan,
         sink: &mut impl ChangeSink,
     ) -> Option<DigestMismatch> {
-        let planned = self.digest.wrapping_add(plan.digest_change);
+        let planned_digest = self.digest.wrapping_add(plan.digest_change);
         let verifies = VERIFIES_PLANS.load(Ordering::Relaxed);
+        // The plan has the new digest, so the tree computes its own only to verify it.
         self.updates_digest = self.options.digest_enabled && verifies;
+
         let stamp = TxnStamp { zxid: header.zxid, time: header.time };
         let known = match &plan.parts {
             Parts::One(known) => slice::from_ref(known),
@@ -169,24 +171,27 @@ impl Tree {
             if verifies {
                 self.verify_slot(known, part);
             }
+
             let stat = self.apply_planned_op(known, part, (header.client_id, stamp), sink);
             let stat = stat.as_ref().unwrap_or_else(|err| {
                 panic!("{} is planned and fails: {err:?}", Zxid(header.zxid))
             });
+
             if verifies {
                 self.verify_digests(part);
             }
             sink.part_applied(part, stat.as_ref());
         }
+
         self.updates_digest = self.options.digest_enabled;
         let mut announced = None;
         if self.options.digest_enabled {
             assert!(
-                !verifies || self.digest == planned,
+                !verifies || self.digest == planned_digest,
                 "the digest of {} was planned wrongly",
                 Zxid(header.zxid)
             );
-            self.digest = planned;
+            self.digest = planned_digest;
             let digest = payload
                 .last_chunk::<DIGEST_LENGTH>()
                 .and_then(|bytes| TxnDigest::read(&mut Reader::new(bytes)).ok());
@@ -203,17 +208,15 @@ impl Tree {
         (session, stamp): (i64, TxnStamp),
         sink: &mut impl ChangeSink,
     ) -> Result<Option<Stat>, ErrorCode> {
-        let (path, data) = (NodePath::encoded(part.path), part.data);
+        let path = NodePath::encoded(part.path);
+        let data = part.data;
+
         match part.effect {
             Effect::SetData => {
                 let slot = self.slot_of(slot, path)?;
                 let version = part.version().map_err(|_| ErrorCode::MARSHALLING_ERROR)?;
-                Ok(Some(self.set_data_at(
-                    slot,
-                    &NewData { path, data, digest: Some(digest), version },
-                    stamp,
-                    sink,
-                )))
+                let new = NewData { path, data, digest: Some(digest), version };
+                Ok(Some(self.set_data_at(slot, &new, stamp, sink)))
             }
             Effect::Create => {
                 let Creation { acl, ephemeral, parent_c_version, ttl } =
@@ -224,24 +227,25 @@ impl Tree {
                     _ if ephemeral => session,
                     _ => 0,
                 };
+
                 let (parent, key) = match slot {
                     NONE => (self.find_parent_of(path)?, None),
                     parent => (parent, Some(ChildKey { hash, parent, slash })),
                 };
                 let owner_kind = OwnerKind::of(owner, self.options);
                 let acl = self.acls.acquire(acl.as_deref());
-                let digest = Some(digest);
                 let new = NewChild {
                     parent,
                     path,
                     key,
                     data,
-                    digest,
+                    digest: Some(digest),
                     acl,
                     owner,
                     owner_kind,
                     parent_cversion: parent_c_version,
                 };
+
                 let stat = self.create_child(&new, stamp, sink)?;
                 self.set_digest(parent, parent_digest);
                 Ok(Some(stat))
@@ -258,6 +262,7 @@ impl Tree {
         }
     }
 
+    /// Returns the planned slot, or looks the node up if it did not exist at planning time.
     #[inline]
     fn slot_of(&mut self, slot: u32, path: NodePath<'_>) -> Result<u32, ErrorCode> {
         if slot == NONE {
@@ -273,17 +278,19 @@ impl Tree {
         self.find_parent_for_write(parent).ok_or(ErrorCode::NO_NODE)
     }
 
-    /// Compares the place of a node with the one that [`Tree::apply`] would find.
+    /// Compares the slot of a node with the one that [`Tree::apply`] would find.
     fn verify_slot(&self, known: &PlannedOp, part: &OpSummary<'_>) {
         let text = NodePath::encoded(part.path).text();
         let path = match part.effect {
             Effect::Create => parent_cache::split(&text).expect("a valid path").0,
             _ => &text,
         };
+
         let is_found = part.effect == Effect::Other
             || known.slot == NONE
             || self.find(path) == Some(known.slot);
         assert!(is_found, "the plan has another place: {known:?} for {part:?}");
+
         if part.effect == Effect::Create && known.slot != NONE {
             let key = self.child_key(NodeId(known.slot), &text, path.len());
             assert!(

@@ -5,8 +5,8 @@
 //! last one. Further watchers of the same path cost nothing.
 //!
 //! A path is represented by 62 bits of its hash, which takes about 12 bytes, or 36 if several
-//! fronts watch it. A collision makes `wchs` count one path less, and has a front searched in vain.
-//! It never hides a watch.
+//! fronts watch it. A collision makes `wchs` count one path less, and causes a needless search of a
+//! front. It never hides a watch.
 //!
 //! Watches are added under the tree's read lock and fired under its write lock, which orders the
 //! relaxed accesses here. Removals may race with a lookup; that too only costs a search.
@@ -22,8 +22,9 @@ use std::sync::{Mutex, MutexGuard};
 
 /// Smaller tables do not shrink.
 const MIN_CAPACITY: usize = 64;
-/// In place of a front's number: see [`Paths::sets`].
+/// Replaces a front's number if several watch the path: see [`Paths::sets`].
 const SEVERAL: u8 = u8::MAX;
+/// Path lengths are counted modulo this number.
 const LENGTH_CLASSES: usize = 128;
 
 /// Which changes concern a path. A recursive watch lists its path under `Data`, too.
@@ -110,6 +111,8 @@ impl WatchIndex {
             Change::DataChanged { path, .. } => (path, 0),
         };
         fronts |= self.find(Kind::Data, path);
+
+        // The ancestors matter only while a front with recursive watches is not in the result.
         let recursive = self.active(Kind::Descendants);
         while path.len() > 1 && recursive & !fronts != 0 {
             path = parent(path);
@@ -133,7 +136,7 @@ impl WatchIndex {
         if kind == Kind::Descendants {
             self.recursive_count(path).fetch_add(1, Relaxed);
         }
-        let (mut paths, key) = self.find_for_write(kind, hash);
+        let (mut paths, key) = self.lock_shard(kind, hash);
         if paths.add(key, front) && kind == Kind::Data {
             paths.data_count += 1;
         }
@@ -147,7 +150,7 @@ impl WatchIndex {
         if kind == Kind::Descendants {
             self.recursive_count(path).fetch_sub(1, Relaxed);
         }
-        let (mut paths, key) = self.find_for_write(kind, hash);
+        let (mut paths, key) = self.lock_shard(kind, hash);
         if paths.remove(key, front) && kind == Kind::Data {
             paths.data_count -= 1;
         }
@@ -166,11 +169,12 @@ impl WatchIndex {
         if self.active(kind) == 0 {
             return 0;
         }
-        let (paths, key) = self.find_for_write(kind, hash(&self.hasher, path));
+        let (paths, key) = self.lock_shard(kind, hash(&self.hasher, path));
         paths.get(key)
     }
 
-    fn find_for_write(&self, kind: Kind, hash: u64) -> (MutexGuard<'_, Paths>, Key) {
+    /// Locks the shard of a path's hash, and returns it with the path's key.
+    fn lock_shard(&self, kind: Kind, hash: u64) -> (MutexGuard<'_, Paths>, Key) {
         let [shard, key @ ..] = (hash >> 2 | (kind as u64) << 62).to_le_bytes();
         (self.shards[usize::from(shard)].lock(), Key(key))
     }
@@ -200,6 +204,7 @@ impl Paths {
                 return true;
             }
         };
+
         let set = self.sets.entry(key).or_insert_with(|| 1 << before);
         if *set & 1 << front != 0 {
             self.collisions.push((key, front));
@@ -208,12 +213,13 @@ impl Paths {
         false
     }
 
-    /// Returns whether the key is gone.
+    /// Returns whether no front has the key any more.
     fn remove(&mut self, key: Key, front: u8) -> bool {
         if let Some(at) = self.collisions.iter().position(|other| *other == (key, front)) {
             self.collisions.swap_remove(at);
             return false;
         }
+
         debug_assert!(self.get(key) & 1 << front != 0, "a front removes only its own paths");
         if let Some(set) = self.sets.get_mut(&key) {
             *set &= !(1 << front);

@@ -31,7 +31,7 @@ impl WatchKinds {
 
 impl Watches {
     /// Returns all watches of a watcher, each with a small number that identifies its path. Unlike
-    /// the reports, this takes no slices: nobody is served during a reload.
+    /// the reports, this does not work in batches: no client is served during a reload.
     pub fn watches_of(&self, watcher: u32) -> impl Iterator<Item = (u32, &str, WatchKinds)> {
         let ids = self
             .watchers

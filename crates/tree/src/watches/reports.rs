@@ -63,8 +63,8 @@ impl Watches {
         watchers.len()
     }
 
-    /// Returns paths of a watcher in both tables, after a look at no more than `limit`. Some of
-    /// those may have fired, so fewer may be returned although [`Self::watch_count_of`] has more.
+    /// Returns paths of a watcher in both tables, examining at most `limit`. Some of those may
+    /// have fired, so the result can be shorter than both `limit` and [`Self::watch_count_of`].
     pub fn sample_paths_of(&self, watcher: u32, limit: usize) -> impl Iterator<Item = &str> {
         let ids = self
             .watchers
@@ -103,7 +103,7 @@ impl Watches {
     }
 
     /// Visits the paths in the data table with their watchers (`wchp`), in the same way as
-    /// [`Self::visit_paths_of`]. The watchers of one path are not split between two slices.
+    /// [`Self::visit_paths_of`]. The watchers of one path are not split between two calls.
     pub fn visit_paths(
         &self,
         from: u32,

@@ -1,6 +1,6 @@
 //! The table of ACLs. Each is stored once, with the id that it has in snapshots.
 //!
-//! Nodes refer to an ACL by its place in the table.
+//! Nodes refer to an ACL by its index in the table.
 
 use crate::tables::id_table::IdTable;
 use oxkeeper_proto::collections::SeededState;
@@ -8,9 +8,9 @@ use oxkeeper_proto::{AclEntry, AclList, acl};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-/// Place and id of the ACL that allows everything to everybody.
+/// Index and id of the ACL that allows everything to everybody.
 pub(crate) const OPEN: u32 = 0;
-const OPEN_ID: i64 = -1;
+pub(crate) const OPEN_ID: i64 = -1;
 /// The most ACLs that the end of a view frees. Each later release frees one more.
 const FREED_AT_THAW: usize = 4096;
 
@@ -27,20 +27,21 @@ pub(crate) struct Entry {
 /// The ACLs of a tree.
 #[derive(Clone, Debug)]
 pub(crate) struct Acls {
-    /// `None` marks a free place.
+    /// `None` marks a free entry.
     entries: Vec<Option<Entry>>,
     free: Vec<u32>,
-    /// Places by the hash of their lists. Each node may have an ACL of its own, so the table must
+    /// Indexes by the hash of their lists. Each node may have an ACL of its own, so the table must
     /// grow in parts.
     by_list: IdTable,
     hasher: SeededState,
-    /// Place of the last acquired ACL. Most nodes have the same one as the node before.
+    /// Index of the last acquired ACL. Most nodes have the same one as the node before.
     recent: u32,
     last_id: i64,
+    /// Number of entries with `is_known`, without the open ACL.
     known: u32,
-    /// While a view reads the table, places below this one do not change.
+    /// While a view reads the table, entries below this index do not change.
     frozen: Option<u32>,
-    /// Places that have lost their last use during a view, and are not freed yet.
+    /// Entries that have lost their last use during a view, and are not freed yet.
     unused: Vec<u32>,
 }
 
@@ -63,16 +64,16 @@ impl Default for Acls {
 
 impl Acls {
     #[inline]
-    pub fn list(&self, place: u32) -> &AclList {
-        &self.entry(place).list
+    pub fn list(&self, index: u32) -> &AclList {
+        &self.entry(index).list
     }
 
     #[inline]
-    pub fn entry(&self, place: u32) -> &Entry {
-        self.entries[place as usize].as_ref().expect("the ACL of a node is in the table")
+    pub fn entry(&self, index: u32) -> &Entry {
+        self.entries[index as usize].as_ref().expect("the ACL of a node is in the table")
     }
 
-    /// Adds a use of an ACL and returns its place. As in Java, null stands for the open ACL.
+    /// Adds a use of an ACL and returns its index. As in Java, null stands for the open ACL.
     pub fn acquire(&mut self, list: Option<&[oxkeeper_proto::records::Acl<'_>]>) -> u32 {
         let Some(list) = list else { return OPEN };
         if self.recent != OPEN
@@ -82,6 +83,7 @@ impl Acls {
             self.retain(self.recent);
             return self.recent;
         }
+
         self.recent = self.acquire_list(acl::from_records(list));
         self.recent
     }
@@ -89,49 +91,51 @@ impl Acls {
     /// Works like [`Acls::acquire`], for a shared list.
     pub fn acquire_list(&mut self, list: AclList) -> u32 {
         let hash = self.hasher.hash_one(&list);
-        if let Some(place) = self.find(hash, &list) {
-            self.retain(place);
-            return place;
+        if let Some(index) = self.find(hash, &list) {
+            self.retain(index);
+            return index;
         }
+
         self.last_id = self.last_id.wrapping_add(1);
-        let place = self.put(Entry { id: self.last_id, list, is_known: true, uses: 1 });
-        self.index(hash, place);
-        place
+        let index = self.put(Entry { id: self.last_id, list, is_known: true, uses: 1 });
+        self.add_to_lookup(hash, index);
+        index
     }
 
     fn find(&self, hash: u64, list: &AclList) -> Option<u32> {
-        self.by_list.find(hash, |place| self.list(place) == list)
+        self.by_list.find(hash, |index| self.list(index) == list)
     }
 
-    /// Enters a place whose list has none yet.
-    fn index(&mut self, hash: u64, place: u32) {
+    /// Adds an entry to `by_list`, which must not have its list yet.
+    fn add_to_lookup(&mut self, hash: u64, index: u32) {
         let Self { by_list, entries, hasher, .. } = self;
-        let hash_of = |place: u32| {
-            hasher.hash_one(&entries[place as usize].as_ref().expect("it is in the table").list)
+        let hash_of = |index: u32| {
+            hasher.hash_one(&entries[index as usize].as_ref().expect("it is in the table").list)
         };
         let vacancy = by_list.vacancy_for_new(hash, hash_of);
-        by_list.fill(vacancy, place);
+        by_list.fill(vacancy, index);
     }
 
-    pub fn retain(&mut self, place: u32) {
-        if place != OPEN {
-            self.entries[place as usize].as_mut().expect("a used ACL is in the table").uses += 1;
+    pub fn retain(&mut self, index: u32) {
+        if index != OPEN {
+            self.entries[index as usize].as_mut().expect("a used ACL is in the table").uses += 1;
         }
     }
 
-    /// Removes a use of an ACL, and frees the place after the last one.
-    pub fn release(&mut self, place: u32) {
-        if place == OPEN {
+    /// Removes a use of an ACL, and frees the entry after the last one.
+    pub fn release(&mut self, index: u32) {
+        if index == OPEN {
             return;
         }
-        let entry = self.entries[place as usize].as_mut().expect("a used ACL is in the table");
+
+        let entry = self.entries[index as usize].as_mut().expect("a used ACL is in the table");
         entry.uses -= 1;
         if entry.uses == 0 {
             match self.frozen {
-                Some(below) if place < below => self.unused.push(place),
-                Some(_) => self.drop_unused(place),
+                Some(below) if index < below => self.unused.push(index),
+                Some(_) => self.drop_unused(index),
                 None => {
-                    self.drop_unused(place);
+                    self.drop_unused(index);
                     self.drop_some_unused(1);
                 }
             }
@@ -140,10 +144,13 @@ impl Acls {
 
     fn put(&mut self, entry: Entry) -> u32 {
         self.known += u32::from(entry.is_known);
-        match if self.frozen.is_none() { self.free.pop() } else { None } {
-            Some(place) => {
-                self.entries[place as usize] = Some(entry);
-                place
+
+        // A view must not find a new ACL among the entries that it has counted.
+        let free = if self.frozen.is_none() { self.free.pop() } else { None };
+        match free {
+            Some(index) => {
+                self.entries[index as usize] = Some(entry);
+                index
             }
             None => {
                 self.entries.push(Some(entry));
@@ -152,20 +159,21 @@ impl Acls {
         }
     }
 
-    fn drop_unused(&mut self, place: u32) {
-        let slot = &mut self.entries[place as usize];
-        if slot.as_ref().is_some_and(|e| e.uses == 0) {
-            let entry = slot.take().expect("the entry was checked");
-            if self.recent == place {
-                self.recent = OPEN;
-            }
-            self.known -= u32::from(entry.is_known);
-            let hash = self.hasher.hash_one(&entry.list);
-            if self.by_list.find(hash, |other| other == place).is_some() {
-                self.by_list.remove(hash, place);
-            }
-            self.free.push(place);
+    fn drop_unused(&mut self, index: u32) {
+        let Some(entry) = self.entries[index as usize].take_if(|entry| entry.uses == 0) else {
+            return;
+        };
+        if self.recent == index {
+            self.recent = OPEN;
         }
+        self.known -= u32::from(entry.is_known);
+
+        // `by_list` lacks unknown entries, and those whose list was loaded again with another id.
+        let hash = self.hasher.hash_one(&entry.list);
+        if self.by_list.find(hash, |other| other == index).is_some() {
+            self.by_list.remove(hash, index);
+        }
+        self.free.push(index);
     }
 
     /// Returns the number of ACLs in the table of a snapshot.
@@ -173,8 +181,8 @@ impl Acls {
         self.known
     }
 
-    /// Keeps all present ACLs in their places until [`Acls::thaw`]. Returns the end of these
-    /// places.
+    /// Keeps all present ACLs at their indexes until [`Acls::thaw`]. Returns the end of these
+    /// indexes.
     pub fn freeze(&mut self) -> u32 {
         let below = self.entries.len() as u32;
         self.frozen = Some(below);
@@ -188,14 +196,14 @@ impl Acls {
 
     fn drop_some_unused(&mut self, limit: usize) {
         for _ in 0..limit {
-            let Some(place) = self.unused.pop() else { return };
-            self.drop_unused(place);
+            let Some(index) = self.unused.pop() else { return };
+            self.drop_unused(index);
         }
     }
 
-    /// Returns the entry at a place if it belongs into the table of a snapshot.
-    pub fn snapshot_entry(&self, place: u32) -> Option<&Entry> {
-        self.entries[place as usize].as_ref().filter(|e| e.is_known && e.id != OPEN_ID)
+    /// Returns the entry at an index if it belongs in the table of a snapshot.
+    pub fn snapshot_entry(&self, index: u32) -> Option<&Entry> {
+        self.entries[index as usize].as_ref().filter(|e| e.is_known && e.id != OPEN_ID)
     }
 
     /// Adds an entry from the table of a snapshot, without a use. Two ids may have the same list.
@@ -205,10 +213,10 @@ impl Acls {
         if let Some(earlier) = self.find(hash, &list) {
             self.by_list.remove(hash, earlier);
         }
-        let place = self.put(Entry { id, list, is_known: true, uses: 0 });
-        self.index(hash, place);
+        let index = self.put(Entry { id, list, is_known: true, uses: 0 });
+        self.add_to_lookup(hash, index);
         self.recent = OPEN;
-        place
+        index
     }
 
     /// Adds an entry for an id that is missing in the table of the snapshot. It allows nothing,
@@ -221,8 +229,8 @@ impl Acls {
 
     /// Removes all entries that no node uses.
     pub fn purge_unused(&mut self) {
-        for place in 1..self.entries.len() as u32 {
-            self.drop_unused(place);
+        for index in 1..self.entries.len() as u32 {
+            self.drop_unused(index);
         }
     }
 }

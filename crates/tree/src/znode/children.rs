@@ -1,13 +1,13 @@
 //! The names of a node's children, stored as the bytes of the reply that lists them: chunks of
-//! names with their lengths. To list them copies the chunks.
+//! names with their lengths. Listing them copies the chunks.
 //!
-//! This is the only place of a name. A child knows its position, which stays the same until its
-//! chunk is compacted: a removed name is only marked at first.
+//! A name is stored only here. A child knows its position, which stays the same until its chunk is
+//! compacted: a removed name is only marked at first.
 //!
 //! ZooKeeper lists children in the order of a Java `HashSet`: a table of 2^n buckets that doubles
 //! when it is three quarters full and never shrinks, listed by bucket, and within a bucket by age.
-//! Up to [`MAX_SORTED`] names are sorted into that order when they are listed. To sort more would
-//! cost more than to send them.
+//! Up to [`MAX_SORTED`] names are sorted into that order when they are listed. Sorting more would
+//! cost more than sending them.
 //!
 //! A long list is encoded once for all replies that wait to be sent at the same time.
 //! Once it has been sorted it keeps its order, since a lock lists its contenders after each change.
@@ -17,17 +17,21 @@ use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::{Write as _, java_string};
 use std::sync::{Mutex, MutexGuard};
 
+/// An *entry* is a name after its length, which has this many bytes.
+const LENGTH_BYTES: usize = 4;
 /// Binary logarithm of [`CHUNK_BYTES`].
 const CHUNK_BITS: u32 = 13;
 /// The most bytes of a chunk. A longer name has a chunk of its own.
 const CHUNK_BYTES: usize = 1 << CHUNK_BITS;
-/// Number of chunks that positions can express. Further names, behind 2 GiB of others, have an
+/// Number of chunks that positions can express. Names beyond these 2 GiB are *singles*, with an
 /// allocation each.
 const MAX_CHUNKS: usize = if cfg!(test) { 4 } else { 1 << (31 - CHUNK_BITS) };
-/// Bit of the position of such a name.
+/// Set in the position of a single.
 const IS_SINGLE: u32 = 1 << 31;
-/// Bit of the length of a removed name.
+/// Set in the length of a removed name.
 const IS_REMOVED: u32 = 1 << 31;
+/// A chunk with no more removed bytes than this is not compacted.
+const MAX_IGNORED_BYTES: usize = 64;
 
 /// Single names in a part of the list ([`ChildNames::part`]).
 const SINGLES_IN_PART: usize = 256;
@@ -37,7 +41,7 @@ const MAX_SORTED: usize = 1024;
 /// A list with more names keeps its order even if it has one chunk, because each watcher of a
 /// directory lists it after each change.
 const MAX_UNCACHED: u32 = 64;
-/// Number of names up to which a small array for the keys is enough.
+/// Up to this many sort keys are kept on the stack.
 const MAX_INLINE_KEYS: usize = 32;
 /// Size of Java's table at the beginning, as a power of two.
 const MIN_BITS: u8 = 3;
@@ -75,7 +79,7 @@ struct Many {
     open: u32,
     /// Chunks with room, which are filled again.
     spare: Vec<u32>,
-    /// Names behind [`MAX_CHUNKS`]; empty if removed.
+    /// Entries beyond [`MAX_CHUNKS`]; empty if removed.
     singles: Vec<Box<[u8]>>,
     free_singles: Vec<u32>,
     /// The list as replies contain it, until the last of them is sent or the names change.
@@ -84,7 +88,7 @@ struct Many {
     order: Cached<Vec<u64>>,
 }
 
-/// What readers of the tree compute and keep for later ones, hence the lock.
+/// A value that readers compute and keep. They share the tree, so it needs a lock of its own.
 #[derive(Debug, Default)]
 struct Cached<T>(Mutex<T>);
 
@@ -111,14 +115,16 @@ struct Chunk {
     bytes: Vec<u8>,
     /// Length of the removed entries.
     removed: u32,
+    /// Whether the chunk is in [`Many::spare`].
     is_spare: bool,
 }
 
+/// Returns whether a name has a character beyond U+FFFF, whose first byte in UTF-8 is 0xf0 or more.
 fn is_wide(name: &[u8]) -> bool {
     !java_string::is_ascii(name) && name.iter().any(|b| *b >= 0xf0)
 }
 
-/// Returns the length and the mark of the entry at the beginning of `bytes`.
+/// Returns the length field, including [`IS_REMOVED`], of the entry at the beginning of `bytes`.
 #[inline]
 fn length(bytes: &[u8]) -> u32 {
     u32::from_be_bytes(*bytes.first_chunk().expect("an entry begins with a length"))
@@ -126,12 +132,13 @@ fn length(bytes: &[u8]) -> u32 {
 
 impl Chunk {
     fn has_room(&self, name: &[u8]) -> bool {
-        self.bytes.is_empty() || self.bytes.len() + 4 + name.len() <= CHUNK_BYTES
+        self.bytes.is_empty() || self.bytes.len() + LENGTH_BYTES + name.len() <= CHUNK_BYTES
     }
 
     /// Appends a name, and returns its position.
     fn append(&mut self, name: &[u8]) -> u32 {
-        let (at, end) = (self.bytes.len(), self.bytes.len() + 4 + name.len());
+        let at = self.bytes.len();
+        let end = at + LENGTH_BYTES + name.len();
         if end > self.bytes.capacity() {
             // Most lists are short, and have little room to spare.
             let capacity = (at + at / 2).min(CHUNK_BYTES).max(end);
@@ -145,24 +152,24 @@ impl Chunk {
     #[inline]
     fn name(&self, at: usize) -> &[u8] {
         let entry = &self.bytes[at..];
-        &entry[4..4 + length(entry) as usize]
+        &entry[LENGTH_BYTES..LENGTH_BYTES + length(entry) as usize]
     }
 
     /// Returns a name with its length, as a reply has it.
     #[inline(always)]
     fn entry(&self, at: usize) -> &[u8] {
         let entry = &self.bytes[at..];
-        &entry[..4 + length(entry) as usize]
+        &entry[..LENGTH_BYTES + length(entry) as usize]
     }
 
     /// Marks a name as removed. Returns whether the chunk should be compacted.
     fn remove(&mut self, at: usize) -> bool {
         let entry = &mut self.bytes[at..];
         let length = length(entry);
-        entry[..4].copy_from_slice(&(length | IS_REMOVED).to_be_bytes());
-        self.removed += 4 + length;
-        // The search for the other names is then paid for by as many removals.
-        self.removed as usize > (self.bytes.len() / 2).max(64)
+        entry[..LENGTH_BYTES].copy_from_slice(&(length | IS_REMOVED).to_be_bytes());
+        self.removed += LENGTH_BYTES as u32 + length;
+        // Compaction looks up each remaining child, so it waits until half of the chunk is removed.
+        self.removed as usize > (self.bytes.len() / 2).max(MAX_IGNORED_BYTES)
     }
 
     /// Returns the names with their lengths.
@@ -172,10 +179,12 @@ impl Chunk {
 
     /// Appends all names with their lengths.
     fn write(&self, out: &mut Vec<u8>) {
-        let (mut from, mut at) = (0, 0);
+        // Each run of entries between two removed ones is copied at once.
+        let mut from = 0;
+        let mut at = 0;
         while self.removed != 0 && at < self.bytes.len() {
             let length = length(&self.bytes[at..]);
-            let end = at + 4 + (length & !IS_REMOVED) as usize;
+            let end = at + LENGTH_BYTES + (length & !IS_REMOVED) as usize;
             if length & IS_REMOVED != 0 {
                 out.extend_from_slice(&self.bytes[from..at]);
                 from = end;
@@ -193,7 +202,8 @@ impl Chunk {
             positions.push(bytes.len() as u32);
             bytes.extend_from_slice(entry);
         }
-        (self.bytes, self.removed) = (bytes, 0);
+        self.bytes = bytes;
+        self.removed = 0;
         positions
     }
 }
@@ -216,32 +226,25 @@ impl ChildNames {
     pub fn insert(&mut self, name: &[u8]) -> u32 {
         self.count += 1;
         self.has_wide |= is_wide(name);
+
         // Four times the count may not fit into 32 bits.
         let doubles = u64::from(self.count) * 4 > 3 << self.bits;
         self.bits += u8::from(doubles);
+
         match &mut self.names {
             Names::One(chunk) if self.count <= MAX_UNCACHED && chunk.has_room(name) => {
                 chunk.append(name)
             }
             Names::One(chunk) => {
-                let bytes = chunk.bytes.len() - chunk.removed as usize;
-                let chunks = vec![std::mem::take(chunk)];
-                let mut many = Many {
-                    chunks,
-                    bytes,
-                    open: 0,
-                    spare: Vec::new(),
-                    singles: Vec::new(),
-                    free_singles: Vec::new(),
-                    encoded: Cached::default(),
-                    order: Cached::default(),
-                };
+                let mut many = Many::new(std::mem::take(chunk));
                 let at = many.insert(name);
                 self.names = Names::Many(Box::new(many));
                 at
             }
             Names::Many(many) => {
                 let at = many.insert(name);
+
+                // Doubling Java's table moves names to other buckets.
                 let order = many.order.get_mut();
                 if doubles || order.len() == MAX_SORTED {
                     *order = Vec::new();
@@ -271,14 +274,16 @@ impl ChildNames {
             self.has_wide = false;
             return None;
         }
+
         if let Names::Many(many) = &mut self.names {
-            many.bytes -= 4 + many.name(at).len();
+            many.bytes -= LENGTH_BYTES + many.name(at).len();
             *many.encoded.get_mut() = SharedCache::default();
             if !many.order.get_mut().is_empty() {
                 let key = sort_key(many.name(at), at, self.bits);
                 many.order.get_mut().retain(|other| *other != key);
             }
         }
+
         match &mut self.names {
             Names::One(chunk) => chunk.remove(at as usize).then_some(0),
             Names::Many(many) if at & IS_SINGLE != 0 => {
@@ -299,7 +304,7 @@ impl ChildNames {
             Names::One(chunk) => chunk,
             Names::Many(many) => &many.chunks[number as usize],
         };
-        chunk.entries().map(|entry| &entry[4..])
+        chunk.entries().map(|entry| &entry[LENGTH_BYTES..])
     }
 
     /// Drops the removed names of a chunk. Returns the new positions of the others, in the order of
@@ -308,10 +313,15 @@ impl ChildNames {
         match &mut self.names {
             Names::One(chunk) => chunk.compact(),
             Names::Many(many) => {
+                // The sort keys contain the old positions.
                 *many.order.get_mut() = Vec::new();
+
                 let chunk = &mut many.chunks[number as usize];
                 let mut positions = chunk.compact();
-                positions.iter_mut().for_each(|at| *at |= number << CHUNK_BITS);
+                for at in &mut positions {
+                    *at |= number << CHUNK_BITS;
+                }
+
                 if !chunk.is_spare && number != many.open {
                     chunk.is_spare = true;
                     many.spare.push(number);
@@ -337,9 +347,11 @@ impl ChildNames {
 
     /// Appends the names as a list of strings.
     pub fn write(&self, out: &mut Vec<u8>) {
-        out.reserve(4 + self.bytes());
+        out.reserve(size_of::<i32>() + self.bytes());
         out.int(self.count as i32);
-        let (start, count) = (out.len(), self.count as usize);
+        let start = out.len();
+
+        let count = self.count as usize;
         match (count, &self.names) {
             (2..=MAX_SORTED, Names::Many(many)) => {
                 let mut order = many.order.lock();
@@ -350,7 +362,8 @@ impl ChildNames {
                 self.write_in_order(&order, out);
             }
             (2..=MAX_SORTED, Names::One(_)) => {
-                let (mut few, mut more) = ([0; MAX_INLINE_KEYS], Vec::new());
+                let mut few = [0; MAX_INLINE_KEYS];
+                let mut more = Vec::new();
                 let order = few.get_mut(..count).unwrap_or_else(|| {
                     more.resize(count, 0);
                     &mut more
@@ -359,13 +372,21 @@ impl ChildNames {
                 self.write_in_order(order, out);
             }
             _ => {
-                self.chunks().iter().for_each(|chunk| chunk.write(out));
-                self.singles().iter().for_each(|entry| out.extend_from_slice(entry));
+                for chunk in self.chunks() {
+                    chunk.write(out);
+                }
+                for entry in self.singles() {
+                    out.extend_from_slice(entry);
+                }
             }
         }
+
+        // Names are stored in UTF-8, but ZooKeeper sends these characters as surrogate pairs.
         if self.has_wide {
             let names = out.split_off(start);
-            entries(&names).for_each(|entry| out.ustring(Some(text(entry))));
+            for entry in entries(&names) {
+                out.ustring(Some(text(entry)));
+            }
         }
     }
 
@@ -373,9 +394,10 @@ impl ChildNames {
     fn sort(&self, keys: &mut [u64]) {
         let mut count = 0;
         let mut add = |entry: &[u8], at: u32| {
-            keys[count] = sort_key(&entry[4..], at, self.bits);
+            keys[count] = sort_key(&entry[LENGTH_BYTES..], at, self.bits);
             count += 1;
         };
+
         for (chunk, number) in self.chunks().iter().zip(0..) {
             let mut at: u32 = number << CHUNK_BITS;
             for entry in entries(&chunk.bytes) {
@@ -385,8 +407,12 @@ impl ChildNames {
                 at += entry.len() as u32;
             }
         }
-        let singles = self.singles().iter().zip(IS_SINGLE..).filter(|(entry, _)| !entry.is_empty());
-        singles.for_each(|(entry, at)| add(entry, at));
+        for (entry, at) in self.singles().iter().zip(IS_SINGLE..) {
+            if !entry.is_empty() {
+                add(entry, at);
+            }
+        }
+
         keys.sort_unstable();
     }
 
@@ -423,22 +449,22 @@ impl ChildNames {
         let singles = self.singles().iter().filter(|entry| !entry.is_empty()).map(|entry| &**entry);
         self.chunks().iter().flat_map(Chunk::entries).chain(singles).map(text)
     }
-}
 
-impl ChildNames {
-    /// Returns the names in a part of the list, in any order: some hundred. `None` behind the last
-    /// part.
+    /// Returns one part of the list, a few hundred names in any order; `None` after the last part.
     ///
-    /// A name never changes its part, so that each that stays is found once, while others come and
-    /// go between two calls.
+    /// A name never changes its part, so it is found exactly once even if others are added or
+    /// removed between two calls.
     pub fn part(&self, number: usize) -> Option<impl Iterator<Item = &str>> {
-        let (chunks, singles) = (self.chunks(), self.singles());
-        // There are single names only when no more chunks are made.
+        let chunks = self.chunks();
+        let singles = self.singles();
+
+        // Singles exist only after the last possible chunk, so their part numbers are stable.
         let first = number.saturating_sub(chunks.len()) * SINGLES_IN_PART;
         let chunk = chunks.get(number);
         if chunk.is_none() && first >= singles.len() {
             return None;
         }
+
         let singles = if chunk.is_some() {
             &[]
         } else {
@@ -453,18 +479,18 @@ impl ChildNames {
 fn entries(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let length = u32::from_be_bytes(*bytes.first_chunk()?) & !IS_REMOVED;
-        let (entry, rest) = bytes.split_at(4 + length as usize);
+        let (entry, rest) = bytes.split_at(LENGTH_BYTES + length as usize);
         bytes = rest;
         Some(entry)
     })
 }
 
 fn text(entry: &[u8]) -> &str {
-    std::str::from_utf8(&entry[4..]).expect("names are UTF-8")
+    std::str::from_utf8(&entry[LENGTH_BYTES..]).expect("names are UTF-8")
 }
 
-/// Returns what sorts a name into the order of a table with 2^`bits` buckets: its bucket, and then
-/// its position, which keeps the names of a bucket in order.
+/// Returns the key that sorts a name into the order of a table with 2^`bits` buckets: its bucket,
+/// and then its position, which keeps the names of a bucket in order.
 fn sort_key(name: &[u8], at: u32, bits: u8) -> u64 {
     (u64::from(java_hash(name)) & ((1 << bits) - 1)) << 32 | u64::from(at)
 }
@@ -490,18 +516,32 @@ fn java_hash(name: &[u8]) -> u32 {
 }
 
 impl Many {
+    fn new(first: Chunk) -> Self {
+        Self {
+            bytes: first.bytes.len() - first.removed as usize,
+            chunks: vec![first],
+            open: 0,
+            spare: Vec::new(),
+            singles: Vec::new(),
+            free_singles: Vec::new(),
+            encoded: Cached::default(),
+            order: Cached::default(),
+        }
+    }
+
     #[inline]
     fn name(&self, at: u32) -> &[u8] {
         if at & IS_SINGLE == 0 {
             self.chunks[(at >> CHUNK_BITS) as usize].name(at as usize % CHUNK_BYTES)
         } else {
-            &self.singles[(at & !IS_SINGLE) as usize][4..]
+            &self.singles[(at & !IS_SINGLE) as usize][LENGTH_BYTES..]
         }
     }
 
     fn insert(&mut self, name: &[u8]) -> u32 {
-        self.bytes += 4 + name.len();
+        self.bytes += LENGTH_BYTES + name.len();
         *self.encoded.get_mut() = SharedCache::default();
+
         while !self.chunks[self.open as usize].has_room(name) {
             match self.spare.pop() {
                 Some(spare) => {
@@ -518,6 +558,7 @@ impl Many {
                 None => return self.insert_single(name),
             }
         }
+
         self.open << CHUNK_BITS | self.chunks[self.open as usize].append(name)
     }
 

@@ -23,16 +23,16 @@ const UNIT: usize = 8;
 /// Binary logarithm of the units in a page.
 const PAGE_BITS: u32 = 13;
 const PAGE_BYTES: usize = UNIT << PAGE_BITS;
-/// Number of pages from which a tree that is loaded takes its memory in blocks.
+/// From this number of pages, a tree that is being loaded takes its memory in blocks.
 const MANY_PAGES: usize = 128;
 /// Longer contents have an allocation of their own.
 pub(crate) const MAX_CELL: usize = 4096;
-/// Number of the sizes of cells.
+/// Number of size classes.
 const SIZES: usize = 64;
 
-/// The content without data or further fields. It is in the first page, which has no other cells.
+/// Address of the content that has empty data and no further fields. All such nodes share it.
 const EMPTY: u32 = 0;
-/// The same with null data.
+/// The same for null data. The first page has only these two cells.
 const NULL: u32 = 1;
 /// From here on, an address is the number of an allocation. That leaves 28 GiB to the cells; what
 /// does not fit is allocated.
@@ -42,18 +42,21 @@ pub(crate) const NO_ADDRESS: u32 = u32::MAX;
 
 /// Flags in the first byte of a content.
 const IS_NULL: u8 = 1;
-/// The length of the data has four bytes in place of one.
+/// The length of the data has four bytes instead of one.
 const IS_LONG: u8 = 2;
 /// `mzxid`, `mtime` and version follow.
-const IS_CHANGED: u8 = 4;
+const IS_MODIFIED: u8 = 4;
 /// The number of the owner follows.
 const IS_OWNED: u8 = 8;
-/// Length of the fields by the last two flags.
-const FIELDS_BYTES: [usize; 4] = [0, CHANGED_BYTES, OWNER_BYTES, CHANGED_BYTES + OWNER_BYTES];
-const CHANGED_BYTES: usize = 8 + 8 + 4;
+/// Length of the optional fields, indexed by [`IS_MODIFIED`] and [`IS_OWNED`].
+const FIELDS_BYTES: [usize; 4] = [0, MODIFIED_BYTES, OWNER_BYTES, MODIFIED_BYTES + OWNER_BYTES];
+const MODIFIED_BYTES: usize = 8 + 8 + 4;
 const OWNER_BYTES: usize = 4;
+/// Length of the flags and the data length, without and with [`IS_LONG`].
+const SHORT_HEADER_BYTES: usize = 1 + 1;
+const LONG_HEADER_BYTES: usize = 1 + 4;
 
-/// The fields that a node has since its data was set.
+/// The fields of a Stat that `setData` changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ModifiedStat {
     pub mzxid: i64,
@@ -65,7 +68,7 @@ pub(crate) struct ModifiedStat {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewContent<'a> {
     pub data: Option<&'a [u8]>,
-    pub changed: Option<ModifiedStat>,
+    pub modified: Option<ModifiedStat>,
     /// Number of the owner in [`owners::Owners`].
     pub owner: u32,
 }
@@ -74,13 +77,32 @@ impl<'a> NewContent<'a> {
     /// The content of a new node.
     #[inline]
     pub fn of(data: Option<&'a [u8]>, stat: &StatPersisted, owner: u32) -> Self {
-        let changed = ModifiedStat { mzxid: stat.mzxid, mtime: stat.mtime, version: stat.version };
-        let never = ModifiedStat { mzxid: stat.czxid, mtime: stat.ctime, version: 0 };
-        Self { data, changed: (changed != never).then_some(changed), owner }
+        let modified = ModifiedStat { mzxid: stat.mzxid, mtime: stat.mtime, version: stat.version };
+        let initial = ModifiedStat { mzxid: stat.czxid, mtime: stat.ctime, version: 0 };
+        Self { data, modified: (modified != initial).then_some(modified), owner }
+    }
+
+    #[inline(always)]
+    fn flags(&self) -> u8 {
+        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
+        flag(self.data.is_none(), IS_NULL)
+            | flag(self.data.unwrap_or_default().len() > usize::from(u8::MAX), IS_LONG)
+            | flag(self.modified.is_some(), IS_MODIFIED)
+            | flag(self.owner != owners::NO_OWNER, IS_OWNED)
     }
 }
 
-/// A stored content.
+#[inline(always)]
+fn header_bytes(flags: u8) -> usize {
+    if flags & IS_LONG == 0 { SHORT_HEADER_BYTES } else { LONG_HEADER_BYTES }
+}
+
+#[inline(always)]
+fn fields_bytes(flags: u8) -> usize {
+    FIELDS_BYTES[usize::from(flags >> 2 & 3)]
+}
+
+/// A stored content. Its layout is: flags, data length, optional fields, data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Content<'a> {
     flags: u8,
@@ -95,11 +117,12 @@ impl<'a> Content<'a> {
     fn new(cell: &'a [u8], allocation: Option<&'a Allocation>) -> Self {
         let flags = cell[0];
         let (length, rest) = if flags & IS_LONG == 0 {
-            (usize::from(cell[1]), &cell[2..])
+            (usize::from(cell[1]), &cell[SHORT_HEADER_BYTES..])
         } else {
-            (u32::from_le_bytes(cell[1..5].try_into().expect("four bytes")) as usize, &cell[5..])
+            let length = cell[1..LONG_HEADER_BYTES].try_into().expect("four bytes");
+            (u32::from_le_bytes(length) as usize, &cell[LONG_HEADER_BYTES..])
         };
-        let (fields, rest) = rest.split_at(FIELDS_BYTES[usize::from(flags >> 2 & 3)]);
+        let (fields, rest) = rest.split_at(fields_bytes(flags));
         Self { flags, fields, bytes: &rest[..length], allocation }
     }
 
@@ -120,11 +143,11 @@ impl<'a> Content<'a> {
     }
 
     #[inline]
-    pub fn changed(&self) -> Option<ModifiedStat> {
-        if self.flags & IS_CHANGED == 0 {
+    pub fn modified_stat(&self) -> Option<ModifiedStat> {
+        if self.flags & IS_MODIFIED == 0 {
             return None;
         }
-        let fields = self.fields.first_chunk::<CHANGED_BYTES>()?;
+        let fields = self.fields.first_chunk::<MODIFIED_BYTES>()?;
         Some(ModifiedStat {
             mzxid: i64::from_le_bytes(fields[..8].try_into().expect("eight bytes")),
             mtime: i64::from_le_bytes(fields[8..16].try_into().expect("eight bytes")),
@@ -141,28 +164,48 @@ impl<'a> Content<'a> {
     }
 }
 
-/// A page without its bytes, which are stored apart, so that a search finds them in the cache.
+/// The metadata of a page. Reads need only [`Contents::bytes`], which is separate so that more of
+/// it fits into the CPU cache.
 #[derive(Clone, Copy, Debug)]
 struct Page {
+    /// Its size class.
     size: u8,
-    /// Whether the page is in the list of its size.
+    /// Whether the page is in [`Size::open`].
     is_open: bool,
     /// Whether it is the first one of its size, which grows by doubling, so that a small tree stays
     /// small.
     is_first: bool,
     /// Number of used cells.
     used: u16,
-    /// Unit behind the beginning of the first free cell, which contains the next such number. 0 at
-    /// the end.
+    /// Head of the free list: the offset of a free cell in units, plus 1; or 0 for none. Each free
+    /// cell begins with the next such number.
     free: u16,
     /// Block of the page's memory, or [`NO_BLOCK`].
     block: u16,
 }
 
+impl Page {
+    /// Moves the page's `bytes` into memory for at least `min_bytes`.
+    #[inline]
+    fn grow(&mut self, bytes: &mut BytesMut, min_bytes: usize, blocks: &mut Blocks) {
+        let (mut larger, block) = if self.is_first {
+            let capacity = (2 * bytes.capacity()).clamp(min_bytes, PAGE_BYTES);
+            (BytesMut::with_capacity(capacity), NO_BLOCK)
+        } else {
+            let from_block = blocks.take(PAGE_BYTES);
+            from_block.unwrap_or_else(|| (BytesMut::with_capacity(PAGE_BYTES), NO_BLOCK))
+        };
+
+        larger.extend_from_slice(bytes);
+        *bytes = larger;
+        self.block = block;
+    }
+}
+
 /// Stands for no block: the page has an allocation of its own.
 const NO_BLOCK: u16 = u16::MAX;
 
-/// The pages of a size.
+/// The pages of a size class.
 #[derive(Clone, Debug, Default)]
 struct Size {
     has_pages: bool,
@@ -173,11 +216,13 @@ struct Size {
 /// All contents of a tree.
 #[derive(Debug)]
 pub(crate) struct Contents {
+    /// The cells of each page.
     bytes: Vec<BytesMut>,
     pages: Vec<Page>,
     blocks: Blocks,
     sizes: Vec<Size>,
     heap: Heap,
+    /// The contents that are not in a cell.
     allocated: Slab<Option<Allocation>>,
     free_allocated: Vec<u32>,
 }
@@ -205,8 +250,8 @@ impl Default for Contents {
     }
 }
 
-/// Returns the number of the smallest size that has this length. Sizes are multiples of 8 up to 256
-/// bytes, and then eight for each doubling.
+/// Returns the smallest size class for this length. The first 32 classes are the multiples of 8 up
+/// to 256 bytes. After them, each doubling has eight.
 #[inline]
 fn size_for(length: usize) -> usize {
     if length <= 256 {
@@ -216,6 +261,7 @@ fn size_for(length: usize) -> usize {
     32 + doubling * 8 + ((length - 1 - (256 << doubling)) >> (5 + doubling))
 }
 
+/// Returns the length of the cells of a size class.
 fn size_bytes(size: usize) -> usize {
     match size.checked_sub(32) {
         None => (size + 1) * UNIT,
@@ -223,6 +269,7 @@ fn size_bytes(size: usize) -> usize {
     }
 }
 
+/// Returns the page of a cell, and its offset in bytes.
 #[inline]
 fn split_address(at: u32) -> (usize, usize) {
     ((at >> PAGE_BITS) as usize, at as usize % (1 << PAGE_BITS) * UNIT)
@@ -241,39 +288,38 @@ impl Contents {
         Content::new(cell, allocation)
     }
 
-    /// Stores a content in the place of another one, or of [`NO_ADDRESS`], and returns its address.
+    /// Stores a content and returns its address. It replaces `old`, unless that is [`NO_ADDRESS`].
     pub fn put(&mut self, old: u32, new: &NewContent<'_>) -> u32 {
         let data = new.data.unwrap_or_default();
-        let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        let flags = flag(new.data.is_none(), IS_NULL)
-            | flag(data.len() > usize::from(u8::MAX), IS_LONG)
-            | flag(new.changed.is_some(), IS_CHANGED)
-            | flag(new.owner != owners::NO_OWNER, IS_OWNED);
-        let head = if flags & IS_LONG == 0 { 2 } else { 5 };
-        let length = head + FIELDS_BYTES[usize::from(flags >> 2 & 3)] + data.len();
-        if length == 2 {
+        let flags = new.flags();
+        let header = header_bytes(flags);
+        let length = header + fields_bytes(flags) + data.len();
+        if length == SHORT_HEADER_BYTES {
             self.free(old);
             return if new.data.is_some() { EMPTY } else { NULL };
         }
-        let at = if self.has_room(old, length) {
+
+        let at = if self.can_overwrite(old, length) {
             old
         } else {
             self.free(old);
             self.allocate(length)
         };
+
         let cell = self.get_mut(at);
         cell[0] = flags;
         if flags & IS_LONG == 0 {
             cell[1] = data.len() as u8;
         } else {
-            cell[1..5].copy_from_slice(&(data.len() as u32).to_le_bytes());
+            cell[1..LONG_HEADER_BYTES].copy_from_slice(&(data.len() as u32).to_le_bytes());
         }
-        let mut rest = &mut cell[head..length];
-        if let Some(ModifiedStat { mzxid, mtime, version }) = new.changed {
+
+        let mut rest = &mut cell[header..length];
+        if let Some(ModifiedStat { mzxid, mtime, version }) = new.modified {
             rest[..8].copy_from_slice(&mzxid.to_le_bytes());
             rest[8..16].copy_from_slice(&mtime.to_le_bytes());
             rest[16..20].copy_from_slice(&version.to_le_bytes());
-            rest = &mut rest[CHANGED_BYTES..];
+            rest = &mut rest[MODIFIED_BYTES..];
         }
         if flags & IS_OWNED != 0 {
             rest[..OWNER_BYTES].copy_from_slice(&new.owner.to_le_bytes());
@@ -287,8 +333,7 @@ impl Contents {
     pub fn set_owner(&mut self, at: u32, owner: u32) {
         let cell = self.get_mut(at);
         assert!(cell[0] & IS_OWNED != 0 && owner != owners::NO_OWNER, "the fields stay the same");
-        let head = if cell[0] & IS_LONG == 0 { 2 } else { 5 };
-        let end = head + FIELDS_BYTES[usize::from(cell[0] >> 2 & 3)];
+        let end = header_bytes(cell[0]) + fields_bytes(cell[0]);
         cell[end - OWNER_BYTES..end].copy_from_slice(&owner.to_le_bytes());
     }
 
@@ -302,16 +347,20 @@ impl Contents {
             self.free_allocated.push(at - ALLOCATED);
             return;
         }
+
         let (number, start) = split_address(at);
-        let (page, bytes) = (&mut self.pages[number], &mut self.bytes[number]);
+        let page = &mut self.pages[number];
+        let bytes = &mut self.bytes[number];
         bytes[start..start + 2].copy_from_slice(&page.free.to_le_bytes());
         page.free = (start / UNIT) as u16 + 1;
         page.used -= 1;
+
         let open = &mut self.sizes[usize::from(page.size)].open;
         if !page.is_open {
             page.is_open = true;
             open.push(number as u32);
         }
+
         // One empty page stays, since a single node may change its size again and again.
         if page.used == 0 && open.len() > 1 {
             let bytes = std::mem::take(bytes);
@@ -323,8 +372,9 @@ impl Contents {
         }
     }
 
-    /// Returns whether a place is as large as a new content would choose it.
-    fn has_room(&self, at: u32, length: usize) -> bool {
+    /// Returns whether a content of this length can overwrite the one at `at`: it has the same size
+    /// class, or an unshared allocation of the same length.
+    fn can_overwrite(&self, at: u32, length: usize) -> bool {
         if at <= NULL || at == NO_ADDRESS {
             false
         } else if at >= ALLOCATED {
@@ -353,6 +403,7 @@ impl Contents {
         {
             return at;
         }
+
         let bytes = Some(Allocation::new(&self.heap, length));
         let number = match self.free_allocated.pop() {
             Some(number) => {
@@ -373,25 +424,19 @@ impl Contents {
                 self.add_page(size)?;
                 continue;
             };
-            let (page, bytes) = (&mut self.pages[number], &mut self.bytes[number]);
+
+            let page = &mut self.pages[number];
+            let bytes = &mut self.bytes[number];
             let start = if page.free != 0 {
                 let start = usize::from(page.free - 1) * UNIT;
                 page.free =
                     u16::from_le_bytes(bytes[start..start + 2].try_into().expect("two bytes"));
                 start
             } else if bytes.len() + cell_bytes <= PAGE_BYTES {
-                let (start, end) = (bytes.len(), bytes.len() + cell_bytes);
+                let start = bytes.len();
+                let end = start + cell_bytes;
                 if end > bytes.capacity() {
-                    let capacity = if page.is_first {
-                        (2 * bytes.capacity()).clamp(end, PAGE_BYTES)
-                    } else {
-                        PAGE_BYTES
-                    };
-                    let larger = if page.is_first { None } else { self.blocks.take(PAGE_BYTES) };
-                    let (mut larger, block) =
-                        larger.unwrap_or_else(|| (BytesMut::with_capacity(capacity), NO_BLOCK));
-                    larger.extend_from_slice(bytes);
-                    (*bytes, page.block) = (larger, block);
+                    page.grow(bytes, end, &mut self.blocks);
                 }
                 bytes.resize(end, 0);
                 start
@@ -400,26 +445,29 @@ impl Contents {
                 self.sizes[size].open.pop();
                 continue;
             };
+
             page.used += 1;
             return Some((number << PAGE_BITS) as u32 + (start / UNIT) as u32);
         }
     }
 
-    /// Takes memory in blocks from now on, if there is much, or no longer. Returns the memory that
-    /// will be used soon.
+    /// Allows new blocks while a large tree is loading, and forbids them otherwise. Returns the
+    /// memory that will be used soon.
     pub fn set_block_allocation(
         &mut self,
         is_loading: bool,
     ) -> impl Iterator<Item = PrefaultRange> {
         self.blocks.may_grow = is_loading && self.pages.len() >= MANY_PAGES;
-        self.blocks.ahead.drain(..)
+        self.blocks.to_prefault.drain(..)
     }
 
+    /// Adds a page without memory. `None` if there are no addresses left for it.
     fn add_page(&mut self, size: usize) -> Option<()> {
         let number = self.pages.len() as u32;
         if number == ALLOCATED >> PAGE_BITS {
             return None;
         }
+
         let is_first = !std::mem::replace(&mut self.sizes[size].has_pages, true);
         self.pages.push(Page {
             size: size as u8,
@@ -454,7 +502,7 @@ mod tests {
     /// What a stored content must return.
     struct Expected {
         data: Option<Vec<u8>>,
-        changed: Option<ModifiedStat>,
+        modified: Option<ModifiedStat>,
         owner: u32,
     }
 
@@ -468,15 +516,15 @@ mod tests {
             let length =
                 [0, below(4), below(300), below(300), below(6000)][below(5) as usize] as usize;
             let data: Vec<u8> = (0..length).map(|at| (at as u64 + round) as u8).collect();
-            let changed = (below(3) == 0).then(|| ModifiedStat {
+            let modified = (below(3) == 0).then(|| ModifiedStat {
                 mzxid: -(round as i64),
                 mtime: round as i64 * 3,
                 version: round as i32 - 9,
             });
             let owner = below(3) as u32 % 2 * (round as u32 + 1);
             let expected =
-                Expected { data: (length > 0 || below(2) == 0).then_some(data), changed, owner };
-            let new = NewContent { data: expected.data.as_deref(), changed, owner };
+                Expected { data: (length > 0 || below(2) == 0).then_some(data), modified, owner };
+            let new = NewContent { data: expected.data.as_deref(), modified, owner };
             let is_growing = round / 20_000 % 2 == 0;
             match below(4) {
                 0 if !stored.is_empty() => {
@@ -498,11 +546,11 @@ mod tests {
                 }
             }
             if round % 5000 == 0 {
-                for (at, Expected { data, changed, owner }) in &stored {
+                for (at, Expected { data, modified, owner }) in &stored {
                     let content = contents.get(*at);
                     assert_eq!(
-                        (content.data(), content.changed(), content.owner()),
-                        (data.as_deref(), *changed, *owner)
+                        (content.data(), content.modified_stat(), content.owner()),
+                        (data.as_deref(), *modified, *owner)
                     );
                     assert_eq!(content.data_length(), data.as_ref().map_or(0, Vec::len));
                 }

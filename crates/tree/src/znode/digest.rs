@@ -25,7 +25,9 @@ impl NodeDigest {
         if is_excluded(path) {
             return self;
         }
-        // These bytes cancel the initial value, and make a length that needs no special treatment.
+
+        // The first four bytes cancel the CRC's initial value, and pad the Stat to 64 bytes, a
+        // length that needs no special treatment.
         let mut bytes = [0xff; 4 + STAT_BYTES];
         bytes[4..].copy_from_slice(&encode(&difference(before, after)));
         let mut crc = EMPTY.clone();
@@ -34,12 +36,12 @@ impl NodeDigest {
     }
 }
 
-/// An empty hasher to copy. A new one would ask the processor for its features, several times for
+/// An empty hasher to copy. A new one would repeat the detection of CPU features, several times for
 /// each write.
 static EMPTY: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
 
 const STAT_BYTES: usize = 60;
-/// Number of bytes of path and data that are copied rather than read in parts.
+/// Up to this length, path and data are copied into one buffer with the Stat.
 const MAX_COPIED_BYTES: usize = 256 - STAT_BYTES;
 
 /// Computes the digest of a node. "/" counts as "", and null as empty data.
@@ -48,11 +50,14 @@ pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> Nod
     if is_excluded(path.as_bytes()) {
         return NodeDigest::default();
     }
+
     let mut crc = EMPTY.clone();
-    let (path, data) = (if path == "/" { &[] } else { path.as_bytes() }, data.unwrap_or_default());
+    let path = if path == "/" { &[] } else { path.as_bytes() };
+    let data = data.unwrap_or_default();
     let length = path.len() + data.len();
+
     if length <= MAX_COPIED_BYTES {
-        // One pass over all of it costs less than three, of which each has a slow end.
+        // One update costs less than three, because the last bytes of each are slow.
         let mut bytes = [0; MAX_COPIED_BYTES + STAT_BYTES];
         bytes[..path.len()].copy_from_slice(path);
         bytes[path.len()..length].copy_from_slice(data);
@@ -66,7 +71,7 @@ pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> Nod
     NodeDigest(crc.finalize())
 }
 
-/// Returns a Stat whose encoding has the bits in which those of both differ.
+/// Returns the XOR of two Stats.
 #[inline]
 fn difference(a: &StatPersisted, b: &StatPersisted) -> StatPersisted {
     StatPersisted {

@@ -21,6 +21,7 @@ pub enum OwnerKind {
 
 /// `ephemeralOwner` of a container.
 pub const CONTAINER: i64 = i64::MIN;
+/// The top byte of an `ephemeralOwner` with an extended type, of which TTL is the only one.
 const EXTENDED: i64 = 0xff << 56;
 const TTL_MASK: i64 = (1 << 40) - 1;
 
@@ -42,6 +43,7 @@ impl OwnerKind {
                 return OwnerKind::Ttl(raw & TTL_MASK);
             }
         }
+
         match raw {
             0 => OwnerKind::Void,
             CONTAINER => OwnerKind::Container,
@@ -63,20 +65,21 @@ impl OwnerKind {
     }
 }
 
-/// Number of the owner that stands for none.
+/// Owner number of a persistent node.
 pub(crate) const NO_OWNER: u32 = 0;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Owner {
+    /// The `ephemeralOwner` of its nodes.
     pub raw: i64,
     pub kind: OwnerKind,
     /// Slots of its nodes. Empty for [`NO_OWNER`].
     pub nodes: IdSet,
-    /// Length of their paths.
+    /// Total length of their paths.
     pub path_bytes: usize,
 }
 
-/// How many nodes with a time to live have come and gone. Those of a snapshot count as created.
+/// Counts created and deleted TTL nodes. Those of a snapshot count as created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TtlChanges {
     /// Number of created nodes.
@@ -120,6 +123,7 @@ impl Owners {
         if raw == 0 {
             return NO_OWNER;
         }
+
         let owner = *self.by_raw.entry(raw).or_insert_with(|| {
             let new = Owner { raw, kind, nodes: IdSet::default(), path_bytes: 0 };
             match self.free.pop() {
@@ -133,6 +137,7 @@ impl Owners {
                 }
             }
         });
+
         let entry = &mut self.slots[owner as usize];
         entry.nodes.insert(node);
         entry.path_bytes += path_bytes;
@@ -146,12 +151,14 @@ impl Owners {
         if owner == NO_OWNER {
             return;
         }
+
         let Owner { raw, kind, nodes, path_bytes: all_bytes } = &mut self.slots[owner as usize];
         nodes.remove(node);
         // A path with characters beyond U+FFFF, from another program's history, has two encodings.
         *all_bytes = all_bytes.saturating_sub(path_bytes);
         self.ephemerals -= usize::from(matches!(kind, OwnerKind::Ephemeral(_)));
         self.ttl_changes.deleted += u64::from(matches!(kind, OwnerKind::Ttl(_)));
+
         if nodes.is_empty() {
             self.by_raw.remove(raw);
             self.free.push(owner);

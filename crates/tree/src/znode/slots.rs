@@ -63,26 +63,25 @@ pub(crate) struct ExtraFields {
     pub cversion: i32,
     pub aversion: i32,
     pub children: ChildNames,
-    /// Number of the parent's [`ExtraFields`]; `NONE` for the root.
-    above: u32,
+    /// Number of the parent's [`ExtraFields`]; `NONE` for the root, and `FREE` in an unused entry.
+    parent_extra: u32,
     /// Number of all descendants, and the bytes of their data. Each write updates them in all its
     /// ancestors, so that neither `getAllChildrenNumber` nor a new quota has to walk a subtree.
     pub descendants: u32,
     pub descendant_bytes: u64,
 }
 
-/// Marks a free [`ExtraFields`] in the place of its parent's number.
+/// The `parent_extra` of an unused [`ExtraFields`].
 const FREE: u32 = NONE - 1;
 
 impl ExtraFields {
     fn free() -> Self {
-        let children = ChildNames::default();
         Self {
             pzxid: 0,
             cversion: 0,
             aversion: 0,
-            children,
-            above: FREE,
+            children: ChildNames::default(),
+            parent_extra: FREE,
             descendants: 0,
             descendant_bytes: 0,
         }
@@ -142,9 +141,10 @@ impl Slots {
 
     fn add_extra(&mut self, slot: u32) -> u32 {
         let parent = self.get(slot).parent;
-        let above = if parent == NONE { NONE } else { self.get(parent).extra };
+        let parent_extra = if parent == NONE { NONE } else { self.get(parent).extra };
         let record = self.records.get_mut(slot);
-        let new = ExtraFields { pzxid: record.czxid, above, ..ExtraFields::free() };
+        let new = ExtraFields { pzxid: record.czxid, parent_extra, ..ExtraFields::free() };
+
         record.extra = match self.free_extras.pop() {
             Some(number) => {
                 self.extras.put(number, new, ExtraFields::free);
@@ -155,8 +155,7 @@ impl Slots {
         record.extra
     }
 
-    /// Counts nodes and bytes of data that have come or gone below a parent, there and in all its
-    /// ancestors.
+    /// Adds to the numbers of descendants and of their bytes, in a parent and in all its ancestors.
     #[inline]
     pub fn add_to_ancestor_totals(&mut self, parent: u32, nodes: i32, bytes: i64) {
         let mut number = if parent == NONE { NONE } else { self.get(parent).extra };
@@ -164,7 +163,7 @@ impl Slots {
             let extra = self.extras.get_mut(number);
             extra.descendants = extra.descendants.wrapping_add_signed(nodes);
             extra.descendant_bytes = extra.descendant_bytes.wrapping_add_signed(bytes);
-            number = extra.above;
+            number = extra.parent_extra;
         }
     }
 
@@ -180,9 +179,10 @@ impl Slots {
     /// yet, so that of a parent has a lower number than those of its children.
     pub fn propagate_totals(&mut self) {
         for number in (0..self.extras.len()).rev() {
-            let &ExtraFields { above, descendants, descendant_bytes, .. } = self.extras.get(number);
-            if above != NONE {
-                let parent = self.extras.get_mut(above);
+            let &ExtraFields { parent_extra, descendants, descendant_bytes, .. } =
+                self.extras.get(number);
+            if parent_extra != NONE {
+                let parent = self.extras.get_mut(parent_extra);
                 parent.descendants += descendants;
                 parent.descendant_bytes += descendant_bytes;
             }
@@ -206,7 +206,7 @@ impl Slots {
         self.extra(record.parent).expect("a parent has a list of names").children.name(record.name)
     }
 
-    /// Returns the slot for a new node: the first free one behind its parent, or else a new one.
+    /// Returns the slot for a new node: the first free one after its parent's, or else a new one.
     pub fn next_slot(&mut self, parent: u32) -> u32 {
         let free = if parent == NONE { None } else { self.free.take_next_after(parent) };
         free.unwrap_or(self.records.len())
@@ -257,15 +257,17 @@ impl Slots {
     }
 }
 
-/// Steps that give memory back ([`crate::ShrinkCursor`]). Each returns false behind its last part.
+/// Steps that free memory ([`crate::ShrinkCursor`]). Each returns false past its last part.
 impl Slots {
     /// Moves the contents of a segment's nodes out of sparse pages, and frees the segment if it has
     /// no node.
     pub fn shrink_records(&mut self, segment: usize) -> bool {
-        let (first, length) = (segment * SEGMENT, self.len() as usize);
+        let first = segment * SEGMENT;
+        let length = self.len() as usize;
         if first >= length {
             return false;
         }
+
         for slot in first as u32..length.min(first + SEGMENT) as u32 {
             if !self.get(slot).is_vacant() {
                 let record = self.records.get_mut(slot);
@@ -280,7 +282,7 @@ impl Slots {
     pub fn shrink_extras(&mut self, segment: usize) -> bool {
         let exists = segment * SEGMENT < self.extras.len() as usize;
         if exists {
-            self.extras.release(segment, |extra| extra.above == FREE);
+            self.extras.release(segment, |extra| extra.parent_extra == FREE);
         }
         exists
     }

@@ -1,6 +1,6 @@
 //! Builds an [`IdTable`] from ids that are all known in advance, on several threads.
 
-use super::{IdTable, MAX_LIVE, Segment, home};
+use super::{IdTable, MAX_LIVE, Segment, home, leading_bits};
 use oxkeeper_base::unpoisoned;
 use std::sync::{Mutex, OnceLock};
 
@@ -59,35 +59,25 @@ impl TableBuilder {
         let depth = (0..32)
             .find(|depth| self.count >> depth <= MAX_INITIAL_LOAD)
             .expect("ids have 32 bits");
-        let parts = if u32::from(depth) < GROUP_BITS { 1 } else { self.groups.len() };
-        let groups_in_part = self.groups.len() / parts;
-        let built: Vec<OnceLock<Result<Part, u32>>> = (0..parts).map(|_| OnceLock::new()).collect();
-        let next = Mutex::new(self.groups.chunks_mut(groups_in_part).zip(&built));
-        let work = || {
-            // The lock is free again while a part is built.
-            let take = || unpoisoned(next.lock()).next();
-            while let Some((groups, part)) = take() {
-                part.get_or_init(|| Part::build(groups, depth, (1 << depth) / parts, &is_same));
-            }
-        };
-        if parts == 1 {
-            work()
-        } else {
-            run_on_threads(&work)
-        }
+        let parts = self.build_parts(depth, &is_same, run_on_threads);
+
         let mut table = IdTable {
             directory: (0..1 << depth).collect(),
             depth,
             segments: Vec::with_capacity(1 << depth),
         };
-        let mut late = Vec::new();
-        for part in built {
+        let mut left_over = Vec::new();
+        for part in parts {
             let part = part.into_inner().expect("the work is done")?;
             table.segments.extend(part.segments);
-            late.extend(part.late);
+            left_over.extend(part.left_over);
         }
-        table.segments.iter_mut().zip(0..).for_each(|(segment, prefix)| segment.prefix = prefix);
-        for entry in late {
+        for (segment, prefix) in table.segments.iter_mut().zip(0..) {
+            segment.prefix = prefix;
+        }
+
+        // These inserts split segments, which needs the whole directory.
+        for entry in left_over {
             let vacancy = table
                 .vacancy(entry.hash(), |other| is_same(other, entry.id), &hash_of)
                 .map_err(|_| entry.id)?;
@@ -95,13 +85,40 @@ impl TableBuilder {
         }
         Ok(table)
     }
+
+    /// Builds a part for each group, or a single one if there are fewer segments than groups.
+    fn build_parts(
+        &mut self,
+        depth: u8,
+        is_same: &(impl Fn(u32, u32) -> bool + Sync),
+        run_on_threads: impl FnOnce(&(dyn Fn() + Sync)),
+    ) -> Vec<OnceLock<Result<Part, u32>>> {
+        let count = if u32::from(depth) < GROUP_BITS { 1 } else { self.groups.len() };
+        let groups_in_part = self.groups.len() / count;
+        let parts: Vec<OnceLock<Result<Part, u32>>> = (0..count).map(|_| OnceLock::new()).collect();
+
+        let queue = Mutex::new(self.groups.chunks_mut(groups_in_part).zip(&parts));
+        let work = || {
+            // The lock is free again while a part is built.
+            let take = || unpoisoned(queue.lock()).next();
+            while let Some((groups, part)) = take() {
+                part.get_or_init(|| Part::build(groups, depth, (1 << depth) / count, is_same));
+            }
+        };
+        if count == 1 {
+            work();
+        } else {
+            run_on_threads(&work);
+        }
+        parts
+    }
 }
 
 /// A part of a new table.
 struct Part {
     segments: Vec<Segment>,
     /// Entries that a full segment had no room for.
-    late: Vec<Entry>,
+    left_over: Vec<Entry>,
 }
 
 impl Part {
@@ -113,17 +130,19 @@ impl Part {
     ) -> Result<Self, u32> {
         let mut part = Self {
             segments: (0..segments).map(|_| Segment::new(depth, depth)).collect(),
-            late: Vec::new(),
+            left_over: Vec::new(),
         };
+
         for entry in groups.iter_mut().flat_map(std::mem::take) {
-            let (hash, id) = (entry.hash(), entry.id);
-            // Two shifts, since a single one by 64 (at depth 0) would overflow. A part has the
-            // segments of its groups, in order.
-            let segment = &mut part.segments[((hash >> 1) >> (63 - depth)) as usize % segments];
+            let hash = entry.hash();
+            let id = entry.id;
+            // A part has the segments of its groups, in order.
+            let segment = &mut part.segments[leading_bits(hash, depth) % segments];
             if segment.live == MAX_LIVE {
-                part.late.push(entry);
+                part.left_over.push(entry);
                 continue;
             }
+
             let bucket = segment.vacancy(hash, |other| is_same(other, id)).map_err(|_| id)?;
             segment.place(home(hash), bucket, segment.tag(hash), id);
         }

@@ -4,7 +4,7 @@
 use super::{ALLOCATED, Contents, NO_BLOCK, NULL, PAGE_BYTES, size_bytes, split_address};
 use bytes::BytesMut;
 
-/// A block with fewer pages in use is given up. It has room for twice as many.
+/// A block with fewer pages in use, which is half of them, is freed.
 const MIN_PAGES_IN_BLOCK: usize = 256;
 
 impl Contents {
@@ -14,16 +14,19 @@ impl Contents {
         if at <= NULL || at >= ALLOCATED {
             return at;
         }
+
         let (number, start) = split_address(at);
-        let (size, used) = (usize::from(self.pages[number].size), self.pages[number].used);
+        let size = usize::from(self.pages[number].size);
+        let used = self.pages[number].used;
         let length = size_bytes(size);
         let is_being_filled = self.sizes[size].open.last() == Some(&(number as u32));
         if is_being_filled || usize::from(used) * length >= PAGE_BYTES / 2 {
             return at;
         }
+
         let Some(new) = self.allocate_cell(size) else { return at };
-        let (cell, (to, to_start)) =
-            (self.bytes[number][start..start + length].to_vec(), split_address(new));
+        let cell = self.bytes[number][start..start + length].to_vec();
+        let (to, to_start) = split_address(new);
         self.bytes[to][to_start..to_start + length].copy_from_slice(&cell);
         self.free(at);
         new
@@ -32,20 +35,22 @@ impl Contents {
     /// Gives each page of a block an allocation of its own, if less than half of the block is in
     /// use. No address changes. Returns false if no page is in this block or a later one.
     pub fn compact_block(&mut self, block: usize) -> bool {
-        let (mut inside, mut has_later) = (Vec::new(), false);
+        let mut pages_in_block = Vec::new();
+        let mut has_later = false;
         for (number, page) in self.pages.iter().enumerate().filter(|(_, p)| p.block != NO_BLOCK) {
             has_later |= usize::from(page.block) >= block;
             if usize::from(page.block) == block {
-                inside.push(number);
+                pages_in_block.push(number);
             }
         }
-        if inside.len() < MIN_PAGES_IN_BLOCK {
-            for number in inside {
+
+        if pages_in_block.len() < MIN_PAGES_IN_BLOCK {
+            for number in pages_in_block {
                 let mut separate_page = BytesMut::with_capacity(PAGE_BYTES);
                 separate_page.extend_from_slice(&self.bytes[number]);
                 let old = std::mem::replace(&mut self.bytes[number], separate_page);
-                self.blocks
-                    .recycle(old, std::mem::replace(&mut self.pages[number].block, NO_BLOCK));
+                let old_block = std::mem::replace(&mut self.pages[number].block, NO_BLOCK);
+                self.blocks.recycle(old, old_block);
             }
         }
         has_later
