@@ -40,7 +40,9 @@ impl Page {
 
     pub fn parse(path: &str, text: &str) -> Self {
         let mut page = Self { path: path.to_owned(), ..Self::default() };
-        let (mut section, mut directive) = ("", None);
+        let mut section = "";
+        let mut directive = None;
+
         let mut lines = text.lines().zip(1..);
         while let Some((line, number)) = lines.next() {
             let content = line.trim_start();
@@ -102,7 +104,8 @@ pub fn files(directory: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(root().join(directory)).expect(directory) {
         let entry = entry.expect(directory);
-        let (name, kind) = (entry.file_name(), entry.file_type().expect(directory));
+        let name = entry.file_name();
+        let kind = entry.file_type().expect(directory);
         let path = format!("{directory}/{}", name.display());
         if kind.is_file() {
             found.push(path);

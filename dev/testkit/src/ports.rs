@@ -22,8 +22,8 @@ const FIRST: u16 = 24_000;
 /// Ports of a block. Each block costs one open file.
 const BLOCK: u16 = 40;
 
-/// Usual beginning of the range of outgoing connections.
-const DEFAULT_END: u16 = 32_768;
+/// Linux's default for the first port of outgoing connections.
+const DEFAULT_EPHEMERAL_START: u16 = 32_768;
 
 struct Ports {
     /// Blocks that this process owns, with their locked files.
@@ -42,7 +42,7 @@ static PORTS: Mutex<Ports> = Mutex::new(Ports { blocks: Vec::new(), left: 0..0, 
 /// If the locks cannot be created, or no port is free.
 pub fn free_port() -> io::Result<u16> {
     let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
-    ports.next(&std::env::temp_dir().join("oxkeeper-ports"), FIRST..end())
+    ports.next(&std::env::temp_dir().join("oxkeeper-ports"), FIRST..ephemeral_start())
 }
 
 impl Ports {
@@ -82,6 +82,7 @@ impl Ports {
                 return Ok(block);
             }
         }
+
         self.reused += 1;
         let own = self
             .blocks
@@ -129,11 +130,11 @@ fn open_lock(path: &Path) -> io::Result<File> {
 }
 
 /// Returns the beginning of the range of outgoing connections.
-fn end() -> u16 {
+fn ephemeral_start() -> u16 {
     let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     let first = range.split_whitespace().next().and_then(|first| first.parse().ok());
     // Falls back to the usual value if there is no space below.
-    first.filter(|first| *first > FIRST + BLOCK).unwrap_or(DEFAULT_END)
+    first.filter(|first| *first > FIRST + BLOCK).unwrap_or(DEFAULT_EPHEMERAL_START)
 }
 
 #[cfg(test)]
@@ -197,11 +198,11 @@ mod tests {
     #[test]
     fn reserved_ports_are_below_the_ephemeral_range() {
         let port = free_port().expect("a port");
-        assert!((FIRST..end()).contains(&port), "{port}");
+        assert!((FIRST..ephemeral_start()).contains(&port), "{port}");
         let chosen = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .and_then(|listener| listener.local_addr())
             .expect("bound")
             .port();
-        assert!(chosen >= end(), "{chosen} is below {}", end());
+        assert!(chosen >= ephemeral_start(), "{chosen} is below {}", ephemeral_start());
     }
 }

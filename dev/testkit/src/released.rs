@@ -19,29 +19,15 @@ pub fn previous(workspace: &Path, target: &Path) -> PathBuf {
 
 /// Builds a version from its tag, or from `commit` in a clone without tags. Returns its binary.
 pub fn build(workspace: &Path, target: &Path, version: &str, commit: &str) -> PathBuf {
-    let git = || {
-        let mut git = Command::new("git");
-        git.current_dir(workspace);
-        git
-    };
-    let is_known = |name: &&str| {
-        let found = git().args(["cat-file", "-e", &format!("{name}^{{commit}}")]).output();
-        found.expect("git is installed").status.success()
-    };
-    let tag = format!("v{version}");
-    let source = [&tag, commit].into_iter().find(is_known).unwrap_or_else(|| {
-        panic!(
-            "this copy of the repository lacks version {version}: run `git fetch \
-             --unshallow --tags`"
-        )
-    });
+    let revision = find_revision(workspace, version, commit);
 
     let directory = target.join("released").join(version);
     fs::create_dir_all(&directory).expect("a directory below target");
     let archive = directory.join("source.tar");
-    run_ok(git().args(["archive", source, "--output"]).arg(&archive));
+    run_ok(git(workspace).args(["archive", &revision, "--output"]).arg(&archive));
     // The files get the time of the commit, so a second run compiles nothing.
     run_ok(Command::new("tar").arg("-xf").arg(&archive).current_dir(&directory));
+
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--locked", "-p", "oxkeeper", "--target-dir", "target"]);
     for setting in [
@@ -57,6 +43,25 @@ pub fn build(workspace: &Path, target: &Path, version: &str, commit: &str) -> Pa
     }
     run_ok(cargo.current_dir(&directory));
     directory.join("target/debug/oxkeeper")
+}
+
+fn find_revision(workspace: &Path, version: &str, commit: &str) -> String {
+    let is_known = |name: &String| {
+        let found = git(workspace).args(["cat-file", "-e", &format!("{name}^{{commit}}")]).output();
+        found.expect("git is installed").status.success()
+    };
+    [format!("v{version}"), commit.to_owned()].into_iter().find(is_known).unwrap_or_else(|| {
+        panic!(
+            "this copy of the repository lacks version {version}: run `git fetch \
+             --unshallow --tags`"
+        )
+    })
+}
+
+fn git(workspace: &Path) -> Command {
+    let mut git = Command::new("git");
+    git.current_dir(workspace);
+    git
 }
 
 /// Runs a command that has to succeed, and returns its output.

@@ -12,6 +12,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::serves;
 use crate::{ChildGuard, Wait};
 
+const LOG_TAIL_BYTES: usize = 4000;
+
 /// A process whose output goes to a file. Dropping the value kills it with SIGKILL.
 #[derive(Debug)]
 pub struct Process {
@@ -61,11 +63,10 @@ impl Process {
         &mut self,
         address: SocketAddr,
     ) -> io::Result<Option<ExitStatus>> {
-        Wait::DEFAULT
-            .poll(
-                || if serves(address) { Ok(None) } else { self.exit_status().map(Some).ok_or(()) },
-            )
-            .map_err(|()| self.error("did not serve in time"))
+        let probe = || {
+            if serves(address) { Ok(None) } else { self.exit_status().map(Some).ok_or(()) }
+        };
+        Wait::DEFAULT.poll(probe).map_err(|()| self.error("did not serve in time"))
     }
 
     /// Fails with the end of the log if the process has exited.
@@ -85,5 +86,5 @@ impl Process {
 /// Returns the end of a log, for messages. One stack trace can push a line out of it.
 pub fn log_tail(log: &Path) -> String {
     let text = fs::read(log).unwrap_or_default();
-    String::from_utf8_lossy(&text[text.len().saturating_sub(4000)..]).into_owned()
+    String::from_utf8_lossy(&text[text.len().saturating_sub(LOG_TAIL_BYTES)..]).into_owned()
 }

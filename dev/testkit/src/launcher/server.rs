@@ -101,6 +101,7 @@ impl Ensemble {
         let ports = MemberPorts::reserve(size)?;
         let lines: Vec<_> = (1..).zip(&ports).map(|(id, ports)| ports.server_line(id)).collect();
         let settings = format!("{settings}\n{}", lines.join("\n"));
+
         let mut members = Vec::new();
         for (id, ports) in (1..=size).zip(ports) {
             let directory = directory.join(id.to_string());
