@@ -442,3 +442,279 @@ enum DetectedProtocol {
     Wait,
     Broken,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::tasks;
+    use crate::disk::recovery::{Recovered, recover};
+    use crate::dispatch::reactor_handle::ReactorHandle;
+    use crate::system::locks::unpoisoned;
+    use oxkeeper_auth::{SchemeOptions, Schemes};
+    use oxkeeper_config::args::{self, Invocation};
+    use oxkeeper_monitor::metrics::Metrics;
+    use oxkeeper_net::{ConnectionLimits, Queue, Wakeup, mio};
+    use oxkeeper_proto::clickhouse::Features;
+    use oxkeeper_proto::records::{ConnectRequest, RequestHeader};
+    use oxkeeper_proto::{OpCode, Record as _, Zxid};
+    use oxkeeper_replica::clickhouse::MAX_MULTI_READ_BYTES;
+    use oxkeeper_replica::core::Core;
+    use std::io::Write as _;
+    use std::net::Shutdown;
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixStream;
+    use std::path::Path;
+    use std::sync::{Mutex, mpsc};
+
+    /// `jute.maxbuffer`.
+    const MAX_BUFFER: usize = 1024;
+    const PING_REPLY_BYTES: usize = 20;
+    /// The slot of a reactor's first connection.
+    const SLOT: u32 = 0;
+
+    /// The reactor of a standalone server without threads, and one connection on a socket pair.
+    struct Fixture {
+        reactor: Reactor,
+        dispatcher: Arc<Dispatcher>,
+        client: UnixStream,
+        _poll: Poll,
+        _directory: tempfile::TempDir,
+    }
+
+    fn standalone(directory: &Path, poll: &Poll) -> Arc<Dispatcher> {
+        let arguments = ["0".to_owned(), directory.display().to_string()];
+        let Ok(Invocation::Serve(request)) = args::parse(arguments, |_| None) else {
+            panic!("a port and a directory start a server")
+        };
+        let mut config = oxkeeper_config::load(&request).expect("valid").config;
+        config.jute_max_buffer_bytes = MAX_BUFFER as u32;
+        config.clients.clickhouse_enabled = true;
+
+        let metrics = Metrics::new();
+        let now = clock::now();
+        let Ok(Recovered { store, tree, .. }) = recover(&config, &metrics, now) else {
+            panic!("an empty directory opens")
+        };
+
+        let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).unwrap());
+        let core = Core::standalone(config.core_options(), schemes.clone(), &tree, now);
+        let options = config.front_options(now);
+        let services =
+            Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
+        let handle = ReactorHandle::new(0, poll, &services, options, &Arc::default()).unwrap();
+        let log = Queue::new(usize::MAX, Wakeup::for_thread(std::thread::current()));
+        Dispatcher::new(services, vec![handle], log, None, core, tree)
+    }
+
+    impl Fixture {
+        fn new() -> Self {
+            let directory = tempfile::tempdir().unwrap();
+            let poll = Poll::new().unwrap();
+            let dispatcher = standalone(directory.path(), &poll);
+            let queues = tasks::queues(&dispatcher.reactors);
+            let workers = Workers {
+                four_letter_commands: mpsc::channel().0,
+                handshakes: None,
+                sasl_steps: None,
+            };
+            let reactor =
+                Reactor::open(&dispatcher, &queues, 0, &poll, Ports::default(), workers).unwrap();
+
+            let (client, server_end) = UnixStream::pair().unwrap();
+            server_end.set_nonblocking(true).unwrap();
+            let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+            let accepted = Accepted {
+                stream: mio::net::TcpStream::from_std(OwnedFd::from(server_end).into()).into(),
+                peer,
+                admission: ConnectionLimits::new(0, 0).admit(peer.ip()).unwrap(),
+                limits_after_handshake: None,
+                is_on_secure_port: false,
+                identities: Vec::new(),
+            };
+
+            let mut fixture =
+                Self { reactor, dispatcher, client, _poll: poll, _directory: directory };
+            fixture.with_front(|reactor, front| reactor.serve(clock::now(), front, accepted));
+            fixture
+        }
+
+        fn with_session() -> Self {
+            let mut fixture = Self::new();
+            assert!(fixture.receive(&connect_request()));
+            fixture.with_front(|reactor, front| {
+                reactor.submit(clock::now(), front);
+                reactor.dispatcher.handle(clock::now(), [Input::LogSynced { through: Zxid(1) }]);
+                reactor.drain(clock::now(), front);
+                assert!(front.is_open(SLOT));
+            });
+            fixture
+        }
+
+        /// A session that has read ClickHouse Keeper's feature flags.
+        fn with_clickhouse_session() -> Self {
+            let mut fixture = Self::with_session();
+            fixture.with_front(|reactor, front| {
+                let tree = reactor.dispatcher.tree();
+                assert!(front.restore_keeper_features(&tree, SLOT, Features::READS));
+            });
+            fixture
+        }
+
+        fn with_front<R>(&mut self, run: impl FnOnce(&mut Reactor, &mut Front) -> R) -> R {
+            let mut front = unpoisoned(self.dispatcher.reactors[0].front.lock());
+            run(&mut self.reactor, &mut front)
+        }
+
+        /// Sends bytes and lets the reactor read them. Returns whether the connection stays open.
+        fn receive(&mut self, bytes: &[u8]) -> bool {
+            self.client.write_all(bytes).unwrap();
+
+            let dispatcher = self.dispatcher.clone();
+            self.with_front(|reactor, front| {
+                let mut connection = reactor.connections[SLOT as usize].take().unwrap();
+                connection.is_readable = true;
+
+                // A time slice that never ends.
+                front.begin_slice(u64::MAX / 2);
+                let tree = &mut LazyTreeGuard::new(&dispatcher);
+                let is_alive =
+                    reactor.read_requests(clock::now(), front, SLOT, &mut connection, tree);
+                reactor.connections[SLOT as usize] = Some(connection);
+                is_alive
+            })
+        }
+
+        fn connection(&self) -> &Connection {
+            self.reactor.connections[SLOT as usize].as_deref().unwrap()
+        }
+
+        fn unsent_bytes(&self) -> usize {
+            self.reactor.outputs.pending_bytes(SLOT)
+        }
+    }
+
+    fn connect_request() -> Vec<u8> {
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: 0,
+            time_out: 30_000,
+            session_id: 0,
+            passwd: Some(&[0; 16]),
+        };
+        let mut body = Vec::new();
+        request.write(&mut body);
+        [(body.len() as u32).to_be_bytes().to_vec(), body].concat()
+    }
+
+    /// Returns the length and the header of a request, without its body.
+    fn header(length: usize, xid: i32, op: OpCode) -> Vec<u8> {
+        let mut bytes = (length as u32).to_be_bytes().to_vec();
+        RequestHeader { xid, kind: op.0 }.write(&mut bytes);
+        bytes
+    }
+
+    fn ping() -> Vec<u8> {
+        header(8, -2, OpCode::PING)
+    }
+
+    #[test]
+    fn pipelined_requests_are_answered_and_a_partial_one_is_buffered() {
+        let mut fixture = Fixture::with_session();
+        let before = fixture.unsent_bytes();
+        let pings = ping().repeat(3);
+        let (first, rest) = pings.split_at(pings.len() - 5);
+
+        assert!(fixture.receive(first));
+        assert_eq!(fixture.unsent_bytes() - before, 2 * PING_REPLY_BYTES);
+        assert!(!fixture.connection().is_readable, "the socket is empty");
+
+        assert!(fixture.receive(rest));
+        assert_eq!(fixture.unsent_bytes() - before, 3 * PING_REPLY_BYTES);
+        assert!(fixture.connection().input.is_empty());
+    }
+
+    #[test]
+    fn requests_behind_a_connect_request_wait_for_the_session() {
+        let mut fixture = Fixture::new();
+        assert!(fixture.receive(&[connect_request(), ping()].concat()));
+
+        assert_eq!(fixture.connection().input.prefix(), ping());
+        assert!(fixture.connection().is_readable, "buffered bytes cause no new event");
+        assert_eq!(fixture.with_front(|_, front| front.submissions().len()), 1);
+    }
+
+    #[test]
+    fn reading_stops_when_the_output_is_full() {
+        let mut fixture = Fixture::with_session();
+        fixture.with_front(|reactor, front| {
+            let mut bytes = 1024;
+            while front.flow().has_room(bytes) {
+                bytes *= 2;
+            }
+            reactor.outputs.out(SLOT).resize(bytes, 0);
+        });
+
+        assert!(fixture.receive(&ping().repeat(2)));
+        assert_eq!(fixture.connection().input.prefix(), ping());
+        assert!(fixture.connection().is_readable, "buffered bytes cause no new event");
+    }
+
+    #[test]
+    fn end_of_stream_closes_the_connection() {
+        let mut fixture = Fixture::with_session();
+        fixture.client.shutdown(Shutdown::Write).unwrap();
+        assert!(!fixture.receive(&[]));
+    }
+
+    #[test]
+    fn request_without_a_header_closes_the_connection() {
+        assert!(!Fixture::with_session().receive(&[0, 0, 0, 1, 0]));
+    }
+
+    #[test]
+    fn length_must_be_within_jute_maxbuffer() {
+        let max = MAX_BUFFER as i32;
+        for (length, stays_open) in [(max, true), (max + 1, false), (-1, false)] {
+            let mut fixture = Fixture::with_session();
+            assert_eq!(fixture.receive(&length.to_be_bytes()), stays_open, "{length}");
+        }
+    }
+
+    #[test]
+    fn only_a_clickhouse_multi_read_may_exceed_jute_maxbuffer() {
+        for (length, op, stays_open) in [
+            (MAX_BUFFER, OpCode::SET_DATA, true),
+            (MAX_BUFFER + 1, OpCode::SET_DATA, false),
+            (MAX_BUFFER + 1, OpCode::MULTI_READ, true),
+            (MAX_MULTI_READ_BYTES, OpCode::MULTI_READ, true),
+            (MAX_MULTI_READ_BYTES + 1, OpCode::MULTI_READ, false),
+        ] {
+            let mut fixture = Fixture::with_clickhouse_session();
+            assert_eq!(fixture.receive(&header(length, 1, op)), stays_open, "{length} {op:?}");
+        }
+
+        let multi_read = header(MAX_BUFFER + 1, 1, OpCode::MULTI_READ);
+        assert!(!Fixture::with_session().receive(&multi_read), "without the feature flag");
+    }
+
+    #[test]
+    fn oversized_clickhouse_request_is_refused_once_its_header_is_complete() {
+        let mut fixture = Fixture::with_clickhouse_session();
+        let bytes = header(MAX_BUFFER + 1, 1, OpCode::SET_DATA);
+        let (first, last) = bytes.split_at(bytes.len() - 1);
+
+        assert!(fixture.receive(first));
+        assert!(!fixture.receive(last));
+    }
+
+    #[test]
+    fn oversized_clickhouse_request_that_arrives_whole_is_not_executed() {
+        let mut fixture = Fixture::with_clickhouse_session();
+        let before = fixture.unsent_bytes();
+        let mut request = header(MAX_BUFFER + 1, -2, OpCode::PING);
+        request.resize(4 + MAX_BUFFER + 1, 0);
+
+        assert!(!fixture.receive(&request));
+        assert_eq!(fixture.unsent_bytes(), before);
+    }
+}
