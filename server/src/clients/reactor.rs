@@ -14,6 +14,7 @@ mod event_loop;
 mod metrics;
 mod outputs;
 mod port_changes;
+mod protocol_detection;
 mod reading;
 mod ready;
 mod reloading;
@@ -34,17 +35,16 @@ use crate::dispatch::dispatcher::{Dispatcher, LazyTreeGuard};
 use crate::dispatch::reactor_handle::WAKE;
 use crate::dispatch::services::Services;
 use crate::system::clock;
-use crate::tls::{FirstBytes, first_bytes};
 use log::{debug, info, warn};
 use outputs::Outputs;
 use oxkeeper_base::log_limiter::LogLimiter;
-use oxkeeper_monitor::four_letter::{Command, JavaAddress};
+use oxkeeper_monitor::four_letter::JavaAddress;
 use oxkeeper_monitor::metrics::{
-    Counter, LifetimeCounter, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
+    Counter, Recorder, RequestKind, ResponseSizes, Summary, SummarySet,
 };
+use oxkeeper_net::ReadOutcome;
 use oxkeeper_net::mio::event::{Event, Source};
 use oxkeeper_net::mio::{Events, Interest, Poll, Registry, Token};
-use oxkeeper_net::{Prefix, ReadOutcome};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::front::{AnsweredRun, ConnectionOutputs, Flow, Front, FrontStats, Sizes};
 use oxkeeper_replica::request::Now;
