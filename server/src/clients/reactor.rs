@@ -20,6 +20,7 @@ mod ready;
 mod reloading;
 mod sending;
 mod shutdown;
+mod size_limits;
 mod stopwatch;
 
 pub use event_loop::SharedReactor;

@@ -4,6 +4,7 @@
 
 use super::protocol_detection::DetectedProtocol;
 use super::ready::TimestampingReader;
+use super::size_limits::SizeLimits;
 use super::*;
 use oxkeeper_replica::core::Input;
 use oxkeeper_replica::flow::SLICE_US;
@@ -17,8 +18,6 @@ const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 const MIN_READS_PER_TURN: usize = 16;
 /// Fixed cost of a write for CPU accounting, expressed in payload bytes.
 const WRITE_BYTES: u64 = 256;
-/// The xid and the operation.
-const REQUEST_HEADER_BYTES: usize = 8;
 
 impl Reactor {
     /// Gives each ready connection one time slice. Connections that become ready again, or that do
@@ -156,6 +155,7 @@ impl Reactor {
         self.read_requests(now, front, slot, connection, tree)
     }
 
+    /// Reads and handles a connection's requests. Returns false if it has to be closed.
     fn read_requests(
         &mut self,
         now: Now,
@@ -164,70 +164,116 @@ impl Reactor {
         connection: &mut Connection,
         tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
-        let Connection { stream, input, is_closed_by_peer, .. } = connection;
-        let (dispatcher, outputs) = (&self.dispatcher, &mut self.outputs);
-        let arrival = Cell::new(self.ready.arrivals[slot as usize]);
-        let stream = &mut TimestampingReader { stream, arrival: &arrival, now_ms: now.mono_ms };
-        let mut flow = Flow::Continue;
         let max_buffer = self.services.config.jute_max_buffer_bytes as usize;
-        let max_frame = front.max_multi_read_bytes(slot, max_buffer);
-        let (long_frame, mut oversize) = (max_buffer / 5 * 4, None);
-        let mut outcome =
-            input.read_frames(stream, &mut self.scratch, max_frame, *is_closed_by_peer, |frame| {
-                let tree = tree.get(|tree| {
-                    if dispatcher.reactors[self.index].has_inbox_items() {
-                        drain_in_slice(now, front, tree, outputs, &mut self.stopwatch);
-                    }
-                });
-                if frame.len() >= long_frame && !front.is_keeper_multi_read(slot, frame) {
-                    if frame.len() > max_buffer {
-                        oversize = Some(frame.len() as i32);
-                        return ControlFlow::Break(());
-                    }
-                    front.record_large_request(slot, frame);
-                }
-                let out = &mut outputs.slots[slot as usize].output;
-                let frame = (frame, arrival.get().read_ms);
-                flow = front.frame_with_shared_parts(now, tree, slot, frame, out.tail());
-                if !front.shared_parts().is_empty() {
-                    out.splice(front.shared_parts().drain(..), &mut outputs.account);
-                }
-                // One read may bring thousands of requests with answers of a megabyte each.
-                let continues = flow == Flow::Continue
-                    && front.flow().has_room(out.pending_bytes())
-                    && !front.is_slice_over();
-                if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            });
-        // Only a multi-read may exceed `jute.maxbuffer`. Any other request is refused by its
-        // header, before the rest of it is buffered.
-        if max_frame > max_buffer
-            && matches!(outcome, Ok(ReadOutcome::WouldBlock | ReadOutcome::More))
-            && let Some((length, started)) = input.prefix().split_first_chunk()
-            && u32::from_be_bytes(*length) as usize > max_buffer
-            && started.len() >= REQUEST_HEADER_BYTES
-            && !front.is_keeper_multi_read(slot, started)
+        let limits = SizeLimits::new(front, slot, max_buffer);
+        let (flow, mut outcome) = self.handle_frames(now, front, slot, connection, tree, limits);
+
+        let buffered = connection.input.prefix();
+        if matches!(outcome, Ok(ReadOutcome::WouldBlock | ReadOutcome::More))
+            && let Err(length) = limits.check_partial(front, slot, buffered)
         {
-            oversize = Some(i32::from_be_bytes(*length));
-        }
-        if !front.keeper_features(slot).is_empty() {
-            front.record_buffered_input(now, slot, input.prefix());
-        }
-        if let Some(length) = oversize {
             outcome = Ok(ReadOutcome::BadLength(length));
         }
-        self.ready.arrivals[slot as usize] = arrival.get();
-        if !matches!(
-            outcome,
-            Ok(ReadOutcome::WouldBlock | ReadOutcome::Stopped | ReadOutcome::More)
-        ) {
+        if !front.keeper_features(slot).is_empty() {
+            front.record_buffered_input(now, slot, buffered);
+        }
+
+        // These outcomes are logged, and writers must not wait for that.
+        if matches!(outcome, Ok(ReadOutcome::Closed | ReadOutcome::BadLength(_)) | Err(_)) {
             tree.release();
         }
+
         match flow {
             Flow::Continue | Flow::Pause => {}
             Flow::Drop => return false,
             Flow::Close => connection.phase = connection.phase.closing_phase(),
         }
+        if !self.handle_read_outcome(now, front, slot, connection, outcome, limits) {
+            return false;
+        }
+
+        // A write has no reply yet.
+        let is_idle = self.outputs.pending_bytes(slot) == 0 && !connection.is_readable;
+        if !is_idle || connection.phase.is_closing() {
+            self.outputs.mark_dirty(slot);
+        }
+        true
+    }
+
+    /// Passes the complete requests to the front, until the socket is empty or flow control stops
+    /// the connection. Returns the front's verdict on the last request, and why reading stopped.
+    #[inline(always)]
+    fn handle_frames(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        slot: u32,
+        connection: &mut Connection,
+        tree: &mut LazyTreeGuard<'_>,
+        limits: SizeLimits,
+    ) -> (Flow, io::Result<ReadOutcome>) {
+        let Connection { stream, input, is_closed_by_peer, .. } = connection;
+        let dispatcher = &self.dispatcher;
+        let outputs = &mut self.outputs;
+        let arrival = Cell::new(self.ready.arrivals[slot as usize]);
+        let stream = &mut TimestampingReader { stream, arrival: &arrival, now_ms: now.mono_ms };
+
+        let mut flow = Flow::Continue;
+        let mut oversized = None;
+        let handle_frame = |frame: &[u8]| {
+            let tree = tree.get(|tree| {
+                if dispatcher.reactors[self.index].has_inbox_items() {
+                    drain_in_slice(now, front, tree, outputs, &mut self.stopwatch);
+                }
+            });
+            if let Err(length) = limits.check_complete(front, slot, frame) {
+                oversized = Some(length);
+                return ControlFlow::Break(());
+            }
+
+            let out = &mut outputs.slots[slot as usize].output;
+            let frame = (frame, arrival.get().read_ms);
+            flow = front.frame_with_shared_parts(now, tree, slot, frame, out.tail());
+            if !front.shared_parts().is_empty() {
+                out.splice(front.shared_parts().drain(..), &mut outputs.account);
+            }
+
+            // One read may bring thousands of requests with answers of a megabyte each.
+            let continues = flow == Flow::Continue
+                && front.flow().has_room(out.pending_bytes())
+                && !front.is_slice_over();
+            if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+
+        let max_frame = limits.max_frame();
+        let mut outcome = input.read_frames(
+            stream,
+            &mut self.scratch,
+            max_frame,
+            *is_closed_by_peer,
+            handle_frame,
+        );
+        if let Some(length) = oversized {
+            outcome = Ok(ReadOutcome::BadLength(length));
+        }
+        self.ready.arrivals[slot as usize] = arrival.get();
+        (flow, outcome)
+    }
+
+    /// Schedules the next read of a connection, or logs why there is none. Returns false if it has
+    /// to be closed.
+    #[inline(always)]
+    fn handle_read_outcome(
+        &mut self,
+        now: Now,
+        front: &Front,
+        slot: u32,
+        connection: &mut Connection,
+        outcome: io::Result<ReadOutcome>,
+        limits: SizeLimits,
+    ) -> bool {
         match outcome {
+            // Bytes that the TLS layer has buffered cause no event.
             Ok(ReadOutcome::WouldBlock) if connection.stream.has_more() => {
                 self.ready.enqueue(connection, slot)
             }
@@ -235,50 +281,53 @@ impl Reactor {
             Ok(ReadOutcome::Stopped) => {}
             Ok(ReadOutcome::More) => self.ready.enqueue(connection, slot),
             Ok(ReadOutcome::Closed) => {
-                info!(
-                    "Unable to read additional data from client, it probably closed the socket: \
-                     address = {}, session = {}",
-                    JavaAddress(connection.peer),
-                    front.session(slot)
-                );
-                self.recorder.add(Counter::ConnectionDropCount, 1);
+                self.report_closed_by_client(front.session(slot), connection.peer);
                 return false;
             }
             Ok(ReadOutcome::BadLength(length)) => {
-                let limit = if max_frame > max_buffer && i64::from(length) > max_frame as i64 {
-                    format!(
-                        "{max_frame}, the limit for a ClickHouse multi-read; other requests are \
-                         limited by "
-                    )
-                } else {
-                    String::new()
-                };
-                warn!(
-                    "Close of session {}: Len error. A message from {} with advertised length of \
-                     {length} is either a malformed message or too large to process (length is \
-                     greater than {limit}jute.maxbuffer={max_buffer})",
-                    front.session(slot),
-                    JavaAddress(connection.peer)
-                );
-                self.record_oversized(now, front.session(slot), connection.peer, length);
+                self.report_bad_length(now, front.session(slot), connection.peer, length, limits);
                 return false;
             }
             Err(error) => {
-                debug!(
-                    "Close of session {} of {}: {error}",
-                    front.session(slot),
-                    JavaAddress(connection.peer)
-                );
-                self.recorder.add(Counter::ConnectionDropCount, 1);
+                self.report_read_error(front.session(slot), connection.peer, &error);
                 return false;
             }
         }
-        // A write has no reply yet.
-        let is_idle = self.outputs.pending_bytes(slot) == 0 && !connection.is_readable;
-        if !is_idle || connection.phase.is_closing() {
-            self.outputs.mark_dirty(slot);
-        }
         true
+    }
+
+    fn report_closed_by_client(&self, session: SessionId, peer: SocketAddr) {
+        info!(
+            "Unable to read additional data from client, it probably closed the socket: \
+             address = {}, session = {session}",
+            JavaAddress(peer)
+        );
+        self.recorder.add(Counter::ConnectionDropCount, 1);
+    }
+
+    #[cold]
+    fn report_bad_length(
+        &self,
+        now: Now,
+        session: SessionId,
+        peer: SocketAddr,
+        length: i32,
+        limits: SizeLimits,
+    ) {
+        warn!(
+            "Close of session {session}: Len error. A message from {} with advertised length of \
+             {length} is either a malformed message or too large to process (length is greater \
+             than {})",
+            JavaAddress(peer),
+            limits.describe_exceeded(length)
+        );
+        self.record_oversized(now, session, peer, length);
+    }
+
+    #[cold]
+    fn report_read_error(&self, session: SessionId, peer: SocketAddr, error: &io::Error) {
+        debug!("Close of session {session} of {}: {error}", JavaAddress(peer));
+        self.recorder.add(Counter::ConnectionDropCount, 1);
     }
 
     /// Discards what a lingering connection receives. Returns false when the peer has closed its
