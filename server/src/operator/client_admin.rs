@@ -88,7 +88,7 @@ impl ClientAdmin {
             rpc_throttle: Throttle::by_cpu_time(),
             terminations: end_session::SessionTerminations::default(),
         });
-        let admin_requests = this.spawn(threads, "Inquiries", cli_requests::handle)?;
+        let admin_requests = this.spawn(threads, "AdminRpcRequests", cli_requests::handle)?;
         for reactor in &dispatcher.reactors {
             unpoisoned(reactor.front.lock()).set_admin_handler(enqueuer(admin_requests.clone()));
         }
@@ -97,14 +97,14 @@ impl ClientAdmin {
         if let Some(members) = &this.members {
             members.set_request_handler(enqueuer(this.spawn(
                 threads,
-                "Answers",
+                "AdminRpcPeers",
                 handlers::handle_peer_request,
             )?));
         }
         if dispatcher.services.config.operator.end_session_enabled {
             let for_thread = this.clone();
             let thread =
-                threads.spawn(ShutdownStage::FourLetterCommands, "Endings", move || {
+                threads.spawn(ShutdownStage::FourLetterCommands, "EndSession", move || {
                     end_session::run(&for_thread)
                 })?;
             this.terminations.set_thread(thread);

@@ -77,7 +77,7 @@ impl History {
                 && recorder.poll()
             {}
         };
-        let thread = std::thread::Builder::new().name("History".to_owned()).spawn(run);
+        let thread = std::thread::Builder::new().name("ConsoleTimeline".to_owned()).spawn(run);
         Self { records, thread: thread.ok().map(|thread| (stop_sender, thread)) }
     }
 
