@@ -30,7 +30,7 @@ const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(2);
 /// event.
 const ACCEPT_PAUSE_MS: u64 = 100;
 /// Pause between attempts to bind a new address.
-const MOVE_PAUSE_MS: u64 = 1000;
+const REBIND_PAUSE_MS: u64 = 1000;
 /// Names the plaintext port in the health check `port-unserved`.
 const PLAIN_PURPOSE: &str = "client";
 
@@ -42,7 +42,7 @@ pub struct ClientPort {
     handshake_limits: Option<Arc<ConnectionLimits>>,
     /// When connections may be waiting.
     accept_at_ms: Option<u64>,
-    pending_move: Option<Move>,
+    pending_rebind: Option<Rebind>,
     reserve: FdReserve,
 }
 
@@ -55,7 +55,7 @@ pub enum AcceptOutcome {
 }
 
 #[derive(Clone, Copy)]
-struct Move {
+struct Rebind {
     address: SocketAddr,
     at_ms: u64,
 }
@@ -77,7 +77,7 @@ pub fn record_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     recorder.add(Counter::ConnectionRejected, 1);
 }
 
-/// Describes why a port of the own `server.N` line cannot be bound.
+/// Describes why a port of this server's `server.N` line cannot be bound.
 pub fn bind_failure(address: SocketAddr, error: &io::Error) -> SecurePortFailure {
     let remedy = match error.kind() {
         ErrorKind::AddrInUse => "; stop the process that listens on this port, or change the line",
@@ -102,7 +102,7 @@ impl ClientPort {
             limits,
             handshake_limits: None,
             accept_at_ms: None,
-            pending_move: None,
+            pending_rebind: None,
             reserve: FdReserve::default(),
         }
     }
@@ -123,7 +123,9 @@ impl ClientPort {
 
     /// Changes how many connections may wait for `accept`.
     pub fn set_backlog(&self, backlog: i32) {
-        self.listener.iter().for_each(|listener| oxkeeper_net::set_backlog(listener, backlog));
+        if let Some(listener) = &self.listener {
+            oxkeeper_net::set_backlog(listener, backlog);
+        }
     }
 
     /// Registers the listener with the poll of its reactor.
@@ -137,7 +139,7 @@ impl ClientPort {
 
     /// Returns when [`Self::accept`] or [`Self::rebind_if_due`] has something to do.
     pub fn next_timer_ms(&self) -> Option<u64> {
-        earlier(self.accept_at_ms, self.pending_move.map(|pending| pending.at_ms))
+        earlier(self.accept_at_ms, self.pending_rebind.map(|pending| pending.at_ms))
     }
 
     /// Records that connections may be waiting from this time on.
@@ -175,6 +177,7 @@ impl ClientPort {
                 return AcceptOutcome::Nothing;
             }
         };
+
         let admission = match &self.handshake_limits {
             None => self.limits.admit(peer.ip()),
             Some(limits) => self.limits.check(peer.ip()).and_then(|()| limits.admit(peer.ip())),
@@ -188,12 +191,14 @@ impl ClientPort {
                 return AcceptOutcome::Refused;
             }
         };
+
         let is_on_secure_port = self.is_secure();
         let limits_after_handshake = is_on_secure_port.then(|| self.limits.clone());
         if round_trip_time(&stream).is_some_and(|time| time <= MAX_LOCAL_ROUND_TRIP) {
             // The connection works without the limit, which some sandboxed kernels lack.
             let _ = limit_unsent(&stream, MAX_KERNEL_UNSENT_BYTES);
         }
+
         match stream.set_client_options(services.config.clients.client_tcp_keep_alive) {
             Ok(()) => AcceptOutcome::Connection(Accepted {
                 stream,
@@ -212,11 +217,11 @@ impl ClientPort {
 
     /// Moves to another address in the next turn.
     pub fn schedule_rebind(&mut self, address: SocketAddr, now_ms: u64) {
-        self.pending_move = Some(Move { address, at_ms: now_ms });
+        self.pending_rebind = Some(Rebind { address, at_ms: now_ms });
     }
 
     pub fn cancel_rebind(&mut self) {
-        self.pending_move = None;
+        self.pending_rebind = None;
     }
 
     /// Stops listening, until the next [`Self::schedule_rebind`].
@@ -244,8 +249,8 @@ impl ClientPort {
         services: &Services,
         now_ms: u64,
     ) {
-        let Some(Move { address, .. }) =
-            self.pending_move.take_if(|pending| pending.at_ms <= now_ms)
+        let Some(Rebind { address, .. }) =
+            self.pending_rebind.take_if(|pending| pending.at_ms <= now_ms)
         else {
             return;
         };
@@ -253,7 +258,9 @@ impl ClientPort {
         let outcome = self.rebind(address, registry, token, services);
         match &outcome {
             Ok(()) => self.accept_at_ms = Some(now_ms),
-            Err(_) => self.pending_move = Some(Move { address, at_ms: now_ms + MOVE_PAUSE_MS }),
+            Err(_) => {
+                self.pending_rebind = Some(Rebind { address, at_ms: now_ms + REBIND_PAUSE_MS })
+            }
         }
 
         self.publish_address(services);
@@ -285,6 +292,7 @@ impl ClientPort {
             if before == address || are_wildcards {
                 return Ok(());
             }
+            // The old listener would keep the new one from binding the same port.
             self.listener = None;
         }
 

@@ -33,12 +33,12 @@ impl Phase {
         matches!(self, Self::DetectingProtocol | Self::Requests)
     }
 
-    /// Whether the connection ends when its output has been sent.
+    /// Whether the connection is closed when its output has been sent.
     pub fn is_closing(self) -> bool {
         matches!(self, Self::Responding | Self::Closing | Self::Lingering)
     }
 
-    /// The phase that follows when the connection has to end.
+    /// The phase that follows when the connection has to be closed.
     pub fn closing_phase(self) -> Self {
         match self {
             Self::DetectingProtocol | Self::Requests | Self::Handshake | Self::Closing => {
@@ -84,9 +84,9 @@ pub struct Connection {
     pub is_blocked: bool,
     /// The limit on unsent bytes in the kernel has been lifted.
     pub is_kernel_buffer_unlimited: bool,
-    /// The peer has closed its side. Reading continues until it returns the end.
+    /// The peer has closed its side. Reading continues until the end of the stream.
     pub is_closed_by_peer: bool,
-    /// The connection is in the reactor's list of those to read.
+    /// The connection is in one of the reactor's ready queues.
     pub is_in_ready_queue: bool,
     /// It used up its last time slice, so it is read after the other connections.
     pub is_heavy: bool,
@@ -143,20 +143,20 @@ pub struct Accepted {
 
 /// Adds the size of a four-letter command's response to a shared total until it is dropped.
 pub struct UnsentResponse {
-    sum: Arc<AtomicUsize>,
+    total: Arc<AtomicUsize>,
     bytes: usize,
 }
 
 impl UnsentResponse {
-    pub fn new(sum: &Arc<AtomicUsize>, bytes: usize) -> Self {
-        sum.fetch_add(bytes, Ordering::Relaxed);
-        Self { sum: sum.clone(), bytes }
+    pub fn new(total: &Arc<AtomicUsize>, bytes: usize) -> Self {
+        total.fetch_add(bytes, Ordering::Relaxed);
+        Self { total: total.clone(), bytes }
     }
 }
 
 impl Drop for UnsentResponse {
     fn drop(&mut self) {
-        self.sum.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 

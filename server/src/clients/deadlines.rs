@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 const PRECISION_MS: u64 = 100;
 
-/// A connection of a reactor. Slots are used again, serial numbers are not.
+/// A connection of a reactor. Slots are reused, serial numbers are not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionId {
     pub slot: u32,
@@ -39,6 +39,7 @@ impl Deadlines {
         if self.next_ms.is_none_or(|at_ms| at_ms > now_ms) {
             return Vec::new();
         }
+
         let later = self.by_time.split_off(&(now_ms + 1));
         self.next_ms = later.first_key_value().map(|(at_ms, _)| *at_ms);
         std::mem::replace(&mut self.by_time, later).into_values().flatten().collect()

@@ -33,10 +33,11 @@ pub struct FdReserve {
     waiting: VecDeque<Unclassified>,
 }
 
+/// A connection that is served only if its first bytes are a four-letter command.
 struct Unclassified {
     stream: Stream,
     peer: SocketAddr,
-    supply: DescriptorHeadroom,
+    headroom: DescriptorHeadroom,
     until_ms: u64,
 }
 
@@ -56,17 +57,21 @@ impl FdReserve {
             if let Some(decided) = self.classify(now_ms) {
                 return Ok(decided);
             }
+
             let Some((stream, peer)) = listener.accept()? else { return Ok(Arrival::Nothing) };
-            let supply = DescriptorHeadroom::at(&stream);
-            if supply.admits_client() {
+            let headroom = DescriptorHeadroom::at(&stream);
+            if headroom.admits_client() {
                 return Ok(Arrival::Connection(stream, peer));
             }
-            let new = Unclassified { stream, peer, supply, until_ms: now_ms + MAX_WAIT_MS };
-            if !accepts_commands || supply.is_exhausted() {
-                return Ok(new.refuse());
+
+            let unclassified =
+                Unclassified { stream, peer, headroom, until_ms: now_ms + MAX_WAIT_MS };
+            if !accepts_commands || headroom.is_exhausted() {
+                return Ok(unclassified.refuse());
             }
-            self.waiting.push_back(new);
-            if self.waiting.len() > supply.max_unidentified(MAX_WAITING)
+
+            self.waiting.push_back(unclassified);
+            if self.waiting.len() > headroom.max_unidentified(MAX_WAITING)
                 && let Some(oldest) = self.waiting.pop_front()
             {
                 return Ok(oldest.refuse());
@@ -90,11 +95,14 @@ impl FdReserve {
             }
         })?;
         let classified = self.waiting.remove(at)?;
-        if command.is_none_or(|command| {
-            has_long_response(command) && !classified.supply.admits_long_command()
-        }) {
+
+        let is_admitted = command.is_some_and(|command| {
+            !has_long_response(command) || classified.headroom.admits_long_command()
+        });
+        if !is_admitted {
             return Some(classified.refuse());
         }
+
         // A reactor waits for the peer to close after an answer. A collector that never does would
         // hold a descriptor of the reserve.
         shutdown_read(&classified.stream);
@@ -111,7 +119,7 @@ impl Unclassified {
                  with the most connections (`cons`, /api/clients) and set maxClientCnxns, or \
                  raise the limit (LimitNOFILE, ulimit -n){suppressed}",
                 self.peer.ip(),
-                self.supply
+                self.headroom
             );
         }
         self.stream.abort();

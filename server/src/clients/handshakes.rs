@@ -22,6 +22,7 @@ use oxkeeper_net::{FlushOutcome, Queue, Wakeup, WriteBuffer};
 use oxkeeper_sasl::X509Scheme;
 use std::collections::VecDeque;
 use std::io::{self, Read};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -33,7 +34,7 @@ const SCRATCH_BYTES: usize = 16 << 10;
 /// Default for `netty.server.outstandingHandshake.limit`.
 const MAX_HANDSHAKES: usize = 16_384;
 /// Per-thread limit on the memory for partially received handshake messages.
-const MAX_WAITING_BYTES: usize = 32 << 20;
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
 /// Reads per event when draining a rejected client. One that sends more is left to time out.
 const DISCARDED_READS: usize = 16;
 /// Nice increment of the handshake threads.
@@ -43,8 +44,9 @@ const STARTS_PER_TURN: usize = 4;
 
 /// A handle for submitting connections to the pool.
 pub struct Handshakes {
-    threads: Vec<Arc<Queue<PendingHandshake>>>,
-    next: AtomicUsize,
+    /// One for each thread.
+    queues: Vec<Arc<Queue<PendingHandshake>>>,
+    next_queue: AtomicUsize,
     in_progress: Arc<AtomicUsize>,
     max_concurrent: usize,
 }
@@ -83,7 +85,8 @@ impl Handshakes {
             let wakeup =
                 Wakeup::for_poll(poll.registry(), WAKE).map_err(Failure::with_context("epoll"))?;
             let queue = Queue::new(MAX_HANDSHAKES, wakeup.clone());
-            let thread = Handshaker::new(
+
+            let thread = HandshakeThread::new(
                 services.clone(),
                 tasks.clone(),
                 context.clone(),
@@ -99,14 +102,15 @@ impl Handshakes {
             )?;
             queues.push(queue);
         }
+
         let max_concurrent = services
             .config
             .security
             .max_handshakes
             .map_or(MAX_HANDSHAKES, |max_concurrent| max_concurrent as usize);
         Ok(Arc::new(Self {
-            threads: queues,
-            next: AtomicUsize::new(0),
+            queues,
+            next_queue: AtomicUsize::new(0),
             in_progress: services.tls_handshakes.clone(),
             max_concurrent,
         }))
@@ -123,9 +127,11 @@ impl Handshakes {
         let permit = HandshakePermit(self.in_progress.clone());
         let before = self.in_progress.fetch_add(1, Ordering::Relaxed);
         let peer = accepted.peer;
-        let thread = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
+        let index = self.next_queue.fetch_add(1, Ordering::Relaxed) % self.queues.len();
+        let queue = &self.queues[index];
+
         if before >= self.max_concurrent
-            || thread.push(PendingHandshake { accepted, received, _permit: permit }).is_err()
+            || queue.push(PendingHandshake { accepted, received, _permit: permit }).is_err()
         {
             warn!(
                 "Too many concurrent TLS handshakes ({before}); closing the connection from {}",
@@ -136,8 +142,8 @@ impl Handshakes {
     }
 
     /// Submits a connection from the secure port. Returns false if the accept queue was empty.
-    pub fn submit_accepted(&self, next: AcceptOutcome, recorder: &Recorder) -> bool {
-        match next {
+    pub fn submit_accepted(&self, outcome: AcceptOutcome, recorder: &Recorder) -> bool {
+        match outcome {
             AcceptOutcome::Connection(accepted) => self.begin(accepted, Vec::new(), recorder),
             AcceptOutcome::Refused => {}
             AcceptOutcome::Nothing => return false,
@@ -147,7 +153,7 @@ impl Handshakes {
 }
 
 /// The state of one handshake thread.
-struct Handshaker {
+struct HandshakeThread {
     services: Arc<Services>,
     tasks: TaskQueues,
     context: Arc<ClientContext>,
@@ -160,12 +166,13 @@ struct Handshaker {
     /// Clients whose handshakes have not started. Those in progress have priority, so that in a
     /// burst handshakes complete steadily instead of all at the end.
     not_started: VecDeque<u32>,
-    free: Vec<u32>,
+    free_slots: Vec<u32>,
     next_serial: u64,
     deadlines: Deadlines,
     /// Total busy time of this thread, which does not count towards handshake timeouts.
     busy_time: Duration,
-    waiting_bytes: usize,
+    /// The partially received handshake messages of all clients.
+    buffered_bytes: usize,
     scratch: Vec<u8>,
     next_reactor: usize,
 }
@@ -178,7 +185,7 @@ struct Client {
     plain: Vec<u8>,
     unsent: WriteBuffer,
     serial: u64,
-    is_newcomer: bool,
+    is_started: bool,
     /// A TLS alert has been sent. Further input is discarded, because closing with unread bytes
     /// would send a TCP reset and could drop the alert.
     is_refused: bool,
@@ -192,7 +199,7 @@ enum Progress {
     Refused(String),
 }
 
-impl Handshaker {
+impl HandshakeThread {
     fn new(
         services: Arc<Services>,
         tasks: TaskQueues,
@@ -212,11 +219,11 @@ impl Handshaker {
             wakeup,
             clients: Vec::new(),
             not_started: VecDeque::new(),
-            free: Vec::new(),
+            free_slots: Vec::new(),
             next_serial: 0,
             deadlines: Deadlines::default(),
             busy_time: Duration::ZERO,
-            waiting_bytes: 0,
+            buffered_bytes: 0,
             scratch: vec![0; SCRATCH_BYTES],
             next_reactor: 0,
         }
@@ -231,27 +238,18 @@ impl Handshaker {
         if let Err(error) = oxkeeper_kernel::threads::lower_priority(NICENESS) {
             debug!("Cannot lower the priority of the TLS handshake thread: {error}");
         }
+
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
         let mut incoming = Vec::new();
         while !self.services.is_stopping() {
-            let timeout = self.deadlines.next_ms().map(|at_ms| {
-                Duration::from_millis(at_ms.saturating_sub(self.timeout_clock_ms()).max(1))
-            });
-            let may_sleep = self
-                .wakeup
-                .prepare_to_sleep(|| !self.queue.is_empty() || self.services.is_stopping());
-            let has_time = may_sleep && self.not_started.is_empty();
-            let polled =
-                self.poll.poll(&mut events, if has_time { timeout } else { Some(Duration::ZERO) });
-            self.wakeup.awake();
-            if let Err(error) = polled
-                && error.kind() != io::ErrorKind::Interrupted
-            {
-                panic!("epoll: {error}");
-            }
+            self.wait_for_events(&mut events);
+
             let started = Instant::now();
             self.queue.take(&mut incoming);
-            incoming.drain(..).for_each(|pending| self.register(pending));
+            for pending in incoming.drain(..) {
+                self.register(pending);
+            }
+
             let mut count = 0;
             for event in &events {
                 count += 1;
@@ -261,6 +259,7 @@ impl Handshaker {
             }
             self.start_batch();
             self.busy_time += started.elapsed();
+
             // After a full batch of events, a client that has sent something may still be waiting
             // for its event.
             if count < EVENTS_PER_TURN {
@@ -269,10 +268,29 @@ impl Handshaker {
         }
     }
 
+    /// Polls the sockets. Sleeps only if no handshake is waiting to be started.
+    fn wait_for_events(&mut self, events: &mut Events) {
+        let timeout = self.deadlines.next_ms().map(|at_ms| {
+            Duration::from_millis(at_ms.saturating_sub(self.timeout_clock_ms()).max(1))
+        });
+        let may_sleep =
+            self.wakeup.prepare_to_sleep(|| !self.queue.is_empty() || self.services.is_stopping());
+        let is_idle = may_sleep && self.not_started.is_empty();
+
+        let polled = self.poll.poll(events, if is_idle { timeout } else { Some(Duration::ZERO) });
+        self.wakeup.awake();
+        if let Err(error) = polled
+            && error.kind() != io::ErrorKind::Interrupted
+        {
+            panic!("epoll: {error}");
+        }
+    }
+
     fn register(&mut self, mut pending: PendingHandshake) {
         // No port accepts TLS before the certificates are loaded.
         let Some(context) = self.context.get() else { return };
-        let slot = self.free.pop().unwrap_or_else(|| {
+
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
             self.clients.push(None);
             self.clients.len() as u32 - 1
         });
@@ -284,23 +302,24 @@ impl Handshaker {
                 "Cannot poll the connection from {}; closing it: {error}",
                 JavaAddress(pending.accepted.peer)
             );
-            self.free.push(slot);
+            self.free_slots.push(slot);
             return;
         }
+
         let address = pending.accepted.peer.ip().to_string();
         let session = context.accept(PortMode::Tls, &[&address]);
         let serial = self.next_serial;
         self.next_serial += 1;
-        let timeout_clock_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
-        self.deadlines
-            .add(self.timeout_clock_ms() + timeout_clock_ms, ConnectionId { slot, serial });
+        let timeout_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
+        self.deadlines.add(self.timeout_clock_ms() + timeout_ms, ConnectionId { slot, serial });
+
         self.clients[slot as usize] = Some(Client {
             pending,
             session,
             plain: Vec::new(),
             unsent: WriteBuffer::default(),
             serial,
-            is_newcomer: true,
+            is_started: false,
             is_refused: false,
         });
         self.not_started.push_back(slot);
@@ -310,7 +329,7 @@ impl Handshaker {
         for _ in 0..STARTS_PER_TURN {
             let Some(slot) = self.not_started.pop_front() else { return };
             if let Some(client) = &mut self.clients[slot as usize] {
-                client.is_newcomer = false;
+                client.is_started = true;
                 self.advance(slot);
             }
         }
@@ -318,26 +337,30 @@ impl Handshaker {
 
     /// Advances a handshake as far as the received bytes allow.
     fn advance(&mut self, slot: u32) {
-        let Some(mut client) = self.clients[slot as usize].take_if(|client| !client.is_newcomer)
+        let Some(mut client) = self.clients[slot as usize].take_if(|client| client.is_started)
         else {
             return;
         };
+
         // Without a yield, a runnable reactor may wait for the next scheduler tick, up to 4 ms.
         std::thread::yield_now();
+
         let peer = client.pending.accepted.peer;
-        self.waiting_bytes -= client.session.waiting_bytes();
+        self.buffered_bytes -= client.session.waiting_bytes();
         let progress = if client.is_refused {
             client.discard_input(&mut self.scratch)
         } else {
             client.advance(&mut self.scratch)
         };
+
         let buffered_bytes = client.session.waiting_bytes();
         let reason = match progress {
+            // Clients with small messages continue even when others have used up the memory.
             Ok(Progress::Pending)
-                if self.waiting_bytes + buffered_bytes <= MAX_WAITING_BYTES
+                if self.buffered_bytes + buffered_bytes <= MAX_BUFFERED_BYTES
                     || buffered_bytes < SCRATCH_BYTES =>
             {
-                self.waiting_bytes += buffered_bytes;
+                self.buffered_bytes += buffered_bytes;
                 self.clients[slot as usize] = Some(client);
                 return;
             }
@@ -345,42 +368,45 @@ impl Handshaker {
                 "the memory limit for incomplete TLS handshakes is reached".to_owned()
             }
             Ok(Progress::Complete) => match self.admit(client) {
-                Ok(()) => return self.free.push(slot),
+                Ok(()) => return self.free_slots.push(slot),
                 Err(reason) => reason,
             },
             Ok(Progress::Refused(reason)) => {
                 client.is_refused = true;
-                self.waiting_bytes += buffered_bytes;
+                self.buffered_bytes += buffered_bytes;
                 self.clients[slot as usize] = Some(client);
                 return self.refuse(peer, &reason);
             }
-            Err(_) if client.is_refused => return self.free.push(slot),
+            // Its refusal has been logged already.
+            Err(_) if client.is_refused => return self.free_slots.push(slot),
             Err(reason) => reason,
         };
-        self.free.push(slot);
+
+        self.free_slots.push(slot);
         self.refuse(peer, &reason);
     }
 
     /// Gives an open connection to a reactor.
     fn admit(&mut self, client: Client) -> Result<(), String> {
         let Client { pending, session, plain, .. } = client;
-        let PendingHandshake {
-            accepted:
-                Accepted {
-                    mut stream, peer, admission, limits_after_handshake, is_on_secure_port, ..
-                },
-            ..
-        } = pending;
-        let admission = match limits_after_handshake.map(|it| (it.admit(peer.ip()), it)) {
+        let Accepted {
+            mut stream, peer, admission, limits_after_handshake, is_on_secure_port, ..
+        } = pending.accepted;
+
+        // From here on the connection counts towards `maxClientCnxns` and `maxCnxns`.
+        let admission = match limits_after_handshake {
             None => admission,
-            Some((Ok(counted), _)) => counted,
-            Some((Err(refusal), limits)) => {
-                record_refusal(refusal, peer, &self.recorder);
-                let now_ms = self.services.now().mono_ms;
-                self.services.health.refused_connections.record(&limits, peer.ip(), now_ms);
-                return Ok(());
-            }
+            Some(limits) => match limits.admit(peer.ip()) {
+                Ok(counted) => counted,
+                Err(refusal) => {
+                    record_refusal(refusal, peer, &self.recorder);
+                    let now_ms = self.services.now().mono_ms;
+                    self.services.health.refused_connections.record(&limits, peer.ip(), now_ms);
+                    return Ok(());
+                }
+            },
         };
+
         stream.deregister(self.poll.registry()).map_err(|error| error.to_string())?;
         let identities = session
             .peer()
@@ -389,12 +415,14 @@ impl Handshaker {
         if let Some(identity) = identities.last() {
             info!("Authenticated Id '{}' for Scheme 'x509'", identity.id);
         }
+
         let established = session.into_records().map_err(|error| error.to_string())?;
         let stream = stream.into_encrypted(
             Box::new(established.records.with_record_per_frame()),
             plain,
             established.incomplete,
         );
+
         self.next_reactor = (self.next_reactor + 1) % self.tasks.len();
         let accepted = Accepted {
             stream,
@@ -408,7 +436,7 @@ impl Handshaker {
         submitted.map_err(|_| "the client I/O thread is overloaded".to_owned())
     }
 
-    fn refuse(&self, peer: std::net::SocketAddr, reason: &str) {
+    fn refuse(&self, peer: SocketAddr, reason: &str) {
         // Operators search for ZooKeeper's wording.
         warn!("Unsuccessful handshake with session 0x0 of {}: {reason}", JavaAddress(peer));
         self.recorder.add(Counter::UnsuccessfulHandshake, 1);
@@ -421,8 +449,8 @@ impl Handshaker {
             if let Some(client) =
                 self.clients[slot as usize].take_if(|client| client.serial == serial)
             {
-                self.waiting_bytes -= client.session.waiting_bytes();
-                self.free.push(slot);
+                self.buffered_bytes -= client.session.waiting_bytes();
+                self.free_slots.push(slot);
                 if !client.is_refused {
                     self.refuse(client.pending.accepted.peer, "the TLS handshake timed out");
                 }
@@ -447,6 +475,7 @@ impl Client {
             } else {
                 &mut received[..]
             };
+
             match self.session.receive(bytes, &mut self.plain, self.unsent.tail()) {
                 Ok(Phase::Ended) => return Err("the client closed the TLS session".to_owned()),
                 Ok(_) => {}
@@ -460,6 +489,7 @@ impl Client {
             }
             received.clear();
         }
+
         match self.unsent.flush(stream) {
             Ok(FlushOutcome::Done) if self.session.phase() == Phase::Open => Ok(Progress::Complete),
             Ok(_) => Ok(Progress::Pending),

@@ -14,7 +14,8 @@ pub fn families(limits: &Limits) -> Vec<Family> {
         help: help.to_owned(),
         samples,
     };
-    let plain = |value: f64| vec![Sample { suffix: "", labels: Vec::new(), value }];
+    let unlabelled = |value: f64| vec![Sample { suffix: "", labels: Vec::new(), value }];
+
     let rules = limits.rates.rules();
     let by_rule = |value: fn(&Limit) -> f64| {
         let sample = |limit: &Limit| {
@@ -24,37 +25,38 @@ pub fn families(limits: &Limits) -> Vec<Family> {
         };
         rules.iter().map(|limit| sample(limit)).collect()
     };
+
     let mut families = vec![
         family(
             "oxkeeper_unsent_bytes",
             "gauge",
             "Memory used by responses and watch events that are waiting to be sent to clients.",
-            plain(limits.unsent.used_bytes() as f64),
+            unlabelled(limits.unsent.used_bytes() as f64),
         ),
         family(
             "oxkeeper_unsent_limit_bytes",
             "gauge",
             "Limit for oxkeeper_unsent_bytes (oxkeeper.maxUnsentBytes).",
-            plain(limits.unsent.max_bytes() as f64),
+            unlabelled(limits.unsent.max_bytes() as f64),
         ),
         family(
             "oxkeeper_unsent_ceiling_bytes",
             "gauge",
             "Value of oxkeeper_unsent_bytes above which steady readers of responses are closed.",
-            plain(limits.unsent.reader_ceiling_bytes() as f64),
+            unlabelled(limits.unsent.reader_ceiling_bytes() as f64),
         ),
         family(
             "oxkeeper_unsent_closed_connections_total",
             "counter",
             "Slow client connections closed because oxkeeper.maxUnsentBytes was exceeded.",
-            plain(limits.unsent.evictions() as f64),
+            unlabelled(limits.unsent.evictions() as f64),
         ),
         family(
             "oxkeeper_rate_limits_outdated",
             "gauge",
             "1 if the rate limits file is invalid or unreadable and the previous rules are still \
              active.",
-            plain(f64::from(u8::from(limits.rates.is_outdated.load(Relaxed)))),
+            unlabelled(f64::from(u8::from(limits.rates.is_outdated.load(Relaxed)))),
         ),
         family(
             "oxkeeper_rate_limit_requests_total",

@@ -22,8 +22,8 @@ use std::time::Duration;
 /// Pause between attempts to load the certificates and resolve the host of the TLS port.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
-/// Starts the thread, if there can be work for it. Send it the own line of each configuration that
-/// becomes active; the queue is unbounded, with one entry per reconfiguration.
+/// Starts the thread if the ports can change. Send it this server's line whenever a
+/// configuration becomes active; the queue is unbounded, with one entry per reconfiguration.
 ///
 /// The thread exits when all senders are dropped. It is not joined, so that a shutdown does not
 /// wait for a name server.
@@ -50,7 +50,7 @@ pub fn start(
     Ok(sender)
 }
 
-/// Loads the certificates for the TLS port that the own line has at startup, and returns the
+/// Loads the certificates for the TLS port that this server's line has at startup, and returns the
 /// address to bind. Returns `None` if there is no such port.
 pub fn prepare_configured_port(
     config: &ServerConfig,
@@ -60,7 +60,7 @@ pub fn prepare_configured_port(
     Some(prepare(config, context, wanted, configured_peer_addresses(config)))
 }
 
-/// Returns the address of the TLS port that the own line has at startup, if its host resolves.
+/// Returns the address of the TLS port in this server's line at startup, if its host resolves.
 pub fn configured_address(config: &ServerConfig) -> Option<SocketAddr> {
     resolve(config.security.secure_line_address.as_ref()?).ok()
 }

@@ -14,8 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Polling interval for the file.
-const INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Minimum time between two warnings about the same rule.
 const REPORT_INTERVAL_MS: u64 = 60_000;
 
@@ -34,10 +33,12 @@ pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<
     let Some(path) = dispatcher.services.config.clients.rate_limits_file.clone() else {
         return Ok(());
     };
+
     // Install the rules before the reactors start, because after a reload they already have
     // clients.
     let rules = Ok(dispatcher.services.config.clients.rate_limits.clone());
-    adopt(&dispatcher.reactors[0].limits.rates, &path, &rules);
+    apply(&dispatcher.reactors[0].limits.rates, &path, &rules);
+
     let dispatcher = dispatcher.clone();
     threads
         .spawn(ShutdownStage::Maintenance, "RateLimits", move || run(&dispatcher, &path))
@@ -47,22 +48,28 @@ pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<
 fn run(dispatcher: &Dispatcher, path: &Path) {
     let rates = &dispatcher.reactors[0].limits.rates;
     let mut handled = Ok(dispatcher.services.config.clients.rate_limits.clone());
-    let (mut last, mut reports) = (handled.clone(), Vec::new());
+    let mut last = handled.clone();
+    let mut reports = Vec::new();
+
     while !dispatcher.services.is_stopping() {
-        std::thread::park_timeout(INTERVAL);
+        std::thread::park_timeout(POLL_INTERVAL);
+
         let read = rate_limits::read(path);
         // An editor may be writing the file, so a change counts when it is read twice.
         if read != handled && read == last {
             handled = read.clone();
-            adopt(rates, path, &handled);
-            dispatcher.reactors.iter().for_each(|reactor| reactor.wakeup.wake());
+            apply(rates, path, &handled);
+            for reactor in &dispatcher.reactors {
+                reactor.wakeup.wake();
+            }
         }
         last = read;
-        report(rates, &mut reports);
+
+        log_exceeded_rules(rates, &mut reports);
     }
 }
 
-fn adopt(rates: &Rates, path: &Path, read: &Result<Vec<Rule>, RateLimitsError>) {
+fn apply(rates: &Rates, path: &Path, read: &Result<Vec<Rule>, RateLimitsError>) {
     rates.is_outdated.store(read.is_err(), Relaxed);
     match read {
         Ok(rules) => {
@@ -75,17 +82,21 @@ fn adopt(rates: &Rates, path: &Path, read: &Result<Vec<Rule>, RateLimitsError>) 
     }
 }
 
-fn report(rates: &Rates, reports: &mut Vec<Report>) {
-    let (rules, now_ms) = (rates.rules(), clock::now_ms());
+fn log_exceeded_rules(rates: &Rates, reports: &mut Vec<Report>) {
+    let rules = rates.rules();
+    let now_ms = clock::now_ms();
     reports.retain(|report| rules.iter().any(|limit| Arc::ptr_eq(limit, &report.limit)));
+
     for limit in rules.iter() {
         let exceeded = limit.exceeded.load(Relaxed);
         let at = reports.iter().position(|report| Arc::ptr_eq(limit, &report.limit));
-        let (before, due_ms) =
-            at.map_or((0, 0), |at| (reports[at].exceeded, reports[at].at_ms + REPORT_INTERVAL_MS));
+        let last = at.map(|at| &reports[at]);
+        let before = last.map_or(0, |last| last.exceeded);
+        let due_ms = last.map_or(0, |last| last.at_ms + REPORT_INTERVAL_MS);
         if exceeded == before || now_ms < due_ms {
             continue;
         }
+
         let (consequence, remedy) = match limit.rule.is_count_only {
             true => ("were counted but not delayed", "Remove mode=count to delay such requests"),
             false => ("were delayed", "Raise the limit if this load is expected"),
@@ -97,7 +108,10 @@ fn report(rates: &Rates, reports: &mut Vec<Report>) {
             exceeded - before,
             SessionId(limit.last_session.load(Relaxed))
         );
-        at.map(|at| reports.swap_remove(at));
+
+        if let Some(at) = at {
+            reports.swap_remove(at);
+        }
         reports.push(Report { limit: limit.clone(), exceeded, at_ms: now_ms });
     }
 }

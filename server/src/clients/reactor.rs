@@ -27,7 +27,7 @@ pub use event_loop::SharedReactor;
 pub use reloading::InheritedConnection;
 
 use crate::clients::client_port::{AcceptOutcome, ClientPort};
-use crate::clients::connection::{Accepted, Connection, Phase};
+use crate::clients::connection::{Accepted, Connection, Phase, UnsentResponse};
 use crate::clients::deadlines::{ConnectionId, Deadlines, earlier};
 use crate::clients::handshakes::Handshakes;
 use crate::clients::sasl_pool::Step;
@@ -60,7 +60,7 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 use stopwatch::Stopwatch;
 
-/// The token of the client port.
+/// The poll token of the client port.
 const LISTEN: Token = Token(usize::MAX - 1);
 /// The poll token of the secure client port.
 const LISTEN_SECURE: Token = Token(usize::MAX - 2);
@@ -92,7 +92,7 @@ impl Ports {
 #[derive(Clone)]
 pub struct Workers {
     pub four_letter_commands: Sender<FourLetterRequest>,
-    /// `None` if no port takes TLS.
+    /// `None` if no port accepts TLS.
     pub handshakes: Option<Arc<Handshakes>>,
     /// `None` if SASL steps never block.
     pub sasl_steps: Option<Sender<Step>>,
@@ -127,7 +127,7 @@ pub struct Reactor {
     deadlines: Deadlines,
     /// When the front wants to be called, see [`Front::next_timer_ms`].
     front_timer_ms: Option<u64>,
-    /// Oldest first.
+    /// The connections in [`Phase::Lingering`], oldest first.
     lingering: VecDeque<ConnectionId>,
     /// The deadline of the current poll.
     wakes_by_ms: Option<u64>,
@@ -157,8 +157,11 @@ impl Reactor {
     ) -> io::Result<Self> {
         let registry = poll.registry().try_clone()?;
         for (port, token) in [(&mut ports.plain, LISTEN), (&mut ports.secure, LISTEN_SECURE)] {
-            port.iter_mut().for_each(|port| port.register(&registry, token));
+            if let Some(port) = port {
+                port.register(&registry, token);
+            }
         }
+
         let services = dispatcher.services.clone();
         Ok(Self {
             queues: queues.clone(),
@@ -193,11 +196,13 @@ impl Reactor {
         })
     }
 
-    fn timeout(&mut self, now_ms: u64) -> Option<Duration> {
+    /// Returns how long the next poll may sleep, and records when it has to wake.
+    fn poll_timeout(&mut self, now_ms: u64) -> Option<Duration> {
         if !self.ready.is_empty() || !self.outputs.queue.is_empty() {
             self.wakes_by_ms = Some(now_ms);
             return Some(Duration::ZERO);
         }
+
         self.wakes_by_ms = earlier(
             earlier(self.deadlines.next_ms(), self.front_timer_ms),
             self.ports.next_timer_ms(),
@@ -205,14 +210,14 @@ impl Reactor {
         self.wakes_by_ms.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now_ms).max(1)))
     }
 
-    /// Runs one loop iteration. `has_inbox_work` means that other threads may have queued tasks or
-    /// inbox items without waking the poll.
+    /// Runs one loop iteration. `may_have_inbox_work` means that other threads may have queued
+    /// tasks or inbox items without waking the poll.
     fn turn(
         &mut self,
         now: Now,
         front: &mut Front,
         events: &Events,
-        mut has_inbox_work: bool,
+        mut may_have_inbox_work: bool,
         tree: LazyTreeGuard<'_>,
     ) {
         let late_ms = self.wakes_by_ms.map_or(0, |by_ms| now.mono_ms.saturating_sub(by_ms));
@@ -221,32 +226,35 @@ impl Reactor {
         }
         front.sync_budget(&mut self.outputs.account);
         front.refresh_rate_limits(&mut self.outputs);
-        let mut count = 0;
+
+        let mut event_count = 0;
         for event in events {
-            count += 1;
+            event_count += 1;
             match event.token() {
-                WAKE => has_inbox_work = true,
-                LISTEN => self.ports.plain.iter_mut().for_each(|port| port.schedule_accept(0)),
-                LISTEN_SECURE => {
-                    self.ports.secure.iter_mut().for_each(|port| port.schedule_accept(0))
-                }
+                WAKE => may_have_inbox_work = true,
+                LISTEN => schedule_accept(&mut self.ports.plain, 0),
+                LISTEN_SECURE => schedule_accept(&mut self.ports.secure, 0),
                 Token(slot) => self.on_event(now, front, slot as u32, event),
             }
         }
+
         let is_due = self.front_timer_ms.is_some_and(|at_ms| at_ms <= now.mono_ms);
-        if is_due || front.has_closed_slots() || (has_inbox_work && self.has_inbox_items()) {
+        if is_due || front.has_closed_slots() || (may_have_inbox_work && self.has_inbox_items()) {
             self.drain(now, front);
         }
-        if has_inbox_work {
+        if may_have_inbox_work {
             self.run_tasks(now, front);
         }
+
         if self.ports.next_timer_ms().is_some_and(|at_ms| at_ms <= now.mono_ms) {
             self.accept(now, front);
             self.accept_secure(now);
             self.rebind_ports(now);
         }
+
         self.read_ready(now, front, tree);
         self.submit(now, front);
+
         self.send_outputs(now, front);
         if front.flow().next_review_ms() <= now.mono_ms {
             self.review(now, front);
@@ -254,16 +262,18 @@ impl Reactor {
         if !self.outputs.queue.is_empty() {
             self.send_queued(now, front);
         }
+
         // After a full batch of events, a client that has sent something may still be waiting for
         // its event.
-        if count < EVENTS_PER_TURN {
+        if event_count < EVENTS_PER_TURN {
             self.close_idle(now, front);
         }
+
         // Closed connections have inputs for the core, too.
         self.submit(now, front);
         front.sync_budget(&mut self.outputs.account);
         self.front_timer_ms = front.next_timer_ms();
-        self.record(now, front);
+        self.record_metrics(now, front);
     }
 
     fn on_event(&mut self, now: Now, front: &mut Front, slot: u32, event: &Event) {
@@ -272,6 +282,7 @@ impl Reactor {
         else {
             return;
         };
+
         let is_closed = event.is_read_closed() || event.is_error();
         if event.is_readable() || is_closed {
             connection.is_readable = true;
@@ -279,14 +290,17 @@ impl Reactor {
             if is_closed {
                 front.mark_peer_closed(slot);
             }
+
             self.ready.enqueue(connection, slot);
             let arrival = &mut self.ready.arrivals[slot as usize];
             arrival.event_ms = arrival.event_ms.min(now.mono_ms);
+
             let is_unread = !front.may_read(slot, self.outputs.pending_bytes(slot));
             if is_unread && may_have_pings(now, front, slot, connection) {
                 front.record_unread_input(now, slot);
             }
         }
+
         if event.is_writable() && connection.is_blocked {
             connection.is_blocked = false;
             self.outputs.mark_dirty(slot);
@@ -326,10 +340,11 @@ impl Reactor {
                 }
             }
         }
+
         if !front.submissions().is_empty() {
             self.dispatcher.handle(now, front.submissions().drain(..));
             if !self.writers.is_empty() {
-                self.count_time_of_writers(front);
+                self.charge_cpu_to_writers(front);
             }
         }
     }
@@ -337,12 +352,14 @@ impl Reactor {
     /// Charges the CPU time of the last submission to its connections, in proportion to their
     /// bytes.
     #[inline]
-    fn count_time_of_writers(&mut self, front: &mut Front) {
-        let (lap_us, mut before) = (self.stopwatch.lap(), 0);
-        let all: u64 = self.writers.iter().map(|(_, bytes)| bytes).sum();
+    fn charge_cpu_to_writers(&mut self, front: &mut Front) {
+        let lap_us = self.stopwatch.lap();
+        let total: u64 = self.writers.iter().map(|(_, bytes)| bytes).sum();
+
+        let mut before = 0;
         for (slot, bytes) in self.writers.drain(..) {
             // As a difference of sums, so that no fraction of a microsecond is lost.
-            front.add_cpu_time(slot, lap_us * (before + bytes) / all - lap_us * before / all);
+            front.add_cpu_time(slot, lap_us * (before + bytes) / total - lap_us * before / total);
             before += bytes;
         }
     }
@@ -356,6 +373,7 @@ impl Reactor {
     fn run_tasks(&mut self, now: Now, front: &mut Front) {
         let mut tasks = std::mem::take(&mut self.tasks);
         self.queues[self.index].take(&mut tasks);
+
         for task in tasks.drain(..) {
             match task {
                 ReactorTask::Serve(accepted) => self.serve(now, front, accepted),
@@ -366,28 +384,37 @@ impl Reactor {
                 }
                 ReactorTask::ChangePort(change) => self.change_port(now, change),
                 ReactorTask::Disconnect(kind) => self.disconnect_clients(front, kind),
-                ReactorTask::Respond {
-                    connection: ConnectionId { slot, serial },
-                    text,
-                    unsent,
-                } => {
-                    let connection = self.connections[slot as usize]
-                        .as_mut()
-                        .filter(|connection| connection.serial == serial);
-                    let Some(connection) = connection else { continue };
-                    connection.phase = connection.phase.closing_phase();
-                    connection.times.last_active_ms = now.mono_ms;
-                    connection.unsent_response = Some(Box::new(unsent));
-                    let out = self.outputs.out(slot);
-                    if out.is_empty() {
-                        *out = text;
-                    } else {
-                        out.extend_from_slice(&text);
-                    }
+                ReactorTask::Respond { connection, text, unsent } => {
+                    self.queue_command_response(now, connection, text, unsent)
                 }
             }
         }
         self.tasks = tasks;
+    }
+
+    /// Queues the response to a four-letter command, unless its connection has been closed.
+    fn queue_command_response(
+        &mut self,
+        now: Now,
+        ConnectionId { slot, serial }: ConnectionId,
+        text: Vec<u8>,
+        unsent: UnsentResponse,
+    ) {
+        let connection = self.connections[slot as usize]
+            .as_mut()
+            .filter(|connection| connection.serial == serial);
+        let Some(connection) = connection else { return };
+        connection.phase = connection.phase.closing_phase();
+        connection.times.last_active_ms = now.mono_ms;
+        connection.unsent_response = Some(Box::new(unsent));
+
+        // A response may have hundreds of megabytes, so it is moved rather than copied.
+        let out = self.outputs.out(slot);
+        if out.is_empty() {
+            *out = text;
+        } else {
+            out.extend_from_slice(&text);
+        }
     }
 
     /// Closes idle connections: nothing was read, and nothing but events was sent, for the session
@@ -398,6 +425,7 @@ impl Reactor {
         if self.deadlines.next_ms().is_none_or(|at_ms| at_ms > now.mono_ms) {
             return;
         }
+
         for id in self.deadlines.take_due(now.mono_ms) {
             let Some(connection) = self.find(id) else { continue };
             let last_active_ms = connection.times.last_active_ms.max(self.delayed_ms);
@@ -416,6 +444,7 @@ impl Reactor {
                 self.deadlines.add(end_ms, id);
                 continue;
             }
+
             debug!("Closing the connection from {}: idle timeout", JavaAddress(connection.peer));
             self.recorder.add(Counter::SessionlessConnectionsExpired, 1);
             self.close(front, id.slot);
@@ -431,11 +460,18 @@ impl Reactor {
                     JavaAddress(connection.peer)
                 );
             }
+
             connection.stream.end();
             let _ = connection.stream.deregister(&self.registry);
             self.outputs.clear(slot);
             front.closed(slot);
         }
+    }
+}
+
+fn schedule_accept(port: &mut Option<ClientPort>, at_ms: u64) {
+    if let Some(port) = port {
+        port.schedule_accept(at_ms);
     }
 }
 

@@ -35,10 +35,12 @@ pub fn start(
     if !services.schemes.sasl().is_some_and(|sasl| sasl.mechanism_factory.may_block()) {
         return Ok(None);
     }
+
     let (sender, steps) = channel();
     let steps = Arc::new(Mutex::new(steps));
     for index in 1..=THREADS {
-        let (tasks, steps) = (tasks.clone(), steps.clone());
+        let tasks = tasks.clone();
+        let steps = steps.clone();
         threads.spawn(
             ShutdownStage::FourLetterCommands,
             &format!("SaslLogin-{index}"),

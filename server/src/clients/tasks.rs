@@ -22,7 +22,7 @@ pub enum ReactorTask {
     ChangePort(PortChange),
     /// Closes the connections of a port that has been removed.
     Disconnect(PortKind),
-    /// Sends the answer to a four-letter command, and ends the connection.
+    /// Sends the answer to a four-letter command, and closes the connection.
     Respond {
         connection: ConnectionId,
         text: Vec<u8>,
@@ -68,7 +68,7 @@ pub enum ReloadStep {
 pub struct PendingWork {
     pub requests: bool,
     pub sasl_steps: bool,
-    /// Four-letter commands, and the last output of other connections that are being ended.
+    /// Four-letter commands, and the last output of other connections that are being closed.
     pub four_letter_commands: bool,
     /// Connections with TLS that are still served.
     pub tls: bool,
@@ -88,7 +88,7 @@ impl PendingWork {
     }
 }
 
-/// The queue of tasks of each reactor. A new task wakes its reactor.
+/// The task queue of each reactor. A new task wakes its reactor.
 pub type TaskQueues = Arc<[Arc<Queue<ReactorTask>>]>;
 
 pub fn queues(reactors: &[ReactorHandle]) -> TaskQueues {

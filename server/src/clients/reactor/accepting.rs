@@ -11,6 +11,7 @@ impl Reactor {
         if !is_due || !self.is_accepting {
             return;
         }
+
         for _ in 0..ACCEPTS_PER_TURN {
             let Some(port) = &mut self.ports.plain else { return };
             let accepted = match port.accept(&self.services, &self.recorder, now.mono_ms) {
@@ -18,12 +19,14 @@ impl Reactor {
                 AcceptOutcome::Refused => continue,
                 AcceptOutcome::Nothing => return,
             };
+
             let reactor = self.next_reactor;
             self.next_reactor = (reactor + 1) % self.dispatcher.reactors.len();
             if reactor == self.index {
                 self.serve(now, front, accepted);
                 continue;
             }
+
             let peer = accepted.peer;
             if self.queues[reactor].push(ReactorTask::Serve(accepted)).is_err()
                 && let Some(suppressed) = self.overload_log_limiter.pass(now.mono_ms)
@@ -35,7 +38,9 @@ impl Reactor {
                 );
             }
         }
-        self.ports.plain.iter_mut().for_each(|port| port.schedule_accept(now.mono_ms));
+
+        // Connections that are still waiting cause no new event.
+        schedule_accept(&mut self.ports.plain, now.mono_ms);
     }
 
     /// Accepts connections on the secure port and submits them for their TLS handshakes.
@@ -47,17 +52,17 @@ impl Reactor {
         if !port.is_accept_due(now.mono_ms) || !self.is_accepting {
             return;
         }
+
         for _ in 0..ACCEPTS_PER_TURN {
-            if !handshakes.submit_accepted(
-                port.accept(&self.services, &self.recorder, now.mono_ms),
-                &self.recorder,
-            ) {
+            let outcome = port.accept(&self.services, &self.recorder, now.mono_ms);
+            if !handshakes.submit_accepted(outcome, &self.recorder) {
                 return;
             }
         }
         port.schedule_accept(now.mono_ms);
     }
 
+    /// Gives a new connection a slot in the front, and installs it.
     pub(super) fn serve(&mut self, now: Now, front: &mut Front, mut accepted: Accepted) {
         let slot = front.accept(now, accepted.peer);
         if !accepted.identities.is_empty() {
@@ -87,8 +92,10 @@ impl Reactor {
             front.closed(slot);
             return None;
         }
+
         let connection = Box::new(Connection::new(accepted, self.next_serial, now.mono_ms));
         self.next_serial += 1;
+
         let at = slot as usize;
         if at >= self.connections.len() {
             self.connections.resize_with(at + 1, || None);
@@ -97,6 +104,7 @@ impl Reactor {
         }
         self.outputs.clear(slot);
         self.ready.arrivals[at] = Default::default();
+
         let connection = self.connections[at].insert(connection);
         self.ready.enqueue(connection, slot);
         self.deadlines.add(

@@ -23,20 +23,23 @@ impl Reactor {
         if !handle.wakeup.is_asleep() {
             return false;
         }
+
         let Ok(mut front) = handle.front.try_lock() else { return false };
-        let are_few = |items: &[Item]| {
+        let are_few_replies = |items: &[Item]| {
             items.len() <= max_replies
                 && items.iter().all(|item| matches!(item, Item::Reply { .. }))
         };
-        if !are_few(&unpoisoned(handle.shared.inbox.lock()).items) {
+        if !are_few_replies(&unpoisoned(handle.shared.inbox.lock()).items) {
             return false;
         }
+
         self.drain(now, &mut front);
         // The replies go last: the next requests of their clients may wake the thread at once.
-        self.record(now, &mut front);
+        self.record_metrics(now, &mut front);
         self.stopwatch.is_on_other_thread = true;
         self.send_outputs(now, &mut front);
         self.stopwatch.is_on_other_thread = false;
+
         front.sync_budget(&mut self.outputs.account);
         self.can_stay_asleep(&mut front)
     }

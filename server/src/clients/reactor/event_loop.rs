@@ -44,15 +44,18 @@ impl SharedReactor {
         unpoisoned(self.reactor.lock())
     }
 
-    /// Polls the reactor's connections and takes its turns, until the server stops.
+    /// Runs the event loop until the server stops.
     pub fn run(&self, mut poll: Poll) {
         let dispatcher = &*self.dispatcher;
-        let (handle, services) = (&dispatcher.reactors[self.index], &dispatcher.services);
+        let handle = &dispatcher.reactors[self.index];
+        let services = &dispatcher.services;
         let mut clock = CachedClock::default();
         let mut events = Events::with_capacity(EVENTS_PER_TURN);
+
         // Other threads wake the poll only while the reactor is marked asleep. Otherwise it must
         // check its task queue and inbox itself.
-        let (mut is_asleep, mut timeout) = (false, None);
+        let mut is_asleep = false;
+        let mut timeout = None;
         while !services.is_stopping() {
             match poll.poll(&mut events, if is_asleep { timeout } else { Some(Duration::ZERO) }) {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => {
@@ -60,6 +63,7 @@ impl SharedReactor {
                 }
                 _ => {}
             }
+
             let now = clock.now();
             handle.set_turn_start(Some(now.mono_ms));
             handle.wakeup.awake();
@@ -68,11 +72,13 @@ impl SharedReactor {
                 let mut front = unpoisoned(handle.front.lock());
                 let _stopwatch = Stopwatch::start(Lock::Turn);
                 reactor.turn(now, &mut front, &events, !is_asleep, LazyTreeGuard::new(dispatcher));
-                timeout = reactor.timeout(now.mono_ms);
+                timeout = reactor.poll_timeout(now.mono_ms);
             }
+
             let has_work =
                 || !self.tasks.is_empty() || handle.has_inbox_items() || services.is_stopping();
             is_asleep = timeout != Some(Duration::ZERO) && handle.wakeup.prepare_to_sleep(has_work);
+
             let is_full = events.iter().count() == EVENTS_PER_TURN;
             dispatcher.watermarks.finish_reactor_turn(self.index, now.mono_ms, is_full);
             handle.set_turn_start(None);

@@ -4,16 +4,20 @@
 use super::*;
 use oxkeeper_monitor::health::JAAS_REMEDY;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
+use oxkeeper_proto::OpCode;
 use oxkeeper_replica::flow::Wait;
 use oxkeeper_replica::front::SlowRequest;
 
 impl Reactor {
-    /// Moves the statistics of the front to the metrics.
-    pub(super) fn record(&mut self, now: Now, front: &mut Front) {
-        let (recorder, stats) = (self.recorder.batch(), front.stats());
+    /// Moves the front's statistics to the metrics.
+    pub(super) fn record_metrics(&mut self, now: Now, front: &mut Front) {
+        let recorder = self.recorder.batch();
+        let stats = front.stats();
+
         recorder.packets_received(stats.received - self.received_before);
         recorder.packets_sent(stats.sent - self.sent_before);
-        (self.received_before, self.sent_before) = (stats.received, stats.sent);
+        self.received_before = stats.received;
+        self.sent_before = stats.sent;
         recorder.add(Counter::BytesReceivedCount, take(&mut stats.received_bytes));
         if stats.watch_bytes | stats.stale_replies | stats.large_rejected != 0 {
             recorder.add(Counter::WatchBytes, take(&mut stats.watch_bytes));
@@ -27,6 +31,7 @@ impl Reactor {
                 max: max as i64,
             });
         }
+
         if stats.connects > 0 {
             recorder.add(Counter::ConnectionRequestCount, take(&mut stats.connects));
             recorder.add(Counter::ConnectionRevalidateCount, take(&mut stats.revalidations));
@@ -39,6 +44,7 @@ impl Reactor {
                 self.services.health.refused_clients.record_ahead(now.mono_ms, client);
             }
         }
+
         if !stats.large_frames.is_empty() {
             self.services
                 .health
@@ -48,6 +54,7 @@ impl Reactor {
         if !stats.unconfigured_sasl.is_empty() {
             self.report_unconfigured_sasl(stats);
         }
+
         if !stats.answered.is_empty() {
             self.record_answered(now, stats);
             if stats.slowest.is_some() {
@@ -100,6 +107,25 @@ impl Reactor {
         let now_ms = clock::now_ms();
         self.slow_log_limiter.add_suppressed(others);
         let Some(suppressed) = self.slow_log_limiter.pass(now_ms) else { return };
+
+        let cause = self.slow_request_cause(op, session, wait, latency_ms, now_ms);
+        let path = if path.is_empty() { path } else { format!(", path {path}") };
+        warn!(
+            "Slow request: {} took {latency_ms} ms: {cause}; session {session}, \
+             client {}{path}{suppressed}",
+            op.short_name(),
+            JavaAddress(peer)
+        );
+    }
+
+    fn slow_request_cause(
+        &self,
+        op: OpCode,
+        session: SessionId,
+        wait: Option<Wait>,
+        latency_ms: u64,
+        now_ms: u64,
+    ) -> String {
         let heavy = self.last_heavy.filter(|(.., at_ms)| at_ms + latency_ms >= now_ms);
         let sync_ms = self.services.slow_sync.delay_caused_ms(now_ms, latency_ms);
         let behind = if op.is_read() {
@@ -107,7 +133,8 @@ impl Reactor {
         } else {
             ""
         };
-        let cause = match (wait, sync_ms, heavy) {
+
+        match (wait, sync_ms, heavy) {
             (Some(Wait::Commit), Some(sync_ms), _) => {
                 format!("an fsync of the transaction log took {sync_ms} ms{behind}")
             }
@@ -134,14 +161,7 @@ impl Reactor {
                  responses"
                     .to_owned()
             }
-        };
-        let path = if path.is_empty() { path } else { format!(", path {path}") };
-        warn!(
-            "Slow request: {} took {latency_ms} ms: {cause}; session {session}, \
-             client {}{path}{suppressed}",
-            op.short_name(),
-            JavaAddress(peer)
-        );
+        }
     }
 
     fn record_answered(&self, now: Now, stats: &mut FrontStats) {
@@ -152,6 +172,7 @@ impl Reactor {
             recorder.requests_done(kind, latency_ms as i64, count);
             recorder.count_operations(op, count);
         }
+
         self.services.record_paths(now, &mut stats.reads.paths);
         stats.reads.paths.set_sample_interval(self.services.busy_paths.sample_interval());
         stats.reads.bytes.drain(|name, bytes, times| {

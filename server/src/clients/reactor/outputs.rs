@@ -60,7 +60,7 @@ impl Outputs {
         self.slots[slot as usize].output.pending_bytes()
     }
 
-    /// Drops the output of a connection that has ended.
+    /// Drops the output of a connection that has been closed.
     pub fn clear(&mut self, slot: u32) {
         self.slots[slot as usize].output.clear(&mut self.account);
     }

@@ -15,6 +15,10 @@ use oxkeeper_net::mio::event::Source;
 use oxkeeper_replica::front::Front;
 use std::sync::Arc;
 
+const COMMAND_BYTES: usize = 4;
+/// `stmk` and its trace mask.
+const STMK_BYTES: usize = COMMAND_BYTES + size_of::<i64>();
+
 /// How reading a connection continues after its first bytes.
 pub(super) enum DetectedProtocol {
     Requests,
@@ -32,57 +36,63 @@ impl Reactor {
         slot: u32,
         connection: &mut Connection,
     ) -> DetectedProtocol {
-        match connection.input.read_prefix(&mut connection.stream, 4) {
-            Ok(Prefix::Ready) => {}
-            Ok(Prefix::WouldBlock) => {
-                connection.is_readable = false;
-                return DetectedProtocol::Wait;
-            }
-            Ok(Prefix::Closed) | Err(_) => return DetectedProtocol::Broken,
+        if let Err(incomplete) = read_prefix(connection, COMMAND_BYTES) {
+            return incomplete;
         }
-        let prefix: [u8; 4] = connection.input.prefix()[..4].try_into().expect("four bytes");
-        let Some(command) = Command::parse(&prefix) else {
-            // A TLS record header cannot be mistaken for a request: as a length it exceeds every
-            // limit.
-            if first_bytes(&prefix) != FirstBytes::Plain && !connection.stream.is_encrypted() {
-                if !self.services.config.security.client_port_unification {
-                    self.warn_of_tls_client(connection);
-                    return DetectedProtocol::Broken;
-                }
-                connection.phase = Phase::Handshake;
-                return DetectedProtocol::Wait;
+        let prefix: [u8; COMMAND_BYTES] =
+            connection.input.prefix()[..COMMAND_BYTES].try_into().expect("four bytes");
+        if let Some(command) = Command::parse(&prefix) {
+            return self.submit_command(front, slot, connection, command, prefix);
+        }
+
+        // A TLS record header cannot be mistaken for a request: as a length it exceeds every limit.
+        if first_bytes(&prefix) != FirstBytes::Plain && !connection.stream.is_encrypted() {
+            if !self.services.config.security.client_port_unification {
+                self.warn_of_tls_client(connection);
+                return DetectedProtocol::Broken;
             }
-            self.count_plain(connection);
-            connection.phase = Phase::Requests;
-            return DetectedProtocol::Requests;
-        };
-        let mut mask = None;
+            connection.phase = Phase::Handshake;
+            return DetectedProtocol::Wait;
+        }
+
+        self.count_plaintext_connection(connection);
+        connection.phase = Phase::Requests;
+        DetectedProtocol::Requests
+    }
+
+    /// Passes a four-letter command to the thread that answers it.
+    fn submit_command(
+        &mut self,
+        front: &mut Front,
+        slot: u32,
+        connection: &mut Connection,
+        command: Command,
+        prefix: [u8; COMMAND_BYTES],
+    ) -> DetectedProtocol {
         // The trace mask follows `stmk`. It is not awaited if the command is not whitelisted.
+        let mut mask = None;
         if command == Command::Stmk && self.services.config.four_letter_whitelist.allows(command) {
-            match connection.input.read_prefix(&mut connection.stream, 12) {
-                Ok(Prefix::Ready) => {
-                    let bytes = connection.input.prefix()[4..12].try_into().expect("eight bytes");
-                    mask = Some(i64::from_be_bytes(bytes));
-                }
-                Ok(Prefix::WouldBlock) => {
-                    connection.is_readable = false;
-                    return DetectedProtocol::Wait;
-                }
-                Ok(Prefix::Closed) | Err(_) => return DetectedProtocol::Broken,
+            if let Err(incomplete) = read_prefix(connection, STMK_BYTES) {
+                return incomplete;
             }
+            let bytes = &connection.input.prefix()[COMMAND_BYTES..STMK_BYTES];
+            mask = Some(i64::from_be_bytes(bytes.try_into().expect("eight bytes")));
         }
-        self.count_plain(connection);
+
+        self.count_plaintext_connection(connection);
         connection.phase = Phase::FourLetterCommand;
         connection.input.discard_prefix();
         front.count_received(slot, prefix.len());
         // The statistics in the response must include this request.
-        self.record(clock::now(), front);
+        self.record_metrics(clock::now(), front);
+
         // ZooKeeper logs this as INFO, and `top`, probes and collectors then fill its log.
         debug!(
             "Processing {} command from {}",
             String::from_utf8_lossy(&prefix),
             JavaAddress(connection.peer)
         );
+
         let liveness_token = Arc::downgrade(connection.liveness_token.insert(Arc::new(())));
         let request = FourLetterRequest {
             reactor: self.index,
@@ -102,6 +112,7 @@ impl Reactor {
     fn warn_of_tls_client(&self, connection: &Connection) {
         static LIMITER: SharedLogLimiter = SharedLogLimiter::new();
         let Some(suppressed) = LIMITER.allow() else { return };
+
         let remedy = match self.services.secure_port.number() {
             Some(port) => format!("Connect to the secureClientPort {port}"),
             None => "Configure a secureClientPort".to_owned(),
@@ -115,7 +126,7 @@ impl Reactor {
 
     /// Counts a plaintext connection, but only if TLS is configured: ZooKeeper counts them only
     /// with Netty, which it needs for TLS.
-    fn count_plain(&self, connection: &Connection) {
+    fn count_plaintext_connection(&self, connection: &Connection) {
         if self.services.config.security.accepts_tls_clients() && !connection.stream.is_encrypted()
         {
             let is_local = connection.peer.ip().to_canonical().is_loopback();
@@ -127,7 +138,7 @@ impl Reactor {
         }
     }
 
-    /// Gives a connection whose client begins with TLS to the threads for handshakes.
+    /// Passes a connection whose client begins with TLS to the handshake threads.
     pub(super) fn begin_handshake(
         &mut self,
         front: &mut Front,
@@ -135,12 +146,12 @@ impl Reactor {
         mut connection: Connection,
     ) {
         front.closed(slot);
-        let is_free = connection.stream.deregister(&self.registry).is_ok();
-        let (Some(handshakes), Some(admission), true) =
-            (&self.workers.handshakes, connection.admission, is_free)
-        else {
+        if connection.stream.deregister(&self.registry).is_err() {
             return;
-        };
+        }
+        let Some(handshakes) = &self.workers.handshakes else { return };
+        let Some(admission) = connection.admission else { return };
+
         let received = connection.input.prefix().to_vec();
         let accepted = Accepted {
             stream: connection.stream,
@@ -151,5 +162,20 @@ impl Reactor {
             identities: Vec::new(),
         };
         handshakes.begin(accepted, received, &self.recorder);
+    }
+}
+
+/// Reads the first `bytes` of a connection.
+///
+/// # Errors
+/// They have not all arrived. The value tells how reading continues.
+fn read_prefix(connection: &mut Connection, bytes: usize) -> Result<(), DetectedProtocol> {
+    match connection.input.read_prefix(&mut connection.stream, bytes) {
+        Ok(Prefix::Ready) => Ok(()),
+        Ok(Prefix::WouldBlock) => {
+            connection.is_readable = false;
+            Err(DetectedProtocol::Wait)
+        }
+        Ok(Prefix::Closed) | Err(_) => Err(DetectedProtocol::Broken),
     }
 }

@@ -3,7 +3,7 @@
 //! so that one busy client cannot starve the others.
 
 use super::protocol_detection::DetectedProtocol;
-use super::ready::TimestampingReader;
+use super::ready::{HEAVY, LIGHT, TimestampingReader};
 use super::size_limits::SizeLimits;
 use super::*;
 use oxkeeper_replica::core::Input;
@@ -17,29 +17,31 @@ const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 /// machine.
 const MIN_READS_PER_TURN: usize = 16;
 /// Fixed cost of a write for CPU accounting, expressed in payload bytes.
-const WRITE_BYTES: u64 = 256;
+const WRITE_OVERHEAD_BYTES: u64 = 256;
 
 impl Reactor {
     /// Gives each ready connection one time slice. Connections that become ready again, or that do
     /// not fit into this turn, wait for the next one.
     pub(super) fn read_ready(&mut self, now: Now, front: &mut Front, mut tree: LazyTreeGuard<'_>) {
-        let counts = [self.ready.queues[0].len(), self.ready.queues[1].len()];
+        let counts = [self.ready.queues[LIGHT].len(), self.ready.queues[HEAVY].len()];
         let mut is_behind = false;
+
         for (queue, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
             self.stopwatch.start();
             let until_us = self.stopwatch.now_us + READING_US[queue];
-            let mut has_met_heavy = queue == 1;
+            let mut has_served_heavy = queue == HEAVY;
             for served in 0..count {
                 if self.stopwatch.now_us >= until_us
-                    && (has_met_heavy || served >= MIN_READS_PER_TURN)
+                    && (has_served_heavy || served >= MIN_READS_PER_TURN)
                 {
                     is_behind = true;
                     break;
                 }
                 let Some(slot) = self.ready.queues[queue].pop_front() else { break };
-                has_met_heavy |= self.give_slice(now, front, slot, &mut tree);
+                has_served_heavy |= self.give_slice(now, front, slot, &mut tree);
             }
         }
+
         drop(tree);
         self.resume();
         if is_behind {
@@ -70,20 +72,24 @@ impl Reactor {
         tree: &mut LazyTreeGuard<'_>,
     ) -> bool {
         let Some(mut connection) = self.connections[slot as usize].take() else { return false };
-        (connection.is_in_ready_queue, connection.is_heavy) = (false, false);
+        connection.is_in_ready_queue = false;
+        connection.is_heavy = false;
+
         front.begin_slice(self.stopwatch.now_us);
         let submitted = front.submissions().len();
         let is_alive = self.read(now, front, slot, &mut connection, tree);
         tree.yield_to_writers();
+
         let lap_us = self.stopwatch.lap();
         front.add_cpu_time(slot, lap_us);
         if front.submissions().len() > submitted {
             let size = |input: &Input| match input {
-                Input::Write(write) => WRITE_BYTES + write.body.len() as u64,
+                Input::Write(write) => WRITE_OVERHEAD_BYTES + write.body.len() as u64,
                 _ => 1,
             };
             self.writers.push((slot, front.submissions()[submitted..].iter().map(size).sum()));
         }
+
         let is_heavy = front.is_slice_over() || lap_us >= SLICE_US;
         if is_heavy {
             connection.is_heavy = true;
@@ -94,12 +100,14 @@ impl Reactor {
                 self.last_heavy = Some((front.session(slot), connection.peer, at_ms));
             }
         }
+
         if self.outputs.pending_bytes(slot) >= sending::LONG_OUTPUT_BYTES {
             self.outputs.slots[slot as usize]
                 .output
                 .settle(connection.stream.sealed_bytes(), &mut self.outputs.account);
             front.sync_budget(&mut self.outputs.account);
         }
+
         if connection.phase == Phase::Handshake {
             self.begin_handshake(front, slot, *connection);
             return is_heavy;
@@ -124,6 +132,7 @@ impl Reactor {
         if connection.phase == Phase::Lingering {
             return self.discard_input(connection, slot);
         }
+
         let pending_bytes = self.outputs.pending_bytes(slot);
         if front.has_backlog(slot) && front.flow().has_room(pending_bytes) {
             let tree = tree.get(|tree| {
@@ -134,6 +143,7 @@ impl Reactor {
             front.run_backlog(now, tree, slot, &mut self.outputs);
             return true;
         }
+
         if connection.is_closed_by_peer && front.is_waiting(slot) {
             return false;
         }
@@ -143,6 +153,7 @@ impl Reactor {
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
             return true;
         }
+
         if connection.phase == Phase::DetectingProtocol {
             tree.release();
             match self.detect_protocol(front, slot, connection) {
@@ -151,6 +162,7 @@ impl Reactor {
                 DetectedProtocol::Broken => return false,
             }
         }
+
         connection.times.last_active_ms = now.mono_ms;
         self.read_requests(now, front, slot, connection, tree)
     }

@@ -6,6 +6,10 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, Read};
 
+/// The indexes of [`ReadyQueues::queues`].
+pub const LIGHT: usize = 0;
+pub const HEAVY: usize = 1;
+
 /// Two queues, so that a client with a few cheap requests does not wait behind all that keep the
 /// reactor busy. Each turn serves both.
 #[derive(Default)]
@@ -19,7 +23,7 @@ pub struct ReadyQueues {
 impl ReadyQueues {
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.queues[0].is_empty() && self.queues[1].is_empty()
+        self.queues[LIGHT].is_empty() && self.queues[HEAVY].is_empty()
     }
 
     /// Adds a connection to those that are read in the next turn.

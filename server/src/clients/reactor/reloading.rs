@@ -35,18 +35,23 @@ impl Reactor {
     /// Performs an idempotent reload step, and returns the work that is still in progress.
     pub(super) fn run_reload_step(&mut self, front: &mut Front, step: ReloadStep) -> PendingWork {
         let is_accepting = step == ReloadStep::Resume;
-        if std::mem::replace(&mut self.is_accepting, is_accepting) != is_accepting {
+        if self.is_accepting != is_accepting {
+            self.is_accepting = is_accepting;
+            // New connections wait in the backlog during a reload, so it must not overflow.
             let backlog = self.services.config.clients.client_port_listen_backlog;
             for port in [&mut self.ports.plain, &mut self.ports.secure].into_iter().flatten() {
                 port.set_backlog(if is_accepting { backlog } else { i32::MAX });
                 port.schedule_accept(0);
             }
         }
-        if std::mem::replace(&mut self.is_quiesced, step == ReloadStep::Quiesce) != self.is_quiesced
-        {
-            front.quiesce(self.is_quiesced, &mut self.outputs);
+
+        let is_quiesced = step == ReloadStep::Quiesce;
+        if self.is_quiesced != is_quiesced {
+            self.is_quiesced = is_quiesced;
+            front.quiesce(is_quiesced, &mut self.outputs);
             self.resume();
         }
+
         let mut pending_work =
             PendingWork { requests: !front.is_quiesced(), ..PendingWork::default() };
         for (slot, connection) in (0..).zip(&mut self.connections) {
@@ -58,6 +63,7 @@ impl Reactor {
                 }
                 continue;
             }
+
             let is_authenticating = front.is_authenticating(slot);
             pending_work.sasl_steps |= is_authenticating;
             pending_work.four_letter_commands |=
@@ -65,6 +71,7 @@ impl Reactor {
             if !connection.stream.is_encrypted() || !connection.phase.reads_requests() {
                 continue;
             }
+
             // TLS state cannot survive the exec. Close the connection when it has no outstanding or
             // unread request; once reading has stopped, only outstanding requests count.
             pending_work.tls = true;
@@ -120,6 +127,7 @@ impl Reactor {
             unsent_response: _,
             liveness_token: _,
         } = self.connections.get(slot as usize)?.as_deref()?;
+
         Some(Socket {
             fd: stream.as_fd().as_raw_fd(),
             peer: *peer,
@@ -143,7 +151,7 @@ impl Reactor {
         }
     }
 
-    /// Returns the listening sockets: the plain one, and that for TLS.
+    /// Returns the listening sockets of the plaintext port and the secure port.
     pub fn listeners(&self) -> [Option<(RawFd, SocketAddr)>; 2] {
         [&self.ports.plain, &self.ports.secure].map(|port| {
             let listener = port.as_ref()?.listener()?;
@@ -155,14 +163,17 @@ impl Reactor {
     /// the backlog until [`ReloadStep::Resume`].
     pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<InheritedConnection>) {
         self.is_accepting = false;
+
         for InheritedConnection { slot, accepted, start_ms, unread, unsent, mut shared_parts } in
             connections
         {
             let Some(connection) = self.install(now, front, slot, accepted) else { continue };
             connection.input = ReadBuffer::with(unread);
             if front.has_session(slot) {
-                // Without a session the time since then is limited, and the pause must not count.
-                (connection.phase, connection.times.start_ms) = (Phase::Requests, start_ms);
+                connection.phase = Phase::Requests;
+                // A connection without a session gets a new start time instead: its lifetime is
+                // limited, and the reload must not count.
+                connection.times.start_ms = start_ms;
             }
             if !unsent.is_empty() || !shared_parts.is_empty() {
                 *self.outputs.out(slot) = unsent;

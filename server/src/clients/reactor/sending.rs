@@ -14,14 +14,14 @@ const SENDING_US: u64 = 3000;
 /// Minimum number of connections whose small output is sent per turn, even on a slow machine.
 const MIN_SENDS_PER_TURN: usize = 16;
 /// Bytes that are sent on one connection before the next one.
-const SHARE_BYTES: usize = 1 << 20;
+const SLICE_BYTES: usize = 1 << 20;
 /// Bytes to encrypt at a time; under memory pressure, one TLS record. Unlike plaintext, unsent
 /// ciphertext cannot be shared between connections.
 const SEALED_BYTES: usize = 256 << 10;
 const MIN_SEALED_BYTES: usize = 16 << 10;
 
 impl Reactor {
-    /// Sends new output, and ends the connections that were waiting for that.
+    /// Sends new output, and closes the connections that were waiting for that.
     pub(super) fn send_outputs(&mut self, now: Now, front: &mut Front) {
         if front.is_lease_check_due(clock::now_ms) {
             self.drain(clock::now_from(now), front);
@@ -29,8 +29,10 @@ impl Reactor {
         if self.services.is_draining() {
             self.close_drained(front);
         }
+
         // Write the audit log first, so that no client sees a change that is missing from it.
         self.write_audit_lines(front);
+
         let limit_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms);
         while let Some(slot) = self.outputs.closes.pop() {
             if let Some(connection) = self.connections[slot as usize].as_deref_mut() {
@@ -46,9 +48,11 @@ impl Reactor {
                 }
             }
         }
+
         if !self.outputs.dirty.is_empty() {
             self.send_new(now, front);
         }
+
         while self.lingering.len() > MAX_LINGERING {
             let Some(oldest) = self.lingering.pop_front() else { break };
             if self.find(oldest).is_some() {
@@ -60,19 +64,24 @@ impl Reactor {
     #[inline(always)]
     pub(super) fn write_audit_lines(&self, front: &mut Front) {
         if let (Some(audit), Some(auditor)) = (&self.services.audit, front.audit()) {
-            auditor.lines.drain(..).for_each(|line| audit.log_change(&line));
+            for line in auditor.lines.drain(..) {
+                audit.log_change(&line);
+            }
         }
     }
 
     fn send_new(&mut self, now: Now, front: &mut Front) {
         self.stopwatch.start();
         let until_us = self.stopwatch.now_us + SENDING_US;
-        // Sending may end a connection, but gives none new output.
+
+        // Sending may close a connection, but gives none new output.
         for at in 0..self.outputs.dirty.len() {
             let slot = self.outputs.dirty[at];
             self.outputs.slots[slot as usize].is_dirty = false;
             let Some(connection) = self.connections[slot as usize].as_deref() else { continue };
-            let (is_blocked, pending) = (connection.is_blocked, self.outputs.pending_bytes(slot));
+
+            let is_blocked = connection.is_blocked;
+            let pending = self.outputs.pending_bytes(slot);
             let has_time = at < MIN_SENDS_PER_TURN || self.stopwatch.now_us < until_us;
             if front.is_held(slot) {
                 self.hold_output(now, front, slot);
@@ -93,6 +102,7 @@ impl Reactor {
     pub(super) fn send_queued(&mut self, now: Now, front: &mut Front) {
         self.stopwatch.start();
         let until_us = self.stopwatch.now_us + SENDING_US;
+
         // Stop at a lease deadline. The next turn handles it before sending anything.
         while self.stopwatch.now_us < until_us
             && !front.is_lease_check_due(|| self.stopwatch.now_us / 1000)
@@ -127,6 +137,7 @@ impl Reactor {
     pub(super) fn review(&mut self, now: Now, front: &mut Front) {
         front.sync_budget(&mut self.outputs.account);
         front.review(now, &mut self.outputs);
+
         while let Some((slot, action)) = front.poll_action(now) {
             let Some(connection) = self.connections[slot as usize].as_deref_mut() else { continue };
             match action {
@@ -145,15 +156,17 @@ impl Reactor {
         }
     }
 
+    /// Writes a connection's output to its socket, and schedules what is left to do.
     #[inline(always)]
     fn send_output(&mut self, now: Now, front: &mut Front, slot: u32) {
         debug_assert!(!front.is_held(slot), "disconnect-before-expiry: sending without a lease");
         let Some(connection) = self.connections[slot as usize].as_deref_mut() else { return };
         let output_slot = &mut self.outputs.slots[slot as usize];
-        let (pending, sealed) =
-            (output_slot.output.pending_bytes(), connection.stream.sealed_bytes());
+        let pending = output_slot.output.pending_bytes();
+        let sealed = connection.stream.sealed_bytes();
+
         let max_write_bytes = match (connection.stream.is_encrypted(), front.flow().pressure()) {
-            (false, _) => SHARE_BYTES,
+            (false, _) => SLICE_BYTES,
             (true, Pressure::Low) => SEALED_BYTES,
             (true, _) => MIN_SEALED_BYTES,
         };
@@ -164,25 +177,28 @@ impl Reactor {
             // Output that the kernel takes needs no budget. 0 restores the system's default.
             let _ = oxkeeper_kernel::sockets::limit_unsent(&connection.stream, 0);
         }
+
         let account = &mut self.outputs.account;
         let sent =
-            output_slot.output.send(&mut connection.stream, max_write_bytes, SHARE_BYTES, account);
+            output_slot.output.send(&mut connection.stream, max_write_bytes, SLICE_BYTES, account);
         let sent_bytes = pending - output_slot.output.pending_bytes();
         let has_progressed = sent_bytes > 0 || connection.stream.sealed_bytes() < sealed;
+
         if has_progressed {
             // The kernel of a paused client accepts events, too. They must not keep it connected,
             // since a lagging learner hears late that its session has expired.
-            let is_silent = front.flow().has_only_events(slot, pending)
+            let is_client_silent = front.flow().has_only_events(slot, pending)
                 && !connection.is_readable
                 && connection.phase.reads_requests()
                 && front.may_read(slot, pending)
                 && !self.services.is_reading_paused();
-            if !is_silent {
+            if !is_client_silent {
                 connection.times.last_active_ms = now.mono_ms;
             } else if connection.deadline == DeadlineKind::Initial {
                 add_idle_deadline(&mut self.deadlines, &self.services, front, connection, slot);
             }
         }
+
         if pending > 0 {
             front.add_cpu_time(slot, self.stopwatch.lap());
         }
@@ -192,6 +208,7 @@ impl Reactor {
             slot,
             SendAttempt { offered_bytes: pending, sent_bytes, has_progressed },
         );
+
         let is_alive = match (sent, connection.phase) {
             (Ok(Sent::All), Phase::Responding) => {
                 connection.phase = Phase::Lingering;
@@ -225,6 +242,7 @@ impl Reactor {
         if !is_alive {
             return self.close(front, slot);
         }
+
         if (connection.is_readable || front.has_backlog(slot))
             && front.flow().has_room(pending - sent_bytes)
         {

@@ -9,7 +9,9 @@ impl Reactor {
     /// shutdown began, so no later request is executed.
     pub(super) fn close_drained(&mut self, front: &mut Front) {
         // New clients are refused at once, and try another server.
-        (self.ports.plain, self.ports.secure) = (None, None);
+        self.ports.plain = None;
+        self.ports.secure = None;
+
         for (slot, connection) in (0..).zip(&mut self.connections) {
             if let Some(connection) = connection
                 && connection.phase == Phase::Requests

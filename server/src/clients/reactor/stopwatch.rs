@@ -7,9 +7,9 @@
 use crate::system::clock;
 use rustix::time::{ClockId, clock_gettime};
 
-/// A longer lap is checked against the thread's clock, microseconds.
-const TRUSTED_US: u64 = 300;
-/// The thread's clock is read at a start if the last reading is older than this, microseconds.
+/// A longer lap is checked against the thread's CPU clock.
+const MAX_UNCHECKED_LAP_US: u64 = 300;
+/// [`Stopwatch::start`] reads the CPU clock if its last reading is older than this.
 const MARK_INTERVAL_US: u64 = 2000;
 
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub struct Stopwatch {
     pub now_us: u64,
     /// Whether another thread is running the reactor, in which case the CPU clock is the wrong one.
     pub is_on_other_thread: bool,
-    /// When the thread's clock was read last.
+    /// When the CPU clock was last read.
     marked_us: u64,
     /// That reading, plus the laps since then.
     accounted_us: u64,
@@ -40,8 +40,8 @@ impl Stopwatch {
         let start_us = std::mem::replace(&mut self.now_us, clock::now_us());
         let lap_us = self.now_us - start_us;
         if self.is_on_other_thread {
-            lap_us.min(TRUSTED_US)
-        } else if lap_us > TRUSTED_US {
+            lap_us.min(MAX_UNCHECKED_LAP_US)
+        } else if lap_us > MAX_UNCHECKED_LAP_US {
             lap_us.min(self.mark())
         } else {
             self.accounted_us += lap_us;
@@ -49,7 +49,7 @@ impl Stopwatch {
         }
     }
 
-    /// Reads the thread's clock, and returns the time that no lap has counted.
+    /// Reads the CPU clock, and returns the time that no lap has counted.
     #[inline(never)]
     fn mark(&mut self) -> u64 {
         let time = clock_gettime(ClockId::ThreadCPUTime);
