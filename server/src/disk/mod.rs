@@ -2,18 +2,21 @@
 //! recovery and restore. File formats and crash-safe ordering belong to `oxkeeper-store` and
 //! `oxkeeper-ledger`.
 
+pub mod data_file_monitor;
 pub mod integrity;
 pub mod last_committed;
 pub mod locks;
-pub mod milestones;
 mod pacing;
 pub mod purge;
 pub mod recovery;
 mod rejoin;
 mod repair;
 pub mod restore;
-pub mod session_notes;
+pub mod session_log;
 pub mod snapshots;
 pub mod streaming;
 pub mod transaction_writer;
 mod write_probe;
+
+pub use data_file_monitor as milestones; // TEMPORARY PATH
+pub use session_log as session_notes; // TEMPORARY PATH

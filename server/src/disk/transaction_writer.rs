@@ -5,23 +5,23 @@
 //! truncation, in order with the appends. No other thread writes the log.
 
 mod pausing;
+mod role_changes;
 mod rollback;
+mod snapshot_schedule;
 mod waiting;
 
 pub use pausing::PausedWriter;
 
-use self::rollback::RollbackSnapshot;
+use self::snapshot_schedule::SnapshotSchedule;
 use self::waiting::{AppendOutcome, Stopped};
-use crate::disk::snapshots::{SnapshotRequests, StartOutcome};
-use crate::disk::{integrity, rejoin, repair};
+use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::ensemble_metrics;
 use crate::dispatch::log_work::{LogEntry, LogWork};
 use crate::system::clock;
-use crate::system::locks::unpoisoned;
 use log::{error, info, warn};
 use oxkeeper_config::dynamic::DynamicFiles;
-use oxkeeper_ledger::{Ledger, StepOutcome};
+use oxkeeper_ledger::Ledger;
 use oxkeeper_monitor::metrics::{Batch, Counter, LifetimeCounter, Recorder, Stage, Summary};
 use oxkeeper_net::Wakeup;
 use oxkeeper_proto::Zxid;
@@ -29,57 +29,15 @@ use oxkeeper_replica::core::Input;
 use oxkeeper_replica::request::Now;
 use oxkeeper_store::store::ReplaySize;
 use oxkeeper_store::txn_log::ZeroAhead;
-use oxkeeper_tree::Tree;
-use oxkeeper_zab::{ConfigStep, DiskStep};
+use oxkeeper_zab::ConfigStep;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
-/// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
-/// about 0.3 s.
-const URGENT_TXNS: u64 = 150_000;
 /// A standalone server reports applied transactions to the core only once per this many. Tracking
 /// their changes a little longer is cheaper than reporting each one.
 const REPORTED_TXNS: i64 = 16;
-
-/// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
-/// writing theirs at the same time.
-struct SnapshotSchedule {
-    txns: u64,
-    /// Transactions since the snapshot that is being written became due.
-    skipped_txns: u64,
-    bytes_at_last: u64,
-    txns_due: u64,
-    bytes_due: Option<u64>,
-    random: u64,
-    rollback: RollbackSnapshot,
-}
-
-impl SnapshotSchedule {
-    fn draw(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
-        let half = u64::from(snap_count / 2).max(1);
-        self.txns_due = half + self.random() % half;
-        self.bytes_due = size_limit_bytes.map(|limit| {
-            let half = (limit / 2).max(1);
-            half + self.random() % half
-        });
-    }
-
-    /// Returns the transactions until the next snapshot rolls the log. The number has no bound
-    /// while a joining member postpones it.
-    fn txns_left(&self) -> u64 {
-        self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
-    }
-
-    /// xorshift64*, which is good enough for this.
-    fn random(&mut self) -> u64 {
-        self.random ^= self.random >> 12;
-        self.random ^= self.random << 25;
-        self.random ^= self.random >> 27;
-        self.random.wrapping_mul(0x2545_f491_4f6c_dd1d)
-    }
-}
 
 /// The transactions replayed at startup. They count towards the next snapshot; otherwise a server
 /// that restarts often would never take one, and would replay more each time.
@@ -184,23 +142,6 @@ impl TransactionWriter {
                 let _ = self.preallocations.try_send(work);
             }
         }
-    }
-
-    fn begin_pace(&mut self) -> SnapshotSchedule {
-        let ReplayStats { txns, bytes, .. } = self.replayed;
-        let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
-        let config = &self.dispatcher.services.config;
-        let mut pace = SnapshotSchedule {
-            txns,
-            skipped_txns: 0,
-            bytes_at_last,
-            txns_due: 0,
-            bytes_due: None,
-            random: self.seed | 1,
-            rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
-        };
-        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
-        pace
     }
 
     /// Appends these transactions, fsyncs once, and reports them as durable.
@@ -327,126 +268,6 @@ impl TransactionWriter {
                  this server will start with the previous configuration"
             );
         }
-    }
-
-    /// Executes a step of a change of role. All earlier transactions are durable.
-    /// After an error it can be repeated.
-    fn try_step(&mut self, step: DiskStep) -> std::io::Result<()> {
-        let dispatcher = self.dispatcher.clone();
-        let now = dispatcher.services.now();
-        if let DiskStep::Barrier(step) = step {
-            rejoin::complete_barrier(&dispatcher, now, step);
-            return Ok(());
-        }
-        let replaces_tree = matches!(
-            step,
-            DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
-        );
-        // An exit would give up the in-memory data, which an operator can still save.
-        dispatcher.services.data.check_present()?;
-        // These change several files, and cannot be repeated once they have begun.
-        if replaces_tree || self.ledger.is_staging() {
-            unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
-        }
-        let links =
-            dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
-        let received = links.and_then(|links| unpoisoned(links.received_snapshot.lock()).take());
-        if replaces_tree {
-            // A snapshot may be reading the old tree.
-            self.snapshots.cancel();
-        }
-        let applied = dispatcher.tree().last_zxid();
-        let mut release = || rejoin::release_tree(&dispatcher);
-        match self.ledger.step(step, received, applied, &mut release) {
-            Ok(StepOutcome::Unchanged) => {}
-            Ok(StepOutcome::Blocked(error)) => return Err(error),
-            Ok(StepOutcome::Replaced(tree)) => self.replace_tree(*tree),
-            Ok(StepOutcome::Adopted { through, set_aside }) => {
-                dispatcher.tree_for_writing().expect_digest_at(through, None);
-                let is_requested = dispatcher.core().peer().has_diverged();
-                let replacements = &dispatcher.services.health.replacements;
-                replacements.record_snapshot(now.mono_ms, is_requested, set_aside);
-            }
-            Ok(StepOutcome::TruncateRefused) => {
-                dispatcher.handle(dispatcher.services.now(), [Input::TruncateRefused])
-            }
-            Ok(StepOutcome::SnapshotRefused { reason, reloaded }) => {
-                if let Some(tree) = reloaded {
-                    self.replace_tree(*tree);
-                }
-                error!("Sync with the leader aborted, local data unchanged: {reason}");
-                let link = dispatcher.links.as_ref().and_then(|links| links.drop_leader());
-                dispatcher
-                    .handle(dispatcher.services.now(), link.map(|link| Input::LinkDown { link }));
-            }
-            Err(failure) => {
-                if integrity::find_corruption(&dispatcher).is_some() {
-                    self.snapshots.cancel();
-                    error!(
-                        "Data files are missing or corrupt. {}",
-                        integrity::write_rescue_snapshot(&dispatcher)
-                    );
-                }
-                exit_fatally(&failure.reason)
-            }
-        }
-        Ok(())
-    }
-
-    /// Repairs the data files before a role change. An epoch must not be recorded for transactions
-    /// that are missing from disk, and an election cannot wait for the periodic check.
-    fn repair_files(&mut self) {
-        if self.ledger.is_staging() {
-            return;
-        }
-        let Some(corruption) = integrity::find_corruption(&self.dispatcher) else { return };
-        integrity::report(&self.dispatcher, &corruption);
-        let log = Some(self.ledger.log());
-        if let Err(error) = repair::run(&self.dispatcher, &self.snapshots, log) {
-            warn!("Cannot repair the data files before joining the quorum: {error}");
-        }
-    }
-
-    fn replace_tree(&self, mut tree: Tree) {
-        self.dispatcher.prepare_tree(&mut tree);
-        let old = std::mem::replace(&mut *self.dispatcher.tree_for_writing(), tree);
-        // Freeing a large tree takes long, so it happens after the lock has been released.
-        drop(old);
-    }
-
-    fn snapshot_if_due(&mut self, pace: &mut SnapshotSchedule) {
-        let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
-        // A joining member's tree may hold transactions that were never committed.
-        if !self.dispatcher.services.status.get().is_serving() {
-            return;
-        }
-        let is_for_rollback = pace.rollback.is_due(|| self.dispatcher.tree().last_zxid())
-            && !self.snapshots.is_running();
-        let is_due = pace.txns > pace.txns_due || pace.bytes_due.is_some_and(|due| bytes > due);
-        if !is_due && !is_for_rollback {
-            return;
-        }
-        let config = &self.dispatcher.services.config;
-        let is_due_by_size = pace.txns <= pace.txns_due;
-        pace.skipped_txns += pace.txns;
-        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
-        pace.txns = 0;
-        pace.bytes_at_last = self.ledger.log().total_bytes();
-        if let Err(failure) = self.ledger.log().roll_if_possible() {
-            exit_fatally(&failure.0);
-        }
-        if self.snapshots.begin(&self.dispatcher) == StartOutcome::Busy {
-            warn!("Too busy to snap, skipping");
-            if is_due_by_size || pace.skipped_txns > URGENT_TXNS {
-                pace.skipped_txns = 0;
-                self.snapshots.raise_urgency();
-            }
-            return;
-        }
-        if is_for_rollback {
-            pace.rollback = RollbackSnapshot::NotNeeded;
-        }
-        pace.skipped_txns = 0;
     }
 }
 

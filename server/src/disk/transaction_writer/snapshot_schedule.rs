@@ -1,0 +1,103 @@
+//! Decides when the transaction writer rolls the log and starts a snapshot, by `snapCount` and
+//! `snapSizeLimitInKb`.
+
+use super::rollback::RollbackSnapshot;
+use super::{ReplayStats, TransactionWriter, exit_fatally};
+use crate::disk::snapshots::StartOutcome;
+use log::warn;
+
+/// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
+/// about 0.3 s.
+const URGENT_TXNS: u64 = 150_000;
+
+/// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
+/// writing theirs at the same time.
+pub(super) struct SnapshotSchedule {
+    pub txns: u64,
+    /// Transactions since the snapshot that is being written became due.
+    skipped_txns: u64,
+    bytes_at_last: u64,
+    txns_due: u64,
+    bytes_due: Option<u64>,
+    random: u64,
+    pub rollback: RollbackSnapshot,
+}
+
+impl SnapshotSchedule {
+    fn draw(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
+        let half = u64::from(snap_count / 2).max(1);
+        self.txns_due = half + self.random() % half;
+        self.bytes_due = size_limit_bytes.map(|limit| {
+            let half = (limit / 2).max(1);
+            half + self.random() % half
+        });
+    }
+
+    /// Returns the transactions until the next snapshot rolls the log. The number has no bound
+    /// while a joining member postpones it.
+    pub(super) fn txns_left(&self) -> u64 {
+        self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
+    }
+
+    /// xorshift64*, which is good enough for this.
+    fn random(&mut self) -> u64 {
+        self.random ^= self.random >> 12;
+        self.random ^= self.random << 25;
+        self.random ^= self.random >> 27;
+        self.random.wrapping_mul(0x2545_f491_4f6c_dd1d)
+    }
+}
+
+impl TransactionWriter {
+    pub(super) fn begin_pace(&mut self) -> SnapshotSchedule {
+        let ReplayStats { txns, bytes, .. } = self.replayed;
+        let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
+        let config = &self.dispatcher.services.config;
+        let mut pace = SnapshotSchedule {
+            txns,
+            skipped_txns: 0,
+            bytes_at_last,
+            txns_due: 0,
+            bytes_due: None,
+            random: self.seed | 1,
+            rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
+        };
+        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
+        pace
+    }
+
+    pub(super) fn snapshot_if_due(&mut self, pace: &mut SnapshotSchedule) {
+        let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
+        // A joining member's tree may hold transactions that were never committed.
+        if !self.dispatcher.services.status.get().is_serving() {
+            return;
+        }
+        let is_for_rollback = pace.rollback.is_due(|| self.dispatcher.tree().last_zxid())
+            && !self.snapshots.is_running();
+        let is_due = pace.txns > pace.txns_due || pace.bytes_due.is_some_and(|due| bytes > due);
+        if !is_due && !is_for_rollback {
+            return;
+        }
+        let config = &self.dispatcher.services.config;
+        let is_due_by_size = pace.txns <= pace.txns_due;
+        pace.skipped_txns += pace.txns;
+        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
+        pace.txns = 0;
+        pace.bytes_at_last = self.ledger.log().total_bytes();
+        if let Err(failure) = self.ledger.log().roll_if_possible() {
+            exit_fatally(&failure.0);
+        }
+        if self.snapshots.begin(&self.dispatcher) == StartOutcome::Busy {
+            warn!("Too busy to snap, skipping");
+            if is_due_by_size || pace.skipped_txns > URGENT_TXNS {
+                pace.skipped_txns = 0;
+                self.snapshots.raise_urgency();
+            }
+            return;
+        }
+        if is_for_rollback {
+            pace.rollback = RollbackSnapshot::NotNeeded;
+        }
+        pace.skipped_txns = 0;
+    }
+}
