@@ -3,7 +3,7 @@
 //! whenever the server starts serving.
 
 use crate::disk::integrity::{CheckDepth, SharedIntegrityChecker};
-use crate::disk::last_committed::record;
+use crate::disk::last_committed;
 use crate::disk::write_probe;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
@@ -16,12 +16,13 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// A start rewrites this much log in about the time of an fsync.
 const MAX_UNRECORDED_BYTES: u64 = 256 << 10;
 
-/// Runs until the other end of the channel has been dropped. Each message causes a record at once.
+/// Runs until the sender of `requests` is dropped. Each request starts a round at once.
 pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &Receiver<()>) {
     let durable_end = unpoisoned(dispatcher.services.store.lock()).durable_end();
     let writes = &dispatcher.services.health.disk_writes;
     let mut last = None;
     let mut is_deferred = false;
+
     loop {
         let is_periodic = match requests.recv_timeout(INTERVAL) {
             Ok(()) => false,
@@ -47,7 +48,7 @@ pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &R
         // when the server starts serving, or else after the next interval.
         is_deferred = is_periodic && !is_deferred && is_joining(dispatcher);
         if !is_deferred {
-            last = record(dispatcher, last);
+            last = last_committed::record(dispatcher, last);
         }
 
         durable_end.record(MAX_UNRECORDED_BYTES);

@@ -1,7 +1,7 @@
-//! Checks the data files while the server runs, reports their state, and has lost ones repaired.
+//! Checks the data files while the server runs, reports their state, and repairs lost ones.
 //! Otherwise the loss would show only at the next restart, when the in-memory copy is gone.
 
-use crate::disk::last_committed::record;
+use crate::disk::last_committed;
 use crate::disk::repair;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -50,8 +50,9 @@ impl IntegrityChecker {
     pub fn check_and_repair(&self, depth: CheckDepth) -> io::Result<()> {
         let services = &self.dispatcher.services;
         self.report_directories();
+
         let mut repairs = 0;
-        while let Some(corruption) = self.find(depth)?.first() {
+        while let Some(corruption) = self.check(depth)?.first() {
             let found = report(&self.dispatcher, corruption);
             repairs += 1;
             let outcome = match repairs {
@@ -66,14 +67,18 @@ impl IntegrityChecker {
                 )));
             }
         }
+
         // An operator may have put the files back.
         services.log_gate.set_held(false);
         if let Some(corruption) =
             services.health.file_corruption().filter(|it| it.repair != Repair::Done)
         {
-            record(&self.dispatcher, None);
-            let (since_ms, repair) = (clock::now_ms(), Repair::Done);
-            services.health.set_file_corruption(FileCorruption { since_ms, repair, ..corruption });
+            last_committed::record(&self.dispatcher, None);
+            services.health.set_file_corruption(FileCorruption {
+                since_ms: clock::now_ms(),
+                repair: Repair::Done,
+                ..corruption
+            });
             info!("Data files are intact again");
         }
         Ok(())
@@ -83,7 +88,7 @@ impl IntegrityChecker {
         &self.snapshots
     }
 
-    fn find(&self, depth: CheckDepth) -> io::Result<Vec<Corruption>> {
+    fn check(&self, depth: CheckDepth) -> io::Result<Vec<Corruption>> {
         match depth {
             CheckDepth::Quick => self.store().check(),
             CheckDepth::Full => verify(&self.dispatcher.services.store),
@@ -108,6 +113,7 @@ impl IntegrityChecker {
             },
             since_ms: clock::now_ms(),
         });
+
         match (&problem, health.directory_problem()) {
             (Some(now), Some(before)) if now.message == before.message => return,
             (Some(now), _) => warn!("Data directory check: {}; {}", now.message, now.remedy),
@@ -136,6 +142,7 @@ pub fn report(dispatcher: &Dispatcher, corruption: &Corruption) -> FileCorruptio
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
     let found =
         FileCorruption { message: corruption.to_string(), since_ms, repair: Repair::Running };
+
     if earlier.is_none() {
         warn!("Data files are missing or corrupt: {corruption}. Trying to repair them");
         health.set_file_corruption(found.clone());
@@ -145,8 +152,8 @@ pub fn report(dispatcher: &Dispatcher, corruption: &Corruption) -> FileCorruptio
 
 /// Saves the tree before an exit with missing or corrupt files. Returns the text to log.
 pub fn write_rescue_snapshot(dispatcher: &Dispatcher) -> String {
-    let (config, store) = (&dispatcher.services.config, &dispatcher.services.store);
-    let mut store = unpoisoned(store.lock());
+    let config = &dispatcher.services.config;
+    let mut store = unpoisoned(dispatcher.services.store.lock());
     let mut tree = dispatcher.tree_for_writing();
     if tree.is_placeholder() {
         return "There is no in-memory data to save: the data tree was being replaced".to_owned();

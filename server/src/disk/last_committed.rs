@@ -19,21 +19,24 @@ pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milest
         return None;
     }
     let milestones_to_persist = dispatcher.core().peer().milestones_to_persist();
-    let Some((committed, begins)) =
+    let Some((committed, epoch_starts)) =
         milestones_to_persist.filter(|(committed, _)| Some(*committed) != last)
     else {
         return last;
     };
+
     let store = unpoisoned(services.store.lock());
     // The data directory was replaced. Writing our record into it would make a restored backup
     // appear to have lost transactions.
     if store.has_foreign_history(services.config.ensemble.is_some()) {
         return last;
     }
-    let (epochs, lost_log) = (store.epochs(), store.lost_log().unwrap_or_default());
+    let epochs = store.epochs();
+    let lost_log = store.lost_log().unwrap_or_default();
     drop(store);
+
     let server = services.config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0);
-    let outcome = epochs.record_committed(server, committed, &begins, lost_log);
+    let outcome = epochs.record_committed(server, committed, &epoch_starts, lost_log);
     services.health.disk_writes.record(DiskWrite::EpochRecord, &outcome);
     match outcome {
         Ok(()) => Some(committed),

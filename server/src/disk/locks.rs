@@ -39,6 +39,7 @@ impl LockingDisk {
         if let Some(file) = self.held_locks().into_iter().find(is_wanted) {
             return Ok(file);
         }
+
         let file = RealDisk::open_lock_file(path)?;
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         let file = Arc::new(file);

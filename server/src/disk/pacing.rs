@@ -22,17 +22,20 @@ pub struct Pacer<'a> {
 
 impl<'a> Pacer<'a> {
     pub fn new(dispatcher: &'a Dispatcher) -> Self {
-        let (tree, now) = (dispatcher.tree(), Instant::now());
+        let tree = dispatcher.tree();
+        let now = Instant::now();
         let busy_until = if tree.session_count() > 0 { now + QUIET_PERIOD } else { now };
         Self { dispatcher, last_zxid: tree.last_zxid(), busy_until, resumed: now }
     }
 
     /// Returns the pace for the next piece of work.
     pub fn pace(&mut self) -> Pace {
-        let (zxid, now) = (self.dispatcher.tree().last_zxid(), Instant::now());
+        let zxid = self.dispatcher.tree().last_zxid();
+        let now = Instant::now();
         if std::mem::replace(&mut self.last_zxid, zxid) != zxid {
             self.busy_until = now + QUIET_PERIOD;
         }
+
         if now < self.busy_until && self.dispatcher.services.status.get().is_serving() {
             Pace::Background
         } else {

@@ -14,6 +14,7 @@ use oxkeeper_store::{DiskRef, Pace};
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
+/// Sleep after each piece of work while clients are writing, as a percentage of its duration.
 const PAUSE_PERCENT: u32 = 200;
 /// The store's lock is not fair. This gap between two files lets a waiting thread take it.
 const LOCK_GAP: Duration = Duration::from_micros(100);
@@ -37,19 +38,22 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
         true => Err(io::Error::other("the server is shutting down")),
         false => Ok(pacer.pause(PAUSE_PERCENT)),
     };
+
     loop {
-        let Some(unread) = store().next_unverified_snapshot(keep)? else { break };
-        let outcome = read_back(&disk, &unread.path, &mut || pause().map(drop));
+        let Some(unverified) = store().next_unverified_snapshot(keep)? else { break };
+        let outcome = read_back(&disk, &unverified.path, &mut || pause().map(drop));
         // An interrupted verification says nothing about the file.
         pause()?;
-        store().record_verification(unread, outcome.map(drop));
+        store().record_verification(unverified, outcome.map(drop));
     }
+
     let obsolete = store().obsolete(keep)?;
     let zone = Zone::local();
     for path in &obsolete.files {
         while pause()? == Pace::Background && is_release_queue_full() {
             std::thread::sleep(RELEASE_POLL_INTERVAL);
         }
+
         let current_path = services.data.current_path(path);
         let at = current_path.metadata().and_then(|file| file.modified()).unwrap_or(UNIX_EPOCH);
         store().remove_obsolete(&obsolete, path)?;

@@ -25,6 +25,7 @@ use std::time::{Duration, Instant};
 /// How long to wait for the data directory lock after a restore. An AdminServer request may briefly
 /// keep the old server instance alive.
 const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 pub struct Recovered {
     pub store: Store,
@@ -58,7 +59,7 @@ pub fn recover_after_restore(
                 if failure.exit_code == EXIT_UNABLE_TO_ACCESS_DATADIR
                     && started.elapsed() < LOCK_RELEASE_TIMEOUT =>
             {
-                thread::sleep(Duration::from_millis(20));
+                thread::sleep(LOCK_RETRY_INTERVAL);
             }
             outcome => return outcome,
         }
@@ -87,7 +88,8 @@ pub fn recover_after_reload(
     applied: Option<Milestone>,
     logs: &LogHandoff,
 ) -> Result<Recovered, Failure> {
-    let (started, disk) = (Instant::now(), LockingDisk::new(locks));
+    let started = Instant::now();
+    let disk = LockingDisk::new(locks);
     let opened = oxkeeper_ledger::open_after_reload(
         &(disk.clone() as DiskRef),
         &config.directories(),
@@ -95,22 +97,28 @@ pub fn recover_after_reload(
         config.tree_options(),
         logs,
     )?;
-    opened.notes.iter().for_each(|note| warn!("{note}"));
+    for note in &opened.notes {
+        warn!("{note}");
+    }
     let recorder = metrics.recorder();
     recorder.observe(Summary::StartupSnapLoadTime, started.elapsed().as_millis() as i64);
-    let (last_zxid, needs_snapshot) = (opened.last_zxid, opened.needs_snapshot);
-    let mut recovered = load(config, (opened, disk), applied, &recorder)?;
+
+    let last_zxid = opened.last_zxid;
+    let needs_snapshot = opened.needs_snapshot;
+    let mut recovered = load(config, opened, disk, applied, &recorder)?;
     let tree = &mut recovered.tree;
     let last_zxid = if recovered.tail.is_some() { tree.last_zxid() } else { last_zxid };
     tree.set_last_zxid(last_zxid);
     if let Some(ensemble) = &config.ensemble {
         prepare_tree(config, &ensemble.config, tree, now);
     }
+
     let orphaned = tree.orphaned_owners();
     for owner in &orphaned {
         info!("Deleting orphaned ephemeral znodes: session {owner} no longer exists");
         tree.kill_session(*owner, last_zxid, &mut NoopSink);
     }
+
     info!(
         "Snapshot loaded in {} ms, highest zxid is {last_zxid}, digest is {}",
         started.elapsed().as_millis(),
@@ -125,6 +133,7 @@ pub fn recover_after_reload(
         );
     }
     recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
+
     // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so write one first
     // (`snapshot-before-log`). Deleting orphans logs no transaction, so that needs a snapshot too
     // (`snapshot-after-unlogged-delete`), unless the leader is going to replace the tree. A
@@ -143,7 +152,8 @@ pub fn recover_after_reload(
 /// Builds the tree from a snapshot and the later transactions.
 fn load(
     config: &ServerConfig,
-    (opened, disk): (Opened<Tree>, Arc<LockingDisk>),
+    opened: Opened<Tree>,
+    disk: Arc<LockingDisk>,
     applied: Option<Milestone>,
     recorder: &Recorder,
 ) -> Result<Recovered, Failure> {
@@ -162,6 +172,7 @@ fn load(
         }
         None => Tree::new(config.tree_options()),
     };
+
     let mut replayed = ReplayStats { logs: opened.log.log_count(), ..ReplayStats::default() };
     let mut mismatches = MismatchLog::default();
     let report = |mismatch| mismatches.report_replayed(mismatch);
@@ -174,6 +185,7 @@ fn load(
         oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, stop, count, report)
             .map_err(|failure| Failure::unexpected(failure.reason))?;
     replayed.has_diverged = !digests_match;
+
     // As in ZooKeeper, an empty database has loaded nothing.
     if snapshot_zxid.is_some() {
         recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
@@ -189,13 +201,16 @@ fn write_first_snapshot(
 ) -> io::Result<()> {
     let started = Instant::now();
     let Recovered { store, tree, .. } = recovered;
-    let (zxid, digest) = (tree.last_zxid(), tree.digest());
+    let zxid = tree.last_zxid();
+    let digest = tree.digest();
+
     info!("Snapshotting: {zxid} to {}", config.snapshot_path(zxid).display());
     let writer = store.snapshot_writer(zxid, config.compression())?;
     let file =
         oxkeeper_ledger::write_tree_snapshot(tree, writer, config.snapshot_end(zxid, digest))?;
     store.mark_verified(&file);
     recorder.observe(Summary::SnapshotTime, started.elapsed().as_millis() as i64);
+
     recovered.snapshot_zxid = Some(zxid);
     recovered.replayed =
         ReplayStats { has_diverged: recovered.replayed.has_diverged, ..ReplayStats::default() };

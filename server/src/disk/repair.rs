@@ -1,6 +1,6 @@
 //! Connects the store's file repair with the transaction writer, the tree and the snapshot thread.
 
-use crate::disk::last_committed::record;
+use crate::disk::last_committed;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::disk::transaction_writer::PausedWriter;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -22,17 +22,20 @@ pub fn run(
     snapshots: &SnapshotRequests,
     log: Option<&mut TxnLog>,
 ) -> io::Result<()> {
-    repair(&dispatcher.services.store, &mut Server { dispatcher, snapshots, log, paused: None })
+    repair(
+        &dispatcher.services.store,
+        &mut ServerHooks { dispatcher, snapshots, log, paused: None },
+    )
 }
 
-struct Server<'a> {
+struct ServerHooks<'a> {
     dispatcher: &'a Dispatcher,
     snapshots: &'a SnapshotRequests,
     log: Option<&'a mut TxnLog>,
     paused: Option<PausedWriter>,
 }
 
-impl RepairHooks for Server<'_> {
+impl RepairHooks for ServerHooks<'_> {
     fn hold_writes(&mut self, is_held: bool) {
         self.dispatcher.services.log_gate.set_held(is_held);
     }
@@ -41,6 +44,7 @@ impl RepairHooks for Server<'_> {
         if let Some(log) = &mut self.log {
             return log.roll().map(drop).map_err(io::Error::other);
         }
+
         let gate = &self.dispatcher.services.log_gate;
         gate.request_roll();
         // This only wakes an idle writer. One that waits for its disk cannot pause, but it rolls.
@@ -49,7 +53,7 @@ impl RepairHooks for Server<'_> {
     }
 
     fn record_committed(&mut self) {
-        record(self.dispatcher, None);
+        last_committed::record(self.dispatcher, None);
     }
 
     fn wait_for_tree(&mut self) -> io::Result<TreeState> {
@@ -63,6 +67,7 @@ impl RepairHooks for Server<'_> {
             }
             self.paused = Some(PausedWriter::acquire(dispatcher, TIMEOUT).ok_or_else(stalled)?);
         }
+
         let committed = dispatcher.core().peer().committed_tree_zxid();
         Ok(committed.map_or(TreeState::Uncommitted, TreeState::Committed))
     }

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 const CHUNK_BYTES: usize = 64 << 10;
 /// Interval of these checks while nothing is received.
 pub const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// An upload without progress ends after this time.
+/// An upload without progress fails after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A complete and checked snapshot in a temporary file, which the next start deletes if it is not
@@ -68,11 +68,13 @@ impl RestoreRequest {
 pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<StagedSnapshot> {
     // The restart that installs the snapshot opens the configured paths.
     services.data.check_not_moved()?;
+
     // An upload that has stalled may still have its file when the next one comes.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
     let number = UPLOADS.fetch_add(1, Ordering::Relaxed);
     let path =
         services.config.snap_dir().join(format!("{}restore.{number}", names::TEMPORARY_PREFIX));
+
     let staged = receive(services, from, &path).and_then(|()| check(services, path.clone()));
     if staged.is_err() {
         // If this fails, the next start deletes the file.
@@ -85,11 +87,13 @@ fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<
     let mut file = File::create(path)?;
     let mut chunk = vec![0; CHUNK_BYTES];
     let mut received_at = Instant::now();
+
     loop {
         // A slow upload must not delay the shutdown.
         if services.is_stopping() {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "the server is shutting down"));
         }
+
         match from.read(&mut chunk) {
             Ok(0) => return file.sync_all(),
             Ok(count) => {
@@ -108,6 +112,7 @@ fn receive(services: &Services, from: &mut dyn Read, path: &Path) -> io::Result<
 fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
     let config = &services.config;
     let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidData, reason);
+
     let compression = compression_of(&RealDisk::shared(), &path)?;
     let mut reader = SnapshotReader::open(&RealDisk::shared(), &path)?;
     let tree = oxkeeper_tree::snapshot::load_without_data(&mut reader, config.tree_options())
@@ -116,9 +121,12 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
     let zxid = end
         .last_zxid
         .ok_or_else(|| invalid("the snapshot does not record its last zxid".to_owned()))?;
-    if let Some(digest) = end.digest.filter(|digest| {
+
+    let expected = end.digest.filter(|digest| {
         config.nodes.digest_enabled && digest.version == DIGEST_VERSION && digest.zxid == zxid
-    }) && digest.digest != tree.digest()
+    });
+    if let Some(digest) = expected
+        && digest.digest != tree.digest()
     {
         if !tree.has_non_ascii_path() {
             return Err(invalid(format!(
@@ -132,6 +140,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
             oxkeeper_tree::CHARSET_EXPLANATION
         );
     }
+
     // An upload can take long.
     services.data.check_not_moved()?;
     let bytes = fs::metadata(&path)?.len();
@@ -143,7 +152,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
     Ok(StagedSnapshot { path, compression, zxid })
 }
 
-/// Makes a staged snapshot the only history. All threads that write files must have ended.
+/// Makes a staged snapshot the only history. All threads that write files must have exited.
 ///
 /// Clients refuse a server that is behind what they have seen, so zxids never go back: the snapshot
 /// counts as the state after the last transaction of the old history if that is later.
@@ -153,15 +162,10 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
 pub fn install(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::Result<()> {
     let directory = dispatcher.services.config.snap_dir();
     let zxid = staged.zxid.max(dispatcher.tree().last_zxid());
-    fs::rename(
-        &staged.path,
-        directory.join(format!(
-            "{}{}",
-            names::STAGED_PREFIX,
-            names::snapshot_name(zxid, staged.compression)
-        )),
-    )?;
+    let name = names::snapshot_name(zxid, staged.compression);
+    fs::rename(&staged.path, directory.join(format!("{}{name}", names::STAGED_PREFIX)))?;
     File::open(&directory)?.sync_all()?;
+
     unpoisoned(dispatcher.services.store.lock()).adopt_restored(zxid)?;
     info!(
         "Restored snapshot {}; new transactions continue after zxid {zxid}. The previous data \

@@ -28,7 +28,7 @@ pub struct SessionRecorder(pub Arc<Queue>);
 impl SessionListener for SessionRecorder {
     fn on_event(
         &self,
-        what: SessionEvent,
+        event: SessionEvent,
         session: SessionId,
         peer: SocketAddr,
         identities: &[Identity],
@@ -37,13 +37,15 @@ impl SessionListener for SessionRecorder {
         if identities.iter().any(is_operator_identity) {
             return;
         }
+
         let address = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let client = || {
             let authenticated = identities.iter().filter(|identity| &*identity.scheme != "ip");
             let names = authenticated.map(|id| format!("{}:{}", id.scheme, user_name(id)));
             Client { address, identities: names.take(Client::MAX_IDENTITIES).collect() }
         };
-        let activity = match what {
+
+        let activity = match event {
             SessionEvent::Connected => SessionActivity::Connected(client()),
             SessionEvent::Identified => SessionActivity::Identified(client()),
             SessionEvent::Closed => SessionActivity::Closed,
@@ -65,7 +67,7 @@ pub fn last_logged_ms(directory: &Path) -> Option<i64> {
     Some(newest.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64 + TICK_MS)
 }
 
-/// Writes notes until the queue is closed.
+/// Writes entries until the queue is closed.
 pub fn run(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
     // Beside the logs, so that the same permissions guard both.
@@ -75,12 +77,15 @@ pub fn run(dispatcher: &Dispatcher) {
         let tree = dispatcher.tree();
         tree.is_placeholder() || tree.session_timeout_ms(session).is_some()
     };
+
+    // The previous process may have been killed before it recorded its disconnects.
+    let mut disconnects = services
+        .earlier_connections_end_ms
+        .map(|end_ms| writer.missing_disconnects(end_ms))
+        .filter(|lines| !lines.is_empty());
+
     let mut has_warned = false;
-    let mut ends =
-        services.earlier_connections_end_ms.map(|end_ms| writer.missing_disconnects(end_ms));
-    while let Some(lines) =
-        ends.take().filter(|ends| !ends.is_empty()).or_else(|| services.session_notes.take())
-    {
+    while let Some(lines) = disconnects.take().or_else(|| services.session_notes.take()) {
         if let Err(error) = writer.append(&lines, is_open)
             && !std::mem::replace(&mut has_warned, true)
         {

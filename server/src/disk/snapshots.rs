@@ -35,7 +35,7 @@ const RETRY_PAUSE_FACTOR: u64 = 10;
 /// The free space that a retry leaves for the transaction log.
 const RETRY_LOG_SPACE_BYTES: u64 = 4 << 20;
 
-/// A written snapshot.
+/// The zxid and the path of a snapshot.
 pub type WrittenSnapshot = (Zxid, PathBuf);
 
 /// A snapshot to be written.
@@ -45,7 +45,7 @@ pub struct Job {
     digest: u64,
     /// The free space that the snapshot must leave for the transaction log.
     log_space_bytes: Option<u64>,
-    /// Receives the outcome if somebody waits for it.
+    /// Receives the outcome if a caller waits for it.
     done: Option<SyncSender<io::Result<WrittenSnapshot>>>,
 }
 
@@ -64,7 +64,7 @@ struct SnapshotState {
     is_running: AtomicBool,
     /// Grows when the running snapshot is overdue, which reduces its throttling.
     urgency: AtomicU32,
-    /// The tree is about to be replaced, so the snapshot is given up.
+    /// The tree is about to be replaced, so the snapshot is abandoned.
     is_cancelled: AtomicBool,
     /// The earliest time to retry the last snapshot, if it has failed.
     retry_at_ms: AtomicU64,
@@ -77,7 +77,7 @@ pub struct SnapshotRequests {
     state: Arc<SnapshotState>,
 }
 
-/// Whether a snapshot could be begun.
+/// Whether a snapshot was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartOutcome {
     Started,
@@ -103,12 +103,14 @@ impl SnapshotRequests {
         if self.state.is_running.swap(true, Ordering::SeqCst) {
             return false;
         }
+
         let mut tree = dispatcher.tree_for_writing();
         // Without a quorum, the tree may hold transactions that were never committed.
         if !dispatcher.services.status.get().is_serving() {
             self.state.is_running.store(false, Ordering::SeqCst);
             return false;
         }
+
         let job = Job { log_space_bytes: Some(log_space_bytes), ..Job::begin(&mut tree, None) };
         drop(tree);
         self.submit(job);
@@ -151,10 +153,10 @@ impl SnapshotRequests {
         self.write(dispatcher, |_| dispatcher.services.status.get().is_serving())
     }
 
-    /// Does the same without a quorum. The caller keeps the tree from being replaced meanwhile.
+    /// Like [`Self::take`], without a quorum. The caller keeps the tree from being replaced.
     ///
     /// # Errors
-    /// Also if the tree is not at `committed`.
+    /// The tree is not at `committed`, another snapshot takes too long, or the disk has failed.
     pub fn take_at(&self, dispatcher: &Dispatcher, committed: Zxid) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
         self.write(dispatcher, |zxid| zxid == committed)
@@ -189,6 +191,7 @@ impl SnapshotRequests {
                 "this server is syncing with the leader",
             ));
         }
+
         let (done, outcome) = sync_channel(1);
         let job = Job::begin(&mut tree, Some(done));
         drop(tree);
@@ -250,6 +253,7 @@ impl SnapshotThread {
             // The caller may have stopped waiting.
             let _ = done.send(outcome);
         }
+
         match written {
             Ok(file) => {
                 let elapsed_ms = started.elapsed().as_millis() as i64;
@@ -284,17 +288,19 @@ impl SnapshotThread {
         if let Some(bytes) = log_space_bytes {
             unpoisoned(store.lock()).reserve_log_space(&mut writer, bytes);
         }
+
         let mut chunk = Vec::with_capacity(CHUNK_BYTES + 4096);
         let mut pacer = Pacer::new(dispatcher);
-        let mut rest = |percents: [u32; 3]| {
+        let mut pause = |percents: [u32; 3]| {
             if self.state.is_cancelled.load(Ordering::SeqCst) {
                 return Err(io::Error::other(
                     "cancelled because a sync with the leader is replacing the local data",
                 ));
             }
             let urgency = self.state.urgency.load(Ordering::Relaxed) as usize;
-            Ok(pacer.pause(percents[urgency.min(2)]))
+            Ok(pacer.pause(percents[urgency.min(percents.len() - 1)]))
         };
+
         loop {
             chunk.clear();
             let is_last = view.next_chunk(&dispatcher.tree(), &mut chunk, CHUNK_BYTES);
@@ -302,10 +308,11 @@ impl SnapshotThread {
             if is_last {
                 break;
             }
-            writer.set_pace(rest(WRITE_THROTTLE_PERCENT)?);
+            writer.set_pace(pause(WRITE_THROTTLE_PERCENT)?);
         }
-        let mut rest = || rest(READ_THROTTLE_PERCENT).map(drop);
-        let file = writer.finish_throttled(config.snapshot_end(zxid, digest), &mut rest)?;
+
+        let mut pause = || pause(READ_THROTTLE_PERCENT).map(drop);
+        let file = writer.finish_throttled(config.snapshot_end(zxid, digest), &mut pause)?;
         unpoisoned(store.lock()).mark_verified(&file);
         Ok(file)
     }

@@ -25,7 +25,7 @@ impl SharedTree for Dispatcher {
     }
 }
 
-/// Begins a snapshot that reaches a committed zxid.
+/// Begins a snapshot that includes the committed transaction `through`.
 ///
 /// # Errors
 /// The tree lags, or may hold transactions that are not committed.
@@ -42,8 +42,10 @@ pub fn begin(
         }
         std::thread::sleep(Duration::from_millis(1));
     }
+
     let stream =
         SnapshotStream::begin(dispatcher.clone(), services.store.clone(), MAX_SAVED_BYTES, 0, wait);
+
     // `only-committed-is-served`. The role is checked after the state is fixed, since it can end at
     // any time. A leader that is not established yet may need this learner for its quorum. Its tree
     // holds only transactions of the history that it offers.

@@ -37,7 +37,7 @@ use std::time::Duration;
 
 /// A standalone server reports applied transactions to the core only once per this many. Tracking
 /// their changes a little longer is cheaper than reporting each one.
-const REPORTED_TXNS: i64 = 16;
+const APPLIED_REPORT_INTERVAL_TXNS: i64 = 16;
 
 /// The transactions replayed at startup. They count towards the next snapshot; otherwise a server
 /// that restarts often would never take one, and would replay more each time.
@@ -96,10 +96,11 @@ impl TransactionWriter {
 
     fn process_queue(&mut self) -> Result<(), Stopped> {
         let dispatcher = self.dispatcher.clone();
-        let mut pace = self.begin_pace();
+        let mut schedule = self.first_snapshot_schedule();
         let mut work: Vec<LogWork> = Vec::new();
         let mut entries: Vec<LogEntry> = Vec::new();
         let _ = self.ledger.log().create_reserve();
+
         loop {
             let has_work = || !dispatcher.log.is_empty() || dispatcher.services.is_stopping();
             // Only a pause leaves work behind.
@@ -113,7 +114,9 @@ impl TransactionWriter {
             if work.is_empty() && dispatcher.services.is_stopping() {
                 return Ok(());
             }
-            let (mut bytes, mut pause) = (0, None);
+
+            let mut bytes = 0;
+            let mut pause = None;
             for work in work.drain(..) {
                 match work {
                     LogWork::Append(entry) => {
@@ -123,21 +126,23 @@ impl TransactionWriter {
                     LogWork::Config(step) => self.store_config(&step),
                     LogWork::Pause(wanted) => pause = Some(wanted),
                     LogWork::Step(step) => {
-                        self.write(&mut entries, &mut pace)?;
+                        self.write_batch(&mut entries, &mut schedule)?;
                         self.step(step)?;
                     }
                 }
             }
-            self.write(&mut entries, &mut pace)?;
+            self.write_batch(&mut entries, &mut schedule)?;
+
             // Released once per batch. While this counter is high, a learner stops reading from its
             // leader.
             if bytes > 0 && dispatcher.links.is_some() {
                 dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
+
             if let Some(pause) = pause {
-                self.pause(&pause, &mut work, &mut pace);
+                self.pause(&pause, &mut work, &mut schedule);
             }
-            if let Some(work) = self.ledger.log().preallocate_for(pace.txns_left()) {
+            if let Some(work) = self.ledger.log().preallocate_for(schedule.txns_left()) {
                 // If the helper is busy, the log extends its file itself, which is slower.
                 let _ = self.preallocations.try_send(work);
             }
@@ -145,56 +150,67 @@ impl TransactionWriter {
     }
 
     /// Appends these transactions, fsyncs once, and reports them as durable.
-    fn write(
+    fn write_batch(
         &mut self,
         entries: &mut Vec<LogEntry>,
-        pace: &mut SnapshotSchedule,
+        schedule: &mut SnapshotSchedule,
     ) -> Result<(), Stopped> {
         if entries.is_empty() || self.ledger.is_ignoring_appends() {
             entries.clear();
             return Ok(());
         }
+
         let dispatcher = self.dispatcher.clone();
         let taken_us = clock::now_us();
         if self.append(entries)? == AppendOutcome::Refused {
             entries.clear();
             return Ok(());
         }
+
         let written_us = clock::now_us();
         let (through, synced_us) = self.sync(written_us);
         let now = clock::advance_to(entries[0].queued, synced_us / 1000);
-        self.record(entries, [taken_us, written_us, synced_us]);
+        self.record_batch(entries, [taken_us, written_us, synced_us]);
         let is_member = dispatcher.links.is_some();
         if is_member {
             self.record_acknowledgement(entries, through, now);
         }
+
         // On a member other threads apply, too, when a quorum has acknowledged.
-        let reports = is_member || through.0.rem_euclid(REPORTED_TXNS) < entries.len() as i64;
-        let applied = reports.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
+        let reports_applied =
+            is_member || through.0.rem_euclid(APPLIED_REPORT_INTERVAL_TXNS) < entries.len() as i64;
+        let applied =
+            reports_applied.then(|| Input::Applied { through: dispatcher.tree().last_zxid() });
         let duration_ms = synced_us.saturating_sub(written_us) / 1000;
-        let timed = is_member.then_some(Input::FsyncTimed { duration_ms });
+        let fsync_timed = is_member.then_some(Input::FsyncTimed { duration_ms });
         dispatcher.handle(
             now,
-            [applied, timed, Some(Input::LogSynced { through })].into_iter().flatten(),
+            [applied, fsync_timed, Some(Input::LogSynced { through })].into_iter().flatten(),
         );
-        pace.txns += entries.len() as u64;
-        pace.rollback.record_written(entries[0].zxid);
+
+        schedule.txns += entries.len() as u64;
+        schedule.rollback.record_written(entries[0].zxid);
         entries.clear();
-        self.snapshot_if_due(pace);
+        self.snapshot_if_due(schedule);
         Ok(())
     }
 
     /// Records when these transactions were taken from the queue, written and durable.
-    fn record(&self, entries: &[LogEntry], [taken_us, written_us, synced_us]: [u64; 3]) {
-        let [taken_ms, written_ms, synced_ms] =
-            [taken_us / 1000, written_us / 1000, synced_us / 1000];
-        let (recorder, count) = (self.recorder.batch(), entries.len());
+    fn record_batch(&self, entries: &[LogEntry], [taken_us, written_us, synced_us]: [u64; 3]) {
+        let taken_ms = taken_us / 1000;
+        let written_ms = written_us / 1000;
+        let synced_ms = synced_us / 1000;
+        let recorder = self.recorder.batch();
+        let count = entries.len();
+
         recorder.add(Counter::SyncProcessorRequestQueued, count as u64);
         recorder.observe(Summary::SyncProcessorQueueSize, count as i64);
         recorder.observe(Summary::SyncProcessorBatchSize, count as i64);
         observe_waits(&recorder, Summary::SyncProcessorQueueTime, entries, taken_ms);
+
         recorder.observe(Summary::SyncProcessTime, written_ms.saturating_sub(taken_ms) as i64);
         recorder.observe_stage(Stage::LogWrite, written_us.saturating_sub(taken_us) as i64);
+
         let sync_us = synced_us.saturating_sub(written_us);
         recorder.observe_stage(Stage::LogSync, sync_us as i64);
         recorder.observe(Summary::FsyncTime, (sync_us / 1000) as i64);
@@ -215,6 +231,7 @@ impl TransactionWriter {
             status.is_serving() && !self.dispatcher.is_observing.load(Ordering::Relaxed);
         let ensemble = services.config.ensemble.as_ref().filter(|_| acknowledges);
         let Some(ensemble) = ensemble else { return };
+
         ensemble_metrics::record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
         if self.dispatcher.acks.is_running() {
             self.dispatcher.acks.record_ack(&self.recorder, ensemble.my_id, through, now.wall_ms);
@@ -230,12 +247,12 @@ impl TransactionWriter {
             Err(failure) => exit_fatally(&failure.reason),
         };
         let ended_us = clock::now_us();
+
         let sync_us = ended_us.saturating_sub(start_us);
         let sync_ms = sync_us / 1000;
-        let is_slow = i64::try_from(sync_ms).unwrap_or(i64::MAX)
-            > services.config.storage.fsync_warning_threshold_ms;
-        services.health.fsync_finished(ended_us / 1000, is_slow.then_some(sync_ms));
         let threshold_ms = services.config.storage.fsync_warning_threshold_ms;
+        let is_slow = i64::try_from(sync_ms).unwrap_or(i64::MAX) > threshold_ms;
+        services.health.fsync_finished(ended_us / 1000, is_slow.then_some(sync_ms));
         if is_slow
             && let Some(warning) =
                 synced.warning("SyncThread:0", Duration::from_micros(sync_us), threshold_ms)
@@ -243,12 +260,10 @@ impl TransactionWriter {
             warn!("{warning}");
             services.metrics.increment_lifetime_counter(LifetimeCounter::FsyncThresholdExceeded);
         }
-        if services
-            .config
-            .operator
-            .slow_request_ms
-            .is_some_and(|limit_ms| sync_ms * 2 >= u64::from(limit_ms))
-        {
+
+        // The warning about a slow request names such an fsync as its cause.
+        let slow_request_ms = services.config.operator.slow_request_ms;
+        if slow_request_ms.is_some_and(|limit_ms| sync_ms * 2 >= u64::from(limit_ms)) {
             services.slow_sync.record(ended_us / 1000, sync_ms);
         }
         (synced.through.expect("transactions were appended before"), ended_us)
@@ -272,11 +287,11 @@ impl TransactionWriter {
 }
 
 /// Preallocates log space by writing zeros, until the sender is dropped. Runs on its own thread.
-pub fn preallocate(work: Receiver<ZeroAhead>) {
+pub fn preallocate(jobs: Receiver<ZeroAhead>) {
     // On a full disk each write asks for space again.
     let mut has_warned = false;
-    for work in work {
-        match work.run() {
+    for job in jobs {
+        match job.run() {
             Ok(()) => has_warned = false,
             Err(error) if !std::mem::replace(&mut has_warned, true) => {
                 warn!("Cannot preallocate space for the transaction log: {error}");

@@ -26,8 +26,10 @@ pub struct PausedWriter {
 impl PausedWriter {
     /// Returns `None` if the writer does not finish its current work within the limit.
     pub fn acquire(dispatcher: &Dispatcher, timeout: Duration) -> Option<Self> {
-        let ((paused_sender, paused), (close_requests, close_receiver), (closed_sender, closed)) =
-            (channel(), channel(), channel());
+        let (paused_sender, paused) = channel();
+        let (close_requests, close_receiver) = channel();
+        let (closed_sender, closed) = channel();
+
         let pause =
             Pause { paused: paused_sender, close_requests: close_receiver, closed: closed_sender };
         dispatcher.log.push(LogWork::Pause(Box::new(pause))).ok()?;
@@ -54,7 +56,7 @@ impl TransactionWriter {
         &mut self,
         pause: &Pause,
         work: &mut Vec<LogWork>,
-        pace: &mut SnapshotSchedule,
+        schedule: &mut SnapshotSchedule,
     ) {
         self.roll_if_requested();
         let dispatcher = self.dispatcher.clone();
@@ -62,14 +64,17 @@ impl TransactionWriter {
         if pause.paused.send(flush).is_err() || pause.close_requests.recv().is_err() {
             return;
         }
+
         dispatcher.log.take(work);
         let entries: Option<Vec<&LogEntry>> = work.iter().map(LogWork::entry).collect();
         let written = entries.filter(|entries| self.write_and_close(entries));
         let _ = pause.closed.send(written.is_some());
+
         // After a successful exec this never returns.
         let _ = pause.close_requests.recv();
+
         let Some(written) = written else { return };
-        pace.txns += written.len() as u64;
+        schedule.txns += written.len() as u64;
         if dispatcher.links.is_some() {
             let bytes = written.iter().map(|entry| entry.payload.len()).sum();
             dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -84,6 +89,7 @@ impl TransactionWriter {
         if self.ledger.is_ignoring_appends() || self.ledger.is_staging() {
             return false;
         }
+
         match self.ledger.append(entries) {
             Ok(()) => {}
             Err(AppendError::NoSpace | AppendError::NoFile(_)) => return false,

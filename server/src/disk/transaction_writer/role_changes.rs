@@ -11,8 +11,8 @@ use oxkeeper_tree::Tree;
 use oxkeeper_zab::DiskStep;
 
 impl TransactionWriter {
-    /// Executes a step of a change of role. All earlier transactions are durable.
-    /// After an error it can be repeated.
+    /// Executes a step of a role change. All earlier transactions are durable. After an error it
+    /// can be repeated.
     pub(super) fn try_step(&mut self, step: DiskStep) -> std::io::Result<()> {
         let dispatcher = self.dispatcher.clone();
         let now = dispatcher.services.now();
@@ -20,6 +20,7 @@ impl TransactionWriter {
             rejoin::complete_barrier(&dispatcher, now, step);
             return Ok(());
         }
+
         let replaces_tree = matches!(
             step,
             DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
@@ -30,6 +31,7 @@ impl TransactionWriter {
         if replaces_tree || self.ledger.is_staging() {
             unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
         }
+
         let links =
             dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
         let received = links.and_then(|links| unpoisoned(links.received_snapshot.lock()).take());
@@ -37,6 +39,7 @@ impl TransactionWriter {
             // A snapshot may be reading the old tree.
             self.snapshots.cancel();
         }
+
         let applied = dispatcher.tree().last_zxid();
         let mut release = || rejoin::release_tree(&dispatcher);
         match self.ledger.step(step, received, applied, &mut release) {

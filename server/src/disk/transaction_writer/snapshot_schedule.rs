@@ -13,10 +13,12 @@ const URGENT_TXNS: u64 = 150_000;
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
 /// writing theirs at the same time.
 pub(super) struct SnapshotSchedule {
+    /// Transactions since the last snapshot was due.
     pub txns: u64,
     /// Transactions since the snapshot that is being written became due.
     skipped_txns: u64,
-    bytes_at_last: u64,
+    /// The total that the log had written when the last snapshot was due.
+    log_bytes_at_last: u64,
     txns_due: u64,
     bytes_due: Option<u64>,
     random: u64,
@@ -24,7 +26,7 @@ pub(super) struct SnapshotSchedule {
 }
 
 impl SnapshotSchedule {
-    fn draw(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
+    fn draw_limits(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
         let half = u64::from(snap_count / 2).max(1);
         self.txns_due = half + self.random() % half;
         self.bytes_due = size_limit_bytes.map(|limit| {
@@ -49,55 +51,60 @@ impl SnapshotSchedule {
 }
 
 impl TransactionWriter {
-    pub(super) fn begin_pace(&mut self) -> SnapshotSchedule {
+    pub(super) fn first_snapshot_schedule(&mut self) -> SnapshotSchedule {
         let ReplayStats { txns, bytes, .. } = self.replayed;
-        let bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
+        let log_bytes_at_last = self.ledger.log().total_bytes().saturating_sub(bytes);
         let config = &self.dispatcher.services.config;
-        let mut pace = SnapshotSchedule {
+        let mut schedule = SnapshotSchedule {
             txns,
             skipped_txns: 0,
-            bytes_at_last,
+            log_bytes_at_last,
             txns_due: 0,
             bytes_due: None,
             random: self.seed | 1,
             rollback: RollbackSnapshot::new(config.compatible_with.is_some()),
         };
-        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
-        pace
+        schedule.draw_limits(config.storage.snap_count, config.storage.snap_size_limit_bytes);
+        schedule
     }
 
-    pub(super) fn snapshot_if_due(&mut self, pace: &mut SnapshotSchedule) {
-        let bytes = self.ledger.log().total_bytes().saturating_sub(pace.bytes_at_last);
+    pub(super) fn snapshot_if_due(&mut self, schedule: &mut SnapshotSchedule) {
+        let bytes = self.ledger.log().total_bytes().saturating_sub(schedule.log_bytes_at_last);
         // A joining member's tree may hold transactions that were never committed.
         if !self.dispatcher.services.status.get().is_serving() {
             return;
         }
-        let is_for_rollback = pace.rollback.is_due(|| self.dispatcher.tree().last_zxid())
+
+        let is_for_rollback = schedule.rollback.is_due(|| self.dispatcher.tree().last_zxid())
             && !self.snapshots.is_running();
-        let is_due = pace.txns > pace.txns_due || pace.bytes_due.is_some_and(|due| bytes > due);
+        let is_due =
+            schedule.txns > schedule.txns_due || schedule.bytes_due.is_some_and(|due| bytes > due);
         if !is_due && !is_for_rollback {
             return;
         }
+
         let config = &self.dispatcher.services.config;
-        let is_due_by_size = pace.txns <= pace.txns_due;
-        pace.skipped_txns += pace.txns;
-        pace.draw(config.storage.snap_count, config.storage.snap_size_limit_bytes);
-        pace.txns = 0;
-        pace.bytes_at_last = self.ledger.log().total_bytes();
+        let is_due_by_size = schedule.txns <= schedule.txns_due;
+        schedule.skipped_txns += schedule.txns;
+        schedule.draw_limits(config.storage.snap_count, config.storage.snap_size_limit_bytes);
+        schedule.txns = 0;
+        schedule.log_bytes_at_last = self.ledger.log().total_bytes();
+
         if let Err(failure) = self.ledger.log().roll_if_possible() {
             exit_fatally(&failure.0);
         }
         if self.snapshots.begin(&self.dispatcher) == StartOutcome::Busy {
             warn!("Too busy to snap, skipping");
-            if is_due_by_size || pace.skipped_txns > URGENT_TXNS {
-                pace.skipped_txns = 0;
+            if is_due_by_size || schedule.skipped_txns > URGENT_TXNS {
+                schedule.skipped_txns = 0;
                 self.snapshots.raise_urgency();
             }
             return;
         }
+
         if is_for_rollback {
-            pace.rollback = RollbackSnapshot::NotNeeded;
+            schedule.rollback = RollbackSnapshot::NotNeeded;
         }
-        pace.skipped_txns = 0;
+        schedule.skipped_txns = 0;
     }
 }

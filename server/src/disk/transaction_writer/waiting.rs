@@ -16,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const HELD_INTERVAL: Duration = Duration::from_millis(10);
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a standalone server waits for a repair before it refuses writes.
-const GRACE: Duration = Duration::from_secs(1);
+const REPAIR_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Free space required before writes resume. With less, the disk would soon be full again.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 
@@ -55,6 +55,7 @@ impl TransactionWriter {
             self.repair_files();
         }
         let Err(error) = self.try_step(step) else { return Ok(()) };
+
         warn!(
             "Cannot write to the data directory: {error}. This server cannot join the ensemble \
              until that is fixed"
@@ -62,6 +63,7 @@ impl TransactionWriter {
         self.report_disk_full(is_no_space(&error));
         // The other servers must not wait for a leader that cannot save its epoch.
         self.dispatcher.handle(self.dispatcher.services.now(), [Input::DiskBlocked]);
+
         self.wait_until(|writer| writer.try_step(step).is_ok())?;
         info!("The data directory is writable again");
         Ok(())
@@ -89,24 +91,11 @@ impl TransactionWriter {
         // A member cannot take back what was proposed. A standalone server refuses writes, and
         // continues to serve reads.
         let is_member = dispatcher.links.is_some();
-        let effect = match is_member {
-            true => "this server acknowledges no proposals",
-            false => "writes are refused",
-        };
-        match error {
-            AppendError::Fatal(reason) => exit_fatally(reason),
-            AppendError::NoSpace => {
-                warn!("No space left for the transaction log: {effect} until disk space is freed");
-            }
-            AppendError::NoFile(reason) => {
-                warn!("The transaction log is not writable ({reason}): {effect} until it is");
-                if let Some(check_files) = &*unpoisoned(dispatcher.milestones.lock()) {
-                    let _ = check_files.send(());
-                }
-            }
-        }
+
+        self.report_unwritable_log(error, is_member);
         let is_full = *error == AppendError::NoSpace;
         self.report_disk_full(is_full);
+
         let pending = entries.iter().filter(|_| is_member).map(|entry| entry.payload.len() as u64);
         let bytes = if is_full { MIN_FREE_BYTES + pending.sum::<u64>() } else { 0 };
         let is_writable = |writer: &mut Self| {
@@ -115,7 +104,9 @@ impl TransactionWriter {
 
         if !is_member && !is_full {
             let started = Instant::now();
-            self.wait_until(|writer| is_writable(writer) || started.elapsed() > GRACE)?;
+            self.wait_until(|writer| {
+                is_writable(writer) || started.elapsed() > REPAIR_GRACE_PERIOD
+            })?;
         }
         let is_refused = !is_member && (is_full || !is_writable(self));
         if is_refused {
@@ -131,6 +122,7 @@ impl TransactionWriter {
                 resumes
             })?;
         }
+
         match is_full {
             true => info!("Disk space for the transaction log is available again"),
             false => info!("The transaction log is writable again"),
@@ -138,20 +130,44 @@ impl TransactionWriter {
         Ok(is_refused.then_some(AppendOutcome::Refused))
     }
 
+    /// Logs why the log cannot be written, and requests a check of the files if one may help.
+    /// Exits if the error is fatal.
+    fn report_unwritable_log(&self, error: &AppendError, is_member: bool) {
+        let effect = match is_member {
+            true => "this server acknowledges no proposals",
+            false => "writes are refused",
+        };
+        match error {
+            AppendError::Fatal(reason) => exit_fatally(reason),
+            AppendError::NoSpace => {
+                warn!("No space left for the transaction log: {effect} until disk space is freed");
+            }
+            AppendError::NoFile(reason) => {
+                warn!("The transaction log is not writable ({reason}): {effect} until it is");
+                if let Some(check_files) = &*unpoisoned(self.dispatcher.milestones.lock()) {
+                    let _ = check_files.send(());
+                }
+            }
+        }
+    }
+
     fn wait_until(&mut self, mut is_done: impl FnMut(&mut Self) -> bool) -> Result<(), Stopped> {
         let services = self.dispatcher.services.clone();
         let gate = &services.log_gate;
         let mut repaired_at = Instant::now();
         gate.set_waiting(true);
+
         while !services.is_stopping() {
             std::thread::sleep(if gate.is_held() { HELD_INTERVAL } else { RETRY_INTERVAL });
             self.roll_if_requested();
+
             // Deleted logs take space until they are closed. Without a quorum the periodic check
             // cannot replace them, because it would have to pause this thread.
             if repaired_at.elapsed() > REPAIR_INTERVAL && !services.status.get().is_serving() {
                 self.repair_files();
                 repaired_at = Instant::now();
             }
+
             if is_done(self) {
                 gate.set_waiting(false);
                 self.report_disk_full(false);
