@@ -10,57 +10,47 @@ mod beans;
 mod commands;
 mod console;
 mod download;
+mod operations;
+mod probes;
 mod shedding;
+mod snapshot_commands;
 
 use crate::clients::tasks::TaskQueues;
-use crate::disk::restore;
 use crate::disk::restore::RestoreRequest;
 use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::leadership_transfer::{self, RequestedRole};
 use crate::dispatch::services::Services;
 use crate::operator::client_admin::throttle::Throttle;
-use crate::operator::client_admin::{self, ClientAdmin, EndAction, Operator};
-use crate::operator::health;
+use crate::operator::client_admin::{self, ClientAdmin, EndAction};
 use crate::operator::https;
-use crate::operator::limits::Audience;
 use crate::operator::ports::{ADMIN, Sockets};
 use crate::operator::views::Views;
-use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use authorization::{Action, Refusal};
-use log::{info, warn};
-use oxkeeper_admin_api::commands::{RestoreResponse, TraceMask};
-use oxkeeper_admin_api::routes::{
-    DisconnectQuery, LogLevel, LogLevelQuery, MoveLeaderResponse, Route, SnapshotQuery,
-    TraceMaskQuery,
-};
+use log::info;
+use operations::{MAX_LEVEL_CHANGES, OPERATION_INTERVAL, execute_end_action};
+use oxkeeper_admin_api::commands::TraceMask;
+use oxkeeper_admin_api::routes::{Route, TraceMaskQuery};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_config::{AdminConfig, MetricsProvider, ServerConfig};
-use oxkeeper_monitor::admin::commands::{
-    AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
-};
+use oxkeeper_monitor::admin::commands::{AdminCommand, AdminView, NOT_SERVING};
 use oxkeeper_monitor::admin::http::{self, Body, Handler, Request, Response, TlsPort};
 use oxkeeper_monitor::admin::metrics_page;
 use oxkeeper_monitor::admin::page::Page;
 use oxkeeper_monitor::admin::rate_limiter::RateLimiter;
 use oxkeeper_monitor::admin::responses;
-use oxkeeper_monitor::four_letter::{Mode, environment};
-use oxkeeper_monitor::health::{Health, Serving, UnservedPort};
+use oxkeeper_monitor::four_letter::environment;
+use oxkeeper_monitor::health::UnservedPort;
 use oxkeeper_monitor::json::pretty;
-use oxkeeper_monitor::metrics::{Counter, Summary, prometheus};
-use oxkeeper_proto::{SessionId, Zxid, perms};
-use oxkeeper_replica::java_address::JavaAddress;
-use oxkeeper_zab::{Member, MemberAddress, Role};
+use oxkeeper_monitor::metrics::{Counter, prometheus};
+use probes::{health_of, liveness, probe};
 use serde::Serialize;
-use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Condvar, Mutex, RwLock};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Java's exit code for an AdminServer that cannot start.
 pub const EXIT_ADMIN_SERVER: i32 = 4;
@@ -276,123 +266,7 @@ impl AdminServer {
         }
         json(200, attached.render(command))
     }
-
-    fn snapshot(&self, attached: &Arc<AttachedServer>, request: &Request) -> Response {
-        let name = AdminCommand::Snapshot.name();
-        let refuse = |status, reason: &str| {
-            warn!("{reason}");
-            json(status, responses::success(name, ()))
-        };
-        let services = &attached.services;
-        if !self.config.snapshot_enabled {
-            return refuse(503, "Snapshot command is disabled");
-        }
-        if !services.config.storage.serialize_last_processed_zxid {
-            return refuse(
-                500,
-                "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true",
-            );
-        }
-        if !unpoisoned(self.snapshots.lock()).allow(Instant::now()) {
-            services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
-            return refuse(429, "Snapshot request was rate limited");
-        }
-        let SnapshotQuery { streaming, persist } = request.parameters();
-        let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
-        let result = match (persists, streams) {
-            (true, _) => write_snapshot(attached, streams),
-            (false, true) => download::begin(attached, request.peer),
-            (false, false) => {
-                return json(400, responses::failure(name, "persist=false needs streaming=true"));
-            }
-        };
-        match result {
-            Ok(response) => response,
-            Err(failure) => {
-                services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
-                refuse(
-                    500,
-                    &format!(
-                        "Exception occurred when taking the snapshot via the snapshot admin \
-                         command: {failure}"
-                    ),
-                )
-            }
-        }
-    }
-
-    fn restore(&self, attached: Arc<AttachedServer>, body: &mut Body<'_, '_>) -> Response {
-        let name = AdminCommand::Restore.name();
-        let refuse = |status, reason: &str| {
-            warn!("{reason}");
-            json(status, responses::success(name, ()))
-        };
-        let services = &attached.services;
-        if !self.config.restore_enabled {
-            return refuse(503, "Restore command is disabled");
-        }
-        if !services.config.storage.serialize_last_processed_zxid {
-            return refuse(
-                500,
-                "Restore command requires serializeLastProcessedZxidEnable flag is set to true",
-            );
-        }
-        if !unpoisoned(self.restores.lock()).allow(Instant::now()) {
-            services.metrics.record(|recorder| recorder.add(Counter::RestoreRateLimitedCount, 1));
-            return refuse(429, "Restore request was rate limited");
-        }
-        if services.config.ensemble.is_some() {
-            services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
-            return json(500, responses::failure(name, MANUAL_RESTORE_ADVICE));
-        }
-        let started = Instant::now();
-        body.extend_deadline(RESTORE_TIMEOUT);
-        body.set_read_timeout(restore::STOP_CHECK_INTERVAL);
-        let staged = match restore::stage(services, body) {
-            Ok(staged) => staged,
-            Err(failure) => {
-                services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
-                return refuse(
-                    500,
-                    &format!(
-                        "Exception occurred when restore snapshot via the restore command: \
-                         {failure}"
-                    ),
-                );
-            }
-        };
-        let zxid = staged.zxid;
-        let before = *unpoisoned(self.attachments.lock());
-        attached.restore.submit(staged);
-        // The old server must release the data directory before the new one can start.
-        drop(attached);
-        let mut attachments = unpoisoned(self.attachments.lock());
-        while *attachments == before && started.elapsed() < RESTORE_TIMEOUT {
-            attachments =
-                unpoisoned(self.attached_again.wait_timeout(attachments, Duration::from_secs(1))).0;
-        }
-        drop(attachments);
-        if let Some(restored) = self.attached() {
-            let elapsed_ms = started.elapsed().as_millis() as i64;
-            restored
-                .services
-                .metrics
-                .record(|recorder| recorder.observe(Summary::RestoreTime, elapsed_ms));
-        }
-        json(200, responses::success(name, RestoreResponse { last_zxid: zxid.0 }))
-    }
 }
-
-/// Limit for receiving and loading a snapshot.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
-
-/// A single restored member would have a history that the others do not have, or would be
-/// synchronised again.
-const MANUAL_RESTORE_ADVICE: &str = "A running ensemble member cannot be restored. Stop all \
-                                     members, run `oxkeeper restore --from BACKUP --config zoo.cfg \
-                                     --move-aside` on each, then start them \
-                                     (docs/operate/backup.md)";
 
 impl Handler for AdminServer {
     fn on_plaintext_connection(&self) {
@@ -465,14 +339,6 @@ impl Handler for AdminServer {
     }
 }
 
-/// `/livez` fails if one iteration of a reactor's event loop takes longer. The systemd watchdog has
-/// the same timeout.
-const MAX_REACTOR_STALL_MS: u64 = 30_000;
-/// The rate limit window: one leadership transfer and [`MAX_LEVEL_CHANGES`] log level changes.
-const OPERATION_INTERVAL: Duration = Duration::from_secs(10);
-const MAX_LEVEL_CHANGES: usize = 5;
-const PLAIN: &str = "text/plain;charset=utf-8";
-
 fn json(status: u16, text: String) -> Response {
     Response::text(status, "application/json", text)
 }
@@ -486,59 +352,6 @@ fn list(commands: &str) -> Response {
     // `reject_cross_site` recognises these links by their `Referer`.
     Response::text(200, "text/html;charset=utf-8", page)
         .with_header("Referrer-Policy", "same-origin")
-}
-
-/// Writes a snapshot to `dataDir`, as ZooKeeper's command does, and optionally sends the file.
-fn write_snapshot(attached: &AttachedServer, streams: bool) -> io::Result<Response> {
-    let (zxid, path) = attached.snapshots.take(&attached.dispatcher)?;
-    let file = File::open(path)?;
-    let length = file.metadata()?.len();
-    let response = if streams {
-        download::response(http::Content::File(file, length))
-    } else {
-        json(200, responses::success(AdminCommand::Snapshot.name(), ()))
-    };
-    Ok(response
-        .with_header("last_zxid", zxid.to_string())
-        .with_header("snapshot_size", length.to_string()))
-}
-
-/// Returns the server's health, which is "starting" until it is attached.
-fn health_of(attached: Option<&AttachedServer>, request: &Request) -> Health {
-    match attached {
-        Some(attached) => {
-            let ids = authorization::caller_identities(attached, request);
-            let audience = ids.as_deref().map_or(Audience::Unauthorized, Audience::Client);
-            health::check_for(&attached.dispatcher, audience)
-        }
-        None => Health::starting(
-            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
-        ),
-    }
-}
-
-/// Answers the liveness probe. It takes no lock, so it responds even while the core is stuck.
-fn liveness(attached: Option<&AttachedServer>) -> Response {
-    let now_ms = clock::now_ms();
-    match attached.map_or(0, |attached| health::longest_turn_ms(&attached.dispatcher, now_ms)) {
-        ..=MAX_REACTOR_STALL_MS => Response::text(200, PLAIN, "ok\n"),
-        turn_ms => Response::text(
-            503,
-            PLAIN,
-            format!("a client I/O thread has been stalled for {} s\n", turn_ms / 1000),
-        ),
-    }
-}
-
-/// Answers `/readyz` (requests are served) or `/quorumz` (a quorum commits writes).
-fn probe(health: &Health, needs_quorum: bool) -> Response {
-    let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
-    let verdict = if needs_quorum { health.quorum_line() } else { health.verdict_line() };
-    Response::text(
-        if is_ok { 200 } else { 503 },
-        PLAIN,
-        format!("{verdict}\n{}", health.finding_lines()),
-    )
 }
 
 /// Answers `/metrics`, which needs no metrics provider.
@@ -564,109 +377,6 @@ fn refuse(status: u16, error: &str) -> Response {
     json(status, pretty(&ErrorResponse::new(error)))
 }
 
-/// The operations that ZooKeeper does not have.
-impl AdminServer {
-    /// Returns the log level. POST changes it until the server exits.
-    fn log_level(&self, attached: Option<&AttachedServer>, request: &Request) -> Response {
-        let change = |_: &AttachedServer| {
-            if !self.config.log_level_enabled {
-                return Err((403, "disabled by oxkeeper.admin.logLevel.enabled=false"));
-            }
-            let level = request
-                .parameters::<LogLevelQuery>()
-                .level
-                .filter(|level_name| !level_name.is_empty())
-                .map(|level_name| level_name.parse())
-                .transpose();
-            let level = level.map_err(|_| {
-                (
-                    400,
-                    "level must be off, error, warn, info, debug or trace, or empty to restore \
-                     the startup level",
-                )
-            })?;
-            if !unpoisoned(self.level_changes.lock()).allow(Instant::now()) {
-                return Err((429, "too many log level changes: try again in 10 s"));
-            }
-            oxkeeper_monitor::logging::set_level(level);
-            let text =
-                format!("Log level set to {}, requested by {}", log::max_level(), request.peer);
-            oxkeeper_monitor::logging::log_unfiltered(log::Level::Info, module_path!(), &text);
-            Ok(())
-        };
-        let outcome = match request.method.as_str() {
-            "POST" => run_operation(attached, request, "setLogLevel", change),
-            _ => attached
-                .ok_or((503, NOT_SERVING))
-                .and_then(|attached| authorization::caller_identities(attached, request))
-                .map(drop),
-        };
-        let level = log::max_level().to_string().to_ascii_lowercase();
-        answer(outcome.map(|()| LogLevel { level }))
-    }
-
-    /// Transfers leadership away from this server if it leads, and to this server otherwise.
-    fn move_leader(&self, attached: Option<&AttachedServer>, request: &Request) -> Response {
-        if request.method != "POST" {
-            return refuse(405, "leadership transfer requires POST").with_header("Allow", "POST");
-        }
-        let change = |attached: &AttachedServer| {
-            if !self.config.move_leader_enabled {
-                return Err((403, "disabled by oxkeeper.admin.moveLeader.enabled=false"));
-            }
-            let mut transfer_limiter = unpoisoned(self.transfer_limiter.lock());
-            if !transfer_limiter.allow(Instant::now()) {
-                return Err((429, "too many leadership transfers: try again in 10 s"));
-            }
-            let requested = if attached.dispatcher.orders_writes() {
-                RequestedRole::Follow
-            } else {
-                RequestedRole::Lead
-            };
-            info!("Leadership transfer requested by {}", request.peer);
-            if !leadership_transfer::request(&attached.dispatcher, requested) {
-                transfer_limiter.refund();
-                return Err((
-                    409,
-                    "cannot transfer leadership: there is no leader, or a member runs ZooKeeper \
-                     or an Oxkeeper version without leadership transfer",
-                ));
-            }
-            Ok(if requested == RequestedRole::Lead { "this server" } else { "another server" })
-        };
-        answer(
-            run_operation(attached, request, "moveLeader", change)
-                .map(|leader| MoveLeaderResponse { leader }),
-        )
-    }
-}
-
-/// Closes a connection or ends a session.
-fn execute_end_action(
-    attached: Option<&AttachedServer>,
-    request: &Request,
-    action: EndAction,
-) -> Response {
-    if request.method != "POST" {
-        return refuse(405, "closing a connection or session requires POST")
-            .with_header("Allow", "POST");
-    }
-    let Some(attached) = attached else { return refuse(503, NOT_SERVING) };
-    let mut ids = Vec::new();
-    let admission =
-        authorization::authorize_with_permissions(attached, request, &mut ids, &[perms::ADMIN])
-            .map_err(|(status, error)| {
-                let remedy = "authenticate as a user with ADMIN permission on /";
-                client_admin::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
-            });
-    let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
-    let DisconnectQuery { session, address, now } = request.parameters();
-    let is_now = action == EndAction::End && now.as_deref() == Some("true");
-    let action = if is_now { EndAction::EndNow } else { action };
-    let target = session.or(address).unwrap_or_default();
-    one_line(attached.client_admin.execute_end_action(&operator, admission, action, &target))
-}
-
 /// Answers on one line, as the routes that share their responses with the command line do.
 fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response {
     match outcome {
@@ -675,23 +385,6 @@ fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response 
             json(status, to_line(&ErrorResponse::new(error)) + "\n")
         }
     }
-}
-
-/// Authorises and runs an operation, and writes each attempt to the audit log.
-fn run_operation<T>(
-    attached: Option<&AttachedServer>,
-    request: &Request,
-    operation: &str,
-    change: impl FnOnce(&AttachedServer) -> Result<T, Refusal>,
-) -> Result<T, Refusal> {
-    let attached = attached.ok_or((503, NOT_SERVING))?;
-    let mut ids = Vec::new();
-    let outcome = authorization::authorize_operator(attached, request, &mut ids)
-        .and_then(|()| change(attached));
-    if let Some(audit) = &attached.services.audit {
-        audit.log_admin_operation(&ids, request.peer.ip(), operation, outcome.is_ok());
-    }
-    outcome
 }
 
 fn set_trace_mask(attached: Option<&AttachedServer>, request: &Request) -> Response {

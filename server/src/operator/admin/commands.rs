@@ -1,7 +1,17 @@
 //! Builds the responses to ZooKeeper's read-only AdminServer commands (`/commands/*`). It adds what
 //! the common `ServerView` lacks: quorum state, system properties and the last snapshot.
 
-use super::*;
+use super::AttachedServer;
+use oxkeeper_monitor::admin::commands::{
+    AdminCommand, AdminView, MemberView, NOT_SERVING, ObserverView, QuorumView,
+};
+use oxkeeper_monitor::admin::responses;
+use oxkeeper_monitor::four_letter::{Mode, environment};
+use oxkeeper_proto::Zxid;
+use oxkeeper_replica::java_address::JavaAddress;
+use oxkeeper_zab::{Member, MemberAddress, Role};
+use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
 
 impl AttachedServer {
     /// Returns the answer to a command.

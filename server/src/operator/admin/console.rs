@@ -7,12 +7,15 @@
 //! | `changes` | `changes`: the change history of a znode |
 //! | `barrier` | access control for that history |
 //! | `timeline` | `timeline`: metrics and events of the last hour |
-//! | `znode` | `node`: reads a znode, and edits it if that is enabled |
+//! | `znode`, `children` | `node`: reads a znode and a page of its children |
+//! | `edit` | `node`: edits a znode, if that is enabled |
 //! | `value` | znode data in the responses of `node` and `changes` |
 //! | `largest` | `largest`: the znodes with the most data and children |
 
 mod barrier;
 mod changes;
+mod children;
+mod edit;
 mod largest;
 mod overview;
 mod timeline;
@@ -65,7 +68,7 @@ pub fn handle(
     match (request.method.as_str(), route) {
         ("POST", Some(Route::Node)) if config.console_edit => {
             match authorization::authorize_if_required(config, Some(attached), request) {
-                Ok(()) => znode::edit(attached, ids, request, body),
+                Ok(()) => edit::handle(attached, ids, request, body),
                 Err((status, error)) => refuse(status, error),
             }
         }

@@ -3,7 +3,8 @@
 //! valid.
 
 use super::authorization::Refusal;
-use super::{AttachedServer, json, run_operation};
+use super::operations::run_operation;
+use super::{AttachedServer, json};
 use crate::operator::slices::{self, ITEMS_PER_SLICE};
 use crate::operator::views::connections_of;
 use crate::system::locks::unpoisoned;

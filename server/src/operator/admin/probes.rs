@@ -1,0 +1,52 @@
+//! Answers the probes `/livez`, `/readyz` and `/quorumz`.
+
+use super::{AttachedServer, authorization};
+use crate::operator::health;
+use crate::operator::limits::Audience;
+use crate::system::clock;
+use oxkeeper_monitor::admin::http::{Request, Response};
+use oxkeeper_monitor::health::{Health, Serving};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// `/livez` fails if one iteration of a reactor's event loop takes longer. The systemd watchdog has
+/// the same timeout.
+const MAX_REACTOR_STALL_MS: u64 = 30_000;
+const PLAIN: &str = "text/plain;charset=utf-8";
+
+/// Returns the server's health, which is "starting" until it is attached.
+pub(super) fn health_of(attached: Option<&AttachedServer>, request: &Request) -> Health {
+    match attached {
+        Some(attached) => {
+            let ids = authorization::caller_identities(attached, request);
+            let audience = ids.as_deref().map_or(Audience::Unauthorized, Audience::Client);
+            health::check_for(&attached.dispatcher, audience)
+        }
+        None => Health::starting(
+            SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
+        ),
+    }
+}
+
+/// Answers the liveness probe. It takes no lock, so it responds even while the core is stuck.
+pub(super) fn liveness(attached: Option<&AttachedServer>) -> Response {
+    let now_ms = clock::now_ms();
+    match attached.map_or(0, |attached| health::longest_turn_ms(&attached.dispatcher, now_ms)) {
+        ..=MAX_REACTOR_STALL_MS => Response::text(200, PLAIN, "ok\n"),
+        turn_ms => Response::text(
+            503,
+            PLAIN,
+            format!("a client I/O thread has been stalled for {} s\n", turn_ms / 1000),
+        ),
+    }
+}
+
+/// Answers `/readyz` (requests are served) or `/quorumz` (a quorum commits writes).
+pub(super) fn probe(health: &Health, needs_quorum: bool) -> Response {
+    let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
+    let verdict = if needs_quorum { health.quorum_line() } else { health.verdict_line() };
+    Response::text(
+        if is_ok { 200 } else { 503 },
+        PLAIN,
+        format!("{verdict}\n{}", health.finding_lines()),
+    )
+}

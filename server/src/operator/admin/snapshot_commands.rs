@@ -1,0 +1,153 @@
+//! Implements ZooKeeper's AdminServer commands `snapshot` and `restore`.
+
+use super::{AdminServer, AttachedServer, download, json};
+use crate::disk::restore;
+use crate::system::locks::unpoisoned;
+use log::warn;
+use oxkeeper_admin_api::commands::RestoreResponse;
+use oxkeeper_admin_api::routes::SnapshotQuery;
+use oxkeeper_monitor::admin::commands::AdminCommand;
+use oxkeeper_monitor::admin::http::{self, Body, Request, Response};
+use oxkeeper_monitor::admin::responses;
+use oxkeeper_monitor::metrics::{Counter, Summary};
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Limit for receiving and loading a snapshot.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// A single restored member would have a history that the others do not have, or would be
+/// synchronised again.
+const MANUAL_RESTORE_ADVICE: &str = "A running ensemble member cannot be restored. Stop all \
+                                     members, run `oxkeeper restore --from BACKUP --config zoo.cfg \
+                                     --move-aside` on each, then start them \
+                                     (docs/operate/backup.md)";
+
+impl AdminServer {
+    pub(super) fn snapshot(&self, attached: &Arc<AttachedServer>, request: &Request) -> Response {
+        let name = AdminCommand::Snapshot.name();
+        let refuse = |status, reason: &str| {
+            warn!("{reason}");
+            json(status, responses::success(name, ()))
+        };
+        let services = &attached.services;
+        if !self.config.snapshot_enabled {
+            return refuse(503, "Snapshot command is disabled");
+        }
+        if !services.config.storage.serialize_last_processed_zxid {
+            return refuse(
+                500,
+                "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true",
+            );
+        }
+        if !unpoisoned(self.snapshots.lock()).allow(Instant::now()) {
+            services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
+            return refuse(429, "Snapshot request was rate limited");
+        }
+        let SnapshotQuery { streaming, persist } = request.parameters();
+        let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
+        let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
+        let result = match (persists, streams) {
+            (true, _) => write_snapshot(attached, streams),
+            (false, true) => download::begin(attached, request.peer),
+            (false, false) => {
+                return json(400, responses::failure(name, "persist=false needs streaming=true"));
+            }
+        };
+        match result {
+            Ok(response) => response,
+            Err(failure) => {
+                services.metrics.record(|recorder| recorder.add(Counter::SnapshotErrorCount, 1));
+                refuse(
+                    500,
+                    &format!(
+                        "Exception occurred when taking the snapshot via the snapshot admin \
+                         command: {failure}"
+                    ),
+                )
+            }
+        }
+    }
+
+    pub(super) fn restore(
+        &self,
+        attached: Arc<AttachedServer>,
+        body: &mut Body<'_, '_>,
+    ) -> Response {
+        let name = AdminCommand::Restore.name();
+        let refuse = |status, reason: &str| {
+            warn!("{reason}");
+            json(status, responses::success(name, ()))
+        };
+        let services = &attached.services;
+        if !self.config.restore_enabled {
+            return refuse(503, "Restore command is disabled");
+        }
+        if !services.config.storage.serialize_last_processed_zxid {
+            return refuse(
+                500,
+                "Restore command requires serializeLastProcessedZxidEnable flag is set to true",
+            );
+        }
+        if !unpoisoned(self.restores.lock()).allow(Instant::now()) {
+            services.metrics.record(|recorder| recorder.add(Counter::RestoreRateLimitedCount, 1));
+            return refuse(429, "Restore request was rate limited");
+        }
+        if services.config.ensemble.is_some() {
+            services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
+            return json(500, responses::failure(name, MANUAL_RESTORE_ADVICE));
+        }
+        let started = Instant::now();
+        body.extend_deadline(RESTORE_TIMEOUT);
+        body.set_read_timeout(restore::STOP_CHECK_INTERVAL);
+        let staged = match restore::stage(services, body) {
+            Ok(staged) => staged,
+            Err(failure) => {
+                services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
+                return refuse(
+                    500,
+                    &format!(
+                        "Exception occurred when restore snapshot via the restore command: \
+                         {failure}"
+                    ),
+                );
+            }
+        };
+        let zxid = staged.zxid;
+        let before = *unpoisoned(self.attachments.lock());
+        attached.restore.submit(staged);
+        // The old server must release the data directory before the new one can start.
+        drop(attached);
+        let mut attachments = unpoisoned(self.attachments.lock());
+        while *attachments == before && started.elapsed() < RESTORE_TIMEOUT {
+            attachments =
+                unpoisoned(self.attached_again.wait_timeout(attachments, Duration::from_secs(1))).0;
+        }
+        drop(attachments);
+        if let Some(restored) = self.attached() {
+            let elapsed_ms = started.elapsed().as_millis() as i64;
+            restored
+                .services
+                .metrics
+                .record(|recorder| recorder.observe(Summary::RestoreTime, elapsed_ms));
+        }
+        json(200, responses::success(name, RestoreResponse { last_zxid: zxid.0 }))
+    }
+}
+
+/// Writes a snapshot to `dataDir`, as ZooKeeper's command does, and optionally sends the file.
+fn write_snapshot(attached: &AttachedServer, streams: bool) -> io::Result<Response> {
+    let (zxid, path) = attached.snapshots.take(&attached.dispatcher)?;
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    let response = if streams {
+        download::response(http::Content::File(file, length))
+    } else {
+        json(200, responses::success(AdminCommand::Snapshot.name(), ()))
+    };
+    Ok(response
+        .with_header("last_zxid", zxid.to_string())
+        .with_header("snapshot_size", length.to_string()))
+}

@@ -1,0 +1,139 @@
+//! Collects the gauges of `mntr` and `/metrics`.
+
+use super::Views;
+use crate::operator::slices;
+use crate::system::locks::unpoisoned;
+use oxkeeper_kernel::resources;
+use oxkeeper_monitor::four_letter::Mode;
+use oxkeeper_monitor::metrics::{Gauge, GaugeSet, GaugeValues};
+use oxkeeper_proto::path;
+use oxkeeper_replica::sessions::SessionTracker;
+use oxkeeper_tree::watches::path_visit_cost;
+use oxkeeper_zab::LearnerView;
+use std::sync::atomic::Ordering;
+
+/// Reading a quota parses two znodes, which costs as much as copying this many paths.
+const QUOTA_COST: usize = 16;
+
+impl Views {
+    pub(super) fn gauges(&self, mode: Mode) -> GaugeValues {
+        let Self { dispatcher, services, .. } = self;
+        // The other locks come before that of the tree.
+        let connections = self.connection_count();
+        let drop_chance = unpoisoned(dispatcher.reactors[0].front.lock()).connection_drop_chance();
+        let watches: usize =
+            dispatcher.reactors.iter().map(|r| r.shared.watches().watch_count()).sum();
+        let (outstanding, local_sessions) = {
+            let core = dispatcher.core();
+            (core.in_flight(), core.local_sessions().map_or(0, SessionTracker::len))
+        };
+        let (learners, leading, is_observer_master, members) = {
+            let core = dispatcher.core();
+            let members = dispatcher.links.is_some().then(|| core.peer().config().clone());
+            (
+                core.peer().learners(),
+                core.peer().leading(),
+                core.peer().is_observer_master(),
+                members,
+            )
+        };
+        let open_files = resources::descriptors().map_or(0, |share| share.used as i64);
+        let max_open_files = max_open_files();
+        let tree = dispatcher.tree();
+        let mut gauges = GaugeValues::default();
+        gauges
+            .set(Gauge::NumAliveConnections, connections as i64)
+            .set(Gauge::OutstandingRequests, outstanding as i64)
+            .set(Gauge::Uptime, services.uptime_ms() as i64)
+            .set(Gauge::ZnodeCount, tree.node_count() as i64)
+            .set(Gauge::WatchCount, watches as i64)
+            .set(Gauge::EphemeralsCount, tree.ephemeral_count() as i64)
+            .set(Gauge::ApproximateDataSize, tree.approximate_data_size())
+            .set(Gauge::GlobalSessions, tree.session_count() as i64)
+            .set(Gauge::LocalSessions, local_sessions as i64)
+            .set(Gauge::OpenFileDescriptorCount, open_files)
+            .set(Gauge::MaxFileDescriptorCount, max_open_files)
+            .set(
+                Gauge::OutstandingTlsHandshake,
+                services.tls_handshakes.load(Ordering::Relaxed) as i64,
+            )
+            .set_decimal(Gauge::ConnectionDropProbability, drop_chance);
+        drop(tree);
+        if let Some(members) = &members {
+            let count = |which: &dyn Fn(&LearnerView) -> bool| {
+                learners.iter().filter(|learner| which(learner)).count() as i64
+            };
+            if mode != Mode::ReadOnly {
+                gauges.set(Gauge::QuorumSize, members.voters().count() as i64);
+            }
+            if is_observer_master {
+                gauges.set(Gauge::SyncedObservers, count(&|learner| learner.is_synced));
+            }
+            if mode == Mode::Leader {
+                let votes = |learner: &LearnerView| members.is_voter(learner.sid);
+                gauges
+                    .set(Gauge::Learners, learners.len() as i64)
+                    .set(
+                        Gauge::SyncedFollowers,
+                        count(&|learner| {
+                            learner.is_synced && !learner.is_observer && votes(learner)
+                        }),
+                    )
+                    .set(
+                        Gauge::SyncedNonVotingFollowers,
+                        count(&|learner| {
+                            learner.is_synced && !learner.is_observer && !votes(learner)
+                        }),
+                    )
+                    .set(
+                        Gauge::SyncedObservers,
+                        count(&|learner| learner.is_synced && learner.is_observer),
+                    );
+                if let Some(leading) = leading {
+                    let sizes = leading
+                        .proposal_sizes
+                        .map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
+                    gauges
+                        .set(Gauge::PendingSyncs, leading.pending_syncs as i64)
+                        .set(
+                            Gauge::LeaderUptime,
+                            services.now().mono_ms.saturating_sub(leading.since_ms) as i64,
+                        )
+                        .set(Gauge::LastProposalSize, sizes[0])
+                        .set(Gauge::MinProposalSize, sizes[1])
+                        .set(Gauge::MaxProposalSize, sizes[2]);
+                }
+            }
+        }
+        self.add_quotas(&mut gauges);
+        gauges
+    }
+
+    fn add_quotas(&self, gauges: &mut GaugeValues) {
+        slices::walk(String::new(), |first, budget| {
+            let tree = self.dispatcher.tree();
+            for root in tree.quota_roots_from(&first) {
+                if *budget == 0 {
+                    return Some(root.to_owned());
+                }
+                *budget = budget.saturating_sub(QUOTA_COST * path_visit_cost(root));
+                let (Some(quota), Some(name)) = (tree.quota(root), path::components(root).next())
+                else {
+                    continue;
+                };
+                gauges
+                    .set_for_key(GaugeSet::QuotaCountLimitPerNamespace, name, quota.limit.count())
+                    .set_for_key(GaugeSet::QuotaBytesLimitPerNamespace, name, quota.limit.bytes())
+                    .set_for_key(GaugeSet::QuotaCountUsagePerNamespace, name, quota.usage.count())
+                    .set_for_key(GaugeSet::QuotaBytesUsagePerNamespace, name, quota.usage.bytes());
+            }
+            None
+        });
+    }
+}
+
+fn max_open_files() -> i64 {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile)
+        .current
+        .map_or(i64::MAX, |n| n as i64)
+}
