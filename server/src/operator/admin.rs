@@ -44,7 +44,7 @@ use oxkeeper_monitor::four_letter::environment;
 use oxkeeper_monitor::health::UnservedPort;
 use oxkeeper_monitor::json::pretty;
 use oxkeeper_monitor::metrics::{Counter, prometheus};
-use probes::{health_of, liveness, probe};
+use probes::{health_of, liveness, quorum, readiness};
 use serde::Serialize;
 use std::io;
 use std::net::SocketAddr;
@@ -69,10 +69,10 @@ pub struct AdminServer {
     attached_again: Condvar,
     /// Serialises the rendering of responses, since a large one needs much memory.
     response_lock: Mutex<()>,
-    snapshots: Mutex<RateLimiter>,
-    restores: Mutex<RateLimiter>,
+    snapshot_limiter: Mutex<RateLimiter>,
+    restore_limiter: Mutex<RateLimiter>,
     transfer_limiter: Mutex<RateLimiter>,
-    level_changes: Mutex<RateLimiter>,
+    log_level_limiter: Mutex<RateLimiter>,
     /// The name of this machine.
     host: String,
     page: Page,
@@ -84,9 +84,9 @@ pub struct AttachedServer {
     pub services: Arc<Services>,
     views: Views,
     largest: console::LargestNodes,
-    history: console::History,
+    timeline: console::RecordedTimeline,
     client_admin: Arc<ClientAdmin>,
-    /// For searches in the logs.
+    /// Throttles the console's searches in the transaction logs.
     searches: Throttle,
     barriers: console::BarrierCache,
     tasks: TaskQueues,
@@ -96,7 +96,7 @@ pub struct AttachedServer {
 }
 
 impl AdminServer {
-    /// Listens and answers from now on, if the configuration asks for an AdminServer.
+    /// Binds the port and starts serving, unless the AdminServer is disabled.
     ///
     /// # Errors
     /// The port cannot be bound, for which the exit code is 4 as in Java, or its certificates
@@ -144,6 +144,7 @@ impl AdminServer {
     ) -> io::Result<Arc<Self>> {
         let listener = sockets.http_listener(ADMIN, config.address, config.port)?;
         let port = listener.local_addr()?.port();
+
         // Java takes the number for microseconds in the command snapshot, and for milliseconds in
         // restore.
         let interval = config.rate_limiter_interval;
@@ -152,20 +153,22 @@ impl AdminServer {
             attachments: Mutex::default(),
             attached_again: Condvar::new(),
             response_lock: Mutex::default(),
-            snapshots: Mutex::new(RateLimiter::new(1, Duration::from_micros(interval))),
-            restores: Mutex::new(RateLimiter::new(1, Duration::from_millis(interval))),
+            snapshot_limiter: Mutex::new(RateLimiter::new(1, Duration::from_micros(interval))),
+            restore_limiter: Mutex::new(RateLimiter::new(1, Duration::from_millis(interval))),
             transfer_limiter: Mutex::new(RateLimiter::new(1, OPERATION_INTERVAL)),
-            level_changes: Mutex::new(RateLimiter::new(MAX_LEVEL_CHANGES, OPERATION_INTERVAL)),
+            log_level_limiter: Mutex::new(RateLimiter::new(MAX_LEVEL_CHANGES, OPERATION_INTERVAL)),
             host: environment::host_name().unwrap_or_default(),
             page: Page::new(),
             config: config.clone(),
         });
+
         let idle_time = Duration::from_millis(u64::from(config.idle_timeout_ms));
         let scheme = if tls.is_some() { "https" } else { "http" };
         let handler: Arc<dyn Handler> = server.clone();
         std::thread::Builder::new()
             .name("admin".to_owned())
             .spawn(move || http::serve(&listener, idle_time, &handler, tls.as_ref()))?;
+
         info!(
             "Started AdminServer on address {}, port {port} and command URL {}",
             display_address(config),
@@ -189,7 +192,7 @@ impl AdminServer {
         self.attached_again.notify_all();
     }
 
-    /// Disconnects the server, when the present command has been answered.
+    /// Disconnects the server, and waits for the response that is being rendered.
     pub fn detach(&self) {
         *unpoisoned(self.attached.write()) = None;
         drop(unpoisoned(self.response_lock.lock()));
@@ -199,11 +202,13 @@ impl AdminServer {
         unpoisoned(self.attached.read()).clone()
     }
 
+    /// Answers one of ZooKeeper's commands, under `admin.commandURL`.
     fn command(&self, name: &str, request: &Request, body: &mut Body<'_, '_>) -> Response {
         let refuse = |status, error: &str| json(status, responses::failure(name, error));
         let Some(command) = AdminCommand::find(name) else {
             return refuse(200, &format!("Unknown command: {name}"));
         };
+
         let attached = self.attached();
         let serving = attached
             .as_ref()
@@ -212,6 +217,7 @@ impl AdminServer {
             // Java fails with a null pointer when it has no server to ask for metrics.
             return refuse(if command.requires_serving() { 200 } else { 500 }, NOT_SERVING);
         }
+
         // `shed_connections` checks its caller itself, so that a refusal is audited.
         if matches!(command, AdminCommand::Snapshot | AdminCommand::Restore)
             && let Some(attached) = serving
@@ -225,6 +231,7 @@ impl AdminServer {
             return refuse(405, &format!("{name} requires method {allowed_methods}"))
                 .with_header("Allow", allowed_methods);
         }
+
         let action = match (command.requires_auth(), command.has_side_effects()) {
             (true, _) => Action::Guarded,
             (false, true) => Action::Change,
@@ -241,6 +248,7 @@ impl AdminServer {
         {
             return refuse(status, error);
         }
+
         match (command, serving) {
             (AdminCommand::Snapshot, Some(attached)) => self.snapshot(attached, request),
             (AdminCommand::Restore, Some(_)) => match attached {
@@ -255,6 +263,7 @@ impl AdminServer {
         }
     }
 
+    /// Answers a command that reports or resets statistics.
     fn render(&self, command: AdminCommand, attached: Option<&AttachedServer>) -> Response {
         let _response_guard = unpoisoned(self.response_lock.lock());
         let Some(attached) = attached else { return json(200, without_server(command)) };
@@ -283,6 +292,7 @@ impl Handler for AdminServer {
         let path = request.path.as_str();
         let under_commands =
             path.strip_prefix(commands).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+
         match request.method.as_str() {
             "GET" | "HEAD" | "POST" => {}
             "OPTIONS" if under_commands.is_some() => {
@@ -291,11 +301,13 @@ impl Handler for AdminServer {
             "TRACE" => return Response::empty(403),
             _ => return Response::empty(405).with_header("Allow", "GET, HEAD, POST, OPTIONS"),
         }
+
         match under_commands {
-            Some("" | "/") => return list(commands),
+            Some("" | "/") => return command_index(commands),
             Some(rest) => return self.command(&rest[1..], request, body),
             None => {}
         }
+
         let route = Route::find(path);
         if path.starts_with("/api/")
             && route != Some(Route::Health)
@@ -304,14 +316,12 @@ impl Handler for AdminServer {
         {
             return refuse(status, error);
         }
+
         let attached = self.attached();
         match route {
             Some(Route::Livez) => liveness(attached.as_deref()),
-            Some(Route::Readyz) => super::membership::readiness(
-                probe(&health_of(attached.as_deref(), request), false),
-                attached.as_deref().map(|attached| &*attached.dispatcher),
-            ),
-            Some(Route::Quorumz) => probe(&health_of(attached.as_deref(), request), true),
+            Some(Route::Readyz) => readiness(attached.as_deref(), request),
+            Some(Route::Quorumz) => quorum(attached.as_deref(), request),
             Some(Route::Health) => json(200, health_of(attached.as_deref(), request).to_json()),
             Some(Route::Metrics) => metrics(attached.as_deref(), request),
             Some(Route::Beans) => {
@@ -344,7 +354,7 @@ fn json(status: u16, text: String) -> Response {
 }
 
 /// Returns the page that links to all commands, as in Java.
-fn list(commands: &str) -> Response {
+fn command_index(commands: &str) -> Response {
     let line = |command: &AdminCommand| {
         format!("<a href=\"{commands}/{name}\">{name}</a>\n<br/>\n", name = command.name())
     };
@@ -390,12 +400,14 @@ fn one_line(outcome: Result<impl Serialize, client_admin::Refusal>) -> Response 
 fn set_trace_mask(attached: Option<&AttachedServer>, request: &Request) -> Response {
     let name = AdminCommand::SetTraceMask.name();
     let refuse = |error: String| json(200, responses::command_failure(name, &error));
+
     let Some(text) = request.parameters::<TraceMaskQuery>().trace_mask else {
         return refuse("setTraceMask requires long traceMask argument".to_owned());
     };
     let Ok(mask) = text.parse::<i64>() else {
         return refuse(format!("setTraceMask requires long traceMask argument, got {text}"));
     };
+
     if let Some(attached) = attached {
         attached.services.trace_mask.store(mask, Ordering::Relaxed);
     }
@@ -412,6 +424,7 @@ fn without_server(command: AdminCommand) -> String {
         trace_mask: oxkeeper_monitor::four_letter::TRACE_MASK_DEFAULT,
         ..Default::default()
     };
+
     let view = AdminView {
         server: &server,
         quorum: None,
@@ -432,13 +445,14 @@ impl AttachedServer {
         restore: Arc<RestoreRequest>,
         client_admin: Arc<ClientAdmin>,
     ) -> Self {
-        let (services, views) = (dispatcher.services.clone(), Views::new(dispatcher.clone()));
-        let history = console::History::start(&dispatcher);
+        let services = dispatcher.services.clone();
+        let views = Views::new(dispatcher.clone());
+        let timeline = console::RecordedTimeline::start(&dispatcher);
         Self {
             dispatcher,
             services,
             views,
-            history,
+            timeline,
             largest: Default::default(),
             client_admin,
             searches: Throttle::by_elapsed_time(),

@@ -88,19 +88,21 @@ impl ClientAdmin {
             rpc_throttle: Throttle::by_cpu_time(),
             terminations: end_session::SessionTerminations::default(),
         });
-        let admin_requests = this.spawn(threads, "AdminRpcRequests", cli_requests::handle)?;
+
+        let admin_requests =
+            this.spawn_worker(threads, "AdminRpcRequests", cli_requests::handle)?;
         for reactor in &dispatcher.reactors {
             unpoisoned(reactor.front.lock()).set_admin_handler(enqueuer(admin_requests.clone()));
         }
+
         // Other members are answered by a thread that never waits for them. Otherwise two members
         // that ask at the same moment would wait for each other.
         if let Some(members) = &this.members {
-            members.set_request_handler(enqueuer(this.spawn(
-                threads,
-                "AdminRpcPeers",
-                handlers::handle_peer_request,
-            )?));
+            let peer_requests =
+                this.spawn_worker(threads, "AdminRpcPeers", handlers::handle_peer_request)?;
+            members.set_request_handler(enqueuer(peer_requests));
         }
+
         if dispatcher.services.config.operator.end_session_enabled {
             let for_thread = this.clone();
             let thread =
@@ -113,14 +115,15 @@ impl ClientAdmin {
     }
 
     /// Starts a thread that handles the items of a queue until it gets `None`.
-    fn spawn<T: Send + 'static>(
+    fn spawn_worker<T: Send + 'static>(
         self: &Arc<Self>,
         threads: &mut ThreadGroup,
         name: &str,
         handle: fn(&Self, T),
     ) -> Result<SyncSender<Option<T>>, Failure> {
         let (sender, items) = sync_channel(MAX_WAITING);
-        let (this, for_stop) = (self.clone(), sender.clone());
+        let this = self.clone();
+        let for_stop = sender.clone();
         let run = move || {
             while let Ok(Some(item)) = items.recv() {
                 if !this.is_stopping() {
@@ -128,6 +131,7 @@ impl ClientAdmin {
                 }
             }
         };
+
         threads.spawn_with_stop(
             ShutdownStage::FourLetterCommands,
             name,
@@ -141,22 +145,24 @@ impl ClientAdmin {
     /// for a sole voter.
     pub fn is_needed_for_quorum(&self) -> bool {
         let Some(members) = &self.members else { return false };
-        let (me, quorum) = {
-            let core = self.dispatcher.core();
-            (core.peer().me(), core.peer().config().quorum())
-        };
+        let core = self.dispatcher.core();
+        let me = core.peer().me();
+        let quorum = core.peer().config().quorum();
+        drop(core);
+
         let others: Vec<_> = quorum.voters().iter().copied().filter(|sid| *sid != me).collect();
         if others.is_empty() || !quorum.is_voter(me) {
             return false;
         }
+
         // ZooKeeper and Oxkeeper 0.2.0 do not support this query, so they count as serving if
         // reachable.
         let responses =
             members.call(&others, to_line(&Request::Serving).into(), || self.is_stopping());
-        let outside = [Err(RpcError::Unreachable), Ok(b"false".to_vec())];
+        let not_serving = [Err(RpcError::Unreachable), Ok(b"false".to_vec())];
         let serves = |sid| {
             let mut responses = others.iter().zip(&responses);
-            responses.any(|(other, answer)| *other == sid && !outside.contains(answer))
+            responses.any(|(other, answer)| *other == sid && !not_serving.contains(answer))
         };
         !quorum.is_reached(serves)
     }
@@ -166,6 +172,7 @@ impl ClientAdmin {
     }
 }
 
+/// Returns a handler that queues an item for a worker, and returns false if the queue is full.
 fn enqueuer<T: Send + 'static>(queue: SyncSender<Option<T>>) -> Box<dyn Fn(T) -> bool + Send> {
     Box::new(move |item| queue.try_send(Some(item)).is_ok())
 }

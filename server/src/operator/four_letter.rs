@@ -40,14 +40,19 @@ impl FourLetterCommands {
         Self { views: Views::new(dispatcher.clone()), dispatcher, tasks, whitelist }
     }
 
-    /// Runs until all reactors have ended.
+    /// Runs until all reactors have exited.
     pub fn run(self, requests: &Receiver<FourLetterRequest>) {
-        let unsent = Arc::new(AtomicUsize::new(0));
+        let commands = &self;
+        let unsent = &Arc::new(AtomicUsize::new(0));
+
         // Bounded, because each connection sends at most one command.
-        let (long_sender, long) = mpsc::channel();
-        let (commands, unsent) = (&self, &unsent);
-        let respond_to_long_commands =
-            move || long.iter().for_each(|request| commands.reply_in_turn(&request, unsent));
+        let (long_sender, long_requests) = mpsc::channel();
+        let respond_to_long_commands = move || {
+            for request in long_requests {
+                commands.reply_when_room(&request, unsent);
+            }
+        };
+
         thread::scope(move |scope| {
             let builder = thread::Builder::new().name("ReportThread".to_owned());
             if let Err(error) = builder.spawn_scoped(scope, respond_to_long_commands) {
@@ -56,20 +61,21 @@ impl FourLetterCommands {
                      will delay the others"
                 );
             }
+
             for request in requests {
                 if !has_long_response(request.command)
                     || !commands.whitelist.allows(request.command)
                 {
                     commands.reply(&request, unsent);
                 } else if let Err(SendError(request)) = long_sender.send(request) {
-                    commands.reply_in_turn(&request, unsent);
+                    commands.reply_when_room(&request, unsent);
                 }
             }
         });
     }
 
     /// Replies once earlier answers have been read, unless the client has gone by then.
-    fn reply_in_turn(&self, request: &FourLetterRequest, unsent: &Arc<AtomicUsize>) {
+    fn reply_when_room(&self, request: &FourLetterRequest, unsent: &Arc<AtomicUsize>) {
         while request.liveness_token.strong_count() > 0 && !self.dispatcher.services.is_stopping() {
             if unsent.load(Ordering::Relaxed) < UNSENT_LIMIT_BYTES {
                 return self.reply(request, unsent);
@@ -82,6 +88,7 @@ impl FourLetterCommands {
         let text = self.build_response(request);
         let unsent = UnsentResponse::new(unsent, text.len());
         let task = ReactorTask::Respond { connection: request.connection, text, unsent };
+
         static DROPPED: SharedLogLimiter = SharedLogLimiter::new();
         if self.tasks[request.reactor].push(task).is_err()
             && let Some(suppressed) = DROPPED.allow()
@@ -103,13 +110,15 @@ impl FourLetterCommands {
         if !self.whitelist.allows(command) {
             return command.not_whitelisted_message().into_bytes();
         }
+
         if let Some(text) = self.move_leader(command) {
             return text.into_bytes();
         }
         if command == Command::Clts && self.views.is_serving() {
             return self.views.clts_response().into_bytes();
         }
-        self.execute(request);
+
+        self.apply_side_effects(request);
         self.views.gather_as(command.view_parts(), Status::accepts_clients, |view| {
             self.render(command, view)
         })
@@ -122,6 +131,7 @@ impl FourLetterCommands {
             Command::Ydld => (RequestedRole::Follow, "yield leadership request"),
             _ => return None,
         };
+
         let is_sent = self
             .views
             .is_serving()
@@ -145,6 +155,7 @@ impl FourLetterCommands {
             Ok(())
         });
         let rendered = render(command, view, &mut chunks).and_then(|()| chunks.finish());
+
         static TRUNCATED: SharedLogLimiter = SharedLogLimiter::new();
         if rendered.is_err()
             && let Some(suppressed) = TRUNCATED.allow()
@@ -156,6 +167,7 @@ impl FourLetterCommands {
                 name = command.name()
             );
         }
+
         if command == Command::Mntr {
             text.extend_from_slice(crate::system::lock_profile::mntr_lines().as_bytes());
         }
@@ -165,8 +177,7 @@ impl FourLetterCommands {
         text
     }
 
-    /// Applies the side effects of a command.
-    fn execute(&self, request: &FourLetterRequest) {
+    fn apply_side_effects(&self, request: &FourLetterRequest) {
         match request.command {
             Command::Srst => {
                 self.dispatcher.services.metrics.reset();

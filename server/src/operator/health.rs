@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 /// The interval of background health checks.
-const WATCH_INTERVAL_MS: u64 = 1_000;
+const CHECK_INTERVAL_MS: u64 = 1_000;
 
 /// Returns the current health, with only the details that unauthenticated clients may see.
 pub fn check(dispatcher: &Dispatcher) -> Health {
@@ -26,31 +26,27 @@ pub fn check(dispatcher: &Dispatcher) -> Health {
 /// Returns the current health. Briefly locks the core and the tree.
 pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
     let services = &dispatcher.services;
-    let (config, observations, now) = (&services.config, &services.health, services.now());
-    let (ensemble, is_read_only, status, write_pending_since_ms, (since_ms, leader_changes_ms)) = {
-        let core = dispatcher.core();
-        let ensemble = config
-            .ensemble
-            .as_ref()
-            .map(|own| observations.ensemble(own, core.peer(), now.mono_ms));
-        let waits_since_ms = observations.sample_write_progress(&core, now.mono_ms);
-        (
-            ensemble,
-            core.is_read_only(),
-            services.status.get(),
-            waits_since_ms,
-            observations.service_history(),
-        )
-    };
-    let (keeper_znodes, has_newer_znodes, last_zxid) = {
-        let tree = dispatcher.tree();
-        let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
-        (
-            KEEPER_ZNODES.into_iter().filter(|mark| tree.get(mark).is_some()).collect(),
-            is_for_3_4 && tree.any_container_or_ttl_node().is_some(),
-            tree.last_zxid(),
-        )
-    };
+    let config = &services.config;
+    let observations = &services.health;
+    let now = services.now();
+
+    // The status changes under the core's lock, so it is read under it too.
+    let core = dispatcher.core();
+    let ensemble =
+        config.ensemble.as_ref().map(|own| observations.ensemble(own, core.peer(), now.mono_ms));
+    let write_pending_since_ms = observations.sample_write_progress(&core, now.mono_ms);
+    let is_read_only = core.is_read_only();
+    let status = services.status.get();
+    let (since_ms, leader_changes_ms) = observations.service_history();
+    drop(core);
+
+    let tree = dispatcher.tree();
+    let keeper_znodes = KEEPER_ZNODES.into_iter().filter(|path| tree.get(path).is_some()).collect();
+    let is_for_3_4 = config.compatible_with == Some(ZooKeeperVersion::V3_4);
+    let has_newer_znodes = is_for_3_4 && tree.any_container_or_ttl_node().is_some();
+    let last_zxid = tree.last_zxid();
+    drop(tree);
+
     let (wanted_voters, membership_wait) = super::membership::report(dispatcher);
     let sees_clients = audience.sees_clients(services);
     let health = observations.assess(&Facts {
@@ -104,7 +100,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
     Health { ports: super::ports::list(services), wanted_voters, ..health }
 }
 
-/// Returns how long the reactor that is furthest behind has been in its present turn; 0 if all wait
+/// Returns how long the reactor that is furthest behind has been in its current turn; 0 if all wait
 /// for events. Takes no lock.
 pub fn longest_turn_ms(dispatcher: &Dispatcher, now_ms: u64) -> u64 {
     dispatcher
@@ -134,8 +130,8 @@ pub fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
 #[derive(Default)]
 pub struct HealthReporter {
     next_ms: u64,
-    /// Leaders that were found, as far as the log has them.
-    leaders: u64,
+    /// The number of elections when the last one was logged.
+    logged_elections: u64,
     /// The logged findings that are still open, with severity and text.
     reported: BTreeMap<(Kind, Option<Sid>, String), (Severity, String)>,
     summary: String,
@@ -146,24 +142,26 @@ impl HealthReporter {
         if now_ms < self.next_ms {
             return;
         }
-        self.next_ms = now_ms + WATCH_INTERVAL_MS;
-        self.report_leader(dispatcher);
+        self.next_ms = now_ms + CHECK_INTERVAL_MS;
+
+        self.log_new_leader(dispatcher);
         let health = check_for(dispatcher, Audience::Operator);
-        self.report(&health);
+        self.log_findings(&health);
         if dispatcher.services.is_ready_notified.load(Ordering::SeqCst) {
-            self.show(health.summary());
+            self.notify_service_manager(health.summary());
         }
     }
 
-    fn report_leader(&mut self, dispatcher: &Dispatcher) {
-        let (leader, role, counts) = {
-            let core = dispatcher.core();
-            let peer = core.peer();
-            (peer.upstream().filter(|_| peer.is_serving()), peer.role(), core.counts().peer)
-        };
-        let leaders = counts.leaders_found_by_cause.iter().sum();
-        if let Some(leader) = leader.filter(|_| leaders != self.leaders) {
-            self.leaders = leaders;
+    fn log_new_leader(&mut self, dispatcher: &Dispatcher) {
+        let core = dispatcher.core();
+        let leader = core.peer().upstream().filter(|_| core.peer().is_serving());
+        let role = core.peer().role();
+        let counts = core.counts().peer;
+        drop(core);
+
+        let elections = counts.leaders_found_by_cause.iter().sum();
+        if let Some(leader) = leader.filter(|_| elections != self.logged_elections) {
+            self.logged_elections = elections;
             // It begins with ZooKeeper's wording.
             let role = if role == Role::Leading { "LEADING" } else { "FOLLOWING" };
             info!(
@@ -174,20 +172,22 @@ impl HealthReporter {
         }
     }
 
-    fn report(&mut self, health: &Health) {
+    fn log_findings(&mut self, health: &Health) {
         let key = |finding: &Finding| (finding.kind, finding.member, finding.subject.clone());
         let active: Vec<&Finding> =
             health.findings.iter().filter(|finding| finding.severity > Severity::Note).collect();
+
         self.reported.retain(|known, (_, what)| {
-            // Without a quorum its finding names the missing ones.
-            let is_named =
+            // A member is still missing if `no-quorum` has replaced its finding.
+            let is_replaced =
                 known.0 == Kind::MemberMissing && health.finding(Kind::NoQuorum).is_some();
-            let is_active = is_named || active.iter().any(|finding| key(finding) == *known);
+            let is_active = is_replaced || active.iter().any(|finding| key(finding) == *known);
             if !is_active {
                 info!("Health: resolved: {what} [{}]", known.0.name());
             }
             is_active
         });
+
         for finding in active {
             if self.reported.get(&key(finding)).is_none_or(|(known, _)| *known < finding.severity) {
                 warn!(
@@ -202,7 +202,7 @@ impl HealthReporter {
         }
     }
 
-    fn show(&mut self, summary: String) {
+    fn notify_service_manager(&mut self, summary: String) {
         if self.summary != summary {
             service_manager::notify_status(&summary);
             self.summary = summary;

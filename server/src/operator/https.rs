@@ -77,11 +77,13 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
 
 /// Returns whether the AdminServer has the trust store and the CRLs of the client port.
 pub fn shares_client_trust_store(config: &ServerConfig) -> bool {
-    let texts = &config.security.tls.0;
-    let of_servers = texts.get("ssl.quorum.trustStore.location");
-    let lists = texts.get("ssl.revocationList.location").filter(|file| !file.is_empty());
-    let of_clients = texts.get("ssl.server.trustStore.location").filter(|file| !file.is_empty());
-    of_servers.is_some()
-        && of_servers == of_clients.or(texts.get("ssl.trustStore.location"))
-        && (lists.is_none() || lists == texts.get("ssl.quorum.revocationList.location"))
+    let properties = &config.security.tls.0;
+    let quorum_store = properties.get("ssl.quorum.trustStore.location");
+    let crl = properties.get("ssl.revocationList.location").filter(|file| !file.is_empty());
+    let client_store =
+        properties.get("ssl.server.trustStore.location").filter(|file| !file.is_empty());
+
+    quorum_store.is_some()
+        && quorum_store == client_store.or(properties.get("ssl.trustStore.location"))
+        && (crl.is_none() || crl == properties.get("ssl.quorum.revocationList.location"))
 }

@@ -30,7 +30,7 @@ const POLL_INTERVAL_FACTOR: u32 = 100;
 pub enum Audience<'a> {
     /// The log and the service manager, which get all names.
     Operator,
-    /// Somebody who could connect as a client with these identities.
+    /// A caller who could connect as a client with these identities.
     Client(&'a [Identity]),
     /// A caller that no client port would accept.
     Unauthorized,
@@ -77,30 +77,34 @@ pub fn watch_resources(services: &Services) {
     while !services.is_stopping() {
         let started = Instant::now();
         let disks = disks(&services.config, |path| services.data.current_path(&path));
-        let (descriptors, memory) = (resources::descriptors(), resources::memory());
+        let descriptors = resources::descriptors();
+        let memory = resources::memory();
         services.health.limits.set_resources(Resources { disks, descriptors, memory });
+
         let interval = started.elapsed() * POLL_INTERVAL_FACTOR;
         std::thread::park_timeout(interval.clamp(MIN_INTERVAL, MAX_INTERVAL));
     }
 }
 
-/// Looks at the disks of the log and of the snapshots. `locate` follows a moved directory.
+/// Returns the disks of the log and of the snapshots. `locate` follows a moved directory.
 pub fn disks(config: &ServerConfig, locate: impl Fn(PathBuf) -> PathBuf) -> Vec<(PathBuf, Disk)> {
     // `version-2` may be a mount or a link of its own. Before the first start it may be missing.
     let disk = |directory: &PathBuf| {
         let disk = resources::disk(&locate(directory.join("version-2")));
         Some((directory.clone(), disk.or_else(|| resources::disk(directory))?))
     };
+
     let mut disks: Vec<_> =
         [&config.data_log_dir, &config.data_dir].into_iter().filter_map(disk).collect();
     disks.dedup_by_key(|(_, disk)| disk.device);
     disks
 }
 
-/// Returns what is used of each limit. Takes the core and then the tree, each for a moment.
+/// Returns the usage of each limit. Briefly locks the core, and then the tree.
 pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> Vec<Usage> {
     let services = &*dispatcher.services;
     let mut usages = resource_usages(services.health.limits.resources());
+
     let mut sessions: Vec<_> = dispatcher.core().sessions_near_ephemeral_limit().collect();
     sessions.sort_by_key(|(_, used, _)| std::cmp::Reverse(*used));
     usages.extend(sessions.into_iter().take(MAX_REPORTED).map(|(session, used, max)| Usage {
@@ -110,28 +114,31 @@ pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> V
         used: used as u64,
         max: max.max(1) as u64,
     }));
+
     let buffer_bytes = u64::from(services.config.jute_max_buffer_bytes).max(1);
     // Assume that a raised `jute.maxbuffer` was also raised on the clients.
     let reply_bytes = buffer_bytes.max(CLIENT_LIMIT_BYTES as u64);
     let frames = services.health.limits.large_frames(now_ms);
+
     let tree = dispatcher.tree();
-    for measure in OutlierKind::ALL {
-        let (limit, max) = match measure {
+    for kind in OutlierKind::ALL {
+        let (limit, max) = match kind {
             OutlierKind::ChildList => (Limit::ChildList, reply_bytes),
             OutlierKind::Data => (Limit::Data, buffer_bytes),
             OutlierKind::Sequence => (Limit::Sequence, i32::MAX as u64),
             OutlierKind::Version => (Limit::Version, i32::MAX as u64),
         };
-        usages.extend(tree.outliers(measure, MAX_REPORTED).into_iter().map(|(path, used)| {
+        usages.extend(tree.outliers(kind, MAX_REPORTED).into_iter().map(|(path, used)| {
             let is_visible = audience.sees_path(services, &tree, &path);
             Usage { limit, subject: path, is_visible, used, max }
         }));
     }
+
     for (limit, max) in [(Limit::Reply, reply_bytes), (Limit::Request, buffer_bytes)] {
-        let counts = |frame: &&LargeFrame| {
+        let is_reported = |frame: &&LargeFrame| {
             frame.is_request == (limit == Limit::Request) && could_recur(frame, &tree)
         };
-        usages.extend(frames.iter().filter(counts).take(MAX_REPORTED).map(|frame| {
+        usages.extend(frames.iter().filter(is_reported).take(MAX_REPORTED).map(|frame| {
             let is_visible = match &frame.path {
                 Some(path) => audience.sees_path(services, &tree, path),
                 None => audience.sees_clients(services),
@@ -167,7 +174,7 @@ fn usage(limit: Limit, subject: &str, share: Option<ResourceUsage>) -> Option<Us
 
 /// Returns false if the znode that has caused a long reply has shrunk since, or is gone.
 fn could_recur(frame: &LargeFrame, tree: &Tree) -> bool {
-    /// What a reply has beside the data: a header, their length, and a Stat.
+    /// What a reply has besides the data: a header, the data's length, and a Stat.
     const REPLY_OVERHEAD_BYTES: u64 = 16 + 4 + 68;
     let Some(path) = &frame.path else { return true };
     tree.get(path).is_some_and(|node| {
@@ -182,7 +189,8 @@ fn could_recur(frame: &LargeFrame, tree: &Tree) -> bool {
 /// Names the operation and the client. The port is left out: a client that refuses a reply connects
 /// again and again, and that is one finding.
 fn describe(LargeFrame { op, path, peer, session, .. }: &LargeFrame) -> String {
-    let (op, host) = (op.name().unwrap_or("(unknown operation)"), peer.ip().to_canonical());
+    let op = op.name().unwrap_or("(unknown operation)");
+    let host = peer.ip().to_canonical();
     let path = path.as_ref().map_or(String::new(), |path| format!(" {path}"));
     format!("{op}{path} from {host} (session {session})")
 }

@@ -19,8 +19,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// Limit for each step.
+/// Timeout for each read and write.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Answers consist of a path and a Stat.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
@@ -100,7 +101,7 @@ fn in_session(
     let outcome = requests(&mut stream);
 
     if !matches!(outcome, Err(ChangeError::Unreachable(_))) {
-        // Otherwise the session would expire.
+        // Otherwise the session would stay open until it expires.
         let _ = request(&mut stream, CLOSE_XID, OpCode::CLOSE_SESSION, |_| {});
     }
     outcome
@@ -134,7 +135,7 @@ fn submit(stream: &mut UnixStream, path: &str, change: &Change<'_>) -> Result<()
     }
 }
 
-/// Takes a session over and closes it, unless it has ended already.
+/// Resumes a session and closes it, unless it is closed or has expired already.
 ///
 /// # Errors
 /// As [`execute_change`].
@@ -176,16 +177,18 @@ fn connect(
     tasks[0]
         .push(ReactorTask::Serve(accepted))
         .map_err(|_| io::Error::other("too many connections at once"))?;
+
     stream.set_read_timeout(Some(STEP_TIMEOUT))?;
     stream.set_write_timeout(Some(STEP_TIMEOUT))?;
     let connect_request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: 0,
-        time_out: 10_000,
+        time_out: SESSION_TIMEOUT_MS,
         session_id: session.0,
         passwd: Some(password),
     };
     send(&mut stream, |out| connect_request.write(out))?;
+
     let connect_response = receive(&mut stream)?;
     let connect_response =
         ConnectResponse::read(&mut Reader::new(&connect_response)).map_err(io::Error::other)?;
@@ -202,6 +205,7 @@ fn request(
         RequestHeader { xid, kind: op.0 }.write(out);
         fill(out);
     })?;
+
     loop {
         let response = receive(stream)?;
         let header = ReplyHeader::read(&mut Reader::new(&response)).map_err(io::Error::other)?;
@@ -230,6 +234,7 @@ fn receive(stream: &mut UnixStream) -> io::Result<Vec<u8>> {
     if length > MAX_RESPONSE_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
+
     let mut response = vec![0; length];
     stream.read_exact(&mut response)?;
     Ok(response)

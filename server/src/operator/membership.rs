@@ -58,6 +58,7 @@ impl Membership {
         else {
             return Ok(None);
         };
+
         let snap_dir = services.config.snap_dir();
         let data = services.data.clone();
         auto_reconfig::record_start(&*data, &snap_dir)
@@ -67,11 +68,14 @@ impl Membership {
                 warn!("Cannot record the epoch at shutdown in {}: {error}", snap_dir.display());
             }
         };
+
         let context = Context { dispatcher: dispatcher.clone(), peers: sockets.rpc(), state };
         polls::serve(threads, context.clone())?;
+
         let size_file = ensemble.options.size_file.clone().map(SizeFile::new);
         let (running, exited) = mpsc::channel();
-        let (worker, tasks) = (context.clone(), tasks.clone());
+        let worker = context.clone();
+        let tasks = tasks.clone();
         let body = move || {
             worker.run(&tasks, size_file);
             drop(running);
@@ -87,6 +91,7 @@ impl Membership {
         leadership_transfer::set_stopping(&self.context.dispatcher, true);
         unpoisoned(self.context.state.lock()).stop(clock::now_ms());
         self.thread.unpark();
+
         let timeout = Duration::from_millis(STOP_TIMEOUT_MS);
         if self.exited.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
             warn!(
@@ -129,14 +134,20 @@ impl Context {
     /// Runs until the server may exit, or stops for another reason.
     fn run(&self, tasks: &TaskQueues, mut size_file: Option<SizeFile>) {
         let services = &self.dispatcher.services;
-        let (mut answers, mut backoff) = (None::<Answers>, RETRY_INTERVAL);
+        let mut answers: Option<Answers> = None;
+        let mut backoff = RETRY_INTERVAL;
+
         while !services.is_stopping() {
-            let (size, view) = (size_file.as_mut().and_then(SizeFile::read), self.view());
+            let size = size_file.as_mut().and_then(SizeFile::read);
+            let view = self.view();
             let action = {
                 let mut state = unpoisoned(self.state.lock());
-                size.into_iter().for_each(|size| state.set_wanted_size(size));
+                if let Some(size) = size {
+                    state.set_wanted_size(size);
+                }
                 state.step(clock::now_ms(), &view, answers.take().as_ref())
             };
+
             match action {
                 Action::Idle => thread::park_timeout(IDLE_INTERVAL),
                 Action::Retry => thread::park_timeout(RETRY_INTERVAL),
@@ -175,6 +186,7 @@ impl Context {
         info!("Requesting reconfiguration to servers {} (oxkeeper.autoReconfig)", ids.join(", "));
         let lines: Vec<String> =
             next.members.iter().map(|(sid, member)| format!("server.{sid}={member}")).collect();
+
         // Enforced authentication applies to the superuser too.
         let schemes = &self.dispatcher.services.schemes;
         let enforced = ["sasl", "x509", "digest"].into_iter().filter(|name| schemes.enforces(name));
@@ -186,6 +198,7 @@ impl Context {
             path::CONFIG,
             &Change::Members { lines: &lines.join(","), version: next.version.cast_signed() },
         );
+
         match outcome {
             Ok(())
             | Err(ChangeError::Refused(ErrorCode::BAD_VERSION | ErrorCode::RECONFIG_IN_PROGRESS)) =>

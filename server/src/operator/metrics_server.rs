@@ -30,7 +30,7 @@ pub struct MetricsServer {
 }
 
 impl MetricsServer {
-    /// Listens and answers from now on, if the configuration asks for it.
+    /// Binds the ports and starts serving, if the Prometheus provider is configured.
     ///
     /// # Errors
     /// A port cannot be bound, or its certificates cannot be used.
@@ -43,20 +43,17 @@ impl MetricsServer {
             return Ok(None);
         };
         let server = Arc::new(Self { process_info, views: RwLock::default() });
-        let secured = config.operator.metrics_tls.as_ref();
-        let is_shared =
-            secured.is_some_and(|secured| !secured.is_only_port && secured.port == port);
-        if secured.is_none_or(|secured| !secured.is_only_port) && !is_shared {
+
+        // With the same number in both options, one socket serves both protocols.
+        let tls = config.operator.metrics_tls.as_ref();
+        let is_shared = tls.is_some_and(|tls| !tls.is_only_port && tls.port == port);
+        if tls.is_none_or(|tls| !tls.is_only_port) && !is_shared {
             server.listen(sockets, address, port, None)?;
         }
-        if let Some(secured) = secured {
+        if let Some(tls) = tls {
             let mode = if is_shared { PortMode::Either } else { PortMode::Tls };
-            server.listen(
-                sockets,
-                address,
-                secured.port,
-                Some(https::metrics_tls(config, secured, mode)?),
-            )?;
+            let tls_port = https::metrics_tls(config, tls, mode)?;
+            server.listen(sockets, address, tls.port, Some(tls_port))?;
         }
         Ok(Some(server))
     }
@@ -79,6 +76,7 @@ impl MetricsServer {
                  {display_address}, port {port}: {error} (set {option} to use another port)"
             ),
         };
+
         let listener = sockets.http_listener(option, address, port).map_err(refuse)?;
         let bound = listener.local_addr().map_err(refuse)?.port();
         let handler: Arc<dyn Handler> = self.clone();
@@ -86,6 +84,7 @@ impl MetricsServer {
             .name("metrics".to_owned())
             .spawn(move || http::serve(&listener, IDLE_TIMEOUT, &handler, tls.as_ref()))
             .map_err(refuse)?;
+
         info!(
             "Starting /metrics {scheme} endpoint at host: {display_address}, port: {bound}, \
              exportJvmInfo: {}",
@@ -115,6 +114,7 @@ impl Handler for MetricsServer {
         if request.path != "/metrics" {
             return Response::error_page(404, "Metrics are at <a href=\"/metrics\">/metrics</a>.");
         }
+
         let views = unpoisoned(self.views.read()).clone();
         let families = match views {
             Some(views) => views.families(self.process_info),

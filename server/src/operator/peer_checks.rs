@@ -68,11 +68,11 @@ impl PeerChecks {
     fn measure_skew_ms(&self) -> Option<i64> {
         let services = &self.dispatcher.services;
         let leader = self.dispatcher.core().peer().leader()?;
-        let asked_ms = services.now().wall_ms;
+        let sent_ms = services.now().wall_ms;
         let request = to_line(&Request::Time).into();
         let response =
             self.peers.call(&[leader], request, || services.is_stopping()).pop()?.ok()?;
-        asked_ms.checked_sub(serde_json::from_slice(&response).ok()?)
+        sent_ms.checked_sub(serde_json::from_slice(&response).ok()?)
     }
 
     fn check_tls(&mut self, now_ms: u64) {
@@ -80,6 +80,7 @@ impl PeerChecks {
         if let Some(probes) = self.probes.take_if(|probes| probes.is_finished()) {
             services.health.set_tls_mismatches(probes.join().unwrap_or_default());
         }
+
         if services.status.get().is_serving() {
             services.health.set_tls_mismatches(BTreeMap::new());
             self.next_probe_ms = now_ms + FIRST_PROBE_MS;
@@ -97,6 +98,7 @@ impl PeerChecks {
         let ensemble = services.config.ensemble.as_ref()?;
         let uses_tls = ensemble.options.tls.ssl_quorum;
         let voters: Vec<Sid> = self.dispatcher.core().peer().config().voters().collect();
+
         let mut unconnected = BTreeMap::new();
         for sid in voters.into_iter().filter(|sid| *sid != ensemble.my_id) {
             let since_ms = services.health.connected_since_ms(sid);
@@ -104,6 +106,7 @@ impl PeerChecks {
                 unconnected.insert(sid, self.peers.election_addresses(sid));
             }
         }
+
         let probe = move || tls_probe::find_mismatches(&unconnected, uses_tls);
         thread::Builder::new().name("PeerChecks".to_owned()).spawn(probe).ok()
     }

@@ -19,9 +19,9 @@ pub const SECURE_METRICS: &str = "metricsProvider.httpsPort";
 /// Listening sockets, by option.
 #[derive(Default)]
 pub struct Sockets {
-    /// Those from before a reload, until they are taken.
+    /// The sockets inherited through a reload, until they are taken.
     pub inherited: Vec<(&'static str, TcpListener)>,
-    /// Those that serve HTTP.
+    /// The sockets that serve HTTP.
     pub http: Vec<(&'static str, Arc<TcpListener>)>,
     /// The HTTP ports that could not be opened.
     pub unserved: Vec<UnservedPort>,
@@ -33,7 +33,7 @@ impl Sockets {
         Some(self.inherited.swap_remove(at).1)
     }
 
-    /// Returns the inherited socket of a HTTP port, or binds a new one.
+    /// Returns the inherited socket of an HTTP port, or binds a new one.
     ///
     /// # Errors
     /// See [`http::bind`].
@@ -89,6 +89,7 @@ pub fn unserved(services: &Services) -> Vec<UnservedPort> {
     ports
 }
 
+/// Returns the ports that the server listens on, with their security settings.
 pub fn list(services: &Services) -> Vec<Port> {
     let config = &services.config;
     let needs_certificate = |family| {
@@ -105,7 +106,7 @@ pub fn list(services: &Services) -> Vec<Port> {
 
     let needs_auth = config.security.enforced_schemes.is_some();
     if services.client_port() != 0 {
-        let tls = mode(false, config.security.client_port_unification);
+        let tls = port_tls(false, config.security.client_port_unification);
         ports.push(Port { needs_auth, ..port("clients", Some(services.client_port()), tls) });
     }
     if let Some(number) = services.secure_port.number() {
@@ -116,8 +117,9 @@ pub fn list(services: &Services) -> Vec<Port> {
             ..secure
         });
     }
+
     if let Some(options) = config.ensemble.as_ref().map(|ensemble| &ensemble.options) {
-        let tls = mode(
+        let tls = port_tls(
             options.tls.ssl_quorum && !options.tls.port_unification,
             options.tls.port_unification,
         );
@@ -130,25 +132,27 @@ pub fn list(services: &Services) -> Vec<Port> {
 
     let bound = |option| services.health.ports.http_port(option);
     if let Some((admin, number)) = config.operator.admin.as_ref().zip(bound(ADMIN)) {
-        let plain = port("admin", Some(number), mode(admin.force_https, admin.port_unification));
+        let plain =
+            port("admin", Some(number), port_tls(admin.force_https, admin.port_unification));
         ports.push(Port { needs_certificate: admin.need_client_auth, ..plain });
     }
     if let Some(number) = bound(METRICS) {
         ports.push(port("metrics", Some(number), PortTls::Off));
     }
-    if let Some((secured, number)) = config.operator.metrics_tls.as_ref().zip(bound(SECURE_METRICS))
+    if let Some((tls_options, number)) =
+        config.operator.metrics_tls.as_ref().zip(bound(SECURE_METRICS))
     {
         // With the same number in both options, one socket serves both protocols.
-        let tls = mode(secured.is_only_port || bound(METRICS).is_some(), true);
+        let tls = port_tls(tls_options.is_only_port || bound(METRICS).is_some(), true);
         ports.push(Port {
-            needs_certificate: secured.client_auth == ClientAuth::Need,
+            needs_certificate: tls_options.client_auth == ClientAuth::Need,
             ..port("metrics", Some(number), tls)
         });
     }
     ports
 }
 
-fn mode(is_required: bool, is_offered: bool) -> PortTls {
+fn port_tls(is_required: bool, is_offered: bool) -> PortTls {
     match (is_required, is_offered) {
         (true, _) => PortTls::Required,
         (false, true) => PortTls::Optional,

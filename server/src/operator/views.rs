@@ -1,8 +1,8 @@
 //! Collects the server state that four-letter commands, the AdminServer and `/metrics` report.
 //!
 //! Lock hold times do not grow with the amount of data: totals come from counters, and lists are
-//! read in [`super::slices`]. A list is therefore not an atomic snapshot. An item that exists throughout
-//! appears exactly once; one that is added or removed meanwhile may be missing.
+//! read in [slices](super::slices). A list is therefore not an atomic snapshot. An item that exists
+//! throughout appears exactly once; one that is added or removed meanwhile may be missing.
 
 mod connections;
 mod gauges;
@@ -24,7 +24,7 @@ use oxkeeper_monitor::four_letter::environment;
 use oxkeeper_monitor::four_letter::{
     ConfigurationView, DigestView, MetricsView, Mode, ServerView, Statistics, ViewParts,
 };
-use oxkeeper_monitor::metrics::{Family, GaugeValues, prometheus};
+use oxkeeper_monitor::metrics::{Family, GaugeValues, Reading, prometheus};
 use oxkeeper_proto::Zxid;
 use oxkeeper_zab::Role;
 use std::cell::LazyCell;
@@ -54,7 +54,7 @@ impl Views {
         }
     }
 
-    /// Gathers what the AdminServer needs, under one lock at a time, and passes it to `with`. A
+    /// Gathers the `needs`, under one lock at a time, and passes the view to `with`. A
     /// leader without clients answers, too.
     pub fn gather<R>(&self, needs: ViewParts, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
         self.gather_as(needs, Status::is_serving, with)
@@ -74,6 +74,7 @@ impl Views {
     ) -> R {
         let reading = LazyCell::new(|| self.services.metrics.read());
         let (mode, serving) = self.mode_and_service(serves);
+
         let gauges = match needs.metrics {
             true if !serving => GaugeValues::not_serving(),
             true => self.gauges(mode),
@@ -95,29 +96,14 @@ impl Views {
             MetricsProvider::Null => Some(Vec::new()),
             _ => None,
         };
+
         let mut view =
             ServerView { serving, version: &self.version, mode, ..ServerView::default() };
         view.health = needs.health.then(|| health::check(&self.dispatcher));
         view.elections = self.dispatcher.links.is_some().then(|| self.dispatcher.core().counts());
         self.fill(needs, &mut view);
         if needs.statistics {
-            let mut statistics = Statistics::from_reading(&reading);
-            statistics.connections = self.connection_count();
-            let (leading, epoch) = {
-                let core = self.dispatcher.core();
-                statistics.outstanding = core.in_flight() as u64;
-                (core.peer().leading(), core.peer().epoch())
-            };
-            if let Some([last, min, max]) = leading.and_then(|view| view.proposal_sizes) {
-                statistics.proposal_sizes = [last, min, max].map(|size| size as i64);
-            }
-            let tree = self.dispatcher.tree();
-            // As in ZooKeeper, a leader reports at least the first zxid of its epoch; a learner
-            // does not.
-            let started = if mode == Mode::Leader { Zxid(epoch << 32) } else { Zxid::ZERO };
-            statistics.zxid = tree.last_zxid().max(started);
-            statistics.nodes = tree.node_count() as u64;
-            view.statistics = statistics;
+            view.statistics = self.statistics(&reading, mode);
         }
         if needs.metrics {
             view.metrics = Some(MetricsView {
@@ -128,6 +114,7 @@ impl Views {
                 observer_master_id: self.observer_master_id(mode),
             });
         }
+
         let by_path = listings::WatchesByPath(&self.dispatcher.reactors);
         let by_session = listings::WatchesBySession(&self.dispatcher.reactors);
         let ephemerals = needs.sessions.then(|| listings::Ephemerals::new(&self.dispatcher));
@@ -140,6 +127,29 @@ impl Views {
         with(&view)
     }
 
+    /// Returns what `srvr` prints.
+    fn statistics(&self, reading: &Reading, mode: Mode) -> Statistics {
+        let mut statistics = Statistics::from_reading(reading);
+        statistics.connections = self.connection_count();
+
+        let core = self.dispatcher.core();
+        statistics.outstanding = core.in_flight() as u64;
+        let leading = core.peer().leading();
+        let epoch = core.peer().epoch();
+        drop(core);
+        if let Some(sizes) = leading.and_then(|view| view.proposal_sizes) {
+            statistics.proposal_sizes = sizes.map(|size| size as i64);
+        }
+
+        // As in ZooKeeper, a leader reports at least the first zxid of its epoch; a learner does
+        // not.
+        let epoch_start = if mode == Mode::Leader { Zxid(epoch << 32) } else { Zxid::ZERO };
+        let tree = self.dispatcher.tree();
+        statistics.zxid = tree.last_zxid().max(epoch_start);
+        statistics.nodes = tree.node_count() as u64;
+        statistics
+    }
+
     /// Returns all metrics for Prometheus, whatever provider is configured.
     pub fn families(&self, process_info: bool) -> Vec<Family> {
         let Self { services, dispatcher, .. } = self;
@@ -148,6 +158,7 @@ impl Views {
         let reading = services.metrics.read();
         let (mode, serving) = self.mode_and_service(Status::is_serving);
         let gauges = if serving { self.gauges(mode) } else { GaugeValues::not_serving() };
+
         let mut families =
             services.exporter.families(&services.metrics, &reading, &gauges, Instant::now());
         families.extend(prometheus::health(&health::check(dispatcher), &self.version));
@@ -187,6 +198,7 @@ impl Views {
         if self.services.config.ensemble.is_none() {
             return (Mode::Standalone, serves(status.get()));
         }
+
         let core = self.dispatcher.core();
         let mode = match core.peer().role() {
             _ if core.is_read_only() => return (Mode::ReadOnly, true),
@@ -197,6 +209,7 @@ impl Views {
         (mode, serves(status.get()))
     }
 
+    /// Adds the requested parts that need no metrics.
     fn fill<'v>(&'v self, needs: ViewParts, view: &mut ServerView<'v>) {
         let Self { dispatcher, services, .. } = self;
         view.trace_mask = services.trace_mask.load(Ordering::Relaxed);
@@ -211,21 +224,9 @@ impl Views {
             (view.data_dir_size_bytes, view.log_dir_size_bytes) =
                 unpoisoned(services.store.lock()).sizes().unwrap_or_default();
         }
+
         if needs.configuration {
-            view.configuration =
-                ConfigurationView::from_config(&services.config, services.client_port());
-            view.configuration.secure_client_port =
-                services.secure_port.number().map_or(-1, i32::from);
-            if services.client_port() == 0 {
-                view.configuration.client_port = -1;
-            }
-            if let Some(quorum) = &mut view.configuration.quorum {
-                let core = dispatcher.core();
-                quorum.update_from(core.peer());
-                if core.is_read_only() {
-                    quorum.membership = None;
-                }
-            }
+            view.configuration = self.configuration();
         }
         if needs.sessions {
             view.sessions = self.sessions();
@@ -248,5 +249,24 @@ impl Views {
         if needs.environment {
             view.environment = environment::gather(&self.version);
         }
+    }
+
+    /// Returns what `conf` prints, with the ports and members as they are now.
+    fn configuration(&self) -> ConfigurationView {
+        let services = &self.services;
+        let mut view = ConfigurationView::from_config(&services.config, services.client_port());
+        view.secure_client_port = services.secure_port.number().map_or(-1, i32::from);
+        if services.client_port() == 0 {
+            view.client_port = -1;
+        }
+
+        if let Some(quorum) = &mut view.quorum {
+            let core = self.dispatcher.core();
+            quorum.update_from(core.peer());
+            if core.is_read_only() {
+                quorum.membership = None;
+            }
+        }
+        view
     }
 }

@@ -16,7 +16,7 @@ use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 use oxkeeper_proto::perms;
 use std::net::{IpAddr, SocketAddr};
 
-/// The status and the text of a refusal.
+/// The HTTP status and the text of a refusal.
 pub type Refusal = (u16, &'static str);
 
 const ALL_PERMISSIONS: [i32; 5] =
@@ -57,6 +57,7 @@ fn proven_identities(
     if scheme == "x509" {
         return https::identities(&attached.services.config, request.certificate.as_ref()?);
     }
+
     let mut ids = Vec::new();
     let is_ok = scheme != "ensemble"
         && attached.services.schemes.authenticate(
@@ -77,45 +78,48 @@ pub fn caller_identities(
     attached: &AttachedServer,
     request: &Request,
 ) -> Result<Vec<Identity>, Refusal> {
-    let (services, peer) = (&attached.services, request.peer.ip());
+    let services = &attached.services;
+    let peer = request.peer.ip();
     let config = &services.config;
-    let rules = tls::options(config, Family::Client).ok();
-    let checks_name = rules.as_ref().is_none_or(tls::Options::verifies_client_hostname);
+
+    let tls_options = tls::options(config, Family::Client).ok();
+    let checks_name = tls_options.as_ref().is_none_or(tls::Options::verifies_client_hostname);
     let certificate = request
         .certificate
         .as_ref()
-        .filter(|shown| !checks_name || shown.matches_host(&peer.to_string()));
-    let certified = certificate
+        .filter(|certificate| !checks_name || certificate.matches_host(&peer.to_string()));
+    let certificate_ids = certificate
         .filter(|_| https::shares_client_trust_store(config))
-        .and_then(|shown| https::identities(config, shown));
-    let needs_certificate = rules.is_none_or(|rules| rules.client_auth() == ClientAuth::Need);
+        .and_then(|certificate| https::identities(config, certificate));
+    let needs_certificate =
+        tls_options.is_none_or(|options| options.client_auth() == ClientAuth::Need);
 
     // A reconfiguration may have moved either port since the start.
-    let reaches = |bound: SocketAddr| !bound.ip().is_loopback() || peer.is_loopback();
-    let by_plain_port = services.client_address().is_some_and(reaches);
-    let by_secure_port = services.secure_port.address().is_some_and(reaches);
+    let is_reachable = |bound: SocketAddr| !bound.ip().is_loopback() || peer.is_loopback();
+    let by_plain_port = services.client_address().is_some_and(is_reachable);
+    let by_secure_port = services.secure_port.address().is_some_and(is_reachable);
     if !by_plain_port && !by_secure_port {
         return Err((403, "Access denied: no client port is reachable from your address."));
     }
-    if !by_plain_port && needs_certificate && certified.is_none() {
+    if !by_plain_port && needs_certificate && certificate_ids.is_none() {
         return Err((
             403,
             "A client certificate is required. The AdminServer requests it only with \
              admin.needClientAuth=true.",
         ));
     }
+
     let authorization = request.header("authorization");
-    let authenticated = authorization
+    let header_ids = authorization
         .map(|authorization| {
             authenticate(attached, request, authorization).ok_or((401, "Authentication failed."))
         })
         .transpose()?;
     let mut ids = vec![Identity::ip(peer)];
-    certified
-        .into_iter()
-        .chain(authenticated)
-        .flatten()
-        .for_each(|identity| add_identity(&mut ids, identity));
+    for identity in certificate_ids.into_iter().chain(header_ids).flatten() {
+        add_identity(&mut ids, identity);
+    }
+
     match &services.schemes {
         schemes if schemes.admits(&ids) => Ok(ids),
         schemes if schemes.enforces("digest") => {
@@ -131,16 +135,16 @@ pub fn caller_identities(
 /// Checks the user of `snapshot` or `restore`, who needs all permissions on `/`.
 ///
 /// # Errors
-/// As in Java.
+/// ZooKeeper's status and text for missing or wrong credentials, or a missing permission.
 pub fn authorize_command(attached: &AttachedServer, request: &Request) -> Result<(), Refusal> {
     let authorization = request.header("authorization").ok_or(AUTH_MISSING)?;
-    // Java takes no blank in the credentials.
+    // ZooKeeper accepts no space in the credentials.
     let ids = authenticate(attached, request, authorization)
         .filter(|_| authorization.matches(' ').count() < 2)
         .ok_or(AUTH_FAILED)?;
     let admin = attached.services.config.operator.admin.as_ref();
     let requires_identity = admin.is_some_and(|admin| admin.snapshot_requires_auth);
-    has_on_root(attached, &ids, &ALL_PERMISSIONS, requires_identity)
+    check_root_permissions(attached, &ids, &ALL_PERMISSIONS, requires_identity)
 }
 
 /// Authorises a leadership transfer or a log level change. `ids` receives the authenticated
@@ -160,7 +164,7 @@ pub fn authorize_operator(
 /// Works like [`authorize_operator`] for an operation that needs these permissions on `/`.
 ///
 /// # Errors
-/// As there.
+/// As [`authorize_operator`].
 pub fn authorize_with_permissions(
     attached: &AttachedServer,
     request: &Request,
@@ -173,7 +177,7 @@ pub fn authorize_with_permissions(
     if !ids.contains(&Identity::super_user()) {
         caller_identities(attached, request)?;
     }
-    has_on_root(attached, ids, permissions, is_only_address(ids))
+    check_root_permissions(attached, ids, permissions, is_only_address(ids))
 }
 
 /// Authorises a change that needs permissions on `/` only under `oxkeeper.admin.requireAuth`.
@@ -199,7 +203,7 @@ fn is_only_address(ids: &[Identity]) -> bool {
 
 /// Checks permissions on `/`. With `requires_identity` or `oxkeeper.admin.requireAuth`, entries for
 /// `world` do not count.
-fn has_on_root(
+fn check_root_permissions(
     attached: &AttachedServer,
     ids: &[Identity],
     permissions: &[i32],
@@ -210,7 +214,8 @@ fn has_on_root(
     let requires_identity =
         !is_super_user && (requires_identity || admin.is_some_and(|admin| admin.requires_auth));
 
-    let (tree, schemes) = (attached.dispatcher.tree(), &attached.services.schemes);
+    let tree = attached.dispatcher.tree();
+    let schemes = &attached.services.schemes;
     let root = tree.get("/").ok_or((500, "Error occurred during auth"))?;
     let has = |perm| {
         if requires_identity {
@@ -239,7 +244,7 @@ pub enum Action {
     /// One of ZooKeeper's commands that changes nothing.
     Report,
     /// A route of our own, or a command that needs `Authorization`. A browser lets no other site
-    /// set that field or read the answer.
+    /// set that header or read the answer.
     Guarded,
     /// A command that changes something with a mere GET.
     Change,
@@ -263,13 +268,15 @@ pub fn reject_cross_site(
         .header("user-agent")
         .is_some_and(|agent| agent.starts_with("Mozilla/") && !agent.contains("PowerShell"))
         || request.header("accept").is_some_and(|accept| accept.starts_with("image/"));
-    let knows_its_names = config.address.is_some_and(|address| address.is_loopback())
+
+    let knows_own_names = config.address.is_some_and(|address| address.is_loopback())
         || !config.host_names.is_empty();
-    let is_other_host = knows_its_names
+    let is_other_host = knows_own_names
         && request.header("host").is_some_and(|host| !is_own_host(config, own_host, host));
     if is_other_host && (is_browser || request.path.starts_with("/api/")) {
         return Err((403, "Host header not allowed: add the name to oxkeeper.admin.hostNames"));
     }
+
     let source = request.header("origin").or_else(|| request.header("referer"));
     let is_foreign = match (request.header("sec-fetch-site"), source) {
         _ if action == Action::Report => false,

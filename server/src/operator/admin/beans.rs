@@ -35,7 +35,7 @@ const METRICS: &[(&str, &str, &str)] = &[
     ("PacketsSent", "long", "packets_sent"),
 ];
 
-/// Those that show an option: name, type, and the option. Some of these options have no effect
+/// The attributes that show an option: name, type, and the option. Some of these have no effect
 /// here, and the attribute then shows what is configured.
 const OPTIONS: &[(&str, &str, &str)] = &[
     ("ConnectionDecreaseRatio", "double", "connection_throttle_decrease_ratio"),
@@ -58,17 +58,21 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("ThrottledOpWaitTime", "int", "throttled_op_wait_time"),
 ];
 
+/// ZooKeeper's number for its only remaining `electionAlg`.
+const FAST_LEADER_ELECTION: i32 = 3;
+
 /// Answers the JMX bridge, which forwards its caller's credentials.
 pub fn handle(attached: Option<&AttachedServer>, request: &Request) -> Response {
     let text = |status, text: &str| Response::text(status, "text/plain;charset=utf-8", text);
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return text(503, "The server is starting or stopping.");
     };
+
     // Ignore the client certificate: it is the bridge's, and would authorise anyone who can reach
     // the bridge.
-    let mut of_caller = request.clone();
-    of_caller.certificate = None;
-    match authorization::caller_identities(attached, &of_caller) {
+    let mut without_certificate = request.clone();
+    without_certificate.certificate = None;
+    match authorization::caller_identities(attached, &without_certificate) {
         Ok(_) => text(200, &lines(attached)),
         Err((status, error)) => text(status, error),
     }
@@ -85,6 +89,7 @@ fn lines(attached: &AttachedServer) -> String {
             pending_revalidations: core.pending_revalidations(),
         }
     });
+
     let needs = ViewParts {
         statistics: true,
         configuration: true,
@@ -101,6 +106,7 @@ fn lines(attached: &AttachedServer) -> String {
             name: String::new(),
             lines: String::new(),
         };
+
         let since_ms = services.now().wall_ms - services.uptime_ms() as i64;
         let since = JavaDate { epoch_ms: since_ms, zone: &Zone::local() }.to_string();
         match &membership {
@@ -140,7 +146,7 @@ struct Membership<'a> {
     pending_revalidations: usize,
 }
 
-/// Writes the lines.
+/// Builds the response, one line per attribute.
 struct Beans<'a> {
     config: &'a ServerConfig,
     secure_address: Option<std::net::SocketAddr>,
@@ -177,7 +183,10 @@ impl Beans<'_> {
     /// The beans of the ensemble, of each member, and of this member's role.
     fn member(&mut self, membership: &Membership<'_>, since: &str) {
         let Membership { ensemble, config, leader, pending_revalidations } = membership;
-        let (me, options, view) = (ensemble.my_id, &ensemble.options, self.view);
+        let me = ensemble.my_id;
+        let options = &ensemble.options;
+        let view = self.view;
+
         let quorum = format!("name0=ReplicatedServer_id{me}");
         self.name.clone_from(&quorum);
         self.add("Name", "String", format!("ReplicatedServer_id{me}"));
@@ -211,7 +220,7 @@ impl Beans<'_> {
         // Only a leader counts ticks.
         let leading_ms = self.metrics.get("leader_uptime").map_or(0, |ms| *ms as u64);
         self.add("Tick", "int", (leading_ms / u64::from(self.config.tick_time_ms.max(1))) as i32);
-        self.add("ElectionType", "int", 3);
+        self.add("ElectionType", "int", FAST_LEADER_ELECTION);
         self.add("ConfigVersion", "long", config.version);
         self.add("QuorumSystemInfo", "String", config.to_text());
         self.add("PartOfEnsemble", "boolean", config.members.contains_key(&me));
@@ -232,6 +241,7 @@ impl Beans<'_> {
         self.add("Name", "String", format!("replica.{sid}"));
         self.add("Leader", "boolean", leader == Some(sid));
         let Some(member) = member else { return };
+
         let addresses = |port: fn(&MemberAddress) -> u16| {
             let each = |address: &MemberAddress| {
                 HostPort { host: address.host.clone(), port: port(address) }.to_string()
@@ -248,19 +258,23 @@ impl Beans<'_> {
 
     /// The attributes that a member has both in its own bean and in that of its role.
     fn limits(&mut self) {
-        let row = &self.view.configuration;
-        self.add("TickTime", "int", row.tick_time_ms);
-        self.add("MaxClientCnxnsPerHost", "int", row.max_client_connections);
-        self.add("MinSessionTimeout", "int", row.min_session_timeout_ms);
-        self.add("MaxSessionTimeout", "int", row.max_session_timeout_ms);
+        let configuration = &self.view.configuration;
+        self.add("TickTime", "int", configuration.tick_time_ms);
+        self.add("MaxClientCnxnsPerHost", "int", configuration.max_client_connections);
+        self.add("MinSessionTimeout", "int", configuration.min_session_timeout_ms);
+        self.add("MaxSessionTimeout", "int", configuration.max_session_timeout_ms);
         self.add("MaxCnxns", "int", self.config.clients.max_cnxns.unwrap_or(0));
     }
 
     /// The attributes of a server that serves, in any role.
     fn server(&mut self, since: &str) {
         let view = self.view;
-        METRICS.iter().for_each(|(attribute, kind, key)| self.metric(attribute, kind, key));
-        OPTIONS.iter().for_each(|(attribute, kind, name)| self.option(attribute, kind, name));
+        for (attribute, kind, key) in METRICS {
+            self.metric(attribute, kind, key);
+        }
+        for (attribute, kind, name) in OPTIONS {
+            self.option(attribute, kind, name);
+        }
         for (attribute, name) in [
             ("CommitProcMaxCommitBatchSize", "commitProcessor.maxCommitBatchSize"),
             ("CommitProcMaxReadBatchSize", "commitProcessor.maxReadBatchSize"),
@@ -272,22 +286,25 @@ impl Beans<'_> {
             }
         }
         self.limits();
+
         self.add("Version", "String", view.version);
         self.add("StartTime", "String", since);
         self.add("ClientPort", "String", view.configuration.client_port);
-        let secured = self.secure_address;
-        let port = secured.map(|_| view.configuration.secure_client_port.to_string());
+        let secure_address = self.secure_address;
+        let port = secure_address.map(|_| view.configuration.secure_client_port.to_string());
         self.add("SecureClientPort", "String", port.unwrap_or_default());
         self.add(
             "SecureClientAddress",
             "String",
-            secured.map(|address| address.to_string()).unwrap_or_default(),
+            secure_address.map(|address| address.to_string()).unwrap_or_default(),
         );
+
         self.add("DataDirSize", "long", view.data_dir_size_bytes);
         self.add("LogDirSize", "long", view.log_dir_size_bytes);
         self.add("JuteMaxBufferSize", "int", self.config.jute_max_buffer_bytes);
         // There is no cache of replies.
         self.add("ResponseCachingEnabled", "boolean", false);
+
         let slow = view.metrics.map_or(0, |metrics| {
             metrics.reading.lifetime_counter(LifetimeCounter::FsyncThresholdExceeded)
         });
@@ -298,17 +315,20 @@ impl Beans<'_> {
 
     /// The attributes that only some roles have.
     fn role(&mut self, ensemble: &EnsembleConfig) {
-        let (view, options) = (self.view, &ensemble.options);
+        let view = self.view;
+        let options = &ensemble.options;
         if !matches!(view.mode, Mode::Leader | Mode::Follower) {
             return;
         }
         let election_ms = view.elections.as_ref().map_or(0, |counts| counts.peer.last_election_ms);
         self.add("ElectionTimeTaken", "long", election_ms);
+
         // A follower synchronises learners only as an observer master.
         let has_learners = view.mode == Mode::Leader || options.observer_master_port.is_some();
         let limit = |max: u32| if has_learners { i64::from(max) } else { -1 };
         self.add("MaxConcurrentSnapSyncs", "int", limit(options.max_concurrent_snap_syncs));
         self.add("MaxConcurrentDiffSyncs", "int", limit(options.max_concurrent_diff_syncs));
+
         if view.mode == Mode::Leader {
             let [last, min, max] = view.statistics.proposal_sizes;
             self.add("CurrentZxid", "String", format!("{:#x}", view.statistics.zxid.0));

@@ -26,6 +26,7 @@ impl AttachedServer {
             .initial_config
             .as_ref()
             .filter(|_| command == AdminCommand::InitialConfiguration && quorum.is_none());
+
         let now = services.now();
         self.views.gather(command.view_parts(), |server| {
             if command.requires_serving() && !server.serving {
@@ -55,9 +56,11 @@ impl AttachedServer {
         let core = self.dispatcher.core();
         let peer = core.peer();
         let config = peer.config();
-        let own = config.members.get(&peer.me());
+
+        let own_member = config.members.get(&peer.me());
         let addresses = |port: fn(&MemberAddress) -> u16| {
-            own.iter()
+            own_member
+                .iter()
                 .flat_map(|member| &member.addresses)
                 .map(|address| (address.host.clone(), port(address)))
                 .collect()
@@ -66,10 +69,11 @@ impl AttachedServer {
             let client = member.and_then(|member| member.client.as_ref());
             client.map_or_else(String::new, |client| format!("{}:{}", client.host, client.port))
         };
+
         let leader = peer.upstream().and_then(|leader| config.members.get(&leader));
         let voters = config.voters().map(|sid| {
             let member = config.members.get(&sid);
-            let texts = |port: fn(&MemberAddress) -> u16| {
+            let host_ports = |port: fn(&MemberAddress) -> u16| {
                 member
                     .iter()
                     .flat_map(|member| &member.addresses)
@@ -78,12 +82,13 @@ impl AttachedServer {
             };
             MemberView {
                 sid: sid.0,
-                server_addresses: texts(|address| address.quorum_port),
-                election_addresses: texts(|address| address.election_port),
+                server_addresses: host_ports(|address| address.quorum_port),
+                election_addresses: host_ports(|address| address.election_port),
                 client_address: client(member),
                 is_observer: false,
             }
         });
+
         let observers =
             peer.learners().into_iter().filter(|learner| learner.is_observer && learner.is_synced);
         let observers = observers.filter_map(|learner| {
@@ -94,6 +99,7 @@ impl AttachedServer {
                 traffic: link.traffic(),
             })
         });
+
         Some(QuorumView {
             my_id: peer.me().0,
             is_leader: peer.role() == Role::Leading,
@@ -110,7 +116,7 @@ impl AttachedServer {
             is_voting: config.is_voter(peer.me()),
             quorum_addresses: addresses(|address| address.quorum_port),
             election_addresses: addresses(|address| address.election_port),
-            client_address: client(own),
+            client_address: client(own_member),
             voters: voters.collect(),
             observers: observers.collect(),
         })
@@ -120,11 +126,11 @@ impl AttachedServer {
     pub(super) fn reset_traffic(&self) {
         let Some(links) = &self.dispatcher.links else { return };
         let learners = self.dispatcher.core().peer().learners();
-        learners
-            .iter()
-            .filter(|learner| learner.is_observer)
-            .filter_map(|learner| links.get(learner.link))
-            .for_each(|link| link.reset_traffic());
+        for learner in learners.iter().filter(|learner| learner.is_observer) {
+            if let Some(link) = links.get(learner.link) {
+                link.reset_traffic();
+            }
+        }
     }
 
     /// Returns the properties that ZooKeeper lists: those that were set, and those of the system
@@ -138,6 +144,7 @@ impl AttachedServer {
             .filter(|(key, _)| !key.starts_with("os.memory"))
             .map(|(key, value)| (key.to_owned(), value))
             .collect();
+
         properties.insert("file.separator".to_owned(), "/".to_owned());
         properties.insert("line.separator".to_owned(), "\n".to_owned());
         properties.insert("path.separator".to_owned(), ":".to_owned());
@@ -161,6 +168,7 @@ fn last_snapshot(directory: &std::path::Path) -> Option<(Zxid, i64)> {
         })
         .max_by_key(|(zxid, _)| *zxid);
     let (zxid, path) = newest?;
+
     let modified =
         std::fs::metadata(path).ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
     Some((zxid, modified.as_secs() as i64))

@@ -24,7 +24,7 @@ mod znode;
 
 pub use barrier::BarrierCache;
 pub use largest::LargestNodes;
-pub use timeline::History;
+pub use timeline::RecordedTimeline;
 
 use crate::operator::admin::{AttachedServer, answer, authorization, one_line, refuse};
 use crate::system::locks::unpoisoned;
@@ -57,6 +57,7 @@ pub fn handle(
     if !request.path.starts_with("/api/") {
         return Response::error_page(404, "Not found.");
     }
+
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return refuse(503, "The server is starting or stopping.");
     };
@@ -64,6 +65,7 @@ pub fn handle(
         Ok(ids) => ids,
         Err((status, error)) => return refuse(status, error),
     };
+
     let client_admin = &attached.client_admin;
     match (request.method.as_str(), route) {
         ("POST", Some(Route::Node)) if config.console_edit => {
@@ -92,7 +94,7 @@ pub fn handle(
         }
         (_, Some(Route::History)) => {
             let HistoryQuery { since } = request.parameters();
-            answer(Ok(attached.history.since(since.and_then(|ms| ms.parse().ok()).unwrap_or(0))))
+            answer(Ok(attached.timeline.since(since.and_then(|ms| ms.parse().ok()).unwrap_or(0))))
         }
         (_, Some(Route::Clients)) => {
             match (client_admin.authorize(&ids), Selection::parse(&request.parameters())) {

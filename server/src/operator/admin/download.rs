@@ -1,8 +1,8 @@
-//! Answers `snapshot?persist=false`: sends a snapshot that `dataDir` does not keep, and that so
+//! Answers `snapshot?persist=false`: streams a snapshot without writing it to `dataDir`, so it
 //! neither uses space there nor counts towards `autopurge.snapRetainCount`.
 //!
 //! The connection's thread may block on its socket, so another thread reads the tree. That one
-//! bounds the memory of the view while the client is stalled, and lets a stopping server go.
+//! bounds the memory of the view while the client is stalled, and exits when the server stops.
 
 use super::AttachedServer;
 use log::{info, warn};
@@ -28,7 +28,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
 const MAX_SAVED_BYTES: usize = 16 << 20;
 /// That file leaves this much space to the transaction log, or the download fails.
 const MIN_FREE_BYTES: u64 = 256 << 20;
-/// The pieces that may wait for the socket, which bounds both channels.
+/// The chunks that may wait for the socket, which bounds both channels.
 const MAX_QUEUED_CHUNKS: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -47,6 +47,7 @@ pub fn response(content: Content) -> Response {
 /// The server is not serving, or other downloads take too long.
 pub fn begin(attached: &Arc<AttachedServer>, peer: SocketAddr) -> io::Result<Response> {
     let permit = Permit::wait_for(attached)?;
+
     let (started, zxid) = channel();
     let (sender, chunks) = channel();
     let (ack_sender, acks) = channel();
@@ -55,6 +56,7 @@ pub fn begin(attached: &Arc<AttachedServer>, peer: SocketAddr) -> io::Result<Res
             Rc::new(Producer { permit, sender, acks, credits: Cell::new(MAX_QUEUED_CHUNKS) });
         producer.run(&started, peer);
     })?;
+
     let zxid = zxid.recv().map_err(|_| io::Error::other("this server is not part of a quorum"))?;
     let body = Content::Stream(Box::new(Body { chunks, ack_sender }));
     Ok(response(body).with_header("last_zxid", zxid.to_string()))
@@ -94,7 +96,7 @@ struct Body {
 impl Stream for Body {
     fn next_body_chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
         let chunk = self.chunks.recv().map_err(|_| io::Error::other("the snapshot has failed"))?;
-        // The producer exits before its last pieces are taken.
+        // The producer exits before its last chunks are taken.
         let _ = self.ack_sender.send(());
         Ok(chunk)
     }
@@ -104,9 +106,9 @@ impl Stream for Body {
 struct Producer {
     permit: Permit,
     sender: Sender<Option<Vec<u8>>>,
-    /// One for each piece that the connection has taken.
+    /// One for each chunk that the connection has taken.
     acks: Receiver<()>,
-    /// The pieces that may be sent without a further receipt.
+    /// The chunks that may be sent without a further acknowledgement.
     credits: Cell<usize>,
 }
 
@@ -123,12 +125,14 @@ impl Producer {
             MIN_FREE_BYTES,
             wait,
         );
+
         let zxid = stream.zxid;
         // `only-committed-is-served`. The role can end at any time, so it is checked after the
         // state is fixed.
         if !services.status.get().is_serving() || started.send(zxid).is_err() {
             return;
         }
+
         match self.encode(stream) {
             Ok(()) => info!("Streamed snapshot {zxid} to {peer}"),
             Err(error) => {
@@ -160,7 +164,7 @@ impl Producer {
         self.sender.send(chunk).map_err(|_| disconnected())
     }
 
-    /// Waits briefly, and returns whether a piece may be sent.
+    /// Waits briefly, and returns whether a chunk may be sent.
     fn wait_for_room(&self) -> io::Result<bool> {
         if self.permit.0.services.is_stopping() {
             return Err(io::Error::other("the server is stopping"));

@@ -24,32 +24,7 @@ impl AdminServer {
         attached: Option<&AttachedServer>,
         request: &Request,
     ) -> Response {
-        let change = |_: &AttachedServer| {
-            if !self.config.log_level_enabled {
-                return Err((403, "disabled by oxkeeper.admin.logLevel.enabled=false"));
-            }
-            let level = request
-                .parameters::<LogLevelQuery>()
-                .level
-                .filter(|level_name| !level_name.is_empty())
-                .map(|level_name| level_name.parse())
-                .transpose();
-            let level = level.map_err(|_| {
-                (
-                    400,
-                    "level must be off, error, warn, info, debug or trace, or empty to restore \
-                     the startup level",
-                )
-            })?;
-            if !unpoisoned(self.level_changes.lock()).allow(Instant::now()) {
-                return Err((429, "too many log level changes: try again in 10 s"));
-            }
-            oxkeeper_monitor::logging::set_level(level);
-            let text =
-                format!("Log level set to {}, requested by {}", log::max_level(), request.peer);
-            oxkeeper_monitor::logging::log_unfiltered(log::Level::Info, module_path!(), &text);
-            Ok(())
-        };
+        let change = |_: &AttachedServer| self.set_log_level(request);
         let outcome = match request.method.as_str() {
             "POST" => run_operation(attached, request, "setLogLevel", change),
             _ => attached
@@ -57,8 +32,33 @@ impl AdminServer {
                 .and_then(|attached| authorization::caller_identities(attached, request))
                 .map(drop),
         };
+
         let level = log::max_level().to_string().to_ascii_lowercase();
         answer(outcome.map(|()| LogLevel { level }))
+    }
+
+    fn set_log_level(&self, request: &Request) -> Result<(), Refusal> {
+        if !self.config.log_level_enabled {
+            return Err((403, "disabled by oxkeeper.admin.logLevel.enabled=false"));
+        }
+
+        let name = request.parameters::<LogLevelQuery>().level.filter(|name| !name.is_empty());
+        let level = name.map(|name| name.parse()).transpose().map_err(|_| {
+            (
+                400,
+                "level must be off, error, warn, info, debug or trace, or empty to restore the \
+                 startup level",
+            )
+        })?;
+        if !unpoisoned(self.log_level_limiter.lock()).allow(Instant::now()) {
+            return Err((429, "too many log level changes: try again in 10 s"));
+        }
+
+        oxkeeper_monitor::logging::set_level(level);
+        // The new level must not hide the line about its own change.
+        let text = format!("Log level set to {}, requested by {}", log::max_level(), request.peer);
+        oxkeeper_monitor::logging::log_unfiltered(log::Level::Info, module_path!(), &text);
+        Ok(())
     }
 
     /// Transfers leadership away from this server if it leads, and to this server otherwise.
@@ -70,6 +70,7 @@ impl AdminServer {
         if request.method != "POST" {
             return refuse(405, "leadership transfer requires POST").with_header("Allow", "POST");
         }
+
         let change = |attached: &AttachedServer| {
             if !self.config.move_leader_enabled {
                 return Err((403, "disabled by oxkeeper.admin.moveLeader.enabled=false"));
@@ -78,6 +79,7 @@ impl AdminServer {
             if !transfer_limiter.allow(Instant::now()) {
                 return Err((429, "too many leadership transfers: try again in 10 s"));
             }
+
             let requested = if attached.dispatcher.orders_writes() {
                 RequestedRole::Follow
             } else {
@@ -94,6 +96,7 @@ impl AdminServer {
             }
             Ok(if requested == RequestedRole::Lead { "this server" } else { "another server" })
         };
+
         answer(
             run_operation(attached, request, "moveLeader", change)
                 .map(|leader| MoveLeaderResponse { leader }),
@@ -101,7 +104,7 @@ impl AdminServer {
     }
 }
 
-/// Closes a connection or ends a session.
+/// Closes a connection or a session.
 pub(super) fn execute_end_action(
     attached: Option<&AttachedServer>,
     request: &Request,
@@ -112,6 +115,7 @@ pub(super) fn execute_end_action(
             .with_header("Allow", "POST");
     }
     let Some(attached) = attached else { return refuse(503, NOT_SERVING) };
+
     let mut ids = Vec::new();
     let admission =
         authorization::authorize_with_permissions(attached, request, &mut ids, &[perms::ADMIN])
@@ -120,6 +124,7 @@ pub(super) fn execute_end_action(
                 client_admin::Refusal(status, format!("{}: {remedy}.", error.trim_end_matches('.')))
             });
     let operator = Operator { ids: &ids, address: request.peer.ip(), session: SessionId::NONE };
+
     let DisconnectQuery { session, address, now } = request.parameters();
     let is_now = action == EndAction::End && now.as_deref() == Some("true");
     let action = if is_now { EndAction::EndNow } else { action };

@@ -1,8 +1,8 @@
 //! Answers the probes `/livez`, `/readyz` and `/quorumz`.
 
 use super::{AttachedServer, authorization};
-use crate::operator::health;
 use crate::operator::limits::Audience;
+use crate::operator::{health, membership};
 use crate::system::clock;
 use oxkeeper_monitor::admin::http::{Request, Response};
 use oxkeeper_monitor::health::{Health, Serving};
@@ -40,10 +40,20 @@ pub(super) fn liveness(attached: Option<&AttachedServer>) -> Response {
     }
 }
 
-/// Answers `/readyz` (requests are served) or `/quorumz` (a quorum commits writes).
-pub(super) fn probe(health: &Health, needs_quorum: bool) -> Response {
-    let is_ok = if needs_quorum { health.serving == Serving::All } else { health.is_ready() };
-    let verdict = if needs_quorum { health.quorum_line() } else { health.verdict_line() };
+/// Answers `/readyz`, which succeeds while requests are served.
+pub(super) fn readiness(attached: Option<&AttachedServer>, request: &Request) -> Response {
+    let health = health_of(attached, request);
+    let response = verdict_response(&health, health.is_ready(), &health.verdict_line());
+    membership::readiness(response, attached.map(|attached| &*attached.dispatcher))
+}
+
+/// Answers `/quorumz`, which succeeds while a quorum commits writes.
+pub(super) fn quorum(attached: Option<&AttachedServer>, request: &Request) -> Response {
+    let health = health_of(attached, request);
+    verdict_response(&health, health.serving == Serving::All, &health.quorum_line())
+}
+
+fn verdict_response(health: &Health, is_ok: bool, verdict: &str) -> Response {
     Response::text(
         if is_ok { 200 } else { 503 },
         PLAIN,

@@ -28,9 +28,9 @@ pub fn handle(
     body: &mut Body<'_, '_>,
 ) -> Response {
     let change = |attached: &AttachedServer| {
-        static OFF: SharedLogLimiter = SharedLogLimiter::new();
+        static LIMITER: SharedLogLimiter = SharedLogLimiter::new();
         if !config.shed_connections_enabled {
-            if let Some(suppressed) = OFF.allow() {
+            if let Some(suppressed) = LIMITER.allow() {
                 warn!(
                     "Rejected shed_connections from {}: the command is disabled. Set \
                      oxkeeper.admin.shedConnections.enabled=true to enable it{suppressed}",
@@ -42,11 +42,13 @@ pub fn handle(
                 "this command is disabled: oxkeeper.admin.shedConnections.enabled=false",
             ));
         }
-        let percentage = percentage(&body.read_all(MAX_BODY_BYTES).unwrap_or_default())?;
+
+        let percentage = parse_percentage(&body.read_all(MAX_BODY_BYTES).unwrap_or_default())?;
         let count = shed(attached, percentage);
         info!("Shed {count} connections ({percentage}%) at the request of {}", request.peer);
         Ok(ShedResponse { connections_shed: count, percentage_requested: percentage })
     };
+
     let name = AdminCommand::ShedConnections.name();
     match run_operation(Some(attached), request, "shedConnections", change) {
         Ok(shed) => json(200, responses::success(name, shed)),
@@ -54,12 +56,13 @@ pub fn handle(
     }
 }
 
-fn percentage(body: &[u8]) -> Result<u8, Refusal> {
+fn parse_percentage(body: &[u8]) -> Result<u8, Refusal> {
     let fields: serde_json::Value = serde_json::from_slice(body)
         .map_err(|_| (400, "The body must be JSON, such as {\"percentage\": 25}"))?;
     let request =
         serde_json::from_value::<ShedRequest>(fields.clone()).ok().filter(|_| fields.is_object());
     let request = request.ok_or((400, "Missing required field: percentage"))?;
+
     let number = request.percentage.as_u64().filter(|number| *number <= 100);
     Ok(number.ok_or((400, "Percentage must be between 0 and 100"))? as u8)
 }
@@ -68,6 +71,7 @@ fn percentage(body: &[u8]) -> Result<u8, Refusal> {
 fn shed(attached: &AttachedServer, percentage: u8) -> usize {
     let random = RandomState::new();
     let is_chosen = |session| random.hash_one(session) % 100 < u64::from(percentage);
+
     let mut count = 0;
     for reactor in &attached.dispatcher.reactors {
         let mut chosen = connections_of(reactor);

@@ -26,6 +26,7 @@ const MANUAL_RESTORE_ADVICE: &str = "A running ensemble member cannot be restore
                                      (docs/operate/backup.md)";
 
 impl AdminServer {
+    /// Writes a snapshot to `dataDir`, streams one to the caller, or both.
     pub(super) fn snapshot(&self, attached: &Arc<AttachedServer>, request: &Request) -> Response {
         let name = AdminCommand::Snapshot.name();
         let refuse = |status, reason: &str| {
@@ -33,6 +34,7 @@ impl AdminServer {
             json(status, responses::success(name, ()))
         };
         let services = &attached.services;
+
         if !self.config.snapshot_enabled {
             return refuse(503, "Snapshot command is disabled");
         }
@@ -42,10 +44,11 @@ impl AdminServer {
                 "Snapshot command requires serializeLastProcessedZxidEnable flag is set to true",
             );
         }
-        if !unpoisoned(self.snapshots.lock()).allow(Instant::now()) {
+        if !unpoisoned(self.snapshot_limiter.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::SnapshotRateLimitedCount, 1));
             return refuse(429, "Snapshot request was rate limited");
         }
+
         let SnapshotQuery { streaming, persist } = request.parameters();
         let streams = streaming.is_none_or(|value| value.eq_ignore_ascii_case("true"));
         let persists = persist.is_none_or(|value| !value.eq_ignore_ascii_case("false"));
@@ -56,6 +59,7 @@ impl AdminServer {
                 return json(400, responses::failure(name, "persist=false needs streaming=true"));
             }
         };
+
         match result {
             Ok(response) => response,
             Err(failure) => {
@@ -71,6 +75,7 @@ impl AdminServer {
         }
     }
 
+    /// Receives a snapshot, and responds once the server has restarted with it.
     pub(super) fn restore(
         &self,
         attached: Arc<AttachedServer>,
@@ -82,6 +87,7 @@ impl AdminServer {
             json(status, responses::success(name, ()))
         };
         let services = &attached.services;
+
         if !self.config.restore_enabled {
             return refuse(503, "Restore command is disabled");
         }
@@ -91,7 +97,7 @@ impl AdminServer {
                 "Restore command requires serializeLastProcessedZxidEnable flag is set to true",
             );
         }
-        if !unpoisoned(self.restores.lock()).allow(Instant::now()) {
+        if !unpoisoned(self.restore_limiter.lock()).allow(Instant::now()) {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreRateLimitedCount, 1));
             return refuse(429, "Restore request was rate limited");
         }
@@ -99,6 +105,7 @@ impl AdminServer {
             services.metrics.record(|recorder| recorder.add(Counter::RestoreErrorCount, 1));
             return json(500, responses::failure(name, MANUAL_RESTORE_ADVICE));
         }
+
         let started = Instant::now();
         body.extend_deadline(RESTORE_TIMEOUT);
         body.set_read_timeout(restore::STOP_CHECK_INTERVAL);
@@ -115,6 +122,7 @@ impl AdminServer {
                 );
             }
         };
+
         let zxid = staged.zxid;
         let before = *unpoisoned(self.attachments.lock());
         attached.restore.submit(staged);
@@ -126,6 +134,7 @@ impl AdminServer {
                 unpoisoned(self.attached_again.wait_timeout(attachments, Duration::from_secs(1))).0;
         }
         drop(attachments);
+
         if let Some(restored) = self.attached() {
             let elapsed_ms = started.elapsed().as_millis() as i64;
             restored
@@ -142,6 +151,7 @@ fn write_snapshot(attached: &AttachedServer, streams: bool) -> io::Result<Respon
     let (zxid, path) = attached.snapshots.take(&attached.dispatcher)?;
     let file = File::open(path)?;
     let length = file.metadata()?.len();
+
     let response = if streams {
         download::response(http::Content::File(file, length))
     } else {

@@ -12,6 +12,7 @@ pub fn handle(client_admin: &ClientAdmin, admin_request: AdminRequest) {
         execute(client_admin, &admin_request).unwrap_or_else(|Refusal(status, error)| {
             to_line(&ErrorResponse { error, status: Some(status) })
         });
+
     let dispatcher = &client_admin.dispatcher;
     let reactor = &dispatcher.reactors[usize::from(admin_request.connection.front)];
     admin_request.answer(dispatcher.services.now(), &reactor.shared, response.as_bytes());
@@ -22,12 +23,15 @@ fn execute(client_admin: &ClientAdmin, admin_request: &AdminRequest) -> Result<S
     let request = serde_json::from_slice(&admin_request.text).map_err(|_| {
         Refusal::new(400, "This server does not support the request: upgrade the server.")
     })?;
-    let (ids, session) = (&admin_request.identities[..], admin_request.session);
+
+    let ids = &admin_request.identities[..];
+    let session = admin_request.session;
     let operator = Operator { ids, address: admin_request.peer.ip(), session };
     // The port has admitted the caller already.
     let run = |action, target: &str| {
         Ok(to_line(&client_admin.execute_end_action(&operator, Ok(()), action, target)?))
     };
+
     match request {
         Request::Who { path } => Ok(to_line(&client_admin.who(ids, session, &path)?)),
         Request::Disconnect { target } => run(EndAction::Disconnect, &target),

@@ -34,17 +34,20 @@ impl ClientAdmin {
     /// The caller may not see them, or too many queries are running.
     pub fn heaviest_clients(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
         self.authorize(ids)?;
+
         let work = || {
             let mut fan_out = FanOut::new(self);
-            let (mut clients, mut members) = (Vec::new(), Vec::new());
+            let mut clients = Vec::new();
+            let mut members = Vec::new();
             for answer in fan_out.query_all(&Heaviest {}) {
                 let response = &answer.response;
                 clients.extend(
                     response.clients.iter().map(|client| answer.with_member(client.clone())),
                 );
-                let (connection_count, addresses) =
-                    (response.connection_count, response.addresses.clone());
-                members.push(answer.with_member(ConnectionsByHost { connection_count, addresses }));
+                members.push(answer.with_member(ConnectionsByHost {
+                    connection_count: response.connection_count,
+                    addresses: response.addresses.clone(),
+                }));
             }
             Ok(EnsembleClients { clients, members, missing: fan_out.missing() })
         };
@@ -62,13 +65,16 @@ impl ClientAdmin {
         session: &str,
     ) -> Result<SessionDetails, Refusal> {
         self.authorize(ids)?;
-        let (session, dispatcher) = (parse_session(session)?, &self.dispatcher);
+        let session = parse_session(session)?;
+        let dispatcher = &self.dispatcher;
         let may_see =
             |path: &str| can_read_path(&dispatcher.services, &dispatcher.tree(), ids, path);
+
         let work = || {
             let mut fan_out = FanOut::new(self);
             let answers = fan_out.query_all(&Client { session: Session(session) });
             let owner = answers.iter().find(|answer| answer.response.client.is_some());
+
             let tree = dispatcher.tree();
             let timeout_ms = tree.session_timeout_ms(session);
             let (ephemeral_count, _) = tree.ephemeral_count_and_bytes(session);
@@ -77,12 +83,14 @@ impl ClientAdmin {
             if timeout_ms.is_none() && owner.is_none() {
                 return Err(super::end_session::unknown_session(session, &fan_out));
             }
+
             ephemerals.retain(|path| may_see(path));
             ephemerals.sort_unstable();
             let mut watches =
                 owner.and_then(|owner| owner.response.watches.clone()).unwrap_or_default();
             watches.retain(|watch| may_see(&watch.path));
             watches.sort_by(|one, other| one.path.cmp(&other.path));
+
             Ok(SessionDetails {
                 session: Session(session),
                 is_local: timeout_ms.is_none(),

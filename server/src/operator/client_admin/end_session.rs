@@ -46,7 +46,7 @@ type MemberResponse = fan_out::MemberResponse<DisconnectResponse>;
 pub enum EndAction {
     Disconnect,
     End,
-    /// Ends the session without waiting until its client has noticed.
+    /// Closes the session without waiting until its client has noticed.
     EndNow,
 }
 
@@ -103,7 +103,7 @@ impl DisconnectTracker {
     /// tried to reconnect gets a quarter of its timeout to stop working. One that missed the
     /// disconnect times out by itself after two thirds. One on a partitioned server is disconnected
     /// when that server's lease expires.
-    fn end_ms(&self) -> u64 {
+    fn safe_to_close_ms(&self) -> u64 {
         self.since_ms
             + match (self.has_returned, self.is_complete) {
                 (true, _) => self.timeout_ms.div_ceil(4),
@@ -152,8 +152,8 @@ pub fn unknown_session(session: SessionId, fan_out: &FanOut<'_>) -> Refusal {
     )
 }
 
-/// Builds the response, which lists the closed connections.
-fn report(answers: &[MemberResponse], fan_out: &FanOut<'_>) -> ClosedConnections {
+/// Merges the servers' lists of closed connections into the response.
+fn closed_connections(answers: &[MemberResponse], fan_out: &FanOut<'_>) -> ClosedConnections {
     let closed = answers.iter().flat_map(|answer| {
         answer.response.closed.iter().map(|client| answer.with_member(client.clone()))
     });
@@ -202,6 +202,7 @@ impl ClientAdmin {
                 }
             }
         });
+
         if let Some(audit) = &services.audit {
             let name = if action == EndAction::Disconnect { "disconnect" } else { "endSession" };
             // Log the parsed target, not the raw text, so that a caller cannot inject audit fields.
@@ -221,12 +222,14 @@ impl ClientAdmin {
         operator: &Operator<'_>,
         target: &str,
     ) -> Result<ClosedConnections, Refusal> {
-        let (address, session) = (address_of(target), session_of(target));
+        let address = address_of(target);
+        let session = session_of(target);
         if address.is_none() && session.is_none() {
             let text = "Invalid target: expected a session id (0x100000a2b3c0001), a client \
                         address and port (10.0.0.7:53306), or an IP address (10.0.0.7).";
             return Err(Refusal::new(400, text));
         }
+
         let mut fan_out = FanOut::new(self);
         let answers = fan_out.query_all(&Disconnect {
             bar_ms: None,
@@ -235,7 +238,9 @@ impl ClientAdmin {
             port: address.and_then(|(_, port)| port),
             except: (operator.session != SessionId::NONE).then_some(operator.session.0),
         });
-        let (report, target) = (report(&answers, &fan_out), target.trim());
+
+        let report = closed_connections(&answers, &fan_out);
+        let target = target.trim();
         if report.closed_count == 0 {
             let which = if fan_out.is_complete() { "No server" } else { "No responding server" };
             return Err(Refusal(
@@ -269,41 +274,38 @@ impl ClientAdmin {
                 ),
             ));
         }
-        let (mut fan_out, requested_by) = (FanOut::new(self), operator.name());
+
+        let mut fan_out = FanOut::new(self);
+        let requested_by = operator.name();
         let timeout_ms = self.dispatcher.tree().session_timeout_ms(session);
         let answers = fan_out.query_all(&match timeout_ms {
             Some(_) => ban_request(session),
             None => Disconnect { bar_ms: None, ..ban_request(session) },
         });
-        let mut report = report(&answers, &fan_out);
+        let mut report = closed_connections(&answers, &fan_out);
+
         let owns_local_session = |answer: &&MemberResponse| answer.response.is_local;
         let within_ms = match (timeout_ms, answers.iter().find(owns_local_session)) {
             (None, None) => return Err(unknown_session(session, &fan_out)),
             // A local session has no ephemerals, and so no lock.
             (None, Some(home)) => {
-                self.finish(&mut fan_out, Some(home), session, &requested_by).map(|()| 0)
+                self.request_close(&mut fan_out, Some(home), session, &requested_by).map(|()| 0)
             }
             (Some(_), _) if action == EndAction::EndNow => self
-                .finish(&mut fan_out, closing_member(&answers), session, &requested_by)
+                .request_close(&mut fan_out, closing_member(&answers), session, &requested_by)
                 .map(|()| 0),
             (Some(timeout_ms), _) => {
                 let now_ms = clock::now_ms();
                 let mut tracker =
                     DisconnectTracker::begin(now_ms, timeout_ms.unsigned_abs().into());
                 tracker.record_responses(now_ms, &answers, fan_out.is_complete());
-                info!(
-                    "Disconnected session {session} at the request of {requested_by}; it will be \
-                     closed once its client has had time to notice"
-                );
-                let give_up_ms = now_ms + 2 * tracker.timeout_ms + GIVE_UP_MS;
-                let termination = Termination { tracker, requested_by, give_up_ms };
-                unpoisoned(self.terminations.pending.lock()).entry(session).or_insert(termination);
-                self.terminations.thread.get().into_iter().for_each(Thread::unpark);
+                self.schedule_termination(now_ms, session, tracker, requested_by);
                 Ok(tracker.timeout_ms)
             }
         };
         let within_ms = within_ms
             .map_err(|cause| Refusal(503, format!("Cannot close session {session}: {cause}.")))?;
+
         report.ending = Some(api::TerminationStatus {
             session: Session(session),
             has_ended: within_ms == 0,
@@ -313,8 +315,29 @@ impl ClientAdmin {
         Ok(report)
     }
 
-    /// Has a member close the session.
-    fn finish(
+    /// Leaves a disconnected session to the `EndSession` thread, which closes it when that is safe.
+    fn schedule_termination(
+        &self,
+        now_ms: u64,
+        session: SessionId,
+        tracker: DisconnectTracker,
+        requested_by: String,
+    ) {
+        info!(
+            "Disconnected session {session} at the request of {requested_by}; it will be closed \
+             once its client has had time to notice"
+        );
+
+        let give_up_ms = now_ms + 2 * tracker.timeout_ms + GIVE_UP_MS;
+        let termination = Termination { tracker, requested_by, give_up_ms };
+        unpoisoned(self.terminations.pending.lock()).entry(session).or_insert(termination);
+        if let Some(thread) = self.terminations.thread.get() {
+            thread.unpark();
+        }
+    }
+
+    /// Asks a member to close the session.
+    fn request_close(
         &self,
         fan_out: &mut FanOut<'_>,
         member: Option<&MemberResponse>,
@@ -382,12 +405,15 @@ impl ClientAdmin {
             self.record_termination(session, &termination.requested_by);
             return true;
         }
-        let (mut fan_out, start_ms) = (FanOut::new(self), clock::now_ms());
+
+        let mut fan_out = FanOut::new(self);
+        let start_ms = clock::now_ms();
         let answers = fan_out.query_all(&ban_request(session));
         termination.tracker.record_responses(clock::now_ms(), &answers, fan_out.is_complete());
+
         // The answers say nothing about the time after the round began.
-        let outcome = match start_ms >= termination.tracker.end_ms() {
-            true => self.finish(
+        let outcome = match start_ms >= termination.tracker.safe_to_close_ms() {
+            true => self.request_close(
                 &mut fan_out,
                 closing_member(&answers),
                 session,
@@ -431,6 +457,7 @@ pub fn close_session(client_admin: &ClientAdmin, session: SessionId) -> Result<(
     let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
     let identities =
         enforced.map(|scheme| Identity::new(scheme, "")).chain([operator_identity()]).collect();
+
     let password = schemes.session_password(session);
     loopback::close_session(&client_admin.tasks, identities, session, &password).map_err(|error| {
         match error {
@@ -451,6 +478,7 @@ pub fn run(client_admin: &ClientAdmin) {
             thread::park();
             continue;
         }
+
         for (session, mut termination) in
             terminations.into_iter().filter(|_| !client_admin.is_stopping())
         {
@@ -493,7 +521,7 @@ mod tests {
                 let answers = [MemberResponse { member: None, response: response.clone() }];
                 tracker.record_responses(second * 1000, &answers, *is_complete);
             }
-            assert_eq!(tracker.end_ms(), end_ms, "{rounds:?}");
+            assert_eq!(tracker.safe_to_close_ms(), end_ms, "{rounds:?}");
         }
     }
 

@@ -13,6 +13,7 @@ pub struct FanOut<'a> {
     client_admin: &'a ClientAdmin,
     /// This server's id; `None` when standalone.
     me: Option<Sid>,
+    /// The other members, each with the reason if it has failed to answer.
     others: BTreeMap<Sid, Option<RpcError>>,
 }
 
@@ -71,6 +72,7 @@ impl<'a> FanOut<'a> {
             members.call(others, to_line(&request.clone().into_request()).into(), || {
                 self.client_admin.is_stopping()
             });
+
         let mut answers = Vec::new();
         for (member, outcome) in others.iter().zip(outcomes) {
             // A member answers `null` to a request that its release does not know.

@@ -114,7 +114,9 @@ fn each_connection(
             if slots.is_empty() {
                 break;
             }
-            front.connections_in(slots).for_each(|info| visit(reactor, &front, info));
+            for info in front.connections_in(slots) {
+                visit(reactor, &front, info);
+            }
             drop(front);
             client_admin.dispatcher.yield_to_waiters();
         }
@@ -154,7 +156,7 @@ pub fn limit_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterat
     })
 }
 
-/// Returns the figures of a session's connection, and its first watches.
+/// Returns the statistics of a session's connection, and its first watches.
 fn client(client_admin: &ClientAdmin, request: &Client) -> ClientResponse {
     let session = request.session.0;
     let kinds = [
@@ -163,6 +165,7 @@ fn client(client_admin: &ClientAdmin, request: &Client) -> ClientResponse {
         (WatcherType::Persistent, "persistent"),
         (WatcherType::PersistentRecursive, "recursive"),
     ];
+
     let mut found = None;
     each_connection(client_admin, |reactor, _, info| {
         if info.session == session {
@@ -178,6 +181,7 @@ fn client(client_admin: &ClientAdmin, request: &Client) -> ClientResponse {
             found = Some(paths.map(watch).collect::<Vec<_>>());
         }
     });
+
     let selection = Selection { limit: 1, session: Some(session), ..Selection::default() };
     let client = found.as_ref().and_then(|_| client_admin.views.clients(selection).clients.pop());
     ClientResponse { client, watches: found }
@@ -206,23 +210,18 @@ fn lock(client_admin: &ClientAdmin, request: &Lock) -> LockResponse {
     let mut owners = Vec::new();
     if !sessions.is_empty() {
         each_connection(client_admin, |_, _, info| {
-            owners.extend(sessions.contains(&info.session).then_some(info));
+            if sessions.contains(&info.session) {
+                owners.push(info);
+            }
         });
     }
 
-    let (path, names) = (request.path.as_str(), request.names.iter());
-    let children: Vec<String> = names.map(|name| super::who::child_path(path, name)).collect();
-    let mut wanted = Vec::new();
-    if request.itself {
-        wanted.push(Watched { path, child: None, kinds: &KINDS });
-        let above = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
-        let above = above.filter(|above| *above != path);
-        wanted.extend(above.map(|path| Watched { path, child: None, kinds: &KINDS[..1] }));
-    }
-    let of_child = |(at, path)| Watched { path, child: Some(at), kinds: &KINDS };
-    wanted.extend(children.iter().map(String::as_str).enumerate().map(of_child));
+    let children: Vec<String> =
+        request.names.iter().map(|name| super::who::child_path(&request.path, name)).collect();
+    let wanted = watched_paths(request, &children);
 
-    let (mut found, mut count) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut count = 0;
     for reactor in &client_admin.dispatcher.reactors {
         // Without the front's lock a slot could get another connection in between.
         let front = unpoisoned(reactor.front.lock());
@@ -237,9 +236,12 @@ fn lock(client_admin: &ClientAdmin, request: &Lock) -> LockResponse {
             }
         }
     }
-    let watcher = |(watched, kind, info): &(&Watched<'_>, &str, ConnectionInfo)| {
-        let (client, length) = (describe(info, now_ms), watched.path.len());
-        LockWatcher { client, kind: (*kind).to_owned(), child: watched.child, length }
+
+    let watcher = |(watched, kind, info): &(&Watched<'_>, &str, ConnectionInfo)| LockWatcher {
+        client: describe(info, now_ms),
+        kind: (*kind).to_owned(),
+        child: watched.child,
+        length: watched.path.len(),
     };
     LockResponse {
         owners: owners.iter().map(|info| describe(info, now_ms)).collect(),
@@ -248,13 +250,35 @@ fn lock(client_admin: &ClientAdmin, request: &Lock) -> LockResponse {
     }
 }
 
+/// Lists the paths whose watchers a request asks for. `children` are the paths of its `names`.
+fn watched_paths<'a>(request: &'a Lock, children: &'a [String]) -> Vec<Watched<'a>> {
+    let mut wanted = Vec::new();
+    if request.itself {
+        let path = request.path.as_str();
+        wanted.push(Watched { path, child: None, kinds: &KINDS });
+
+        // Only the recursive watches of an ancestor fire for this znode.
+        let ancestors = path.match_indices('/').map(|(at, _)| &path[..at.max(1)]);
+        for ancestor in ancestors.filter(|ancestor| *ancestor != path) {
+            wanted.push(Watched { path: ancestor, child: None, kinds: &KINDS[..1] });
+        }
+    }
+
+    for (at, path) in children.iter().enumerate() {
+        wanted.push(Watched { path, child: Some(at), kinds: &KINDS });
+    }
+    wanted
+}
+
 /// Closes the connections that match `session`, or `host` and optionally `port`, except that of
 /// session `except`. With `bar_ms`, also bans the session from reconnecting for that long.
 fn disconnect(client_admin: &ClientAdmin, request: &Disconnect) -> DisconnectResponse {
     let Disconnect { session, host, port, except, bar_ms } = *request;
-    let (session, except) = (session.map(|session| session.0), except.map(SessionId));
+    let session = session.map(|session| session.0);
+    let except = except.map(SessionId);
     let dispatcher = &client_admin.dispatcher;
     let now = dispatcher.services.now();
+
     // Ban on all reactors first. Otherwise the client could reconnect to one that was already
     // searched.
     let mut has_returned = false;
@@ -263,20 +287,27 @@ fn disconnect(client_admin: &ClientAdmin, request: &Disconnect) -> DisconnectRes
             has_returned |= unpoisoned(reactor.front.lock()).ban(now, session, for_ms);
         }
     }
+
     let is_chosen = |info: &ConnectionInfo| {
         let address = address_of(info);
-        let is_there = host == Some(address.ip()) && port.is_none_or(|port| port == address.port());
-        (is_there || Some(info.session) == session) && Some(info.session) != except
+        let matches_address =
+            host == Some(address.ip()) && port.is_none_or(|port| port == address.port());
+        (matches_address || Some(info.session) == session) && Some(info.session) != except
     };
-    let (mut closed_connections, mut count, mut timeout_ms) = (Vec::new(), 0, 0);
+    let mut closed_connections = Vec::new();
+    let mut count = 0;
+    let mut timeout_ms = 0;
     each_connection(client_admin, |reactor, front, info| {
         if is_chosen(&info) && front.disconnect(info.slot) {
             reactor.wakeup.wake();
-            (count, timeout_ms) = (count + 1, timeout_ms.max(info.timeout_ms));
-            closed_connections
-                .extend((closed_connections.len() < MAX_LISTED_CONNECTIONS).then_some(info));
+            count += 1;
+            timeout_ms = timeout_ms.max(info.timeout_ms);
+            if closed_connections.len() < MAX_LISTED_CONNECTIONS {
+                closed_connections.push(info);
+            }
         }
     });
+
     let is_local = |session| {
         dispatcher.core().local_sessions().is_some_and(|local| local.get(session).is_some())
     };

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// The cooldown as a multiple of the preceding query's cost.
 const COOLDOWN_FACTOR: u32 = 2;
-/// Limit on the callers at a gate. Each occupies a thread, and the AdminServer has few.
+/// Limit on concurrent callers. Each occupies a thread, and the AdminServer has few.
 const MAX_CALLERS: usize = 4;
 /// A caller who would have to wait longer is refused.
 const MAX_WAIT: Duration = Duration::from_secs(8);
@@ -22,7 +22,7 @@ pub struct Throttle {
     clock: ClockId,
     callers: AtomicUsize,
     /// When the cooldown ends. Locked while a query runs.
-    opens_at: Mutex<Instant>,
+    cooldown_end: Mutex<Instant>,
 }
 
 impl Throttle {
@@ -37,10 +37,10 @@ impl Throttle {
     }
 
     fn new(clock: ClockId) -> Self {
-        Self { clock, callers: AtomicUsize::new(0), opens_at: Mutex::new(Instant::now()) }
+        Self { clock, callers: AtomicUsize::new(0), cooldown_end: Mutex::new(Instant::now()) }
     }
 
-    /// Does the work when it is its turn.
+    /// Runs `work` after the earlier queries and their cooldowns.
     ///
     /// # Errors
     /// Too many callers wait, the wait would be too long, or the work fails.
@@ -51,21 +51,24 @@ impl Throttle {
     ) -> Result<T, Refusal> {
         let latest = Instant::now() + MAX_WAIT;
         let has_room = self.callers.fetch_add(1, Ordering::Relaxed) < MAX_CALLERS;
-        let opens_at = has_room.then(|| unpoisoned(self.opens_at.lock()));
-        let outcome = match opens_at.filter(|opens_at| **opens_at <= latest) {
-            Some(mut opens_at) => {
-                while Instant::now() < *opens_at && !is_stopping() {
-                    let remaining = opens_at.saturating_duration_since(Instant::now());
+        let cooldown_end = has_room.then(|| unpoisoned(self.cooldown_end.lock()));
+
+        let outcome = match cooldown_end.filter(|cooldown_end| **cooldown_end <= latest) {
+            Some(mut cooldown_end) => {
+                while Instant::now() < *cooldown_end && !is_stopping() {
+                    let remaining = cooldown_end.saturating_duration_since(Instant::now());
                     std::thread::sleep(remaining.min(POLL_INTERVAL));
                 }
+
                 let started = self.read_clock();
                 let outcome = work();
-                *opens_at =
+                *cooldown_end =
                     Instant::now() + self.read_clock().saturating_sub(started) * COOLDOWN_FACTOR;
                 outcome
             }
             None => Err(Refusal::new(429, "Too many concurrent searches: try again in a moment.")),
         };
+
         self.callers.fetch_sub(1, Ordering::Relaxed);
         outcome
     }
@@ -89,12 +92,14 @@ mod tests {
             Ok((Instant::now(), started.elapsed()))
         };
         let (finished_at, duration) = throttle.run(|| false, work).expect("admitted");
-        assert!(*unpoisoned(throttle.opens_at.lock()) >= finished_at + duration * COOLDOWN_FACTOR);
+        assert!(
+            *unpoisoned(throttle.cooldown_end.lock()) >= finished_at + duration * COOLDOWN_FACTOR
+        );
         throttle.callers.store(MAX_CALLERS, Ordering::Relaxed);
         assert_eq!(status(), 429);
         throttle.callers.fetch_sub(1, Ordering::Relaxed);
         assert_eq!(status(), 200);
-        *unpoisoned(throttle.opens_at.lock()) = Instant::now() + 100 * MAX_WAIT;
+        *unpoisoned(throttle.cooldown_end.lock()) = Instant::now() + 100 * MAX_WAIT;
         assert_eq!(status(), 429);
     }
 }

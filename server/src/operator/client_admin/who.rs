@@ -29,10 +29,13 @@ const ENTRY_BYTES: usize = 24;
 /// Limit for the pass over the children, which is enough for some millions.
 const SEARCH_TIME: Duration = Duration::from_secs(4);
 
+/// The position of a znode in a lock's queue, see [`LockNodeName::rank`].
+type Rank = (u64, i64);
+
 /// An ephemeral znode, a contender for the lock, or a child with a sequence number that may be one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct OwnedNode {
-    rank: (u64, i64),
+    rank: Rank,
     /// Empty for the znode that was asked for.
     name: String,
     ticket: LockNodeName,
@@ -89,6 +92,32 @@ struct Lock {
     is_admin: bool,
 }
 
+/// What the servers report about the clients of a lock.
+#[derive(Default)]
+struct LockClients {
+    owners: BTreeMap<SessionId, OnMember<Connection>>,
+    /// The watchers that the caller may see, each with the rank of the child that it watches.
+    watchers: Vec<(Option<Rank>, Watcher)>,
+    watch_count: usize,
+    has_hidden_watcher: bool,
+}
+
+impl LockClients {
+    fn add_owners(&mut self, answer: &MemberResponse<LockResponse>) {
+        for owner in &answer.response.owners {
+            // A member may still have the connection that a client has left, so the newest wins.
+            if let Some(Session(session)) = owner.session
+                && self
+                    .owners
+                    .get(&session)
+                    .is_none_or(|known| owner.connected_ms < known.item.connected_ms)
+            {
+                self.owners.insert(session, answer.with_member(owner.clone()));
+            }
+        }
+    }
+}
+
 /// The caller of one search.
 struct Caller<'a> {
     client_admin: &'a ClientAdmin,
@@ -117,6 +146,7 @@ impl ClientAdmin {
             return Err(Refusal(400, text));
         }
         path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
+
         let mut caller =
             Caller { client_admin: self, ids, session, permissions: Default::default() };
         self.throttle.run(|| self.is_stopping(), || caller.who(path))
@@ -129,7 +159,13 @@ impl Caller<'_> {
         self.permissions.permits(schemes, node.acl(), permission, self.ids)
     }
 
-    fn owned(&mut self, node: &Node<'_>, name: &str, ticket: LockNodeName) -> Option<OwnedNode> {
+    /// Returns what the caller may know of a znode, or `None` if it is not to be listed.
+    fn owned_node(
+        &mut self,
+        node: &Node<'_>,
+        name: &str,
+        ticket: LockNodeName,
+    ) -> Option<OwnedNode> {
         let is_admin = self.permits(node, perms::ADMIN);
         let stat = (is_admin || self.permits(node, perms::READ)).then(|| node.stat());
         let owner = match (&stat, node.owner_kind()) {
@@ -139,16 +175,21 @@ impl Caller<'_> {
             _ if ticket.is_contender() => None,
             _ => return None,
         };
+
         let rank = ticket.rank(stat.as_ref().map_or(0, |stat| stat.czxid));
-        let (name, ctime) = (truncate(name, MAX_NAME_BYTES), stat.map(|stat| stat.ctime));
+        let name = truncate(name, MAX_NAME_BYTES);
+        let ctime = stat.map(|stat| stat.ctime);
         Some(OwnedNode { rank, name, ticket, owner, ctime, is_admin })
     }
 
     /// Finds the first ephemerals. The tree is locked for some hundred children at a time.
-    fn read_lock(&mut self, path: &str) -> Result<Lock, Refusal> {
-        let (dispatcher, started) = (&self.client_admin.dispatcher, Instant::now());
-        let (mut candidates, mut is_admin) = (Candidates::default(), false);
-        for part in 0.. {
+    fn read_from_tree(&mut self, path: &str) -> Result<Lock, Refusal> {
+        let dispatcher = &self.client_admin.dispatcher;
+        let started = Instant::now();
+        let mut candidates = Candidates::default();
+        let mut is_admin = false;
+
+        for page in 0.. {
             let tree = dispatcher.tree();
             let node = tree.get(path).ok_or(Refusal::new(404, "There is no such znode."))?;
             if !self.permits(&node, perms::READ) {
@@ -158,19 +199,23 @@ impl Caller<'_> {
                 ));
             }
             is_admin = self.permits(&node, perms::ADMIN);
-            let mut keep = |owned| candidates.offer(owned);
-            if part == 0 {
-                self.owned(&node, "", LockNodeName::default()).into_iter().for_each(&mut keep);
+
+            if page == 0
+                && let Some(owned) = self.owned_node(&node, "", LockNodeName::default())
+            {
+                candidates.offer(owned);
             }
-            let Some(names) = node.children_page(part) else { break };
+            let Some(names) = node.children_page(page) else { break };
             let parent = node.stat();
             for name in names {
-                let child = tree.get(&child_path(path, name));
-                child
-                    .and_then(|child| self.owned(&child, name, LockNodeName::of(name, &parent)))
-                    .into_iter()
-                    .for_each(&mut keep);
+                if let Some(child) = tree.get(&child_path(path, name))
+                    && let Some(owned) =
+                        self.owned_node(&child, name, LockNodeName::of(name, &parent))
+                {
+                    candidates.offer(owned);
+                }
             }
+
             drop(tree);
             dispatcher.yield_to_waiters();
             if started.elapsed() > SEARCH_TIME || self.client_admin.is_stopping() {
@@ -184,63 +229,24 @@ impl Caller<'_> {
     }
 
     fn who(&mut self, path: &str) -> Result<Who, Refusal> {
-        let lock = self.read_lock(path)?;
+        let lock = self.read_from_tree(path)?;
         let now_ms = self.client_admin.dispatcher.services.now().wall_ms;
         let mut fan_out = FanOut::new(self.client_admin);
-        let mut owners: BTreeMap<SessionId, OnMember<Connection>> = BTreeMap::new();
-        let (mut watchers, mut watch_count) = (Vec::new(), 0);
-        let mut may_see_all = lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin);
-        for (number, batch) in batches(&lock.owned, path).into_iter().enumerate() {
-            let sessions = batch.iter().filter_map(|owned| Some(owned.owner?.0));
-            let children: Vec<&OwnedNode> = batch
-                .iter()
-                .filter(|owned| !owned.name.is_empty() && owned.ctime.is_some())
-                .collect();
-            let answers = fan_out.query_all(&members::Lock {
-                path: path.to_owned(),
-                itself: number == 0,
-                sessions: sessions.collect(),
-                names: children.iter().map(|owned| owned.name.clone()).collect(),
-            });
-            for answer in &answers {
-                for owner in &answer.response.owners {
-                    // A member may still have the connection that a client has left.
-                    if let Some(Session(session)) = owner.session
-                        && owners
-                            .get(&session)
-                            .is_none_or(|known| owner.connected_ms < known.item.connected_ms)
-                    {
-                        owners.insert(session, answer.with_member(owner.clone()));
-                    }
-                }
-                watch_count += answer.response.watch_count;
-                for lock_watcher in &answer.response.watchers {
-                    match self.watcher(answer, lock_watcher, path, &lock, &children) {
-                        Some(watcher) if watchers.len() < 2 * MAX_WATCHERS => {
-                            watchers.push(watcher)
-                        }
-                        Some(_) => {}
-                        None => may_see_all = false,
-                    }
-                }
-            }
-        }
-        watchers.sort_by_cached_key(|(rank, row)| {
-            (*rank, row.client.item.session.map(|session| session.0.to_string()))
-        });
+        let LockClients { owners, watchers, watch_count, has_hidden_watcher } =
+            self.query_clients(&mut fan_out, path, &lock);
+        let may_see_all =
+            lock.is_admin && lock.owned.iter().all(|owned| owned.is_admin) && !has_hidden_watcher;
+
         let mut roles = LockRoles::default();
         let row = |owned: &OwnedNode| {
             let session = owned.owner;
             let client = session.and_then(|session| owners.get(&session));
             let is_shown = (lock.is_admin && owned.is_admin) || session == Some(self.session);
             let shown = client.filter(|_| is_shown).map(|client| &client.item);
+            let role =
+                if owned.name.is_empty() { "holder" } else { roles.next(owned.ticket, session) };
             Owner {
-                role: if owned.name.is_empty() {
-                    "holder"
-                } else {
-                    roles.next(owned.ticket, session)
-                }
-                .to_owned(),
+                role: role.to_owned(),
                 path: child_path(path, &owned.name),
                 sequence: owned.ticket.sequence,
                 session: session.map(Session),
@@ -257,6 +263,7 @@ impl Caller<'_> {
                 opened_on: None,
             }
         };
+
         Ok(Who {
             path: path.to_owned(),
             ephemerals: lock.owned.iter().map(row).collect(),
@@ -268,6 +275,43 @@ impl Caller<'_> {
         })
     }
 
+    /// Asks all servers for the connections of the lock's owners and watchers.
+    fn query_clients(&mut self, fan_out: &mut FanOut<'_>, path: &str, lock: &Lock) -> LockClients {
+        let mut clients = LockClients::default();
+        for (number, batch) in batches(&lock.owned, path).into_iter().enumerate() {
+            let sessions = batch.iter().filter_map(|owned| Some(owned.owner?.0));
+            let children: Vec<&OwnedNode> = batch
+                .iter()
+                .filter(|owned| !owned.name.is_empty() && owned.ctime.is_some())
+                .collect();
+            let answers = fan_out.query_all(&members::Lock {
+                path: path.to_owned(),
+                itself: number == 0,
+                sessions: sessions.collect(),
+                names: children.iter().map(|owned| owned.name.clone()).collect(),
+            });
+
+            for answer in &answers {
+                clients.add_owners(answer);
+                clients.watch_count += answer.response.watch_count;
+                for lock_watcher in &answer.response.watchers {
+                    match self.watcher(answer, lock_watcher, path, lock, &children) {
+                        Some(watcher) if clients.watchers.len() < 2 * MAX_WATCHERS => {
+                            clients.watchers.push(watcher)
+                        }
+                        Some(_) => {}
+                        None => clients.has_hidden_watcher = true,
+                    }
+                }
+            }
+        }
+
+        clients.watchers.sort_by_cached_key(|(rank, row)| {
+            (*rank, row.client.item.session.map(|session| session.0.to_string()))
+        });
+        clients
+    }
+
     /// Returns a watcher and its sort key, or `None` if the caller may not see it. Even the session
     /// id is then hidden: no client request reveals it, and it can be enough to hijack the session.
     fn watcher(
@@ -277,7 +321,7 @@ impl Caller<'_> {
         path: &str,
         lock: &Lock,
         children: &[&OwnedNode],
-    ) -> Option<(Option<(u64, i64)>, Watcher)> {
+    ) -> Option<(Option<Rank>, Watcher)> {
         let (rank, watched, is_admin) = match lock_watcher.child {
             Some(at) => {
                 let child = children.get(at)?;
@@ -289,6 +333,7 @@ impl Caller<'_> {
                 (None, watched.to_owned(), self.permits(&tree.get(watched)?, perms::ADMIN))
             }
         };
+
         let is_own = lock_watcher.client.session == Some(Session(self.session));
         let client = answer.with_member(lock_watcher.client.clone());
         let row = Watcher { client, path: watched, kind: lock_watcher.kind.clone() };
@@ -298,12 +343,15 @@ impl Caller<'_> {
 
 /// Splits the ephemerals into as many requests as they need, and at least one.
 fn batches<'a>(owned: &'a [OwnedNode], path: &str) -> Vec<&'a [OwnedNode]> {
-    let (mut batches, mut first, mut bytes) = (Vec::new(), 0, path.len());
+    let mut batches = Vec::new();
+    let mut first = 0;
+    let mut bytes = path.len();
     for (at, entry) in owned.iter().enumerate() {
         bytes += entry.name.len() + ENTRY_BYTES;
         if bytes > CHUNK_BYTES {
             batches.push(&owned[first..at]);
-            (first, bytes) = (at, path.len() + entry.name.len() + ENTRY_BYTES);
+            first = at;
+            bytes = path.len() + entry.name.len() + ENTRY_BYTES;
         }
     }
     batches.push(&owned[first..]);

@@ -38,6 +38,7 @@ pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), F
     let (sender, requests) = sync_channel::<Option<RpcRequest>>(MAX_QUEUED);
     let for_stop = sender.clone();
     context.peers.set_membership_handler(Box::new(move |it| sender.try_send(Some(it)).is_ok()));
+
     let body = move || {
         let is_running = |_: &RpcRequest| !context.dispatcher.services.is_stopping();
         for request in requests.iter().map_while(|request| request.filter(is_running)) {
@@ -49,6 +50,7 @@ pub(super) fn serve(threads: &mut ThreadGroup, context: Context) -> Result<(), F
             context.peers.respond(request, status.encode());
         }
     };
+
     let stop = move || drop(for_stop.send(None));
     threads.spawn_with_stop(ShutdownStage::FourLetterCommands, "MemberStatus", stop, body).map(drop)
 }

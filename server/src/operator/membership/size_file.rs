@@ -27,6 +27,7 @@ impl SizeFile {
         if is_missing && matches!(self.last, Some(Ok(_))) {
             return None;
         }
+
         let outcome = text.map_err(|error| error.to_string()).and_then(|text| parse(&text));
         if self.last.as_ref() != Some(&outcome) {
             let path = self.path.display();

@@ -62,6 +62,7 @@ impl Views {
     pub fn clients(&self, selection: Selection) -> Clients {
         // Held throughout, so that the samples behind the rates are taken in order.
         let mut rates = unpoisoned(self.rates.lock());
+
         let mut clients = Vec::new();
         for reactor in &self.dispatcher.reactors {
             let connections = connections_of(reactor);
@@ -69,7 +70,9 @@ impl Views {
                 if number > 0 {
                     slices::pause();
                 }
-                let (tree, watches) = (self.dispatcher.tree(), reactor.shared.watches());
+
+                let tree = self.dispatcher.tree();
+                let watches = reactor.shared.watches();
                 clients.extend(slice.iter().map(|info| Client {
                     connection: connection_view(info),
                     identities: info.identities.clone(),
@@ -103,6 +106,7 @@ pub(super) fn connection_view(info: &ConnectionInfo) -> ConnectionView {
             as i64,
         max_latency_ms: stats.latency.max_ms as i64,
     });
+
     ConnectionView {
         address: info.peer,
         interest_ops: u32::from(info.session != SessionId::NONE && info.reading),

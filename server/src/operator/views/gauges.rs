@@ -9,36 +9,39 @@ use oxkeeper_monitor::metrics::{Gauge, GaugeSet, GaugeValues};
 use oxkeeper_proto::path;
 use oxkeeper_replica::sessions::SessionTracker;
 use oxkeeper_tree::watches::path_visit_cost;
-use oxkeeper_zab::LearnerView;
+use oxkeeper_zab::{Config, LeaderView, LearnerView};
 use std::sync::atomic::Ordering;
 
 /// Reading a quota parses two znodes, which costs as much as copying this many paths.
 const QUOTA_COST: usize = 16;
 
+/// The ensemble as a member saw it at one moment.
+struct Ensemble {
+    config: Config,
+    learners: Vec<LearnerView>,
+    leading: Option<LeaderView>,
+    is_observer_master: bool,
+}
+
 impl Views {
     pub(super) fn gauges(&self, mode: Mode) -> GaugeValues {
         let Self { dispatcher, services, .. } = self;
+
         // The other locks come before that of the tree.
         let connections = self.connection_count();
         let drop_chance = unpoisoned(dispatcher.reactors[0].front.lock()).connection_drop_chance();
         let watches: usize =
-            dispatcher.reactors.iter().map(|r| r.shared.watches().watch_count()).sum();
-        let (outstanding, local_sessions) = {
-            let core = dispatcher.core();
-            (core.in_flight(), core.local_sessions().map_or(0, SessionTracker::len))
-        };
-        let (learners, leading, is_observer_master, members) = {
-            let core = dispatcher.core();
-            let members = dispatcher.links.is_some().then(|| core.peer().config().clone());
-            (
-                core.peer().learners(),
-                core.peer().leading(),
-                core.peer().is_observer_master(),
-                members,
-            )
-        };
+            dispatcher.reactors.iter().map(|reactor| reactor.shared.watches().watch_count()).sum();
+
+        let core = dispatcher.core();
+        let outstanding = core.in_flight();
+        let local_sessions = core.local_sessions().map_or(0, SessionTracker::len);
+        drop(core);
+
+        let ensemble = self.ensemble();
         let open_files = resources::descriptors().map_or(0, |share| share.used as i64);
         let max_open_files = max_open_files();
+
         let tree = dispatcher.tree();
         let mut gauges = GaugeValues::default();
         gauges
@@ -59,54 +62,64 @@ impl Views {
             )
             .set_decimal(Gauge::ConnectionDropProbability, drop_chance);
         drop(tree);
-        if let Some(members) = &members {
-            let count = |which: &dyn Fn(&LearnerView) -> bool| {
-                learners.iter().filter(|learner| which(learner)).count() as i64
-            };
-            if mode != Mode::ReadOnly {
-                gauges.set(Gauge::QuorumSize, members.voters().count() as i64);
-            }
-            if is_observer_master {
-                gauges.set(Gauge::SyncedObservers, count(&|learner| learner.is_synced));
-            }
-            if mode == Mode::Leader {
-                let votes = |learner: &LearnerView| members.is_voter(learner.sid);
-                gauges
-                    .set(Gauge::Learners, learners.len() as i64)
-                    .set(
-                        Gauge::SyncedFollowers,
-                        count(&|learner| {
-                            learner.is_synced && !learner.is_observer && votes(learner)
-                        }),
-                    )
-                    .set(
-                        Gauge::SyncedNonVotingFollowers,
-                        count(&|learner| {
-                            learner.is_synced && !learner.is_observer && !votes(learner)
-                        }),
-                    )
-                    .set(
-                        Gauge::SyncedObservers,
-                        count(&|learner| learner.is_synced && learner.is_observer),
-                    );
-                if let Some(leading) = leading {
-                    let sizes = leading
-                        .proposal_sizes
-                        .map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
-                    gauges
-                        .set(Gauge::PendingSyncs, leading.pending_syncs as i64)
-                        .set(
-                            Gauge::LeaderUptime,
-                            services.now().mono_ms.saturating_sub(leading.since_ms) as i64,
-                        )
-                        .set(Gauge::LastProposalSize, sizes[0])
-                        .set(Gauge::MinProposalSize, sizes[1])
-                        .set(Gauge::MaxProposalSize, sizes[2]);
-                }
-            }
+
+        if let Some(ensemble) = &ensemble {
+            self.add_ensemble(&mut gauges, ensemble, mode);
         }
         self.add_quotas(&mut gauges);
         gauges
+    }
+
+    /// Returns `None` on a standalone server.
+    fn ensemble(&self) -> Option<Ensemble> {
+        self.dispatcher.links.as_ref()?;
+        let core = self.dispatcher.core();
+        let peer = core.peer();
+        Some(Ensemble {
+            config: peer.config().clone(),
+            learners: peer.learners(),
+            leading: peer.leading(),
+            is_observer_master: peer.is_observer_master(),
+        })
+    }
+
+    fn add_ensemble(&self, gauges: &mut GaugeValues, ensemble: &Ensemble, mode: Mode) {
+        let Ensemble { config, learners, leading, is_observer_master } = ensemble;
+        let count_synced = |is_counted: &dyn Fn(&LearnerView) -> bool| {
+            learners.iter().filter(|learner| learner.is_synced && is_counted(learner)).count()
+                as i64
+        };
+
+        if mode != Mode::ReadOnly {
+            gauges.set(Gauge::QuorumSize, config.voters().count() as i64);
+        }
+        if *is_observer_master {
+            gauges.set(Gauge::SyncedObservers, count_synced(&|_| true));
+        }
+        if mode != Mode::Leader {
+            return;
+        }
+
+        let voting = count_synced(&|learner| !learner.is_observer && config.is_voter(learner.sid));
+        let non_voting =
+            count_synced(&|learner| !learner.is_observer && !config.is_voter(learner.sid));
+        gauges
+            .set(Gauge::Learners, learners.len() as i64)
+            .set(Gauge::SyncedFollowers, voting)
+            .set(Gauge::SyncedNonVotingFollowers, non_voting)
+            .set(Gauge::SyncedObservers, count_synced(&|learner| learner.is_observer));
+
+        if let Some(leading) = leading {
+            let [last, min, max] =
+                leading.proposal_sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
+            let uptime_ms = self.services.now().mono_ms.saturating_sub(leading.since_ms);
+            gauges
+                .set(Gauge::PendingSyncs, leading.pending_syncs as i64)
+                .set(Gauge::LeaderUptime, uptime_ms as i64)
+                .set(Gauge::LastProposalSize, last)
+                .set(Gauge::MinProposalSize, min)
+                .set(Gauge::MaxProposalSize, max);
+        }
     }
 
     fn add_quotas(&self, gauges: &mut GaugeValues) {
@@ -117,6 +130,7 @@ impl Views {
                     return Some(root.to_owned());
                 }
                 *budget = budget.saturating_sub(QUOTA_COST * path_visit_cost(root));
+
                 let (Some(quota), Some(name)) = (tree.quota(root), path::components(root).next())
                 else {
                     continue;

@@ -11,7 +11,7 @@ use oxkeeper_zab::Role;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-const LOWEST: SessionId = SessionId(i64::MIN);
+const MIN_SESSION: SessionId = SessionId(i64::MIN);
 
 impl Views {
     pub(super) fn sessions(&self) -> SessionsView {
@@ -22,8 +22,9 @@ impl Views {
             let global = self.session_buckets(|core| core.sessions());
             return SessionsView::Tracked { local, global: global.unwrap_or_default() };
         }
+
         let mut global = Vec::new();
-        slices::walk(LOWEST, |first, budget| {
+        slices::walk(MIN_SESSION, |first, budget| {
             let tree = self.dispatcher.tree();
             let mut sessions = tree.sessions_from(first);
             global.extend(sessions.by_ref().take(*budget));
@@ -38,23 +39,28 @@ impl Views {
         tracker: impl Fn(&Core) -> Option<&SessionTracker>,
     ) -> Option<Vec<SessionBucket>> {
         let mut seen: Option<Vec<(SessionId, u64)>> = None;
-        slices::walk((0, LOWEST), |(first_ms, first), budget| {
+        slices::walk((0, MIN_SESSION), |(first_ms, first), budget| {
             let core = self.dispatcher.core();
             let buckets = tracker(&core)?.buckets().skip_while(|(at_ms, _)| *at_ms < first_ms);
             let mut sessions = buckets.flat_map(|(at_ms, ids)| {
-                let first = if at_ms == first_ms { first } else { LOWEST };
+                let first = if at_ms == first_ms { first } else { MIN_SESSION };
                 ids.range(first..).map(move |id| (*id, at_ms))
             });
             seen.get_or_insert_default().extend(sessions.by_ref().take(*budget));
             sessions.next().map(|(id, at_ms)| (at_ms, id))
         });
+
         // A session that was heard from during the walk has moved to a later bucket, and may have
         // been seen in both.
         let mut seen = seen?;
         seen.sort_unstable_by_key(|(id, at_ms)| (*id, Reverse(*at_ms)));
         seen.dedup_by_key(|(id, _)| *id);
+
         let mut buckets: BTreeMap<u64, Vec<SessionId>> = BTreeMap::new();
-        seen.into_iter().for_each(|(id, at_ms)| buckets.entry(at_ms).or_default().push(id));
+        for (id, at_ms) in seen {
+            buckets.entry(at_ms).or_default().push(id);
+        }
+
         let now = self.services.now();
         let bucket = |(at_ms, sessions): (u64, _)| SessionBucket {
             expires_ms: now.wall_ms + at_ms as i64 - now.mono_ms as i64,
@@ -67,6 +73,7 @@ impl Views {
     pub(super) fn connection_buckets(&self) -> Vec<ConnectionBucket> {
         let now = self.services.now();
         let tick_ms = u64::from(self.services.config.clients.sessionless_cnxn_timeout_ms).max(1);
+
         let mut buckets: BTreeMap<i64, Vec<_>> = BTreeMap::new();
         for connection in self.connections() {
             let timeout_ms = if connection.session == SessionId::NONE {
@@ -78,6 +85,7 @@ impl Views {
                 + now.wall_ms;
             buckets.entry(at_ms).or_default().push((connection.peer, connection.session));
         }
+
         buckets
             .into_iter()
             .map(|(expires_ms, connections)| ConnectionBucket { expires_ms, connections })

@@ -25,6 +25,7 @@ impl Views {
     /// descending order. The numbers are exact. A path is missed if it is among the first `max` of
     /// no single front.
     pub fn most_watched(&self, max: usize) -> (usize, Vec<(String, u64)>) {
+        // Collect each reactor's most watched paths as candidates.
         let mut paths: Vec<(String, u64)> = Vec::new();
         for reactor in &self.dispatcher.reactors {
             // The least watched path is on top of the heap and is evicted first.
@@ -44,6 +45,8 @@ impl Views {
         }
         paths.sort_unstable();
         paths.dedup();
+
+        // Count the watchers of each candidate on all reactors.
         for reactor in &self.dispatcher.reactors {
             slices::walk(0, |first, budget| {
                 let watches = reactor.shared.watches();
@@ -58,6 +61,7 @@ impl Views {
                 None
             });
         }
+
         paths.retain(|(_, watchers)| *watchers > 0);
         paths.sort_by_key(|(_, watchers)| Reverse(*watchers));
         paths.truncate(max);

@@ -106,6 +106,7 @@ impl BarrierCache {
                 last: until,
                 barrier: VisibilityBarrier::default(),
             });
+
         let found = search.extend(history, since, until, permits).map(|()| search.barrier);
         searches.truncate(MAX_SEARCHES - 1);
         searches.push_front(search);
@@ -114,6 +115,8 @@ impl BarrierCache {
 }
 
 impl Search {
+    /// Searches one log at a time until `since..=until` is covered: first forwards, then backwards.
+    /// Nothing below the barrier needs to be searched.
     fn extend(
         &mut self,
         history: &History<'_>,
@@ -128,6 +131,7 @@ impl Search {
                 let last = Zxid(self.first.0 - 1);
                 (*history.log_range(last).start(), last)
             };
+
             let query = Query {
                 scope: Scope::with_ancestors(&self.cache_key.path),
                 session: None,
@@ -141,13 +145,15 @@ impl Search {
                 found = found.merge(barrier_of(&entry, &self.cache_key.path, last, permits));
                 ControlFlow::Continue(())
             })?;
+
             // A member may apply a deletion before its own log has it.
-            let read = searched.last.map_or(Zxid::ZERO, |moment| moment.zxid);
-            if last == until && read.max(found.hides_all_through) < until {
+            let last_read = searched.last.map_or(Zxid::ZERO, |moment| moment.zxid);
+            if last == until && last_read.max(found.hides_all_through) < until {
                 return Err(Error::Stopped);
             }
             self.barrier = self.barrier.merge(found);
-            (self.first, self.last) = (self.first.min(first), self.last.max(last));
+            self.first = self.first.min(first);
+            self.last = self.last.max(last);
         }
         Ok(())
     }
@@ -165,16 +171,18 @@ fn barrier_of(
             let acl = event.before.as_ref().and_then(|before| before.acl.as_ref());
             let denied =
                 |permission| if permits(acl, permission) { Zxid::ZERO } else { event.zxid };
-            let (read, hides_authors_through) = (denied(perms::READ), denied(perms::ADMIN));
+            let hidden_through = denied(perms::READ);
+            let hides_authors_through = denied(perms::ADMIN);
+
             if event.path == path {
                 VisibilityBarrier {
-                    own_deletion: read,
+                    own_deletion: hidden_through,
                     hides_authors_through,
                     ..VisibilityBarrier::default()
                 }
             } else {
                 VisibilityBarrier {
-                    hides_all_through: read,
+                    hides_all_through: hidden_through,
                     hides_authors_through,
                     ..VisibilityBarrier::default()
                 }

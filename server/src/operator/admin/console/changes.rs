@@ -25,8 +25,7 @@ use oxkeeper_proto::{AclList, SessionId, Zxid, path, perms};
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-/// Changes on a page.
-const PAGE: usize = 50;
+const CHANGES_PER_PAGE: usize = 50;
 /// Limits on a search. One that reaches them returns what it has found, and where to continue.
 const SEARCH_TIME: Duration = Duration::from_secs(3);
 const SEARCH_BYTES: usize = 16 << 20;
@@ -34,7 +33,7 @@ const SEARCH_BYTES: usize = 16 << 20;
 /// maximum-size znodes.
 const LARGEST_ZNODES: usize = 4;
 /// Time budget for a page's diffs. The remaining changes are shown without one.
-const COMPARING_TIME: Duration = Duration::from_millis(500);
+const DIFF_TIME: Duration = Duration::from_millis(500);
 /// Limits on the displayed part of a value, an ACL and a diff.
 const MAX_DATA_BYTES: usize = 16 << 10;
 const MAX_ACL_ENTRIES: usize = 20;
@@ -47,78 +46,92 @@ pub fn respond(
     ids: &[Identity],
     parameters: &ChangesQuery,
 ) -> Result<Changes, Refusal> {
-    let services = &attached.services;
     let path = parameters.path.as_deref().unwrap_or("/");
     path::validate(path).map_err(|error| Refusal(400, format!("Invalid path: {error}.")))?;
     let until = parameters.until.as_deref().filter(|text| !text.is_empty()).map(parse_zxid);
     let until = until.transpose()?;
-    let search = || {
-        if !services.status.get().is_serving() {
-            let text = "This server has no leader, so it cannot tell which changes were \
-                        committed. Run `oxkeeper history` to read its data files directly.";
-            return Err(Refusal(503, text.to_owned()));
-        }
-        let reader = Reader::authorize(attached, ids, path)?;
-        let deadline = Cell::new(Instant::now() + SEARCH_TIME);
-        let proceed = || Instant::now() < deadline.get() && !services.is_stopping();
-        let source = Source::new(
-            services.data.current_path(&services.config.snap_dir()),
-            services.data.current_path(&services.config.log_dir()),
-        );
-        let largest = services.config.jute_max_buffer_bytes as usize;
-        let budget =
-            Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * largest, proceed: &proceed };
-        let failed = |error: Error| reader.explain(&error);
-        let history = History::open(&source, budget).map_err(failed)?;
-        let history_start = history.first_txn().map_err(failed)?;
-        // The end of the log may not be committed.
-        let until = until.map_or(reader.last, |until| until.min(reader.last));
-        let query = Query {
-            scope: Scope::node(path),
-            session: None,
-            since: None,
-            until: Some(Bound::Zxid(until)),
-            detail: Detail::Differences,
-            with_clients: reader.is_admin,
-        };
-        let page = history.latest(&query, PAGE).map_err(failed)?;
-        let (live, past) = page.entries.split_at(reader.count_unrestricted(&page.entries));
-        let past_older = page.older.filter(|older| !reader.is_unrestricted(*older));
-        let (mut barrier, mut older) = (reader.barrier, page.older);
-        let oldest = past.iter().filter_map(zxid_of).chain(past_older).min();
-        let since = oldest.map(|oldest| oldest.max(barrier.hides_all_through.next()));
-        let mut is_postponed = false;
-        if let Some(since) = since.filter(|since| *since <= reader.horizon) {
-            deadline.set(Instant::now() + SEARCH_TIME);
-            let cache_key = CacheKey { path: path.to_owned(), ids: ids.to_vec(), history_start };
-            let permits = |acl: Option<&AclList>, permission| reader.permits(acl, permission);
-            match attached.barriers.find(&history, cache_key, since..=reader.horizon, &permits) {
-                Err(Error::Stopped | Error::TooLarge) if reader.is_unrestricted(until) => {
-                    is_postponed = true;
-                }
-                found => barrier = barrier.merge(found.map_err(failed)?),
-            }
-        }
-        if is_postponed {
-            // The current znode needs no barrier. The next page continues the search.
-            (barrier.hides_all_through, older) = (reader.horizon, Some(Zxid(reader.horizon.0 - 1)));
-        } else if past_older
-            .is_some_and(|at| at <= barrier.zxid() && !barrier.shows_deletion_at(at))
-        {
-            older = None;
-        }
-        let compares_until = Instant::now() + COMPARING_TIME;
-        let mut changes = reader.changes(live, VisibilityBarrier::default(), compares_until);
-        changes.extend(reader.changes(past, barrier, compares_until));
-        Ok(Changes {
-            path: path.to_owned(),
-            changes,
-            older: older.map(|zxid| zxid.to_string()),
-            known_since_ms: history_start.as_ref().map(|moment| moment.time_ms),
-            known_since_zxid: history_start.as_ref().map(|moment| moment.zxid.to_string()),
-        })
+
+    let is_stopping = || attached.services.is_stopping();
+    attached.searches.run(is_stopping, || search(attached, ids, path, until))
+}
+
+fn search(
+    attached: &AttachedServer,
+    ids: &[Identity],
+    path: &str,
+    until: Option<Zxid>,
+) -> Result<Changes, Refusal> {
+    let services = &attached.services;
+    if !services.status.get().is_serving() {
+        let text = "This server has no leader, so it cannot tell which changes were committed. \
+                    Run `oxkeeper history` to read its data files directly.";
+        return Err(Refusal(503, text.to_owned()));
+    }
+    let reader = Reader::authorize(attached, ids, path)?;
+
+    let deadline = Cell::new(Instant::now() + SEARCH_TIME);
+    let proceed = || Instant::now() < deadline.get() && !services.is_stopping();
+    let source = Source::new(
+        services.data.current_path(&services.config.snap_dir()),
+        services.data.current_path(&services.config.log_dir()),
+    );
+    let largest = services.config.jute_max_buffer_bytes as usize;
+    let budget =
+        Budget { memory_bytes: SEARCH_BYTES + LARGEST_ZNODES * largest, proceed: &proceed };
+    let failed = |error: Error| reader.refusal_for(&error);
+    let history = History::open(&source, budget).map_err(failed)?;
+    let history_start = history.first_txn().map_err(failed)?;
+
+    // The end of the log may not be committed.
+    let until = until.map_or(reader.last, |until| until.min(reader.last));
+    let query = Query {
+        scope: Scope::node(path),
+        session: None,
+        since: None,
+        until: Some(Bound::Zxid(until)),
+        detail: Detail::Differences,
+        with_clients: reader.is_admin,
     };
-    attached.searches.run(|| services.is_stopping(), search)
+    let page = history.latest(&query, CHANGES_PER_PAGE).map_err(failed)?;
+
+    // Entries from before the current znode need a barrier, which takes a second search.
+    let (live, past) = page.entries.split_at(reader.count_unrestricted(&page.entries));
+    let past_older = page.older.filter(|older| !reader.is_unrestricted(*older));
+    let mut barrier = reader.barrier;
+    let oldest = past.iter().filter_map(zxid_of).chain(past_older).min();
+    let since = oldest.map(|oldest| oldest.max(barrier.hides_all_through.next()));
+    let mut is_postponed = false;
+    if let Some(since) = since.filter(|since| *since <= reader.horizon) {
+        deadline.set(Instant::now() + SEARCH_TIME);
+        let cache_key = CacheKey { path: path.to_owned(), ids: ids.to_vec(), history_start };
+        let permits = |acl: Option<&AclList>, permission| reader.permits(acl, permission);
+        match attached.barriers.find(&history, cache_key, since..=reader.horizon, &permits) {
+            Err(Error::Stopped | Error::TooLarge) if reader.is_unrestricted(until) => {
+                is_postponed = true;
+            }
+            found => barrier = barrier.merge(found.map_err(failed)?),
+        }
+    }
+
+    let mut older = page.older;
+    if is_postponed {
+        // The current znode needs no barrier. The next page continues the search.
+        barrier.hides_all_through = reader.horizon;
+        older = Some(Zxid(reader.horizon.0 - 1));
+    } else if past_older.is_some_and(|at| at <= barrier.zxid() && !barrier.shows_deletion_at(at)) {
+        older = None;
+    }
+
+    let diff_deadline = Instant::now() + DIFF_TIME;
+    let mut changes = reader.changes(live, VisibilityBarrier::default(), diff_deadline);
+    changes.extend(reader.changes(past, barrier, diff_deadline));
+    Ok(Changes {
+        path: path.to_owned(),
+        changes,
+        older: older.map(|zxid| zxid.to_string()),
+        known_since_ms: history_start.as_ref().map(|moment| moment.time_ms),
+        known_since_zxid: history_start.as_ref().map(|moment| moment.zxid.to_string()),
+    })
 }
 
 fn zxid_of(entry: &Entry) -> Option<Zxid> {
@@ -159,23 +172,32 @@ impl<'a> Reader<'a> {
         ids: &'a [Identity],
         path: &str,
     ) -> Result<Self, Refusal> {
-        let (schemes, tree) = (&*attached.services.schemes, attached.dispatcher.tree());
+        let schemes = &*attached.services.schemes;
+        let tree = attached.dispatcher.tree();
         let nodes: Vec<_> =
             tree.nodes_on_path(path).map(|node| (node.acl().clone(), node.stat())).collect();
-        let (czxid, last) = (tree.get(path).map(|node| Zxid(node.stat().czxid)), tree.last_zxid());
+        let czxid = tree.get(path).map(|node| Zxid(node.stat().czxid));
+        let last = tree.last_zxid();
         drop(tree);
+
         let nearest = nodes.last().filter(|(acl, _)| schemes.permits(acl, perms::READ, ids));
         let Some((acl, stat)) = nearest else {
             let text = "Permission denied: READ is required on this znode or, if it was deleted, \
                         on its nearest existing ancestor.";
             return Err(Refusal(403, text.to_owned()));
         };
+
         // An ancestor guarded the path until its child was created, which must not widen access.
         let denied_until = |permission| {
             let pair = nodes.windows(2).rfind(|pair| !schemes.permits(&pair[0].0, permission, ids));
             pair.map_or(Zxid::ZERO, |pair| Zxid(pair[1].1.czxid))
         };
-        let (all, authors) = (denied_until(perms::READ), denied_until(perms::ADMIN));
+        let barrier = VisibilityBarrier {
+            hides_all_through: denied_until(perms::READ),
+            hides_authors_through: denied_until(perms::ADMIN),
+            ..VisibilityBarrier::default()
+        };
+
         Ok(Self {
             schemes,
             ids,
@@ -184,11 +206,7 @@ impl<'a> Reader<'a> {
             last,
             czxid,
             horizon: czxid.unwrap_or(Zxid(stat.pzxid)),
-            barrier: VisibilityBarrier {
-                hides_all_through: all,
-                hides_authors_through: authors,
-                ..VisibilityBarrier::default()
-            },
+            barrier,
         })
     }
 
@@ -218,7 +236,7 @@ impl<'a> Reader<'a> {
         &self,
         entries: &[Entry],
         barrier: VisibilityBarrier,
-        compares_until: Instant,
+        diff_deadline: Instant,
     ) -> Vec<ChangeOrGap> {
         let mut changes = Vec::new();
         for entry in entries {
@@ -226,7 +244,7 @@ impl<'a> Reader<'a> {
                 Entry::Event(event) => {
                     let is_visible = event.zxid > barrier.zxid();
                     if is_visible || (is_deletion(event) && barrier.shows_deletion_at(event.zxid)) {
-                        let change = self.change(event, barrier, Instant::now() < compares_until);
+                        let change = self.change(event, barrier, Instant::now() < diff_deadline);
                         changes.push(ChangeOrGap::Change(Box::new(change)));
                         if !is_visible {
                             break;
@@ -242,7 +260,7 @@ impl<'a> Reader<'a> {
         changes
     }
 
-    fn explain(&self, error: &Error) -> Refusal {
+    fn refusal_for(&self, error: &Error) -> Refusal {
         let cause = match error {
             Error::Stopped | Error::TooLarge => {
                 "The history search reached its time or memory limit. A retry may get further."
@@ -254,31 +272,37 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns what the caller may know of an event.
-    fn change(&self, event: &Event, barrier: VisibilityBarrier, compares: bool) -> Change {
+    fn change(&self, event: &Event, barrier: VisibilityBarrier, with_diff: bool) -> Change {
         let may_read = event.zxid > barrier.zxid();
         let action = if may_read { &event.action } else { &Action::Delete };
-        let sides = [event.before.as_ref(), event.after.as_ref()];
-        let [before, after] = sides.map(|side| {
-            side.filter(|side| may_read && self.permits(side.acl.as_ref(), perms::READ))
+        let versions = [event.before.as_ref(), event.after.as_ref()];
+        let [before, after] = versions.map(|version| {
+            version.filter(|version| may_read && self.permits(version.acl.as_ref(), perms::READ))
         });
-        let mut known = sides.into_iter().flatten().peekable();
+
+        let mut known = versions.into_iter().flatten().peekable();
         let sees_author = self.is_admin
             && may_read
             && event.zxid > barrier.hides_authors_through
             && known.peek().is_some()
-            && known.all(|side| self.permits(side.acl.as_ref(), perms::ADMIN));
+            && known.all(|version| self.permits(version.acl.as_ref(), perms::ADMIN));
         let client = event.client.as_ref().filter(|_| sees_author);
         let has_session = sees_author && event.session != SessionId::NONE;
-        let (version, ending) = match action {
+
+        let (new_version, ending) = match action {
             Action::SetData { version } => (after.map(|_| *version), None),
             Action::DeleteWithSession(ending) => (None, Some(ending.name())),
             _ => (None, None),
         };
         let is_acl = matches!(event.action, Action::SetAcl { .. });
-        let data = |side: Option<&Version>| side.filter(|_| !is_acl).map(|side| data(&side.data));
-        let acl = |side: Option<&Version>| Some(acl_texts(side.filter(|_| is_acl)?.acl.as_ref()?));
-        let bytes = before.zip(after).filter(|_| compares && !is_acl);
+        let data = |version: Option<&Version>| {
+            version.filter(|_| !is_acl).map(|version| data(&version.data))
+        };
+        let acl =
+            |version: Option<&Version>| Some(acl_texts(version.filter(|_| is_acl)?.acl.as_ref()?));
+        let bytes = before.zip(after).filter(|_| with_diff && !is_acl);
         let lines = bytes.and_then(|(old, new)| difference(old.data.bytes()?, new.data.bytes()?));
+
         Change {
             zxid: event.zxid.to_string(),
             time_ms: event.time_ms,
@@ -289,9 +313,9 @@ impl<'a> Reader<'a> {
             address: client.map(|client| client.address.to_string()),
             identities: client.map(|client| client.identities.clone()),
             size: after.and(event.size),
-            version,
+            version: new_version,
             is_hidden: !may_read
-                || sides.iter().flatten().count() > before.iter().chain(&after).count(),
+                || versions.iter().flatten().count() > before.iter().chain(&after).count(),
             before: data(before),
             after: data(after),
             acl_before: acl(before),

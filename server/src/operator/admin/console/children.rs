@@ -5,8 +5,7 @@ use crate::dispatch::dispatcher::Dispatcher;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Children on a page.
-const PAGE: usize = 200;
+const NAMES_PER_PAGE: usize = 200;
 /// Chunks of a child list to scan per acquisition of the tree lock: some ten thousand names, in
 /// less than a millisecond.
 const CHUNKS_PER_SLICE: usize = 32;
@@ -32,16 +31,16 @@ impl PageRequest<'_> {
     /// Selects the page in one pass over the children of a node. Transactions continue meanwhile.
     pub(super) fn page(&self, dispatcher: &Dispatcher, path: &str, czxid: i64) -> Page {
         let mut page = Page::default();
-        let mut part = 0;
+        let mut chunk = 0;
         'all: loop {
             let tree = dispatcher.tree();
             let Some(node) = tree.get(path).filter(|node| node.stat().czxid == czxid) else {
                 break;
             };
             for _ in 0..CHUNKS_PER_SLICE {
-                let Some(names) = node.children_page(part) else { break 'all };
+                let Some(names) = node.children_page(chunk) else { break 'all };
                 self.add(&mut page, names);
-                part += 1;
+                chunk += 1;
             }
         }
         self.finish(page)
@@ -50,31 +49,34 @@ impl PageRequest<'_> {
     /// Adds some of the children. The page holds no more names than it shows, whatever their
     /// number.
     fn add<'a>(&self, page: &mut Page, children: impl Iterator<Item = &'a str>) {
-        let goes_back = !self.before.is_empty();
+        let is_backwards = !self.before.is_empty();
+
         // The names closest to the cursor. The farthest is on top of the heap and is evicted first.
-        let (mut next, mut previous) = (BinaryHeap::new(), BinaryHeap::new());
+        let mut next = BinaryHeap::new();
+        let mut previous = BinaryHeap::new();
         for name in children.filter(|name| self.filter.is_empty() || name.contains(self.filter)) {
             page.matching += 1;
-            if goes_back && name < self.before {
+            if is_backwards && name < self.before {
                 page.first += 1;
                 keep_nearest(&mut previous, Reverse(name));
-            } else if !goes_back && name > self.after {
+            } else if !is_backwards && name > self.after {
                 keep_nearest(&mut next, name);
-            } else if !goes_back {
+            } else if !is_backwards {
                 page.first += 1;
             }
         }
+
         page.names.extend(
             next.into_iter()
                 .chain(previous.into_iter().map(|Reverse(name)| name))
                 .map(str::to_owned),
         );
         page.names.sort_unstable();
-        let too_many = page.names.len().saturating_sub(PAGE);
-        if goes_back {
+        let too_many = page.names.len().saturating_sub(NAMES_PER_PAGE);
+        if is_backwards {
             page.names.drain(..too_many);
         } else {
-            page.names.truncate(PAGE);
+            page.names.truncate(NAMES_PER_PAGE);
         }
     }
 
@@ -86,7 +88,7 @@ impl PageRequest<'_> {
 }
 
 fn keep_nearest<T: Ord>(nearest: &mut BinaryHeap<T>, name: T) {
-    if nearest.len() < PAGE {
+    if nearest.len() < NAMES_PER_PAGE {
         nearest.push(name);
     } else if nearest.peek().is_some_and(|farthest| name < *farthest) {
         nearest.pop();
@@ -104,12 +106,13 @@ mod tests {
         before: &str,
         names: &[String],
     ) -> (usize, usize, Option<String>, Option<String>) {
-        let (page_request, mut page) = (PageRequest { filter, after, before }, Page::default());
-        names
-            .chunks(70)
-            .for_each(|part| page_request.add(&mut page, part.iter().map(String::as_str)));
+        let page_request = PageRequest { filter, after, before };
+        let mut page = Page::default();
+        for chunk in names.chunks(70) {
+            page_request.add(&mut page, chunk.iter().map(String::as_str));
+        }
         let page = page_request.finish(page);
-        assert!(page.names.len() <= PAGE && page.names.is_sorted());
+        assert!(page.names.len() <= NAMES_PER_PAGE && page.names.is_sorted());
         (page.matching, page.first, page.names.first().cloned(), page.names.last().cloned())
     }
 

@@ -1,5 +1,5 @@
-//! `POST /api/node`: creates, updates or deletes a znode for the web console. The change goes through
-//! a [`loopback`] session, so it is authorised and audited like a client's.
+//! `POST /api/node`: creates, updates or deletes a znode for the web console. The change goes
+//! through a [`loopback`] session, so it is authorised and audited like a client's.
 
 use super::znode::MAX_DATA_BYTES;
 use crate::operator::admin::{AttachedServer, answer, refuse};
@@ -18,9 +18,10 @@ pub fn handle(
     body: &mut Body<'_, '_>,
 ) -> Response {
     let query: EditQuery = request.parameters();
-    let (Some(path), Some(what)) = (query.path.as_deref(), query.action.as_deref()) else {
+    let (Some(path), Some(action)) = (query.path.as_deref(), query.action.as_deref()) else {
         return refuse(400, "The parameters `path` and `do` are required.");
     };
+
     // CSRF protection: a cross-site request also has the browser's address and certificate, but
     // cannot set this header.
     if !request.header("authorization").is_some_and(|authorization| {
@@ -28,6 +29,7 @@ pub fn handle(
     }) {
         return refuse(401, "Authentication is required to edit znodes.");
     }
+
     if !path.starts_with('/') || path.len() < 2 {
         return refuse(400, "The path must begin with a slash, and the root cannot be changed.");
     }
@@ -42,11 +44,12 @@ pub fn handle(
     let Ok(data) = body.read_all(MAX_DATA_BYTES) else {
         return refuse(413, "The request body is unreadable or larger than 64 KB.");
     };
+
     let parent = match path.rfind('/') {
         Some(0) | None => "/",
         Some(slash) => &path[..slash],
     };
-    let change = match what {
+    let change = match action {
         "create" => match attached.dispatcher.tree().get(parent) {
             Some(node) => Change::Create { data: &data, acl: node.acl().clone() },
             None => return refuse(404, "The parent znode does not exist."),
@@ -55,12 +58,13 @@ pub fn handle(
         "delete" => Change::Delete { version },
         _ => return refuse(400, "Invalid `do` parameter: expected create, set or delete."),
     };
+
     let users: Vec<&str> = ids
         .iter()
         .filter(|identity| !matches!(&*identity.scheme, "ip" | "super"))
         .map(user_name)
         .collect();
-    log::info!("Console: {} {what}s {path} as {}", request.peer, users.join(","));
+    log::info!("Console: {} {action}s {path} as {}", request.peer, users.join(","));
 
     let tasks = &attached.tasks;
     let outcome = match czxid {
@@ -70,12 +74,15 @@ pub fn handle(
         }
         None => loopback::execute_change(tasks, request.peer, ids, path, &change),
     };
+    response_for(outcome)
+}
+
+fn response_for(outcome: Result<(), ChangeError>) -> Response {
     match outcome {
         Ok(()) => answer(Ok(EditResponse { done: true })),
         Err(ChangeError::Refused(ErrorCode::BAD_VERSION)) => refuse(
             409,
-            "Version conflict: the znode has changed since you loaded it. Reload it and try \
-                 again.",
+            "Version conflict: the znode has changed since you loaded it. Reload it and try again.",
         ),
         Err(ChangeError::Refused(ErrorCode::NODE_EXISTS)) => {
             refuse(409, "The znode already exists.")

@@ -13,9 +13,9 @@ use std::collections::BinaryHeap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-/// Length of the lists.
-const LARGEST: usize = 20;
-/// Limit on the search, and the time for which its result is used.
+/// Length of each list in the response.
+const MAX_LISTED: usize = 20;
+/// Limit on the znodes that a search visits.
 const MAX_SEARCHED: usize = 300_000;
 const CACHE_TTL: Duration = Duration::from_secs(60);
 /// A znode is looked up by its path, which costs as much as copying this many paths.
@@ -40,7 +40,8 @@ pub fn respond(attached: &AttachedServer, ids: &[Identity]) -> api::LargestNodes
     if found.as_ref().is_none_or(|found| found.at.elapsed() > CACHE_TTL) {
         *found = Some(search(attached));
     }
-    let found = found.as_ref().expect("made above");
+    let found = found.as_ref().expect("filled above");
+
     let visible = |list: &[(usize, String)]| {
         let visible =
             list.iter().filter(|(_, path)| authorization::may_see_existing(attached, ids, path));
@@ -59,13 +60,13 @@ pub fn respond(attached: &AttachedServer, ids: &[Identity]) -> api::LargestNodes
 struct Parent {
     /// Length of its path, with which the paths of its descendants begin.
     path_bytes: usize,
-    /// The number of the next part of its children.
-    part: usize,
-    /// What is left of the last part.
+    /// The number of the next page of its children.
+    page: usize,
+    /// The unvisited names of the current page.
     names: Vec<Box<str>>,
 }
 
-/// Walks the world-readable znodes depth-first, releasing the lock between slices. Only one chunk
+/// Walks the world-readable znodes depth-first, releasing the lock between slices. Only one page
 /// of child names per level is held in memory.
 fn search(attached: &AttachedServer) -> SearchResult {
     let mut found = SearchResult {
@@ -75,30 +76,35 @@ fn search(attached: &AttachedServer) -> SearchResult {
         by_data: Vec::new(),
         by_children: Vec::new(),
     };
-    let (mut by_data, mut by_children) = (TopNodes::default(), TopNodes::default());
+    let mut by_data = TopNodes::default();
+    let mut by_children = TopNodes::default();
     let mut path = String::new();
     // The root is the only child of a parent that does not exist.
-    let mut open = vec![Parent { path_bytes: 0, part: 0, names: vec!["".into()] }];
+    let mut parents = vec![Parent { path_bytes: 0, page: 0, names: vec!["".into()] }];
+
     slices::walk((), |(), budget| {
         let tree = attached.dispatcher.tree();
         while *budget > 0 {
             // The search ends when it is back above the root.
-            let is_above_root = open.len() == 1;
-            let parent = open.last_mut().filter(|last| !is_above_root || !last.names.is_empty())?;
+            let is_above_root = parents.len() == 1;
+            let parent =
+                parents.last_mut().filter(|last| !is_above_root || !last.names.is_empty())?;
             path.truncate(parent.path_bytes);
+
             let Some(name) = parent.names.pop() else {
                 *budget = budget.saturating_sub(VISIT_COST * path_visit_cost(&path));
-                match tree.get(&path).and_then(|node| node.children_page(parent.part)) {
+                match tree.get(&path).and_then(|node| node.children_page(parent.page)) {
                     Some(names) => {
                         parent.names.extend(names.map(Box::from));
-                        parent.part += 1;
+                        parent.page += 1;
                         let cost = parent.names.iter().map(|name| path_visit_cost(name)).sum();
                         *budget = budget.saturating_sub(cost);
                     }
-                    None => drop(open.pop()),
+                    None => drop(parents.pop()),
                 }
                 continue;
             };
+
             path.push('/');
             path.push_str(&name);
             *budget = budget.saturating_sub(VISIT_COST * path_visit_cost(&path));
@@ -112,16 +118,18 @@ fn search(attached: &AttachedServer) -> SearchResult {
                 found.is_complete = false;
                 return None;
             }
+
             found.searched += 1;
             by_data.offer(node.data().map_or(0, <[u8]>::len), &path);
             by_children.offer(node.child_count(), &path);
             if node.child_count() > 0 {
                 let path_bytes = if name.is_empty() { 0 } else { path.len() };
-                open.push(Parent { path_bytes, part: 0, names: Vec::new() });
+                parents.push(Parent { path_bytes, page: 0, names: Vec::new() });
             }
         }
         (!attached.services.is_stopping()).then_some(())
     });
+
     SearchResult { by_data: by_data.sorted(), by_children: by_children.sorted(), ..found }
 }
 
@@ -132,11 +140,11 @@ struct TopNodes(BinaryHeap<Reverse<(usize, String)>>);
 impl TopNodes {
     fn offer(&mut self, size: usize, path: &str) {
         if size > 0
-            && (self.0.len() < LARGEST
+            && (self.0.len() < MAX_LISTED
                 || self.0.peek().is_some_and(|Reverse((smallest, _))| *smallest < size))
         {
             self.0.push(Reverse((size, path.to_owned())));
-            if self.0.len() > LARGEST {
+            if self.0.len() > MAX_LISTED {
                 self.0.pop();
             }
         }

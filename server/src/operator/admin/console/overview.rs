@@ -21,7 +21,7 @@ const MAX_CONNECTIONS: usize = 500;
 const MAX_WATCHED_PATHS: usize = 200;
 const MAX_NAMESPACES: usize = 20;
 const MAX_BUSY_PATHS: usize = 20;
-/// Paths with less than this part of the requests of the busiest one are not listed.
+/// Paths with less than this share of the requests of the busiest one are not listed.
 const MIN_REQUEST_SHARE: f64 = 0.01;
 
 pub fn overview(
@@ -30,7 +30,8 @@ pub fn overview(
     ids: &[Identity],
     peer: IpAddr,
 ) -> Overview {
-    let (dispatcher, services) = (&attached.dispatcher, &attached.services);
+    let dispatcher = &attached.dispatcher;
+    let services = &attached.services;
     let only_from = (!client_admin::may_see_clients(dispatcher, ids)).then_some(peer);
     let needs = ViewParts {
         connections: true,
@@ -39,13 +40,17 @@ pub fn overview(
         directory_sizes: true,
         ..ViewParts::default()
     };
-    let (sessions, ephemerals, data_bytes) = {
-        let tree = dispatcher.tree();
-        (tree.session_count(), tree.ephemeral_count(), tree.approximate_data_size())
-    };
+
+    let tree = dispatcher.tree();
+    let sessions = tree.session_count();
+    let ephemerals = tree.ephemeral_count();
+    let data_bytes = tree.approximate_data_size();
+    drop(tree);
+
     let counts = dispatcher.core().counts();
     let reading = services.metrics.read();
     let quorum = attached.quorum_view();
+
     // Check the ACLs first, because `gather` takes locks of its own.
     let mut busy_paths = services.busy_paths.busiest(services.now().mono_ms, MAX_BUSY_PATHS);
     let sees_all = bypasses_acls(&services.schemes, ids);
@@ -54,7 +59,8 @@ pub fn overview(
     let min_rate =
         busy_paths.first().map_or(0.0, |busy| (busy.reads + busy.writes) * MIN_REQUEST_SHARE);
     busy_paths.retain(|busy| busy.reads + busy.writes >= min_rate);
-    let busiest = busiest(&reading, may_see);
+    let busiest = busiest_namespaces(&reading, may_see);
+
     // Both sizes are those of the same directory if there is only one.
     let has_two_directories = services.config.data_dir != services.config.data_log_dir;
     attached.views.gather(needs, |view| Overview {
@@ -123,10 +129,11 @@ fn members(quorum: &QuorumView) -> Vec<Member> {
 fn connections(all: &[ConnectionView], only_from: Option<IpAddr>) -> Vec<Connection> {
     let mut shown: Vec<_> = all.iter().collect();
     shown.retain(|view| only_from.is_none_or(|own| own == view.address.ip().to_canonical()));
-    // If there are too many, those with the most requests.
+    // If there are too many, show those with the most requests.
     if shown.len() > MAX_CONNECTIONS {
         shown.sort_by_key(|view| Reverse(view.received));
     }
+
     let connection = |view: &ConnectionView| {
         let session = view.session.as_ref();
         Connection {
@@ -159,16 +166,19 @@ fn latencies(summary: &SummaryReading) -> Latencies {
 }
 
 /// Returns the first components of paths by the number of their requests.
-fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> {
+fn busiest_namespaces(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> {
     let mut names: BTreeMap<&str, Namespace> = BTreeMap::new();
     for (name, summary) in reading.summary_set(SummarySet::ReadPerNamespace) {
         let row = names.entry(name).or_default();
-        (row.reads, row.read_bytes) = (summary.count, summary.sum);
+        row.reads = summary.count;
+        row.read_bytes = summary.sum;
     }
     for (name, summary) in reading.summary_set(SummarySet::WritePerNamespace) {
         let row = names.entry(name).or_default();
-        (row.writes, row.write_bytes) = (summary.count, summary.sum);
+        row.writes = summary.count;
+        row.write_bytes = summary.sum;
     }
+
     let mut sorted: Vec<_> = names.into_iter().collect();
     sorted.sort_by_key(|(_, row)| Reverse(row.reads + row.writes));
     let rows = sorted.into_iter().map(|(name, row)| Namespace { path: format!("/{name}"), ..row });
@@ -176,7 +186,7 @@ fn busiest(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<Namespace> 
 }
 
 pub fn watches(attached: &AttachedServer, ids: &[Identity]) -> Watches {
-    // Some of them may be hidden from this caller.
+    // Fetch more than are shown, because ACLs may hide some from this caller.
     let (paths, counts) = attached.views.most_watched(5 * MAX_WATCHED_PATHS);
     let visible =
         counts.into_iter().filter(|(path, _)| authorization::may_see(attached, ids, path));

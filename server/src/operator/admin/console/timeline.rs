@@ -23,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLLS_PER_SAMPLE: u32 = 5;
 /// An hour of samples.
 const MAX_SAMPLES: usize = 720;
+/// How long an event is kept after it has ended: as long as the samples reach back.
+const RETENTION_MS: i64 =
+    POLL_INTERVAL.as_millis() as i64 * POLLS_PER_SAMPLE as i64 * MAX_SAMPLES as i64;
 const MAX_EVENTS: usize = 200;
 
 /// Names of the numbers in a sample. Latencies are in milliseconds.
@@ -59,22 +62,24 @@ struct Records {
 }
 
 /// The recorded timeline. Dropping it stops the thread.
-pub struct History {
+pub struct RecordedTimeline {
     records: Arc<Mutex<Records>>,
     thread: Option<(Sender<()>, JoinHandle<()>)>,
 }
 
-impl History {
-    /// Begins to record. Without a thread the history stays empty.
+impl RecordedTimeline {
+    /// Starts recording. If the thread cannot be spawned, the timeline stays empty.
     pub fn start(dispatcher: &Arc<Dispatcher>) -> Self {
         let records = Arc::<Mutex<Records>>::default();
-        // A strong reference would keep the server's files open after its end.
-        let (own, dispatcher) = (records.clone(), Arc::downgrade(dispatcher));
+        let shared_records = records.clone();
+        // A strong reference would keep the server's files open after it has stopped.
+        let dispatcher = Arc::downgrade(dispatcher);
+
         let (stop_sender, stop_receiver) = mpsc::channel();
         let run = move || {
-            let mut recorder = Recorder::new(own, dispatcher);
+            let mut sampler = Sampler::new(shared_records, dispatcher);
             while stop_receiver.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout)
-                && recorder.poll()
+                && sampler.poll()
             {}
         };
         let thread = std::thread::Builder::new().name("ConsoleTimeline".to_owned()).spawn(run);
@@ -95,6 +100,7 @@ impl History {
             until_ms: event.until_ms,
             what: event.message.clone(),
         };
+
         Timeline {
             columns: &COLUMNS,
             interval_ms: (POLL_INTERVAL * POLLS_PER_SAMPLE).as_millis() as u64,
@@ -104,7 +110,7 @@ impl History {
     }
 }
 
-impl Drop for History {
+impl Drop for RecordedTimeline {
     fn drop(&mut self) {
         if let Some((stop_sender, thread)) = self.thread.take() {
             drop(stop_sender);
@@ -121,10 +127,11 @@ impl Records {
                 event.until_ms = Some(now_ms);
             }
         }
+
         for Condition { key, message } in conditions {
             match self.events.iter_mut().find(|event| event.until_ms.is_none() && event.key == key)
             {
-                Some(histograms) => histograms.message = message,
+                Some(event) => event.message = message,
                 None => self.push(Event { key, at_ms: now_ms, until_ms: None, message }),
             }
         }
@@ -174,12 +181,10 @@ impl Histograms {
 
     /// Computes the rates and percentiles for the interval since `earlier`.
     fn sample(&self, earlier: &Self, seconds: f64) -> [f32; COLUMNS.len()] {
-        let [reads, writes, syncs] = [
-            (&self.reads, &earlier.reads),
-            (&self.writes, &earlier.writes),
-            (&self.syncs, &earlier.syncs),
-        ]
-        .map(|(now, then)| now.since(then));
+        let reads = self.reads.since(&earlier.reads);
+        let writes = self.writes.since(&earlier.writes);
+        let syncs = self.syncs.since(&earlier.syncs);
+
         let rate = |of: &Distribution| (of.count() as f64 / seconds) as f32;
         let quantile =
             |of: &Distribution, part| if of.count() == 0 { 0.0 } else { of.quantile(part) as f32 };
@@ -196,7 +201,8 @@ impl Histograms {
     }
 }
 
-struct Recorder {
+/// The state of the thread that records the timeline.
+struct Sampler {
     records: Arc<Mutex<Records>>,
     dispatcher: Weak<Dispatcher>,
     polls: u32,
@@ -205,7 +211,7 @@ struct Recorder {
     leader: Option<Sid>,
 }
 
-impl Recorder {
+impl Sampler {
     fn new(records: Arc<Mutex<Records>>, dispatcher: Weak<Dispatcher>) -> Self {
         Self {
             records,
@@ -224,6 +230,7 @@ impl Recorder {
         else {
             return false;
         };
+
         let now = dispatcher.services.now();
         let found = leader(&dispatcher);
         let conditions = conditions(&dispatcher);
@@ -236,6 +243,7 @@ impl Recorder {
             }
             records.record_conditions(now.wall_ms, conditions);
         }
+
         if self.polls.is_multiple_of(POLLS_PER_SAMPLE) {
             self.sample(&dispatcher.services.metrics, now.mono_ms, now.wall_ms);
         }
@@ -248,18 +256,15 @@ impl Recorder {
         let earlier = std::mem::replace(&mut self.histograms, histograms);
         let elapsed_ms = mono_ms.saturating_sub(std::mem::replace(&mut self.sampled_ms, mono_ms));
         let mut records = unpoisoned(self.records.lock());
-        let slow = self.histograms.slow_syncs.saturating_sub(earlier.slow_syncs);
-        if slow > 0 && self.polls > 0 {
-            records.record_event(
-                wall_ms,
-                format!(
-                    "{slow} slow {} of the transaction log",
-                    if slow == 1 { "fsync" } else { "fsyncs" }
-                ),
-            );
-        }
+
         // The first sample has no baseline.
         if self.polls > 0 {
+            let slow = self.histograms.slow_syncs.saturating_sub(earlier.slow_syncs);
+            if slow > 0 {
+                let noun = if slow == 1 { "fsync" } else { "fsyncs" };
+                records.record_event(wall_ms, format!("{slow} slow {noun} of the transaction log"));
+            }
+
             if records.samples.len() == MAX_SAMPLES {
                 records.samples.pop_front();
             }
@@ -268,12 +273,8 @@ impl Recorder {
                 values: self.histograms.sample(&earlier, elapsed_ms.max(1) as f64 / 1000.0),
             });
         }
-        records.prune_before(
-            wall_ms
-                - POLL_INTERVAL.as_millis() as i64
-                    * i64::from(POLLS_PER_SAMPLE)
-                    * MAX_SAMPLES as i64,
-        );
+
+        records.prune_before(wall_ms - RETENTION_MS);
     }
 }
 
@@ -289,11 +290,11 @@ fn leader(dispatcher: &Dispatcher) -> Option<(Sid, PeerCounts)> {
 fn conditions(dispatcher: &Dispatcher) -> Vec<Condition> {
     let health = health::check(dispatcher);
     let member = |finding: &Finding| finding.member.map_or(String::new(), |sid| sid.to_string());
-    let of = |finding: Finding| Condition {
+    let condition = |finding: Finding| Condition {
         key: format!("{} {} {}", finding.kind.name(), member(&finding), finding.subject),
         message: finding.message,
     };
-    health.findings.into_iter().map(of).collect()
+    health.findings.into_iter().map(condition).collect()
 }
 
 #[cfg(test)]
@@ -329,7 +330,9 @@ mod tests {
         let metrics = Metrics::new();
         let observe = |count, ms| {
             metrics.record(|recorder| {
-                (0..count).for_each(|_| recorder.observe(Summary::ReadLatency, ms))
+                for _ in 0..count {
+                    recorder.observe(Summary::ReadLatency, ms);
+                }
             })
         };
         observe(100, 50);

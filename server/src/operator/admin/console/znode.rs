@@ -47,6 +47,7 @@ pub fn show(
     let Some(node) = tree.get(path).filter(|_| path.starts_with('/')) else {
         return Err((404, "There is no such znode."));
     };
+
     let may_read = schemes.permits(node.acl(), perms::READ, ids);
     let may_see_acl = may_read || schemes.permits(node.acl(), perms::ADMIN, ids);
     let stat = node.stat();
@@ -63,17 +64,20 @@ pub fn show(
         before: query.before.as_deref().unwrap_or_default(),
     };
     drop(tree);
+
     let page = if may_read && parts.contains(&"children") {
         page_request.page(&attached.dispatcher, path, stat.czxid)
     } else {
         Page::default()
     };
+
     let data = data.as_deref();
     let is_truncated = data.is_some_and(|data| data.len() > MAX_DATA_BYTES);
     let view = data.map(|data| value::view(data, MAX_VIEW_BYTES));
     let hex =
         data.map(|data| oxkeeper_value::hex_dump(&data[..data.len().min(MAX_DATA_BYTES)]).text);
     let (encoding, data) = data.map(|data| value::encode(data, MAX_DATA_BYTES)).unzip();
+
     let stat = may_see_acl.then(|| Stat {
         czxid: format!("{:#x}", stat.czxid),
         mzxid: format!("{:#x}", stat.mzxid),
