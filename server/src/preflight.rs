@@ -4,6 +4,7 @@
 
 use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;
+use crate::operator::admin::EXIT_ADMIN_SERVER;
 use crate::operator::limits;
 use crate::peers::listen::my_id_advice;
 use crate::peers::security::LinkSecurity;
@@ -25,9 +26,6 @@ use oxkeeper_net::Listener;
 use std::any::Any;
 use std::io;
 use std::net::SocketAddr;
-
-/// ZooKeeper's exit code for an AdminServer that cannot start.
-const EXIT_ADMIN_SERVER: i32 = 4;
 
 /// The result of one check.
 #[derive(Debug)]
@@ -68,19 +66,25 @@ pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
         .metrics_tls
         .as_ref()
         .filter(|_| matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }));
-    let metrics = metrics.map(|port| open(config, Family::Metrics, Some(port.client_auth)));
-    let clients = config.security.requires_client_tls().then(|| open(config, Family::Client, None));
+    let metrics =
+        metrics.map(|port| load_certificates(config, Family::Metrics, Some(port.client_auth)));
+    let clients = config
+        .security
+        .requires_client_tls()
+        .then(|| load_certificates(config, Family::Client, None));
+
     let to_finding = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
         Ok(used) => used.map(|()| Finding::Passed(format!("{part} loaded successfully"))),
         Err(failure) => Some(Finding::Failed(failure)),
     };
-    let admin = match to_finding("the AdminServer certificate", open_admin(config)) {
+    let admin = match to_finding("the AdminServer certificate", load_admin_certificates(config)) {
         // As in ZooKeeper, a member runs without its AdminServer if necessary.
         Some(Finding::Failed(failure)) if config.ensemble.is_some() => {
             Some(Finding::Warning(failure.message))
         }
         finding => finding,
     };
+
     let findings = [
         to_finding(
             "the quorum TLS and SASL settings",
@@ -94,7 +98,7 @@ pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
-fn open(
+fn load_certificates(
     config: &ServerConfig,
     family: Family,
     client_auth: Option<ClientAuth>,
@@ -107,12 +111,14 @@ fn open(
     tls::open(options, Side::Server).map(drop)
 }
 
-fn open_admin(config: &ServerConfig) -> Result<Option<()>, Failure> {
+fn load_admin_certificates(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let Some(admin) = &config.operator.admin else { return Ok(None) };
     let client_auth = admin
         .tls_client_auth()
         .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.message })?;
-    client_auth.map(|client_auth| open(config, Family::Quorum, Some(client_auth))).transpose()
+    client_auth
+        .map(|client_auth| load_certificates(config, Family::Quorum, Some(client_auth)))
+        .transpose()
 }
 
 /// Returns `None` if authentication needs no file.
@@ -147,63 +153,20 @@ pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
 #[must_use]
 pub fn check_ports_replacing(config: &ServerConfig, released: &[u16]) -> Vec<Finding> {
     let mut ports = Ports { released: released.to_vec(), ..Ports::default() };
-    let clients =
-        |address: SocketAddr| Listener::bind(address, config.clients.client_port_listen_backlog);
-    if let MetricsProvider::Prometheus { address, port, .. } = config.operator.metrics {
-        let tls = config.operator.metrics_tls.as_ref();
-        if tls.is_none_or(|tls| !tls.is_only_port) {
-            ports.check("metricsProvider.httpPort", port, Some(EXIT_UNEXPECTED_ERROR), |port| {
-                http::bind(address, port)
-            });
-        }
-        if let Some(tls) = tls.filter(|tls| tls.is_only_port || tls.port != port) {
-            ports.check(
-                "metricsProvider.httpsPort",
-                tls.port,
-                Some(EXIT_UNEXPECTED_ERROR),
-                |port| http::bind(address, port),
-            );
-        }
-    }
-    if let Some(admin) = &config.operator.admin {
-        let exit_code = config.ensemble.is_none().then_some(EXIT_ADMIN_SERVER);
-        ports.check("admin.serverPort", admin.port, exit_code, |port| {
-            http::bind(admin.address, port)
-        });
-    }
-    ports.check("clientPort", config.clients.client_port, Some(EXIT_UNEXPECTED_ERROR), |_| {
-        clients(config.client_address())
-    });
-    if let Some(address) = config.security.secure_client_address {
-        ports.check("secureClientPort", address.port(), Some(EXIT_UNEXPECTED_ERROR), |_| {
-            clients(address)
-        });
-    }
-    if let Some(ensemble) = &config.ensemble {
-        let is_only = ensemble.own_addresses().len() == 1;
-        for own in ensemble.own_addresses() {
-            // The quorum port is left alone: a server that runs here may become the leader and need
-            // it at this moment.
-            let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
-            let bind = |port| {
-                clients(probe::own_address(host, port)?).map_err(|error| {
-                    let advice = my_id_advice(&error, ensemble.my_id);
-                    io::Error::new(error.kind(), format!("{error}{advice}"))
-                })
-            };
-            ports.check(
-                "the election port",
-                own.election_port,
-                is_only.then_some(EXIT_UNABLE_TO_BIND_QUORUM_PORT),
-                bind,
-            );
-        }
-    }
+    ports.check_metrics(config);
+    ports.check_admin(config);
+    ports.check_clients(config);
+    ports.check_election(config);
+
     // Last, because the server starts without this port if it conflicts with another.
     if let Some(address) = line_ports::configured_address(config) {
-        ports.check("secureClientPort", address.port(), None, |_| clients(address));
+        ports.check("secureClientPort", address.port(), None, |_| bind_listener(config, address));
     }
     ports.findings
+}
+
+fn bind_listener(config: &ServerConfig, address: SocketAddr) -> io::Result<Listener> {
+    Listener::bind(address, config.clients.client_port_listen_backlog)
 }
 
 /// Warns if this member would listen on loopback while others are on other machines.
@@ -213,6 +176,7 @@ pub fn check_own_address(config: &ServerConfig) -> Vec<Finding> {
     let Some(ensemble) = ensemble.filter(|it| !it.options.quorum_listen_on_all_ips) else {
         return Vec::new();
     };
+
     let hosts = hosts_of(&ensemble.config, None);
     let warning = |host| loopback::warning(host, loopback::resolve(host)?, &hosts);
     ensemble
@@ -231,6 +195,7 @@ pub fn check_quorum_tls(config: &ServerConfig) -> Vec<Finding> {
     let addresses = |sid| dialable.members[&sid].addresses.iter().map(|it| it.election()).collect();
     let others = dialable.voters().filter(|sid| *sid != ensemble.my_id);
     let others = others.map(|sid| (sid, addresses(sid))).collect();
+
     tls_probe::find_mismatches(&others, ensemble.options.tls.ssl_quorum)
         .into_iter()
         .map(|(sid, found)| Finding::Warning(format!("{}: {}", found.message(sid), found.remedy())))
@@ -240,13 +205,67 @@ pub fn check_quorum_tls(config: &ServerConfig) -> Vec<Finding> {
 #[derive(Default)]
 struct Ports {
     findings: Vec<Finding>,
-    /// Those that are bound, with their options.
+    /// The ports bound so far: option, number and listener. They stay bound to reveal conflicts.
     bound: Vec<(&'static str, u16, Box<dyn Any>)>,
-    /// Those that the server to be replaced holds.
+    /// The ports that the server to be replaced holds.
     released: Vec<u16>,
 }
 
 impl Ports {
+    fn check_metrics(&mut self, config: &ServerConfig) {
+        let MetricsProvider::Prometheus { address, port, .. } = config.operator.metrics else {
+            return;
+        };
+        let tls = config.operator.metrics_tls.as_ref();
+        let bind = |port| http::bind(address, port);
+
+        if tls.is_none_or(|tls| !tls.is_only_port) {
+            self.check("metricsProvider.httpPort", port, Some(EXIT_UNEXPECTED_ERROR), bind);
+        }
+        if let Some(tls) = tls.filter(|tls| tls.is_only_port || tls.port != port) {
+            self.check("metricsProvider.httpsPort", tls.port, Some(EXIT_UNEXPECTED_ERROR), bind);
+        }
+    }
+
+    fn check_admin(&mut self, config: &ServerConfig) {
+        let Some(admin) = &config.operator.admin else { return };
+        // A member starts without its AdminServer.
+        let exit_code = config.ensemble.is_none().then_some(EXIT_ADMIN_SERVER);
+        self.check("admin.serverPort", admin.port, exit_code, |port| {
+            http::bind(admin.address, port)
+        });
+    }
+
+    fn check_clients(&mut self, config: &ServerConfig) {
+        self.check("clientPort", config.clients.client_port, Some(EXIT_UNEXPECTED_ERROR), |_| {
+            bind_listener(config, config.client_address())
+        });
+        if let Some(address) = config.security.secure_client_address {
+            self.check("secureClientPort", address.port(), Some(EXIT_UNEXPECTED_ERROR), |_| {
+                bind_listener(config, address)
+            });
+        }
+    }
+
+    /// The quorum port is left alone: a server that runs here may become the leader and need it at
+    /// this moment.
+    fn check_election(&mut self, config: &ServerConfig) {
+        let Some(ensemble) = &config.ensemble else { return };
+        let has_one_address = ensemble.own_addresses().len() == 1;
+        let exit_code = has_one_address.then_some(EXIT_UNABLE_TO_BIND_QUORUM_PORT);
+
+        for own in ensemble.own_addresses() {
+            let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
+            let bind = |port| {
+                bind_listener(config, probe::own_address(host, port)?).map_err(|error| {
+                    let advice = my_id_advice(&error, ensemble.my_id);
+                    io::Error::new(error.kind(), format!("{error}{advice}"))
+                })
+            };
+            self.check("the election port", own.election_port, exit_code, bind);
+        }
+    }
+
     /// Binds a port unless it is 0. `exit_code` is set if a failure would abort startup.
     fn check<L: Any>(
         &mut self,
@@ -258,6 +277,7 @@ impl Ports {
         if port == 0 {
             return;
         }
+
         let error = match bind(port) {
             Ok(listener) => {
                 self.bound.push((option, port, Box::new(listener)));
@@ -266,8 +286,9 @@ impl Ports {
             }
             Err(error) => error,
         };
+
         let text = format!("{option} {port} cannot be bound ({error})");
-        let own = self
+        let conflict = self
             .bound
             .iter()
             .find(|(_, bound, _)| *bound == port && error.kind() == io::ErrorKind::AddrInUse);
@@ -276,7 +297,8 @@ impl Ports {
         // would conflict, so it gets the warning.
         let released = self.released.iter().position(|other| *other == port);
         let released = released.map(|index| self.released.swap_remove(index));
-        let (text, exit_code) = match (error.kind(), own) {
+
+        let (text, exit_code) = match (error.kind(), conflict) {
             (_, Some((other, ..))) => {
                 (format!("{option} {port} conflicts with {other}: change one of them"), exit_code)
             }
