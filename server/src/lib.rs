@@ -5,7 +5,7 @@
 //! speaks the client protocol and answers reads from the data tree. Writes go to the single *core*,
 //! which orders them, tracks sessions and runs Zab.
 //!
-//! Each module depends only on those above it in this table; `tests/server/layers.rs` checks that.
+//! Each module depends only on those above it in this table, which a test in `dev/testkit` checks.
 //!
 //! | module | content |
 //! |---|---|

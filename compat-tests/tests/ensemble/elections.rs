@@ -5,7 +5,7 @@ use oxkeeper_compat_tests::subject::{Options, Server, Subject, TemporaryDirector
 use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::{self as config, EnsembleConfig};
 use oxkeeper_net::mio::{Events, Poll};
-use oxkeeper_server::peers::election_links::ElectionLinks;
+use oxkeeper_server::peers::election::links::ElectionLinks;
 use oxkeeper_testkit::launcher::{self, MemberPorts, Mode};
 use oxkeeper_testkit::{TIMEOUT, Wait};
 use oxkeeper_zab::{Candidate, Election, ElectionOutput, PeerState, Sid};

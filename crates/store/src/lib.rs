@@ -31,13 +31,3 @@ pub use recovery::standing::StartupFindings;
 pub use recovery::{Corrupt, LogHandoff, LogSummary, OpenError, OpenOptions};
 pub use store::{Opened, Store};
 pub use txn_log::{AppendError, LogOptions, SyncError, Synced, TxnLog};
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn modules_depend_only_on_lower_layers() {
-        let layers =
-            ["names", "disk", "format", "txn_log", "snapshot", "session_log", "recovery", "store"];
-        oxkeeper_testkit::assert_layers(env!("CARGO_MANIFEST_DIR"), &layers);
-    }
-}

@@ -14,7 +14,7 @@ pub use locks::check_no_log_writer;
 pub use open::{INITIALIZE, Opened};
 pub use reload::ReplaySize;
 
-use crate::disk::{DataDirectories, Directories, DiskRef, Entry, OpenMode};
+use crate::disk::{DataDirectories, Directories, DiskRef, Entry, FileRef, OpenMode};
 use crate::names::{self, Compression};
 use crate::recovery::LogSummary;
 use crate::recovery::epochs::EpochFiles;
@@ -202,7 +202,7 @@ impl Store {
     }
 
     /// Creates a file without a name beside the snapshots. Its space is freed when it is closed.
-    pub fn spill_file(&mut self) -> io::Result<crate::FileRef> {
+    pub fn spill_file(&mut self) -> io::Result<FileRef> {
         let path = self.directories.snapshots().join(names::SPILL);
         let file = self.disk.open(&path, OpenMode::Create)?;
         self.disk.remove(&path).map(|()| file)

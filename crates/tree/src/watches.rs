@@ -16,9 +16,6 @@ pub use index::WatchIndex;
 pub use reload::WatchKinds;
 pub use reports::WatchSummary;
 
-// TEMPORARY PATH
-pub use crate::tree::reports::path_visit_cost;
-
 use self::index::Kind;
 use crate::memory::slab::Slab;
 use crate::tables::id_set::IdSet;

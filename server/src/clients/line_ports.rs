@@ -7,7 +7,7 @@
 use crate::clients::tasks::{PortChange, PortKind, ReactorTask, TaskQueues};
 use crate::dispatch::secure_port::SecurePortFailure;
 use crate::dispatch::services::Services;
-use crate::peers::names;
+use crate::peers::socket::names;
 use crate::system::failure::Failure;
 use crate::tls::ClientContext;
 use log::{error, warn};

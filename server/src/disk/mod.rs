@@ -17,6 +17,3 @@ pub mod snapshots;
 pub mod streaming;
 pub mod transaction_writer;
 mod write_probe;
-
-pub use data_file_monitor as milestones; // TEMPORARY PATH
-pub use session_log as session_notes; // TEMPORARY PATH

@@ -16,7 +16,7 @@ use self::snapshot_schedule::SnapshotSchedule;
 use self::waiting::{AppendOutcome, Stopped};
 use crate::disk::snapshots::SnapshotRequests;
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::ensemble_metrics;
+use crate::dispatch::log_work::record_proposals;
 use crate::dispatch::log_work::{LogEntry, LogWork};
 use crate::system::clock;
 use log::{error, info, warn};
@@ -232,7 +232,7 @@ impl TransactionWriter {
         let ensemble = services.config.ensemble.as_ref().filter(|_| acknowledges);
         let Some(ensemble) = ensemble else { return };
 
-        ensemble_metrics::record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
+        record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
         if self.dispatcher.acks.is_running() {
             self.dispatcher.acks.record_ack(&self.recorder, ensemble.my_id, through, now.wall_ms);
         }

@@ -13,9 +13,3 @@ pub mod secure_port;
 pub mod services;
 pub mod status;
 pub mod watermarks;
-
-// TEMPORARY PATH
-pub use crate::observation::health as health_observations;
-pub mod ensemble_metrics {
-    pub use super::log_work::record_proposals;
-}

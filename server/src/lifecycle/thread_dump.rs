@@ -53,6 +53,7 @@ const PURPOSES: &[(&str, &str)] = &[
     ("Resolver", "resolves the host name of another server"),
     ("SessionLogger", "records the client addresses and identities of sessions"),
     ("HugePageMover", "moves the data tree into huge pages"),
+    ("ConsoleTimeline", "samples metrics and health for the console"),
     ("Watchdog", "sends keep-alives to the systemd watchdog"),
     ("admin", "serves AdminServer requests"),
     ("metrics", "serves metrics to Prometheus"),

@@ -6,9 +6,9 @@ use crate::clients::handshakes::Handshakes;
 use crate::clients::reactor::{InheritedConnection, Ports, Reactor, SharedReactor, Workers};
 use crate::clients::tasks::TaskQueues;
 use crate::clients::{rate_limits, sasl_pool};
+use crate::disk::data_file_monitor;
 use crate::disk::integrity::{IntegrityChecker, SharedIntegrityChecker};
-use crate::disk::milestones;
-use crate::disk::session_notes::{self, SessionRecorder};
+use crate::disk::session_log::{self, SessionRecorder};
 use crate::disk::snapshots::{SnapshotRequests, SnapshotThread};
 use crate::disk::streaming;
 use crate::disk::transaction_writer::{ReplayStats, TransactionWriter, preallocate};
@@ -186,7 +186,7 @@ fn start_file_monitor(
     let run = {
         let dispatcher = dispatcher.clone();
         let files = files.clone();
-        move || milestones::run(&dispatcher, &files, &requests)
+        move || data_file_monitor::run(&dispatcher, &files, &requests)
     };
     threads.spawn_with_stop(ShutdownStage::Milestones, "DataFileMonitor", close_channel, run)?;
     Ok(files)
@@ -203,7 +203,7 @@ fn start_session_log(
     }
 
     let dispatcher = dispatcher.clone();
-    let run = move || session_notes::run(&dispatcher);
+    let run = move || session_log::run(&dispatcher);
     threads
         .spawn_with_stop(ShutdownStage::Milestones, "SessionLogger", move || queue.close(), run)
         .map(drop)

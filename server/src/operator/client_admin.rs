@@ -2,7 +2,7 @@
 //! and closes sessions (`endsession`).
 //!
 //! Each server knows only its own connections. The server that receives a request checks the
-//! caller's permissions, queries the others ([`crate::peers::rpc`]) and filters the result,
+//! caller's permissions, queries the others ([`crate::peers::election::rpc`]) and filters the result,
 //! so credentials are never forwarded.
 //!
 //! | module | content |
@@ -29,8 +29,8 @@ pub use end_session::{EndAction, Operator};
 use crate::clients::tasks::TaskQueues;
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::operator::views::Views;
-use crate::peers::PeerSockets;
-use crate::peers::rpc::{PeerRpc, RpcError};
+use crate::peers::election::rpc::{PeerRpc, RpcError};
+use crate::peers::peer_thread::PeerSockets;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};

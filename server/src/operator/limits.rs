@@ -3,8 +3,8 @@
 //! values and never walks the tree.
 
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::dispatch::health_observations::Resources;
 use crate::dispatch::services::Services;
+use crate::observation::health::Resources;
 use oxkeeper_auth::{Identity, Schemes};
 use oxkeeper_config::ServerConfig;
 use oxkeeper_kernel::resources::{self, Disk, ResourceUsage};

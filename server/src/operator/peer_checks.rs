@@ -2,8 +2,8 @@
 //! whether voters use quorum TLS. A healthy server sends nothing.
 
 use crate::dispatch::dispatcher::Dispatcher;
-use crate::peers::rpc::PeerRpc;
-use crate::peers::tls_probe;
+use crate::peers::election::rpc::PeerRpc;
+use crate::peers::handshake::tls_probe;
 use crate::system::clock;
 use crate::system::failure::Failure;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};

@@ -3,7 +3,7 @@
 //! Servers elect a leader over the election port. The leader then opens its quorum port, and
 //! learners connect to it.
 //!
-//! Each module uses only those above it in this table; `tests/server/layers.rs` checks that.
+//! Each module uses only those above it in this table, which a test in `dev/testkit` checks.
 //!
 //! | module | content |
 //! |---|---|
@@ -22,9 +22,3 @@ pub mod peer_thread;
 pub mod quorum;
 pub mod socket;
 mod timers;
-
-// TEMPORARY PATH
-pub use election::{links as election_links, rpc};
-pub(crate) use handshake::{probe, security, tls_probe};
-pub(crate) use peer_thread::PeerSockets;
-pub(crate) use socket::{listen, loopback, names};

@@ -1,7 +1,6 @@
 //! Integration tests of `oxkeeper-server`.
 
 mod election_links;
-mod layers;
 mod peer_thread;
 mod preflight;
 mod quorum_security;

@@ -11,7 +11,7 @@
 //! | `liveness` | whether a throttled client is still alive |
 //! | `output` | the pending output of a connection |
 //! | `review` | the periodic check of waiting connections |
-//! | `eviction` | which of them are closed when the server's [`Budget`] for output is exceeded |
+//! | `eviction` | which of them are closed when the server's [`Budget`](crate::limits::Budget) for output is exceeded |
 //! | `time_slice` | time slices |
 //! | `cost` | the cost of a request before it runs |
 
@@ -26,8 +26,6 @@ mod review;
 mod throttle;
 pub(crate) mod time_slice;
 
-// TEMPORARY PATH
-pub use crate::limits::{Budget, Pressure};
 pub use eviction::Eviction;
 pub use output::{Output, OutputAccount, Retained, Sent};
 pub(crate) use pipeline::Pipeline;
@@ -35,7 +33,7 @@ pub use review::{Action, SendAttempt};
 pub(crate) use throttle::{Client, DelayedRequest};
 pub use time_slice::SLICE_US;
 
-use crate::limits::budget::{ORDINARY_REPLY_BYTES, ReplyPacer};
+use crate::limits::budget::{ORDINARY_REPLY_BYTES, Pressure, ReplyPacer};
 use crate::limits::large_requests::{self, LargeRequest};
 use crate::limits::{Limits, Load};
 use crate::request::QueuedRead;

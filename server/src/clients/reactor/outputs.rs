@@ -1,9 +1,10 @@
 //! The output buffers of a reactor's connections, the queues of those that have data to send, and
 //! the accounting against `oxkeeper.maxUnsentBytes`.
 
-use oxkeeper_replica::flow::{Budget, Output, OutputAccount, Retained};
+use oxkeeper_replica::flow::{Output, OutputAccount, Retained};
 use oxkeeper_replica::frame::SharedPart;
 use oxkeeper_replica::front::ConnectionOutputs;
+use oxkeeper_replica::limits::Budget;
 use std::collections::VecDeque;
 
 /// The output buffer of a connection slot. The flags outlive a connection because its queue entries

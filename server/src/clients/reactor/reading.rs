@@ -377,6 +377,7 @@ mod tests {
     use crate::clients::tasks;
     use crate::disk::recovery::{Recovered, recover};
     use crate::dispatch::reactor_handle::ReactorHandle;
+    use crate::dispatch::services::StartupState;
     use crate::system::locks::unpoisoned;
     use oxkeeper_auth::{SchemeOptions, Schemes};
     use oxkeeper_config::args::{self, Invocation};
@@ -427,8 +428,9 @@ mod tests {
         let schemes = Arc::new(Schemes::new(&SchemeOptions::default()).unwrap());
         let core = Core::standalone(config.core_options(), schemes.clone(), &tree, now);
         let options = config.front_options(now);
+        let store = Arc::new(Mutex::new(store));
         let services =
-            Arc::new(Services::new(config, schemes, metrics, Arc::new(Mutex::new(store))));
+            Arc::new(Services::new(config, schemes, metrics, store, StartupState::default()));
         let handle = ReactorHandle::new(0, poll, &services, options, &Arc::default()).unwrap();
         let log = Queue::new(usize::MAX, Wakeup::for_thread(std::thread::current()));
         Dispatcher::new(services, vec![handle], log, None, core, tree)

@@ -5,7 +5,8 @@
 
 use super::*;
 use crate::clients::connection::DeadlineKind;
-use oxkeeper_replica::flow::{Action, Pressure, SendAttempt, Sent};
+use oxkeeper_replica::flow::{Action, SendAttempt, Sent};
+use oxkeeper_replica::limits::Pressure;
 
 /// Output of at least this size is queued.
 pub const LONG_OUTPUT_BYTES: usize = 32 << 10;

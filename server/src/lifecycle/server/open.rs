@@ -2,7 +2,7 @@
 
 use super::{Opened, Process};
 use crate::disk::recovery::{self, Recovered};
-use crate::disk::session_notes;
+use crate::disk::session_log;
 use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::secure_port::SecurePort;
 use crate::dispatch::services::{Services, StartupState};
@@ -57,7 +57,7 @@ impl Opened {
 
         configure_metrics(&config, &metrics);
         let earlier_connections_end_ms = (config.ensemble.is_some() && inherited_state.is_none())
-            .then(|| session_notes::last_logged_ms(&config.log_dir()))
+            .then(|| session_log::last_logged_ms(&config.log_dir()))
             .flatten();
         let (recovered, speed) =
             recover(&config, &metrics, now, inherited_state.as_ref(), is_restored)?;

@@ -3,7 +3,7 @@
 
 use super::ClientAdmin;
 use super::handlers::Rpc;
-use crate::peers::rpc::RpcError;
+use crate::peers::election::rpc::RpcError;
 use oxkeeper_admin_api::{MissingMember, OnMember, to_line};
 use oxkeeper_zab::Sid;
 use std::collections::BTreeMap;

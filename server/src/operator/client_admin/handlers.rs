@@ -6,7 +6,7 @@
 
 use super::{ClientAdmin, end_session, truncate};
 use crate::dispatch::reactor_handle::ReactorHandle;
-use crate::peers::rpc::RpcRequest;
+use crate::peers::election::rpc::RpcRequest;
 use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::client_admin::Connection;
 use oxkeeper_admin_api::clients::{Clients, Watch};

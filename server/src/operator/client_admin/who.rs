@@ -8,7 +8,7 @@
 use super::fan_out::{FanOut, MemberResponse};
 use super::handlers::MAX_WATCHERS;
 use super::{ClientAdmin, Refusal, truncate};
-use crate::peers::rpc::CHUNK_BYTES;
+use crate::peers::election::rpc::CHUNK_BYTES;
 use oxkeeper_admin_api::client_admin::{Connection, Owner, Watcher, Who};
 use oxkeeper_admin_api::members::{self, LockResponse, LockWatcher};
 use oxkeeper_admin_api::{OnMember, Session};

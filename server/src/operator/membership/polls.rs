@@ -1,8 +1,8 @@
 //! Sends and answers the status requests of `oxkeeper.autoReconfig` on the election connections.
 
 use super::Context;
-use crate::peers::probe;
-use crate::peers::rpc::{MEMBERSHIP_PREFIX, RpcError, RpcRequest};
+use crate::peers::election::rpc::{MEMBERSHIP_PREFIX, RpcError, RpcRequest};
+use crate::peers::handshake::probe;
 use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};

@@ -8,7 +8,7 @@ use oxkeeper_monitor::four_letter::Mode;
 use oxkeeper_monitor::metrics::{Gauge, GaugeSet, GaugeValues};
 use oxkeeper_proto::path;
 use oxkeeper_replica::sessions::SessionTracker;
-use oxkeeper_tree::watches::path_visit_cost;
+use oxkeeper_tree::path_visit_cost;
 use oxkeeper_zab::{Config, LeaderView, LearnerView};
 use std::sync::atomic::Ordering;
 

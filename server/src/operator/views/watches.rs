@@ -4,7 +4,7 @@
 use super::Views;
 use crate::operator::slices;
 use oxkeeper_monitor::four_letter::WatchSummary;
-use oxkeeper_tree::watches::path_visit_cost;
+use oxkeeper_tree::path_visit_cost;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 

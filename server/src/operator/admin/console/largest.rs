@@ -7,7 +7,7 @@ use crate::system::locks::unpoisoned;
 use oxkeeper_admin_api::console as api;
 use oxkeeper_auth::Identity;
 use oxkeeper_proto::perms;
-use oxkeeper_tree::watches::path_visit_cost;
+use oxkeeper_tree::path_visit_cost;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Mutex;
