@@ -30,7 +30,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
     let observations = &services.health;
     let now = services.now();
 
-    // The status changes under the core's lock, so it is read under it too.
+    // Except at shutdown, the status changes under the core's lock, so it is read under it too.
     let core = dispatcher.core();
     let ensemble =
         config.ensemble.as_ref().map(|own| observations.ensemble(own, core.peer(), now.mono_ms));

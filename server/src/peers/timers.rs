@@ -1,8 +1,7 @@
 //! Every fixed duration of the connections between servers, with its reason. Those of the protocol
 //! are in `crates/zab/src/timers.rs`, and the configurable ones in `EnsembleConfig`.
 //!
-//! A name that ends in `_MS` is compared with the monotonic clock of an event loop. A [`Duration`]
-//! is passed to a blocking call or to the kernel. Run the fault matrix after any change.
+//! Run the fault matrix after any change.
 
 use std::time::Duration;
 
@@ -77,8 +76,8 @@ pub(super) const SECURE_CONNECT_BACK_MS: u64 = 3000;
 /// for the next notification, which may take a minute after a partition.
 pub(super) const MIN_REDIAL_MS: u64 = 250;
 
-/// The longest such pause. It is also the delay before a broken connection is replaced while no
-/// election needs it.
+/// The longest such pause. It is also the delay before a broken connection to a lower id is
+/// replaced while no election needs it.
 pub(super) const MAX_REDIAL_MS: u64 = 5000;
 
 /// The age at which a queued notification no longer causes a dial. An election repeats its

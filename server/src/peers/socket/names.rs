@@ -212,12 +212,13 @@ fn finish_query(name: String, found: Option<&[SocketAddr]>) {
     let mut names = names();
     let callbacks =
         names.pending.remove(&name).map(|pending| pending.callbacks).unwrap_or_default();
-    let Some(found) = found else { return };
-    if names.last.len() < MAX_NAMES || names.last.contains_key(&name) {
+    let has_room = names.last.len() < MAX_NAMES || names.last.contains_key(&name);
+    if let Some(found) = found.filter(|_| has_room) {
         names.last.insert(name, found.to_vec());
     }
     drop(names);
 
+    let Some(found) = found else { return };
     for callback in callbacks {
         callback(found);
     }
