@@ -1,9 +1,5 @@
-//! The command line: `oxkeeper-bench compare | ensemble | elections | tls | shapes | document |
-//! counts | growth | slow-disk | release | load | storm | echo`.
+//! The command line of `oxkeeper-bench`, and the commands that need no module of their own.
 
-use crate::compare::{self, Settings};
-use crate::compare_ensembles;
-use crate::compare_tls;
 use crate::counts;
 use crate::echo::Echo;
 use crate::elections::{self, Event};
@@ -12,12 +8,10 @@ use crate::frame::op;
 use crate::growth;
 use crate::page;
 use crate::pool::{ConnectOptions, Pace, Pool, Stop};
-use crate::report::{self, Samples};
 use crate::server::{self, ScratchDirectory, ServerKind};
 use crate::shapes::{self, SHAPES};
 use crate::slow_disk;
 use crate::source::{self, Creates, RequestSource};
-use crate::workload::{ENSEMBLES, OVER_TLS, WORKLOADS, Workload};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -27,45 +21,29 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
 const HELP: &str = "\
-oxkeeper-bench compare [workload...] [options]   measures servers in turn and compares with the expected results
-  --quick               5 alternations of 0.5 s, one of the heavy ones (default: 5 of 5 s, 5)
-  --servers LIST        of java-<version>, oxkeeper, echo, and paths of other builds of ours; the first Java is the baseline
-                        (default java-3.8.0,oxkeeper,echo; oxkeeper is skipped if it is not built)
-  --oxkeeper PROGRAM    (default target/release/oxkeeper)
-  --alternations N      --heavy-alternations N      --seconds S      --warm S
-  --heap SIZE           of Java (default 4g; collector G1)
-  --directory DIR       parent of the servers' data (default: the system's temporary directory)
-  --write FILE          update the measured workloads in this document; their samples are saved in FILE.samples
-  --brief               prints one row for each workload, and the details to standard error
-oxkeeper-bench ensemble [workload...] [options]  the same with ensembles of three servers; options as above, except
-                        --quick (3 alternations of 1 s, one of the heavy ones) and --heap (depends on the size of the tree)
 oxkeeper-bench elections [event...] [options]    measures what clients of the other members notice when a leader is killed
                         (kill), falls silent (silence) or stops as planned (stop), and whether short pauses of members
                         cause elections (pauses); default kill, silence, stop
-  --servers LIST        (default java-3.9.6,oxkeeper)   --oxkeeper, --directory, --warm as above
+  --servers LIST        (default java-3.9.6,oxkeeper)   --warm S      of Java (default 10)
   --rounds N            (default 20)                    --seconds S   of the pauses (default 60)
   --znodes N            size of the tree (default 0)    --tree DIR    keeps this tree for the next run
   --rest S              clients rest between their writes (default 0), for a run of hours beside other work
-oxkeeper-bench tls [workload...] [options]       Java 3.9.6 and ours over TLS, and our plain port; options as for compare;
-                        --servers has no echo
-  --connections N       of reconnect and idle (default 10,000)
 oxkeeper-bench shapes [shape...] [options]       measures CPU time and memory under the loads of applications and noisy clients
-  --servers LIST        (default java-3.9.6,oxkeeper,echo)    --oxkeeper, --directory as above
+  --servers LIST        (default java-3.9.6,oxkeeper,echo)
   --members 1|3|1,3     (default 1,3)                         --scale F     of clients, znodes and watches, at most 1 (default 1)
   --seconds S           of repeated steps (default 2)          --limit S     of a noisy step on Java (default 6); all else has 6 times as long
   --heap SIZE           of Java (default: no flags)           --warm S      of one Java server, twice for three (default 20)
   --brief               prints the expected results to standard error
-oxkeeper-bench document [ensemble|tls] --write FILE  render the document from its saved samples, without measuring
 oxkeeper-bench counts [--against FILE] [--write FILE]   counts the server's user instructions for an operation, under valgrind
   --clickhouse          counts without and with oxkeeper.clickhouse.enabled, and fails above 2 % more
 oxkeeper-bench growth [--znodes N]               grows a tree, and serves, snapshots and restarts it after each step (default 1000000)
 oxkeeper-bench slow-disk [scenario...] [options] three servers on modelled slow disks: one rejoins (rejoin), is needed for
                         the quorum (quorum), or all write snapshots under load (latency); needs a C compiler
   --disks LIST          of MS or MS:MBPS, the fsync delay and the throughput cap (default 2,10,2:125,10:125)
-  --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)   --oxkeeper, --directory as above
+  --servers LIST        (default java-3.9.6,oxkeeper)   --seconds S   of latency (default 50)
 oxkeeper-bench release [part...] --previous BINARY   compares with ZooKeeper and the previous release, and writes README.md,
                         docs/performance.md and dev/bench/samples.tsv; parts: memory, restart, ensemble, tls, fsync, failover
-  --zookeeper VERSION   (default 3.9.6)       --oxkeeper, --directory as above
+  --zookeeper VERSION   (default 3.9.6)
   --results DIR         keeps the samples of each part (default target/bench/release)
   --quick               a short trial that writes to DIR/quick only
   --render              writes the pages from samples.tsv, without measuring
@@ -75,6 +53,11 @@ oxkeeper-bench load --address A:P [options]      run one load on any server
   --trust PEM           speaks TLS, and trusts these certificates; --key PEM shows one of our own
 oxkeeper-bench storm --address A:P --sessions N  opens sessions all at once; --trust and --key as above
 oxkeeper-bench echo --port P --directory DIR
+
+shared options:
+  --oxkeeper BINARY     (default target/release/oxkeeper)
+  --directory DIR       parent of the servers' data (default: the system's temporary directory)
+  --servers LIST        takes java-<version>, oxkeeper, and paths of other builds of Oxkeeper; shapes also takes echo
 ";
 
 /// Runs one command and prints its result.
@@ -86,12 +69,8 @@ pub fn main(arguments: &[String]) -> ExitCode {
                 println!("{}", help());
                 Ok(())
             }
-            "compare" => run_compare(&options, false),
-            "ensemble" => run_compare(&options, true),
             "elections" => run_elections(&options),
-            "tls" => run_tls(&options),
             "shapes" => shapes::run(&options),
-            "document" => run_document(&options),
             "counts" => counts::run(&options),
             "growth" => growth::run(&options),
             "slow-disk" => slow_disk::run(&options),
@@ -114,16 +93,6 @@ pub fn main(arguments: &[String]) -> ExitCode {
 
 fn help() -> String {
     let mut text = HELP.to_string();
-    for (name, workloads) in [("compare", WORKLOADS), ("ensemble", ENSEMBLES), ("tls", OVER_TLS)] {
-        text.push_str(&format!("\nworkloads of {name}:\n"));
-        for workload in workloads {
-            let note = if workload.work.is_optional() { " (only if named)" } else { "" };
-            text.push_str(&format!(
-                "  {:18} {}; expected {}{note}\n",
-                workload.key, workload.title, workload.expected
-            ));
-        }
-    }
     text.push_str("\nshapes:\n");
     for shape in SHAPES {
         text.push_str(&format!("  {:18} {}\n", shape.key, shape.summary));
@@ -136,8 +105,6 @@ const VALUES: &[&str] = &[
     "against",
     "servers",
     "oxkeeper",
-    "alternations",
-    "heavy-alternations",
     "seconds",
     "warm",
     "heap",
@@ -156,7 +123,6 @@ const VALUES: &[&str] = &[
     "rounds",
     "znodes",
     "tree",
-    "connections",
     "trust",
     "key",
     "members",
@@ -224,51 +190,6 @@ impl Options {
     }
 }
 
-/// Returns the workloads that are named, or all that need not be.
-fn selected_workloads(
-    options: &Options,
-    workloads: &'static [Workload],
-) -> Result<Vec<&'static Workload>, String> {
-    if options.positionals.is_empty() {
-        return Ok(workloads.iter().filter(|workload| !workload.work.is_optional()).collect());
-    }
-    let named = |key: &String| workloads.iter().find(|workload| workload.key == *key);
-    options
-        .positionals
-        .iter()
-        .map(|key| named(key).ok_or_else(|| format!("unknown workload {key}\n\n{}", help())))
-        .collect()
-}
-
-/// Settings of a comparison. `scratch` is needed until Java's servers have ended; `quick` are
-/// rounds and seconds of `--quick`.
-fn settings(
-    options: &Options,
-    workloads: &'static [Workload],
-    servers: &str,
-    quick: (usize, f64),
-    scratch: &ScratchDirectory,
-) -> Result<Settings, String> {
-    let is_quick = options.flag("quick");
-    let heap = options.text("heap").unwrap_or("4g");
-    let names = options.text("servers").unwrap_or(servers).split(',');
-    Ok(Settings {
-        servers: names
-            .map(|name| ServerKind::from_name(name, &oxkeeper(options), Some(heap), scratch.path()))
-            .collect::<Result<_, _>>()?,
-        workloads: selected_workloads(options, workloads)?,
-        rounds: options.value("alternations", if is_quick { quick.0 } else { 5 })?,
-        heavy_rounds: options.value("heavy-alternations", if is_quick { 1 } else { 5 })?,
-        duration: options.seconds("seconds", if is_quick { quick.1 } else { 5.0 })?,
-        warm_up: options.seconds("warm", 20.0)?,
-        directory: directory(options),
-        connections: options
-            .text("connections")
-            .map(|_| options.value("connections", 0))
-            .transpose()?,
-    })
-}
-
 pub(crate) fn directory(options: &Options) -> PathBuf {
     options.text("directory").map_or_else(std::env::temp_dir, PathBuf::from)
 }
@@ -283,80 +204,6 @@ pub(crate) fn scratch(options: &Options) -> Result<ScratchDirectory, String> {
     let directory = directory(options);
     fs::create_dir_all(&directory).map_err(|error| format!("{}: {error}", directory.display()))?;
     ScratchDirectory::new(&directory).map_err(|error| error.to_string())
-}
-
-/// Runs a comparison, and reports each workload at once, so that an interrupted run keeps its
-/// results.
-fn report_comparison(
-    options: &Options,
-    conditions: &str,
-    ceiling: &str,
-    run: impl FnOnce(&mut dyn FnMut(&Workload, &Samples)) -> io::Result<()>,
-) -> Result<(), String> {
-    println!("{conditions}\n");
-    if options.flag("brief") {
-        println!("{}", report::brief_header(ceiling));
-    }
-    let mut result = Ok(());
-    run(&mut |workload, samples| {
-        if options.flag("brief") {
-            eprintln!("{}\n", samples.section(workload));
-            println!("{}", samples.brief_row(workload, ceiling));
-        } else {
-            println!("{}\n", samples.section(workload));
-        }
-        if let Some(path) = options.text("write")
-            && let Err(error) = save_workload(path, workload, samples.clone(), conditions)
-        {
-            result = Err(format!("{path}: {error}"));
-        }
-    })
-    .map_err(|error| error.to_string())?;
-    result
-}
-
-fn run_tls(options: &Options) -> Result<(), String> {
-    let scratch = scratch(options)?;
-    let settings = settings(options, OVER_TLS, "java-3.9.6,oxkeeper", (5, 0.5), &scratch)?;
-    if settings.servers.iter().any(ServerKind::is_echo) {
-        return Err("the echo server has no TLS".into());
-    }
-    let conditions = conditions(&settings, false, options.text("heap").unwrap_or("4g"))?;
-    report_comparison(options, &conditions, report::PLAINTEXT, |done| {
-        compare_tls::run(&settings, done)
-    })
-}
-
-fn run_compare(options: &Options, is_ensemble: bool) -> Result<(), String> {
-    let scratch = scratch(options)?;
-    let servers = if options.text("servers").is_some() || oxkeeper(options).is_file() {
-        "java-3.8.0,oxkeeper,echo"
-    } else {
-        eprintln!("{} does not exist: measuring without Oxkeeper", oxkeeper(options).display());
-        "java-3.8.0,echo"
-    };
-    let settings = settings(
-        options,
-        if is_ensemble { ENSEMBLES } else { WORKLOADS },
-        servers,
-        if is_ensemble { (3, 1.0) } else { (5, 0.5) },
-        &scratch,
-    )?;
-    if settings.servers.iter().all(ServerKind::is_echo)
-        && settings.workloads.iter().any(|each| !each.work.supports_echo())
-    {
-        return Err("the echo server alone cannot run these workloads".into());
-    }
-    let heap =
-        if is_ensemble { "depending on the tree" } else { options.text("heap").unwrap_or("4g") };
-    let conditions = conditions(&settings, is_ensemble, heap)?;
-    report_comparison(options, &conditions, "echo", |done| {
-        if is_ensemble {
-            compare_ensembles::run(&settings, done)
-        } else {
-            compare::run(&settings, done)
-        }
-    })
 }
 
 fn run_elections(options: &Options) -> Result<(), String> {
@@ -393,89 +240,15 @@ fn run_elections(options: &Options) -> Result<(), String> {
     elections::run(&settings).map_err(|error| error.to_string())
 }
 
-fn run_document(options: &Options) -> Result<(), String> {
-    let path = options.text("write").ok_or("--write is missing")?;
-    let workloads = match options.positionals.first().map(String::as_str) {
-        Some("ensemble") => ENSEMBLES,
-        Some("tls") => OVER_TLS,
-        _ => WORKLOADS,
-    };
-    update_document(path, workloads).map_err(|error| format!("{path}: {error}"))
-}
-
-fn samples_path(document: &str, workload: &Workload) -> PathBuf {
-    format!("{document}.samples/{}.tsv", workload.key).into()
-}
-
-fn save_workload(
-    document: &str,
-    workload: &Workload,
-    mut samples: Samples,
-    conditions: &str,
-) -> io::Result<()> {
-    let path = samples_path(document, workload);
-    fs::create_dir_all(path.parent().expect("a directory"))?;
-    samples.conditions.push(conditions.to_owned());
-    samples.save(&path)?;
-    update_document(document, std::slice::from_ref(workload))
-}
-
-/// Renders the sections of the workloads that have saved samples, and keeps all other text.
-fn update_document(path: &str, workloads: &[Workload]) -> io::Result<()> {
-    let mut document = if fs::exists(path)? {
-        fs::read_to_string(path)?
-    } else {
-        "# Benchmark results\n".to_owned()
-    };
-    for workload in workloads.iter().filter(|workload| samples_path(path, workload).exists()) {
-        let mut samples = Samples::default();
-        samples.load(&samples_path(path, workload))?;
-        report::replace_section(&mut document, workload.key, &samples.section(workload));
-    }
-    fs::write(path, document)
-}
-
-/// Describes the machine and the settings in one line.
-fn conditions(settings: &Settings, is_ensemble: bool, heap: &str) -> Result<String, String> {
-    Ok(format!(
-        "{}; {} alternations ({} of the heavy workloads) of {:?}.",
-        describe_machine(
-            &settings.servers,
-            Some(heap),
-            settings.warm_up,
-            &settings.directory,
-            is_ensemble
-        )?,
-        settings.rounds,
-        settings.heavy_rounds,
-        settings.duration,
-    ))
-}
-
 /// Describes the commit, the machine and the servers.
 pub(crate) fn describe_machine(
     servers: &[ServerKind],
     heap: Option<&str>,
     warm_up: Duration,
     directory: &Path,
-    is_ensemble: bool,
 ) -> Result<String, String> {
     let with_path = |error: io::Error| format!("{}: {error}", directory.display());
     let sync = server::disk_sync_p50(directory).map_err(with_path)?;
-    let three = if is_ensemble {
-        let times = server::concurrent_fsync_latencies(directory, Duration::from_secs(5))
-            .map_err(with_path)?;
-        let millis = |fraction| times.quantile_us(fraction) / 1e3;
-        format!(
-            "; of 16 KB in three files at once, without other load, p50 {:.2} ms, p99 {:.1} ms, \
-             p99.9 {:.1} ms",
-            millis(0.5),
-            millis(0.99),
-            millis(0.999)
-        )
-    } else {
-        String::new()
-    };
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     // The servers inherit the variable.
     let reactors = std::env::var("OXKEEPER_REACTORS").unwrap_or_else(|_| cores.to_string());
@@ -491,7 +264,7 @@ pub(crate) fn describe_machine(
     Ok(format!(
         "Measured {stamp}: {cores} cores, which the \
          servers share with the load, {reactors} reactors, Linux {}, fdatasync of 4 KB appended \
-         p50 {:.0} us{three}{java}; servers {}",
+         p50 {:.0} us{java}; servers {}",
         kernel.trim(),
         sync.as_secs_f64() * 1e6,
         servers.iter().map(ServerKind::name).collect::<Vec<_>>().join(", "),

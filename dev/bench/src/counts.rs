@@ -6,7 +6,7 @@
 //! operations of ClickHouse Keeper.
 
 use crate::command::Options;
-use crate::compare;
+use crate::dataset;
 use crate::frame::{self, op};
 use crate::pool::{ConnectOptions, Pace, Pool, Stop};
 use crate::report::table;
@@ -204,7 +204,7 @@ impl ProfiledServer {
             &format!("{SETTINGS}{settings}"),
         )?;
         server.wait_ready(Duration::from_secs(120))?;
-        compare::populate(server.address)?;
+        dataset::populate(server.address)?;
         Ok(Self { server, profiles })
     }
 

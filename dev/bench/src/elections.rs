@@ -5,13 +5,12 @@
 //! from the first sending of a write. Whoever is disconnected resumes its session at the next of
 //! these members at once and repeats what was open; real clients pause first and wait for longer.
 
-use crate::compare;
-use crate::compare_ensembles;
+use crate::dataset;
 use crate::ensemble::{Ensemble, MEMBERS, epoch_at};
 use crate::frame::{self, FrameWriter, ReplyScanner};
+use crate::metric::Metric;
 use crate::report::{Sample, Samples};
-use crate::server::{BlockingSession, ScratchDirectory, ServerKind};
-use crate::workload::Metric;
+use crate::server::{BlockingSession, ServerKind};
 use oxkeeper_testkit::launcher::{self, Mode};
 use rustix::process::Signal;
 use std::collections::VecDeque;
@@ -148,17 +147,10 @@ fn tree(settings: &Settings) -> io::Result<PathBuf> {
     if path.join("version-2").is_dir() {
         return Ok(path);
     }
-    let of_ensemble = compare::Settings {
-        servers: settings.servers.clone(),
-        workloads: Vec::new(),
-        rounds: 0,
-        heavy_rounds: 0,
-        duration: settings.duration,
-        warm_up: settings.warm_up,
-        connections: None,
-        directory: settings.directory.clone(),
-    };
-    let prepared: ScratchDirectory = compare_ensembles::prepare(&of_ensemble, settings.znodes)?;
+
+    let oxkeeper = settings.servers.iter().find(|kind| !kind.is_java());
+    let kind = oxkeeper.or(settings.servers.first()).ok_or(io::ErrorKind::InvalidInput)?;
+    let prepared = dataset::prepare_directory(kind, &settings.directory, settings.znodes)?;
     oxkeeper_testkit::copy_directory(&prepared.path().join("data"), &path)?;
     Ok(path)
 }
@@ -371,7 +363,7 @@ impl<'a> Client<'a> {
             turn: index,
             session: 0,
             password: vec![0; 16],
-            request: frame::set_data(&path_of(index), &compare::DATA),
+            request: frame::set_data(&path_of(index), &dataset::DATA),
             xid: 0,
             open: VecDeque::new(),
             stats: ClientStats::default(),

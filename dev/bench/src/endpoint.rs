@@ -74,17 +74,6 @@ impl Certificates {
         self.directory.path().join(name)
     }
 
-    /// Lines of zoo.cfg for a port that asks every client for its certificate, which is the
-    /// default.
-    pub fn server_settings(&self, port: u16) -> String {
-        format!(
-            "secureClientPort={port}\nserverCnxnFactory=org.apache.zookeeper.server.\
-             NettyServerCnxnFactory\nssl.keyStore.location={}\nssl.trustStore.location={}\n",
-            self.file("server.pem").display(),
-            self.file("authority.pem").display()
-        )
-    }
-
     /// Lines of zoo.cfg for mutual TLS between servers, and with clients on the ordinary port.
     pub fn ensemble_settings(&self) -> String {
         let stores = ["ssl", "ssl.quorum"].map(|prefix| {
@@ -173,7 +162,7 @@ mod tests {
     #[test]
     fn benchmark_certificates_complete_a_mutual_tls_handshake() {
         let certificates = Certificates::write(&std::env::temp_dir()).expect("a directory");
-        let settings = certificates.server_settings(1);
+        let settings = certificates.ensemble_settings();
         let lookup = |name: &str| {
             settings
                 .lines()

@@ -1,13 +1,12 @@
 //! Starts and controls an ensemble of three servers of one kind on this machine.
-//! `compare_ensembles` runs the workloads on it.
 
 use crate::server::{self, ScratchDirectory, ServerKind};
 use oxkeeper_testkit::launcher::{self, Mode, Signal};
 use oxkeeper_testkit::{Wait, copy_directory};
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, io};
 
 pub const MEMBERS: usize = 3;
 /// Time limit for electing a leader with two followers. Java needs minutes for five million znodes.
@@ -89,15 +88,6 @@ impl Ensemble {
         self.inner.members[index].pid().is_none()
     }
 
-    /// Deletes the logs and snapshots of a stopped member.
-    pub fn remove_data(&self, index: usize) -> io::Result<()> {
-        fs::remove_dir_all(self.data(index).join("version-2"))
-    }
-
-    pub fn data(&self, index: usize) -> PathBuf {
-        self.inner.members[index].data_directory()
-    }
-
     pub fn address(&self, index: usize) -> SocketAddr {
         self.inner.members[index].address
     }
@@ -126,11 +116,6 @@ impl Ensemble {
     /// CPU time used by the running members.
     pub fn cpu(&self) -> Duration {
         self.pids().filter_map(|pid| server::process_cpu(pid).ok()).sum()
-    }
-
-    /// Resident memory of all three, bytes.
-    pub fn memory(&self) -> u64 {
-        self.pids().map(server::resident_bytes).sum()
     }
 
     /// Process ids of the running members.

@@ -6,13 +6,12 @@
 //! time, and its longest waits are listed.
 
 use crate::command::Options;
-use crate::compare::MEGABYTE;
 use crate::frame::{self, FrameWriter, op};
+use crate::metric::{MEGABYTE, Metric};
 use crate::pool::{self, ConnectOptions, Pace, Pool, Stop};
 use crate::report::{Samples, grouped};
 use crate::server::{self, BlockingSession, ScratchDirectory, Server, ServerKind};
 use crate::source::{Repeat, RequestSource};
-use crate::workload::Metric;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -225,7 +224,7 @@ impl Growth {
 
     fn record(&mut self, what: &str, elapsed: Duration, waits: Waits, others: f64) {
         let znodes = self.tables.next * TABLE_ZNODES;
-        let memory = self.server.memory().0;
+        let memory = self.server.memory();
         let overhead =
             memory.saturating_sub(self.tables.name_and_data_bytes) as f64 / znodes as f64;
         let sample = vec![

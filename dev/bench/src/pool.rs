@@ -1,5 +1,4 @@
-//! Drives many sessions from one thread: opens them, sends requests in closed or open loop, and
-//! measures watch events.
+//! Drives many sessions from one thread: opens them, and sends requests in closed or open loop.
 //!
 //! There is one edge-triggered poll. Each connection is read until it is empty, then all requests
 //! that its replies allow leave in one write. [`RequestSource`] produces the requests.
@@ -35,13 +34,13 @@ const ATTEMPT_NS: u64 = 30_000_000_000;
 
 /// Source address of a client socket: 127.1.0.1 and so on, so that the server's limits per address
 /// apply.
-pub fn source_address(index: usize, addresses: usize) -> Ipv4Addr {
+fn source_address(index: usize, addresses: usize) -> Ipv4Addr {
     let index = index % addresses.max(1);
     Ipv4Addr::new(127, 1, (index / 250) as u8, 1 + (index % 250) as u8)
 }
 
 /// Starts to connect from the given address, without waiting.
-pub fn connect_from(source: Ipv4Addr, server: SocketAddr) -> io::Result<TcpStream> {
+fn connect_from(source: Ipv4Addr, server: SocketAddr) -> io::Result<TcpStream> {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.set_tcp_nodelay(true)?;
@@ -503,71 +502,6 @@ impl Pool {
             }
             check_silence(last_progress)?;
         }
-    }
-
-    /// Sends one frame on every session, `window` of them at a time, and waits for all replies.
-    /// Watch events in between are dropped.
-    pub fn call_on_all(&mut self, frame: &[u8], window: usize) -> io::Result<()> {
-        let mut next = 0;
-        let mut outstanding = 0;
-        let mut last_progress = Instant::now();
-        while next < self.len() || outstanding > 0 {
-            while next < self.len() && outstanding < window {
-                let now = self.now_ns();
-                let connection = self.connection(next);
-                connection.push_frame(frame, now);
-                connection.flush()?;
-                next += 1;
-                outstanding += 1;
-            }
-            let before = outstanding;
-            self.poll_replies(Duration::from_millis(100), |_, connection, reply, _| {
-                if reply.xid == NOTIFICATION_XID {
-                    return Ok(());
-                }
-                connection.match_reply(&reply)?;
-                outstanding -= 1;
-                match reply.err {
-                    0 => Ok(()),
-                    error => Err(io::Error::other(format!("error {error} from the server"))),
-                }
-            })?;
-            if outstanding < before {
-                last_progress = Instant::now();
-            }
-            check_silence(last_progress)?;
-            self.ping_if_due()?;
-        }
-        Ok(())
-    }
-
-    /// Writes on session 0 and measures until every session has received the event. Each must have
-    /// one watch that matches.
-    pub fn fan_out(&mut self, write: &[u8]) -> io::Result<Duration> {
-        let begin = self.now_ns();
-        let mut pending = self.len();
-        let writer = self.connection(0);
-        writer.push_frame(write, begin);
-        writer.flush()?;
-        let mut last = begin;
-        let mut replied = false;
-        let last_progress = Instant::now();
-        while pending > 0 || !replied {
-            self.poll_replies(Duration::from_millis(100), |_, connection, reply, now| {
-                if reply.xid == NOTIFICATION_XID {
-                    pending = pending
-                        .checked_sub(1)
-                        .ok_or_else(|| io::Error::other("more events than watches"))?;
-                    last = now;
-                } else {
-                    connection.match_reply(&reply)?;
-                    replied = true;
-                }
-                Ok(())
-            })?;
-            check_silence(last_progress)?;
-        }
-        Ok(Duration::from_nanos(last - begin))
     }
 
     /// Runs a load until every request has been answered. Replies after the end of `Stop::After` do

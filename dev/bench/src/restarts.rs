@@ -1,11 +1,11 @@
 //! Measures the restart and the reload of a standalone server with a tiny tree and a long log.
 
 use crate::frame::{self, op};
+use crate::metric::Metric;
 use crate::pool::{ConnectOptions, Pace, Pool, Stop};
 use crate::report::Sample;
 use crate::server::{BlockingSession, Server, ServerKind};
 use crate::source::Repeat;
-use crate::workload::Metric;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};

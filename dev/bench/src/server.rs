@@ -1,20 +1,16 @@
 //! Starts and stops the compared servers, and reads their use of CPU, memory and disk.
 
 use crate::frame;
-use crate::latency::Latencies;
 use oxkeeper_testkit::Wait;
 use oxkeeper_testkit::launcher::{self, Signal};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// Longer than ext4's commit interval of 5 s.
-const SETTLING: Duration = Duration::from_secs(8);
 
 /// A kind of server.
 #[derive(Clone, Debug)]
@@ -284,13 +280,13 @@ impl Server {
         process_cpu(self.pid()).unwrap_or_default()
     }
 
-    /// Current and maximum resident memory in bytes.
-    pub fn memory(&self) -> (u64, u64) {
-        (resident_bytes(self.pid()), peak_bytes(self.pid()))
+    /// Resident memory in bytes.
+    pub fn memory(&self) -> u64 {
+        resident_bytes(self.pid())
     }
 
     /// Returns whether the process is running.
-    pub fn is_alive(&mut self) -> bool {
+    fn is_alive(&mut self) -> bool {
         self.inner.process().is_ok_and(|process| process.exit_status().is_none())
     }
 
@@ -458,50 +454,6 @@ pub fn disk_sync_p50(parent: &Path) -> io::Result<Duration> {
     }
     times.sort();
     Ok(times[times.len() / 2])
-}
-
-/// Measures fdatasyncs in three files at once, in nanoseconds, on an idle machine: each overwrites
-/// 16 KiB, syncs, and pauses for 0.3 ms. This is the limit for three members on one disk.
-pub fn concurrent_fsync_latencies(parent: &Path, duration: Duration) -> io::Result<Latencies> {
-    const FILE_BYTES: usize = 4 << 20;
-    const WRITE_BYTES: usize = 16 << 10;
-    let scratch = ScratchDirectory::new(parent)?;
-    let one = |number: usize| -> io::Result<Latencies> {
-        let file = fs::File::create(scratch.path().join(number.to_string()))?;
-        file.write_all_at(&vec![7; FILE_BYTES], 0)?;
-        file.sync_all()?;
-        let mut times = Latencies::default();
-        let end = Instant::now() + duration;
-        for at in (0..FILE_BYTES).step_by(WRITE_BYTES).cycle() {
-            if Instant::now() > end {
-                break;
-            }
-            file.write_all_at(&[8; WRITE_BYTES], at as u64)?;
-            let begin = Instant::now();
-            file.sync_data()?;
-            times.record(begin.elapsed().as_nanos() as u64);
-            std::thread::sleep(Duration::from_micros(300));
-        }
-        Ok(times)
-    };
-    std::thread::scope(|scope| {
-        let writers: Vec<_> = (0..3).map(|number| scope.spawn(move || one(number))).collect();
-        let mut all = Latencies::default();
-        for writer in writers {
-            all.merge(&writer.join().expect("a writer does not panic")?);
-        }
-        Ok(all)
-    })
-}
-
-/// Waits until the disk is idle: a file system frees the space of removed files seconds later.
-pub fn settle_disk() -> io::Result<()> {
-    let synced = Command::new("sync").status()?;
-    if !synced.success() {
-        return Err(io::Error::other(format!("sync: {synced}")));
-    }
-    std::thread::sleep(SETTLING);
-    Ok(())
 }
 
 #[cfg(test)]

@@ -2,10 +2,12 @@
 
 use crate::command::{self, Options};
 use crate::ensemble::{Ensemble, MEMBERS};
+use crate::metric::{MEGABYTE, Metric};
+use crate::pool::Pace;
 use crate::report::{Sample, Samples};
 use crate::server::{BlockingSession, ScratchDirectory, ServerKind};
-use crate::workload::Metric;
-use crate::{compare, compare_ensembles, frame};
+use crate::small_requests::{self, Requests};
+use crate::{dataset, frame};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -15,6 +17,7 @@ use std::time::{Duration, Instant};
 
 const ZNODE_BYTES: usize = 10_000;
 const ZNODES_PER_MULTI: usize = 50;
+const WRITERS: usize = 16;
 const WRITES_PER_SECOND: f64 = 2_000.0;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -97,7 +100,7 @@ impl Run<'_> {
         let environment = self.model.environment.clone();
         let ensemble =
             Ensemble::start_with(self.kind, self.directory, None, settings, environment)?;
-        compare::populate(ensemble.address(0))?;
+        dataset::populate(ensemble.address(0))?;
         Ok(ensemble)
     }
 
@@ -168,16 +171,24 @@ fn write_during_snapshots(run: &Run<'_>) -> io::Result<Sample> {
     fill(&ensemble, 300)?;
     run.model.set(run.disk)?;
     // The warm-up ends before the first snapshot.
-    compare_ensembles::paced_writes(&ensemble, WRITES_PER_SECOND, Duration::from_secs(8))?;
-    let mut sample = compare_ensembles::paced_writes(&ensemble, WRITES_PER_SECOND, run.duration)?;
+    paced_writes(&ensemble, Duration::from_secs(8))?;
+    let mut sample = paced_writes(&ensemble, run.duration)?;
     let [fsyncs, bytes] = run.model.snapshot_counters()?;
     if bytes == 0 {
         return Err(io::Error::other("no snapshot was written: raise --seconds"));
     }
     sample.retain(|(metric, _)| matches!(metric, Metric::P50Us | Metric::P99Us | Metric::P999Us));
     sample.push((Metric::SnapshotFsyncs, fsyncs as f64));
-    sample.push((Metric::SnapshotMegabytes, bytes as f64 / compare::MEGABYTE));
+    sample.push((Metric::SnapshotMegabytes, bytes as f64 / MEGABYTE));
     Ok(sample)
+}
+
+/// Writes at a fixed rate through the leader.
+fn paced_writes(ensemble: &Ensemble, duration: Duration) -> io::Result<Sample> {
+    let leader = ensemble.address(ensemble.leader()?);
+    let pace = Pace::Open { per_second: WRITES_PER_SECOND };
+    let cpu = || ensemble.cpu();
+    small_requests::measure(&[leader.into()], &cpu, Requests::SetData, WRITERS, pace, duration)
 }
 
 /// Runs the chosen scenarios and prints a table.

@@ -48,8 +48,6 @@ pub struct Creates {
 pub const CHILDREN_PER_PARENT: u64 = 1000;
 const PARENT_DIGITS: usize = 4;
 const NAME_DIGITS: usize = 8;
-/// Bytes of a created node's name: `n` and its digits.
-pub const NAME_BYTES: usize = 1 + NAME_DIGITS;
 
 impl Creates {
     pub fn new(prefix: &str, directories: bool, data: &[u8], per_frame: usize, first: u64) -> Self {

@@ -2,7 +2,6 @@
 
 use oxkeeper_bench::echo::Echo;
 use oxkeeper_bench::frame::{self, op};
-use oxkeeper_bench::hostile_sockets::HostileSockets;
 use oxkeeper_bench::load_threads::LoadThreads;
 use oxkeeper_bench::pool::{ConnectOptions, Pace, Pool, Stop};
 use oxkeeper_bench::server::{BlockingSession, ScratchDirectory};
@@ -93,13 +92,10 @@ fn open_loop_load_keeps_its_request_rate() {
 }
 
 #[test]
-fn all_sessions_of_a_connection_storm_receive_the_watch_event() {
+fn a_connection_storm_opens_all_sessions() {
     let echo = Running::start();
-    let (mut pool, _) = Pool::open(echo.address, ConnectOptions::storm(300)).unwrap();
-    for _ in 0..2 {
-        pool.call_on_all(&frame::read(op::GET_DATA, "/watched", true), 100).unwrap();
-        pool.fan_out(&frame::set_data("/watched", b"x")).unwrap();
-    }
+    let (pool, _) = Pool::open(echo.address, ConnectOptions::storm(300)).unwrap();
+    assert_eq!(pool.len(), 300);
     pool.close().unwrap();
 }
 
@@ -114,17 +110,6 @@ fn echo_server_logs_acknowledged_writes_but_no_reads() {
     let holds = |text: &[u8]| log.windows(text.len()).any(|window| window == text);
     assert!(holds(b"written down"));
     assert!(!holds(b"/only read"));
-}
-
-#[test]
-fn hostile_sockets_do_not_block_other_clients() {
-    let echo = Running::start();
-    let swarm = HostileSockets::send(echo.address, 200, 20);
-    assert!(swarm.wait(200, Duration::from_secs(30)));
-    let (mut pool, _) = Pool::open(echo.address, ConnectOptions::throttled(2)).unwrap();
-    let mut reads = source::reads(op::GET_DATA, 10);
-    let report = pool.run(&mut reads, Pace::Closed { outstanding: 1 }, Stop::Count(100)).unwrap();
-    assert_eq!((report.completed, report.errors, swarm.closed()), (100, 0, 0));
 }
 
 #[test]

@@ -1,12 +1,6 @@
-//! `cargo xtask bench [ensemble | tls] [workload...] [options]`: builds the programs in release
-//! mode and compares single servers, ensembles of three, or clients over TLS. `bench elections`
-//! measures what clients notice of an election, `bench shapes` real programs and noisy clients,
-//! `bench capi [seconds]` the C library, `bench zkcli` the command line, `bench growth` a growing
-//! tree, `bench slow-disk` recovery on slow disks, and `bench counts` instructions.
+//! `cargo xtask bench BENCHMARK [argument...]`: builds the binaries and runs a benchmark.
 //!
-//! `oxkeeper-bench` measures, as a release build in a process of its own. Results replace their
-//! sections in target/bench/servers.md, ensembles.md or tls.md, unless `--write` names another
-//! file; `bench release` writes the figures of docs/performance.md.
+//! Except for `capi` and `zkcli`, `oxkeeper-bench` measures, in a process of its own.
 
 use crate::capi;
 use crate::process::execute;
@@ -17,8 +11,7 @@ use std::process::Command;
 /// The instructions for each operation, as they were when this file was last written.
 const COUNTS: &str = "dev/bench/instructions.txt";
 
-/// Runs the measurement that the first argument after `bench` names, or the comparison of single
-/// servers.
+/// Runs the benchmark that the first argument names.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let target =
         std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
@@ -36,27 +29,8 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
         "elections" | "growth" | "release" | "shapes" | "slow-disk" => {
             execute(generator(root, &target, first, rest)?.args(rest))
         }
-        "ensemble" => compare(root, &target, ("ensemble", "ensembles.md"), rest),
-        "tls" => compare(root, &target, ("tls", "tls.md"), rest),
-        _ => compare(root, &target, ("compare", "servers.md"), arguments),
+        _ => Err("name a benchmark; `cargo xtask bench --help` lists them".to_owned()),
     }
-}
-
-/// Compares servers with this command of `oxkeeper-bench`, which keeps the results in this
-/// document.
-fn compare(
-    root: &Path,
-    target: &Path,
-    (command, document): (&str, &str),
-    arguments: &[String],
-) -> Result<(), String> {
-    let results = target.join("bench");
-    std::fs::create_dir_all(&results).map_err(|error| format!("{}: {error}", results.display()))?;
-    let mut compare = generator(root, target, command, arguments)?;
-    if !arguments.iter().any(|argument| argument == "--write") {
-        compare.arg("--write").arg(results.join(document));
-    }
-    execute(compare.args(arguments))
 }
 
 /// Returns a command of the generator. Builds it, and the server unless `arguments` name one.

@@ -115,11 +115,9 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         "[PART...] [option...]: installs the program, the service and the C library",
         install::run,
     ),
-    (
-        "bench",
-        "[WHAT] [workload...] [options]: measures Oxkeeper beside Java's server",
-        |root, arguments| bench::run(root, arguments),
-    ),
+    ("bench", "BENCHMARK [argument...]: measures Oxkeeper beside ZooKeeper", |root, arguments| {
+        bench::run(root, arguments)
+    }),
     (
         "faults",
         "[NAME...] [--list] [--jobs N] [--part I/N] [--reference NAME] [--record RUNS]: compares \

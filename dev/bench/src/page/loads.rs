@@ -5,9 +5,9 @@ use super::parts::Run;
 use crate::endpoint::Endpoint;
 use crate::pool::Pace;
 use crate::report::Sample;
+use crate::shapes;
 use crate::shapes::deployment::Deployment;
-use crate::workload::Requests;
-use crate::{compare, shapes};
+use crate::small_requests::{self, Requests};
 use oxkeeper_tls::Context;
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const SAMPLE_DURATION: Duration = Duration::from_secs(2);
 const WARM_UP_PER_LOAD: Duration = Duration::from_millis(300);
 
 const GET: Requests = Requests::GetData;
-const SET: Requests = Requests::SetData(100);
+const SET: Requests = Requests::SetData;
 const PIPELINED: Pace = Pace::Closed { outstanding: 16 };
 const SYNCHRONOUS: Pace = Pace::Closed { outstanding: 1 };
 
@@ -76,9 +76,8 @@ impl Target {
                 let addresses = self.deployment.addresses()?.into_iter().rev();
                 let endpoints: Vec<_> =
                     addresses.map(|address| Endpoint { address, tls: self.tls.clone() }).collect();
-                let source = || compare::source_of(requests, 0);
                 let cpu = || self.deployment.cpu();
-                compare::load_of(&endpoints, &cpu, &source, sessions, pace, duration)
+                small_requests::measure(&endpoints, &cpu, requests, sessions, pace, duration)
             }
         }
     }

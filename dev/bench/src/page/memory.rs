@@ -3,13 +3,12 @@
 
 use super::Recorder;
 use super::parts::Run;
-use crate::compare::MEGABYTE;
 use crate::ensemble::{Ensemble, MEMBERS};
+use crate::metric::{MEGABYTE, Metric};
 use crate::pool::{ConnectOptions, Pace, Pool, Stop};
 use crate::report::Sample;
 use crate::server::{self, BlockingSession, Server, ServerKind};
-use crate::workload::Metric;
-use crate::{compare_ensembles, frame, source};
+use crate::{dataset, frame, source};
 use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -39,9 +38,9 @@ pub(super) fn measure(run: &Run<'_>, recorder: &mut Recorder) -> io::Result<()> 
     let rewritten_at = Instant::now();
     for (name, kind) in &run.servers {
         let server = Server::start(&kind.with_heap(HEAP), run.directory)?;
-        recorder.record(EMPTY, name, sample(server.memory().0))?;
-        let filled = compare_ensembles::fill(server.address, 1_000_000 / u64::from(run.divisor));
-        recorder.record(SMALL_ZNODES, name, filled.and_then(|()| sample(server.memory().0)))?;
+        recorder.record(EMPTY, name, sample(server.memory()))?;
+        let filled = dataset::fill(server.address, 1_000_000 / u64::from(run.divisor));
+        recorder.record(SMALL_ZNODES, name, filled.and_then(|()| sample(server.memory())))?;
     }
 
     std::thread::sleep((SETTLE / run.divisor).saturating_sub(rewritten_at.elapsed()));

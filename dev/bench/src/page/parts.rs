@@ -6,10 +6,10 @@ use super::{ECHO, ROUNDS, Recorder, memory};
 use crate::elections::{self, Event};
 use crate::endpoint::Certificates;
 use crate::ensemble::Ensemble;
+use crate::metric::Metric;
 use crate::server::{ScratchDirectory, ServerKind};
 use crate::shapes::deployment::Deployment;
-use crate::workload::Metric;
-use crate::{compare, restarts, slow_disk};
+use crate::{dataset, restarts, slow_disk};
 use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -129,7 +129,7 @@ fn start(
     let mut targets = Vec::new();
     for (name, kind) in &run.servers {
         let deployment = Deployment::from_ensemble(start_ensemble(kind)?)?;
-        compare::populate(deployment.addresses()?[0])?;
+        dataset::populate(deployment.addresses()?[0])?;
         targets.push(Target { name, deployment, tls: None });
     }
     Ok(targets)

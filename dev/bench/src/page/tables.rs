@@ -5,8 +5,8 @@ use super::loads::*;
 use super::memory::{EMPTY, REJOINING, REWRITTEN, SERVING, SMALL_ZNODES};
 use super::parts::{CRASH, HANG, IDLE, RECOVERY, RELOAD, RESTART};
 use super::{ECHO, OXKEEPER, PREVIOUS, ROUNDS, ZOOKEEPER};
+use crate::metric::Metric;
 use crate::report::{Samples, distinct, median, number, table, with_range};
-use crate::workload::Metric;
 
 /// The name of a pair of markers, and the text between them.
 type Section = (&'static str, String);

@@ -9,14 +9,9 @@ pub fn table<'a>(
     let mut text =
         format!("| {heading} | {} |\n|---|{}", columns.join(" | "), "--:|".repeat(columns.len()));
     for (label, cells) in rows {
-        text.push('\n');
-        text += &row(label, &cells);
+        text += &format!("\n| {label} | {} |", cells.join(" | "));
     }
     text
-}
-
-pub(super) fn row(label: &str, cells: &[String]) -> String {
-    format!("| {label} | {} |", cells.join(" | "))
 }
 
 /// Replaces the text between `<!--NAME-->` and `<!--/NAME-->`, or appends such a section.

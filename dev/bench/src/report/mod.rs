@@ -3,10 +3,10 @@
 //! A benchmark records each measurement in [`Samples`], which can be saved, loaded, rendered as a
 //! table and checked against expectations. [`replace_section`] puts the text into a document.
 
-mod comparison;
+mod expectations;
 mod markdown;
 mod samples;
 
-pub use comparison::{PLAINTEXT, REPEATED_BASELINE, brief_header};
+pub use expectations::Limit;
 pub use markdown::{distinct, grouped, number, replace_section, table};
 pub use samples::{Sample, Samples, median, with_range};

@@ -2,7 +2,7 @@
 //! `sample WORKLOAD SERVER METRIC=VALUE...` and `failure WORKLOAD SERVER TEXT`.
 
 use super::{distinct, number, table};
-use crate::workload::Metric;
+use crate::metric::Metric;
 use std::path::Path;
 use std::{fs, io};
 

@@ -1,6 +1,6 @@
 //! Well-behaved clients beside a noisy one: how long they wait, and whether they are dropped.
 
-use crate::compare::DATA;
+use crate::dataset::DATA;
 use crate::frame::{self, op};
 use crate::pool::{ConnectOptions, Pool};
 use std::io;

@@ -1,7 +1,7 @@
 //! One server or an ensemble of three, and what can be read from outside about its work.
 
 use super::bystanders;
-use crate::compare::DATA;
+use crate::dataset::DATA;
 use crate::ensemble::{self, Ensemble};
 use crate::frame;
 use crate::server::{self, BlockingSession, Server, ServerKind};

@@ -22,9 +22,9 @@ mod results;
 mod runner;
 
 use crate::command::{self, Options};
+use crate::metric::Metric;
 use crate::report::Sample;
 use crate::server::ServerKind;
-use crate::workload::Metric;
 use deployment::Deployment;
 use results::Results;
 use runner::{Runner, Sizing, Step};
@@ -128,13 +128,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     };
     println!(
         "{}; scale {scale}, repeated steps of {duration:?}, limit {limit:?}.\n",
-        command::describe_machine(
-            &kinds,
-            options.text("heap"),
-            run.warm_up,
-            &run.directory,
-            false
-        )?
+        command::describe_machine(&kinds, options.text("heap"), run.warm_up, &run.directory)?
     );
     for members in sizes {
         for kind in &kinds {

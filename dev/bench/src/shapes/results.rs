@@ -1,9 +1,8 @@
 //! Turns measured steps into samples, and lists Oxkeeper's expected results at the full scale.
 
 use super::runner::Step;
-use crate::compare::MEGABYTE;
-use crate::report::{Sample, Samples};
-use crate::workload::{Bound, Expectation, Metric};
+use crate::metric::{MEGABYTE, Metric};
+use crate::report::{Limit, Sample, Samples};
 use std::time::Duration;
 
 /// Steps that consist of transactions of the maximum size, which are not split into slices.
@@ -52,9 +51,8 @@ impl Results {
 
         let mut verdicts = String::new();
         for (_, step) in self.steps.iter().filter(|(server, _)| server == "oxkeeper") {
-            for (metric, bound) in expectations(step) {
-                let verdict =
-                    samples.of_workload(self.title(step)).verdict(&Expectation { metric, bound });
+            for (metric, limit) in expectations(step) {
+                let verdict = samples.of_workload(self.title(step)).verdict(metric, limit);
                 verdicts += &format!("- `{}`, {verdict}\n", step.key);
             }
         }
@@ -95,23 +93,23 @@ pub fn sample(step: &Step) -> Sample {
     sample
 }
 
-fn expectations(step: &Step) -> Vec<(Metric, Bound)> {
-    let mut bounds = match step.key {
+fn expectations(step: &Step) -> Vec<(Metric, Limit)> {
+    let mut limits = match step.key {
         "herd" => vec![
-            (Metric::AddedMegabytes, Bound::AtMost(32.0)),
-            (Metric::ServerCpuUs, Bound::AtMostTimesEcho(1.3)),
+            (Metric::AddedMegabytes, Limit::Absolute(32.0)),
+            (Metric::ServerCpuUs, Limit::TimesEcho(1.3)),
         ],
-        "pairs" => vec![(Metric::AddedMegabytes, Bound::AtMost(128.0))],
-        "wchs" | "top" => vec![(Metric::ServerCpuUs, Bound::AtMost(5000.0))],
-        "long-reads" => vec![(Metric::Disconnected, Bound::AtMost(0.0))],
+        "pairs" => vec![(Metric::AddedMegabytes, Limit::Absolute(128.0))],
+        "wchs" | "top" => vec![(Metric::ServerCpuUs, Limit::Absolute(5000.0))],
+        "long-reads" => vec![(Metric::Disconnected, Limit::Absolute(0.0))],
         _ => Vec::new(),
     };
     if step.impact.is_none() {
-        bounds.push((Metric::ServerCpuUs, Bound::AtMostTimesJava(0.25)));
+        limits.push((Metric::ServerCpuUs, Limit::TimesJava(0.25)));
     } else if !UNSLICED.contains(&step.key) {
-        bounds.push((Metric::LongestHoldMs, Bound::AtMost(20.0)));
+        limits.push((Metric::LongestHoldMs, Limit::Absolute(20.0)));
     }
-    bounds
+    limits
 }
 
 #[cfg(test)]
