@@ -47,6 +47,8 @@ oxkeeper-bench release [part...] --previous BINARY   compares with ZooKeeper and
   --results DIR         keeps the samples of each part (default target/bench/release)
   --quick               a short trial that writes to DIR/quick only
   --render              writes the pages from samples.tsv, without measuring
+oxkeeper-bench builds [part...] --against BINARY   runs the parts of release on this build and another, and prints the figures
+  --results DIR         (default target/bench/builds)       --quick     a short trial
 oxkeeper-bench load --address A:P [options]      run one load on any server
   --op get|exists|set|create|mixed|multi|children   --path PARENT (default /bench, gets 1000 children if missing)
   --sessions N          --outstanding N      --rate PER_SECOND (open loop)      --seconds S      --bytes N
@@ -75,6 +77,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
             "growth" => growth::run(&options),
             "slow-disk" => slow_disk::run(&options),
             "release" => page::run(&options),
+            "builds" => page::compare_builds(&options),
             "load" => run_load(&options),
             "storm" => run_storm(&options),
             "echo" => run_echo(&options),

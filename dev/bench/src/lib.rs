@@ -7,7 +7,7 @@
 //! | [`echo`], [`machine_pauses`] | show the machine's limits |
 //! | `small_requests`, `shapes` | measure throughput, latency and CPU time under load |
 //! | [`counts`], [`elections`], `growth`, `restarts`, `slow_disk` | the other benchmarks |
-//! | `page` | measures the figures of the manual |
+//! | `page` | measures the figures of the manual, or compares two builds |
 //! | [`metric`], [`report`] | collect, save and render all results |
 //!
 //! Frames are encoded before the measurement starts: the generator must be much cheaper than any

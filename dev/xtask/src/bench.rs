@@ -26,7 +26,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
             script.arg(root.join("dev/bench/zkcli.py"));
             execute(script.arg("--oxkeeper").arg(target.join("release/oxkeeper")).args(rest))
         }
-        "elections" | "growth" | "release" | "shapes" | "slow-disk" => {
+        "builds" | "elections" | "growth" | "release" | "shapes" | "slow-disk" => {
             execute(generator(root, &target, first, rest)?.args(rest))
         }
         _ => Err("name a benchmark; `cargo xtask bench --help` lists them".to_owned()),

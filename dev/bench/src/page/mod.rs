@@ -1,4 +1,5 @@
 //! `oxkeeper-bench release`: measures the figures of the README and the performance page.
+//! `oxkeeper-bench builds` runs the same parts on two builds of Oxkeeper, and writes no page.
 //!
 //! `parts` takes the samples, and `tables` renders them. Each sample is saved at once and a failure
 //! does not stop the run, so nothing measured is lost.
@@ -9,9 +10,10 @@ mod parts;
 mod tables;
 
 use crate::command::{self, Options};
+use crate::metric::Metric;
 use crate::report::{Sample, Samples, replace_section};
 use crate::server::{self, ServerKind};
-use parts::{PARTS, Run};
+use parts::{PARTS, Part, Run};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -20,6 +22,7 @@ use std::{fs, io};
 const ZOOKEEPER: &str = "ZooKeeper";
 const OXKEEPER: &str = "Oxkeeper";
 const PREVIOUS: &str = "Previous release";
+const OTHER_BUILD: &str = "Other build";
 const ECHO: &str = "Echo server";
 
 /// Samples of each load and each failover.
@@ -55,10 +58,7 @@ impl Recorder {
 
 /// Measures the named parts, or all of them, and writes the pages.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
-    let names = PARTS.map(|part| part.name);
-    if let Some(name) = options.positionals.iter().find(|name| !names.contains(&name.as_str())) {
-        return Err(format!("unknown part {name}; the parts are {}", names.join(", ")));
-    }
+    check_part_names(options)?;
 
     let mut results = PathBuf::from(options.text("results").unwrap_or("target/bench/release"));
     let mut output = PathBuf::from(".");
@@ -75,16 +75,63 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if options.flag("render") {
         samples.load(&data_file).map_err(at(&data_file))?;
     } else {
-        let files = names.map(|name| results.join(format!("{name}.tsv")));
-        measure(options, &files)?;
-        for file in &files {
-            samples.load(file).map_err(at(file))?;
+        measure_release(options, &results)?;
+        for part in &PARTS {
+            let file = part.samples_file(&results);
+            samples.load(&file).map_err(at(&file))?;
         }
         samples.conditions.dedup();
         samples.save(&data_file).map_err(at(&data_file))?;
     }
 
     write_pages(&samples, &output)?;
+    check_failures(&samples)
+}
+
+/// Measures the named parts, or all of them, on this build and another, and prints the figures.
+pub(crate) fn compare_builds(options: &Options) -> Result<(), String> {
+    check_part_names(options)?;
+    let other = other_build(options, "against")?;
+    let results = Path::new(options.text("results").unwrap_or("target/bench/builds"));
+    fs::create_dir_all(results).map_err(at(results))?;
+
+    let scratch = command::scratch(options)?;
+    measure(options, vec![(OTHER_BUILD, other)], scratch.path(), results)?;
+
+    let mut samples = Samples::default();
+    for part in selected_parts(options) {
+        let file = part.samples_file(results);
+        samples.load(&file).map_err(at(&file))?;
+    }
+
+    let ranged = [Metric::PerSecond, Metric::P50Us, Metric::ServerCpuUs, Metric::Milliseconds];
+    for workload in samples.workloads() {
+        println!("{}\n", samples.of_workload(workload).summary_table("workload", &ranged));
+    }
+    check_failures(&samples)
+}
+
+fn check_part_names(options: &Options) -> Result<(), String> {
+    let names = PARTS.map(|part| part.name);
+    match options.positionals.iter().find(|name| !names.contains(&name.as_str())) {
+        Some(name) => Err(format!("unknown part {name}; the parts are {}", names.join(", "))),
+        None => Ok(()),
+    }
+}
+
+fn selected_parts(options: &Options) -> impl Iterator<Item = Part> {
+    let names = &options.positionals;
+    PARTS.into_iter().filter(|part| names.is_empty() || names.iter().any(|it| it == part.name))
+}
+
+/// Returns the build of Oxkeeper that a required option names.
+fn other_build(options: &Options, option: &str) -> Result<ServerKind, String> {
+    let path = options.text(option).ok_or_else(|| format!("--{option} BINARY is required"))?;
+    let binary = fs::canonicalize(path).map_err(at(Path::new(path)))?;
+    Ok(ServerKind::OtherBuild { binary, measures_lock_holds: false })
+}
+
+fn check_failures(samples: &Samples) -> Result<(), String> {
     let failures = samples.failures();
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
@@ -103,25 +150,30 @@ fn write_pages(samples: &Samples, output: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
+fn measure_release(options: &Options, results: &Path) -> Result<(), String> {
+    let previous = other_build(options, "previous")?;
+    let scratch = command::scratch(options)?;
+    let java = format!("java-{}", options.text("zookeeper").unwrap_or("3.9.6"));
+    let zookeeper =
+        ServerKind::from_name(&java, &command::oxkeeper(options), Some("3g"), scratch.path())?;
+    measure(options, vec![(ZOOKEEPER, zookeeper), (PREVIOUS, previous)], scratch.path(), results)
+}
+
+/// Runs the selected parts on `servers` and on this build, and saves the samples in `results`.
+fn measure(
+    options: &Options,
+    mut servers: Vec<(&'static str, ServerKind)>,
+    directory: &Path,
+    results: &Path,
+) -> Result<(), String> {
     let started_at = Instant::now();
     let is_quick = options.flag("quick");
-    let previous = options.text("previous").ok_or("--previous BINARY is required")?;
-    let binary = fs::canonicalize(previous).map_err(at(Path::new(previous)))?;
-    let zookeeper = format!("java-{}", options.text("zookeeper").unwrap_or("3.9.6"));
-
-    let scratch = command::scratch(options)?;
-    let kind = |name: &str| {
-        ServerKind::from_name(name, &command::oxkeeper(options), Some("3g"), scratch.path())
-    };
+    let kind = |name| ServerKind::from_name(name, &command::oxkeeper(options), None, directory);
+    servers.push((OXKEEPER, kind("oxkeeper")?));
     let mut run = Run {
-        servers: vec![
-            (ZOOKEEPER, kind(&zookeeper)?),
-            (PREVIOUS, ServerKind::OtherBuild { binary, measures_lock_holds: false }),
-            (OXKEEPER, kind("oxkeeper")?),
-        ],
+        servers,
         echo: kind("echo")?,
-        directory: scratch.path(),
+        directory,
         divisor: if is_quick { 50 } else { 1 },
         repeat_until: started_at,
     };
@@ -130,10 +182,10 @@ fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
 
     // All files are emptied first, so that an interrupted run is not mixed with an earlier one.
     let mut chosen = Vec::new();
-    for (part, file) in PARTS.into_iter().zip(files) {
-        if options.positionals.is_empty() || options.positionals.iter().any(|it| it == part.name) {
-            chosen.push((part, file, Recorder::create(file, &conditions).map_err(at(file))?));
-        }
+    for part in selected_parts(options) {
+        let file = part.samples_file(results);
+        let recorder = Recorder::create(&file, &conditions).map_err(at(&file))?;
+        chosen.push((part, file, recorder));
     }
 
     for (part, file, mut recorder) in chosen {
@@ -141,7 +193,7 @@ fn measure(options: &Options, files: &[PathBuf]) -> Result<(), String> {
             run.repeat_until = started_at + Duration::from_secs(part.cutoff_seconds);
         }
         if let Err(error) = (part.measure)(&run, &mut recorder) {
-            recorder.record(part.name, "all servers", Err(error)).map_err(at(file))?;
+            recorder.record(part.name, "all servers", Err(error)).map_err(at(&file))?;
         }
         eprintln!("{} finished {:.0?} into the run", part.name, started_at.elapsed());
     }
@@ -153,13 +205,12 @@ fn conditions(run: &Run<'_>) -> io::Result<String> {
     let cpus = fs::read_to_string("/proc/cpuinfo")?;
     let model = cpus.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
     Ok(format!(
-        "Measured on {}: {} cores ({}), Linux {}, a median fdatasync of {} us, {}, {}.",
+        "Measured on {}: {} cores ({}), Linux {}, a median fdatasync of {} us, {}.",
         command::date_and_commit(),
         std::thread::available_parallelism()?,
         model.map_or(std::env::consts::ARCH, |(_, model)| model),
         fs::read_to_string("/proc/sys/kernel/osrelease")?.trim(),
         server::disk_sync_p50(run.directory)?.as_micros(),
-        command::java_version()?,
         versions(run)?.join(", "),
     ))
 }
@@ -167,14 +218,17 @@ fn conditions(run: &Run<'_>) -> io::Result<String> {
 /// Names the servers with which this build is compared.
 fn versions(run: &Run<'_>) -> io::Result<Vec<String>> {
     let mut versions = Vec::new();
-    for (_, kind) in &run.servers {
+    for (name, kind) in &run.servers {
         match kind {
-            ServerKind::Java { version, .. } => versions.push(format!("ZooKeeper {version}")),
+            ServerKind::Java { version, .. } => {
+                versions.push(command::java_version()?);
+                versions.push(format!("ZooKeeper {version}"));
+            }
             ServerKind::OtherBuild { binary, .. } => {
                 let output = Command::new(binary).arg("--version").output()?;
                 let text = String::from_utf8_lossy(&output.stdout);
                 let version = text.split_whitespace().nth(1).unwrap_or("unknown");
-                versions.push(format!("previous release {version}"));
+                versions.push(format!("{} {version}", name.to_lowercase()));
             }
             ServerKind::Oxkeeper { .. } | ServerKind::Echo { .. } => {}
         }

@@ -11,7 +11,7 @@ use crate::server::{ScratchDirectory, ServerKind};
 use crate::shapes::deployment::Deployment;
 use crate::{dataset, restarts, slow_disk};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 pub(super) struct Part {
@@ -20,6 +20,12 @@ pub(super) struct Part {
     /// From this second of the run, the part repeats no round. That leaves time for one round of
     /// each later part within 18 minutes.
     pub cutoff_seconds: u64,
+}
+
+impl Part {
+    pub(super) fn samples_file(&self, results: &Path) -> PathBuf {
+        results.join(format!("{}.tsv", self.name))
+    }
 }
 
 /// Failover is last, because its rounds are what a slow machine can best do without.
