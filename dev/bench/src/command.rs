@@ -67,7 +67,7 @@ pub fn main(arguments: &[String]) -> ExitCode {
     oxkeeper_net::reserve_descriptors();
     let outcome = match arguments.split_first() {
         Some((command, rest)) => Options::parse(rest).and_then(|options| match command.as_str() {
-            _ if options.flag("help") => {
+            _ if command == "--help" || options.flag("help") => {
                 println!("{}", help());
                 Ok(())
             }

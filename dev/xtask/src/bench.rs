@@ -3,13 +3,26 @@
 //! Except for `capi` and `zkcli`, `oxkeeper-bench` measures, in a process of its own.
 
 use crate::capi;
-use crate::process::execute;
+use crate::process::{cargo, execute};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The instructions for each operation, as they were when this file was last written.
 const COUNTS: &str = "dev/bench/instructions.txt";
+
+const USAGE: &str = "\
+cargo xtask bench capi [SECONDS]       the C library beside ZooKeeper's
+cargo xtask bench zkcli [--rounds N]   the CLI beside ZooKeeper's
+
+builds, counts, elections, growth, release, shapes and slow-disk run the commands of oxkeeper-bench:
+";
+
+/// Prints all benchmarks and their options. Builds `oxkeeper-bench`, which knows most of them.
+pub fn help(root: &Path) -> Result<(), String> {
+    println!("{USAGE}");
+    execute(cargo(root).args(["run", "-p", "oxkeeper-bench", "--", "--help"]))
+}
 
 /// Runs the benchmark that the first argument names.
 pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
@@ -75,6 +88,5 @@ pub fn count_command(target: &Path, is_blessed: bool) -> [OsString; 6] {
 }
 
 fn build(root: &Path, arguments: &[&str]) -> Result<(), String> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-    execute(Command::new(cargo).args(["build", "--quiet"]).args(arguments).current_dir(root))
+    execute(cargo(root).args(["build", "--quiet"]).args(arguments))
 }

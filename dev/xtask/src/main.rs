@@ -166,32 +166,35 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let wanted = arguments.first().map_or("", String::as_str);
     let found = COMMANDS.iter().find(|(name, _, _)| *name == wanted);
-    // `--help` must not start the command.
-    let wants_help = arguments.iter().any(|argument| matches!(argument.as_str(), "-h" | "--help"));
-    if let (Some((name, what, _)), true) = (found, wants_help) {
-        println!("cargo xtask {name}: {what}");
-        match *name {
-            "dist" => println!("{}\n{}", dist::USAGE, build::USAGE),
-            "build" | "install" | "install-capi" => {
-                println!("{}\n{}", install::USAGE, build::USAGE);
-            }
-            "real" => println!("{}", real::kubernetes::USAGE),
-            _ => {}
-        }
-        return ExitCode::SUCCESS;
-    }
-    let Some((_, _, command)) = found else {
+    let Some((name, what, command)) = found else {
         eprintln!("usage: cargo xtask <command>");
         for (name, what, _) in COMMANDS {
             eprintln!("  {name:14} {what}");
         }
         return ExitCode::from(2);
     };
-    match command(root, &arguments[1..]) {
+
+    // `--help` must not start the command.
+    let wants_help = arguments.iter().any(|argument| matches!(argument.as_str(), "-h" | "--help"));
+    let result =
+        if wants_help { print_help(root, name, what) } else { command(root, &arguments[1..]) };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("xtask {wanted}: {reason}");
             ExitCode::FAILURE
         }
     }
+}
+
+fn print_help(root: &Path, name: &str, what: &str) -> Result<(), String> {
+    println!("cargo xtask {name}: {what}");
+    match name {
+        "bench" => bench::help(root)?,
+        "dist" => println!("{}\n{}", dist::USAGE, build::USAGE),
+        "build" | "install" | "install-capi" => println!("{}\n{}", install::USAGE, build::USAGE),
+        "real" => println!("{}", real::kubernetes::USAGE),
+        _ => {}
+    }
+    Ok(())
 }
