@@ -62,7 +62,6 @@ const COMMANDS: &[(&str, &str, Command)] = &[
         "[NAME...]: installs the packages and libraries that the tests need",
         |_, arguments| prerequisites::run(arguments),
     ),
-    ("clients", "compares real clients on Java and on Oxkeeper", |root, _| test::clients(root)),
     (
         "release-check",
         "[--list | --status] [--part N | --only STEP...]: runs the tests that CI omits, and \

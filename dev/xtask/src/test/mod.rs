@@ -81,14 +81,6 @@ pub fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
     runner::run(root, checks::in_one_lane(vec![step.args(options)]))
 }
 
-/// Compares the real clients on Java's server and on ours.
-///
-/// # Errors
-/// If something is missing, or a client observes a difference.
-pub fn clients(root: &Path) -> Result<(), String> {
-    runner::run(root, checks::only(&["third_party".to_owned()])?)
-}
-
 /// Runs the scripts in `compat-tests/src/scripts` whose names contain this text.
 ///
 /// # Errors
