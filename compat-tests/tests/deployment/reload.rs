@@ -388,12 +388,10 @@ fn reloading_from_the_previous_release_preserves_client_state() {
     assert_reload_preserves_state(server, installation, None, "/standalone");
 }
 
-/// `OXKEEPER_0_2_0_BIN` names a binary to take in place of building one.
 #[test]
 #[ignore = "needs the repository's history, and minutes to build that release"]
 fn reloading_from_version_0_2_0_preserves_client_state() {
-    let build = || released::build("0.2.0", "bc7a10deecf287176e08f7374783ccb98bc4540f");
-    let old = std::env::var_os("OXKEEPER_0_2_0_BIN").map_or_else(build, Into::into);
+    let old = released::build("0.2.0", "bc7a10deecf287176e08f7374783ccb98bc4540f");
     reload_ensemble_from("0.2.0", &old);
 
     let Standalone { server, installation, .. } = &mut Standalone::start(|options| options);

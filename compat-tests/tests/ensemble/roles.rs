@@ -2,8 +2,7 @@
 //! the protocol scripts and the four-letter commands, through leader, follower and observer. In
 //! mixed ensembles this includes ZooKeeper's learners, whose replies depend on an Oxkeeper leader.
 //!
-//! `OXKEEPER_SCRIPT` selects scripts by a part of their names, `OXKEEPER_SHOWN` sets the number of
-//! printed differences.
+//! `OXKEEPER_SCRIPT` selects scripts by a part of their names.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -26,6 +25,8 @@ type Members = [Subject; 4];
 const FOLLOWER: usize = 0;
 const LEADER: usize = 2;
 const OBSERVER: usize = 3;
+
+const MAX_PRINTED_DIFFERENCES: usize = 6;
 
 /// Excludes scripts with invalid frames: a Java leader does not answer a learner's undecodable
 /// request, which blocks all writing sessions of the learner. `scripts` tests them on standalone
@@ -282,8 +283,6 @@ fn mismatches(
     subject_output: &Responses,
     is_oxkeeper: bool,
 ) -> BTreeMap<&'static str, String> {
-    let max_differences: usize =
-        std::env::var("OXKEEPER_SHOWN").ok().and_then(|text| text.parse().ok()).unwrap_or(6);
     let mut reports = BTreeMap::new();
     for (&command, java_output) in &java_output.commands {
         let subject_output = &subject_output.commands[command];
@@ -304,7 +303,8 @@ fn mismatches(
             reports.insert(script, format!("== {script}: no longer differs\n"));
         } else if !is_known && !found.is_empty() {
             let head = format!("== {script}: {} of {} differ\n", found.len(), java_output.len());
-            reports.insert(script, head + &found[..max_differences.min(found.len())].concat());
+            reports
+                .insert(script, head + &found[..MAX_PRINTED_DIFFERENCES.min(found.len())].concat());
         }
     }
     reports

@@ -15,6 +15,8 @@ use oxkeeper_compat_tests::scripts::{self, Script, Setup};
 use oxkeeper_compat_tests::subject::{Server, Subject};
 use oxkeeper_testkit::{Rng, is_soak, seed};
 
+const MAX_PRINTED_DIFFERENCES: usize = 8;
+
 /// Whether the server is reloaded in the middle of the scripts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reloads {
@@ -121,7 +123,7 @@ fn compare(group: &[Script], subject: Subject, reloads: Reloads, must_differ: fn
             (0, true) => report += &format!("== {name}: no longer differs\n"),
             (count @ 1.., false) => {
                 report += &format!("== {name} ({setup:?}): {count} steps differ\n");
-                report.extend(differences.into_iter().take(max_printed_differences()));
+                report.extend(differences.into_iter().take(MAX_PRINTED_DIFFERENCES));
             }
             _ => {}
         }
@@ -130,10 +132,6 @@ fn compare(group: &[Script], subject: Subject, reloads: Reloads, must_differ: fn
     if reloads == Reloads::AtRandom && group.iter().all(is_selected) {
         assert!(has_reloaded, "every reload was refused");
     }
-}
-
-fn max_printed_differences() -> usize {
-    std::env::var("OXKEEPER_SHOWN").ok().and_then(|text| text.parse().ok()).unwrap_or(8)
 }
 
 /// Scripts with intended differences, and their reasons (docs/reference/compatibility.md).

@@ -149,11 +149,9 @@ fn corrupt_files_never_yield_a_wrong_tree() {
     let last_log = files.iter().filter_map(|(name, _)| zxid(name)).max().expect("a log");
     let last_log = format!("log.{last_log:x}");
     let mut random = rng();
-    let offset_count = std::env::var("OXKEEPER_PLACES")
-        .map_or(OFFSETS_PER_FILE, |offset_count| offset_count.parse().expect("a number"));
     let (mut whole, mut refused, mut shorter) = (0, 0, 0);
     for (name, used) in &files {
-        for _ in 0..offset_count {
+        for _ in 0..OFFSETS_PER_FILE {
             let offset = random.usize(..*used);
             for kind in [Corruption::Flip(random.u8(..8)), Corruption::Zero, Corruption::Truncate] {
                 match start_on_corrupt_copy(&base.path, name, offset, kind) {

@@ -193,12 +193,10 @@ fn client_libraries_stay_connected_during_a_rolling_reload() {
 }
 
 /// Prints the longest wait of a request beside the time of a start on the same data.
-/// `OXKEEPER_ZNODES` chooses another size.
 #[test]
 #[ignore = "waits for cargo xtask soak: a million znodes"]
 fn measure_the_reload_pause_with_a_million_znodes() {
-    let znodes: usize =
-        std::env::var("OXKEEPER_ZNODES").map_or(1_000_000, |text| text.parse().expect("a number"));
+    let znodes = 1_000_000;
     let files = TemporaryDirectory::new();
     let mut ensemble = start("reload a million", &files);
     let mut filler = connect(ensemble.address(2));
