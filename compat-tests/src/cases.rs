@@ -8,7 +8,7 @@
 /// ```text
 /// cases!(kills_lose_no_write, kill_each_member, [
 ///     oxkeeper_leader([Java39, Java39, server_under_test()]),
-///     #[ignore = "soak"]
+///     #[ignore = "part of the release check"]
 ///     java39_leader([server_under_test(), server_under_test(), Java39]),
 /// ]);
 /// ```

@@ -152,107 +152,107 @@ cases!(
         cut_1to3_3to1_3to2(&[(1, 3), (3, 1), (3, 2)]),
         cut_1to2_1to3_3to1_3to2(&[(1, 2), (1, 3), (3, 1), (3, 2)]),
         cut_1to2_1to3_2to1_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3(&[(1, 3)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3(&[(1, 2), (1, 3)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to1(&[(2, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1(&[(1, 3), (2, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to1(&[(1, 2), (1, 3), (2, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to3(&[(2, 3)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to3(&[(1, 2), (2, 3)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to3(&[(1, 2), (1, 3), (2, 3)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to1_2to3(&[(1, 2), (2, 1), (2, 3)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1_2to3(&[(1, 3), (2, 1), (2, 3)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_3to1(&[(3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_3to1(&[(1, 2), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_3to1(&[(1, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_3to1(&[(1, 2), (1, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to1_3to1(&[(2, 1), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to1_3to1(&[(1, 2), (2, 1), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1_3to1(&[(1, 3), (2, 1), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to1_3to1(&[(1, 2), (1, 3), (2, 1), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to3_3to1(&[(2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to3_3to1(&[(1, 2), (2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to3_3to1(&[(1, 3), (2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to3_3to1(&[(1, 2), (1, 3), (2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to1_2to3_3to1(&[(2, 1), (2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to1_2to3_3to1(&[(1, 2), (2, 1), (2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1_2to3_3to1(&[(1, 3), (2, 1), (2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to1_2to3_3to1(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_3to2(&[(3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_3to2(&[(1, 2), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_3to2(&[(1, 2), (1, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to1_3to2(&[(2, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1_3to2(&[(1, 3), (2, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to1_3to2(&[(1, 2), (1, 3), (2, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to3_3to2(&[(2, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to3_3to2(&[(1, 2), (2, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to3_3to2(&[(1, 2), (1, 3), (2, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to1_2to3_3to2(&[(2, 1), (2, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to1_2to3_3to2(&[(1, 2), (2, 1), (2, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1_2to3_3to2(&[(1, 3), (2, 1), (2, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to1_2to3_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_3to1_3to2(&[(1, 2), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to1_3to1_3to2(&[(2, 1), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to1_3to1_3to2(&[(1, 2), (2, 1), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1_3to1_3to2(&[(1, 3), (2, 1), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to3_3to1_3to2(&[(2, 3), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to3_3to1_3to2(&[(1, 2), (2, 3), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to3_3to1_3to2(&[(1, 3), (2, 3), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 3), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_2to1_2to3_3to1_3to2(&[(2, 1), (2, 3), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_2to1_2to3_3to1_3to2(&[(1, 2), (2, 1), (2, 3), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to3_2to1_2to3_3to1_3to2(&[(1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         cut_1to2_1to3_2to1_2to3_3to1_3to2(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]),
     ]
 );
@@ -313,41 +313,41 @@ cases!(
     [
         seed_10(10),
         seed_13(13),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_00(0),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_01(1),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_02(2),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_03(3),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_04(4),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_05(5),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_06(6),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_07(7),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_08(8),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_09(9),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_11(11),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_12(12),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_14(14),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_15(15),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_16(16),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_17(17),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_18(18),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seed_19(19),
     ]
 );

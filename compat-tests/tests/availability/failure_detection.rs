@@ -89,9 +89,9 @@ cases!(
     [
         all_packets_dropped(Some(&[(2, 0), (2, 1), (0, 2), (1, 2)])),
         outbound_packets_dropped(Some(&[(2, 0), (2, 1)])),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         process_paused(None),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         inbound_packets_dropped(Some(&[(0, 2), (1, 2)])),
     ]
 );
@@ -192,7 +192,7 @@ cases!(
         ),
         election_java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper], false),
         election_oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39], false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         election_java39_led_by_oxkeeper(&[Java39, Java39, Oxkeeper], false),
     ]
 );

@@ -254,19 +254,19 @@ cases!(
     large_write,
     [
         to_leader_with_400_ms_round_trip(LEADER, |network| network.set_round_trip(400)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         to_leader_with_150_ms_round_trip(LEADER, |network| network.set_round_trip(150)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         to_leader_with_300_ms_round_trip(LEADER, |network| network.set_round_trip(300)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         to_leader_at_16_mbit_per_second(LEADER, |network| network.set_bandwidth(16)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         to_follower_with_150_ms_round_trip(FOLLOWER, |network| network.set_round_trip(150)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         to_follower_with_300_ms_round_trip(FOLLOWER, |network| network.set_round_trip(300)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         to_follower_with_400_ms_round_trip(FOLLOWER, |network| network.set_round_trip(400)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         to_follower_at_16_mbit_per_second(FOLLOWER, |network| network.set_bandwidth(16)),
     ]
 );
@@ -276,7 +276,7 @@ cases!(
     close_or_expire_sessions,
     [
         sessions_are_closed(1000, false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         sessions_expire(1000, true),
     ]
 );
@@ -286,7 +286,7 @@ cases!(
     long_reads,
     [
         pipeline_of_300(300),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         pipeline_of_1000(1000),
     ]
 );
@@ -295,7 +295,7 @@ cases!(
     wchs_causes_no_election,
     watch_report,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         with_1_500_000_watches(1_500_000),
     ]
 );

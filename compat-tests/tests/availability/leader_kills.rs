@@ -47,13 +47,13 @@ cases!(
         oxkeeper_led_by_java39(&[Oxkeeper, Oxkeeper, Java39]),
         oxkeeper_java39_led_by_oxkeeper(&[Oxkeeper, Java39, Oxkeeper]),
         oxkeeper_java38_led_by_oxkeeper(&[Oxkeeper, Java38, Oxkeeper]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper(&[Oxkeeper; 3]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java38(&[Oxkeeper, Oxkeeper, Java38]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_java38(&[Oxkeeper, Java39, Java38]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_oxkeeper(&[Java39, Oxkeeper, Oxkeeper]),
     ]
 );

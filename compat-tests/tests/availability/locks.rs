@@ -372,140 +372,140 @@ cases!(
             Minority(&[Leader]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_partitioned_with_one_java39_follower(
             Servers::OneJavaFollower,
             THREE_VOTERS,
             Minority(&[Leader]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_reset_with_one_java39_follower(
             Servers::OneJavaFollower,
             THREE_VOTERS,
             Minority(&[Leader]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         follower_partitioned_with_one_java39_follower(
             Servers::OneJavaFollower,
             THREE_VOTERS,
             Minority(&[Follower]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         follower_reset_with_one_java39_follower(
             Servers::OneJavaFollower,
             THREE_VOTERS,
             Minority(&[Follower]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_follower_isolated_with_one_java39_follower(
             Servers::OneJavaFollower,
             FIVE_VOTERS,
             Isolated(&[Leader, Follower]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_follower_reset_with_one_java39_follower(
             Servers::OneJavaFollower,
             FIVE_VOTERS,
             Isolated(&[Leader, Follower]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_partitioned_with_one_java39_leader(
             Servers::OneJavaLeader,
             THREE_VOTERS,
             Minority(&[Leader]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_reset_with_one_java39_leader(
             Servers::OneJavaLeader,
             THREE_VOTERS,
             Minority(&[Leader]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         follower_partitioned_with_one_java39_leader(
             Servers::OneJavaLeader,
             THREE_VOTERS,
             Minority(&[Follower]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         follower_reset_with_one_java39_leader(
             Servers::OneJavaLeader,
             THREE_VOTERS,
             Minority(&[Follower]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_follower_isolated_with_one_java39_leader(
             Servers::OneJavaLeader,
             FIVE_VOTERS,
             Isolated(&[Leader, Follower]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_follower_reset_with_one_java39_leader(
             Servers::OneJavaLeader,
             FIVE_VOTERS,
             Isolated(&[Leader, Follower]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_partitioned_with_leases_disabled(
             Servers::LeasesDisabled,
             THREE_VOTERS,
             Minority(&[Leader]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_reset_with_leases_disabled(
             Servers::LeasesDisabled,
             THREE_VOTERS,
             Minority(&[Leader]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         follower_partitioned_with_leases_disabled(
             Servers::LeasesDisabled,
             THREE_VOTERS,
             Minority(&[Follower]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         follower_reset_with_leases_disabled(
             Servers::LeasesDisabled,
             THREE_VOTERS,
             Minority(&[Follower]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_follower_isolated_with_leases_disabled(
             Servers::LeasesDisabled,
             FIVE_VOTERS,
             Isolated(&[Leader, Follower]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_follower_reset_with_leases_disabled(
             Servers::LeasesDisabled,
             FIVE_VOTERS,
             Isolated(&[Leader, Follower]),
             Fault::Reset
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_observer_isolated_with_one_java39_observer(
             Servers::OneJavaObserver,
             THREE_WITH_OBSERVER,
             Isolated(&[Leader, Observer]),
             Fault::DropAll
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_and_observer_reset_with_one_java39_observer(
             Servers::OneJavaObserver,
             THREE_WITH_OBSERVER,

@@ -163,7 +163,7 @@ fn registration(address: SocketAddr, id: usize) -> Option<Vec<u8>> {
 }
 
 #[test]
-#[ignore = "soak: two brokers, and a JVM for each command"]
+#[ignore = "two brokers, and a JVM for each command; part of the release check"]
 fn brokers_survive_the_replacement_of_their_ensemble() {
     let mut ensemble = Ensemble::new("under Kafka", &Plan::new(&[Subject::Java38; 3], &[]));
     ensemble.start_all();

@@ -635,7 +635,7 @@ impl Drop for ApiServer {
 }
 
 #[test]
-#[ignore = "soak: installs 600 MB"]
+#[ignore = "installs 600 MB; part of the release check"]
 fn kubernetes_accepts_the_manifests() {
     let server = ApiServer::start();
     let apply = |file: PathBuf, outcomes: &[&str]| {

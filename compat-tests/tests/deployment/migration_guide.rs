@@ -120,17 +120,17 @@ cases!(
     follow_the_guide,
     [
         v3_4_14(Subject::Old(OldRelease::V3_4_14)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(Subject::Old(OldRelease::V3_4_6)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(Subject::Old(OldRelease::V3_5_10)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(Subject::Old(OldRelease::V3_6_4)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(Subject::Old(OldRelease::V3_7_2)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_9_6(Subject::Java39),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_10_0(Subject::Java310),
     ]
 );

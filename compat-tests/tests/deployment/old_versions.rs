@@ -1,7 +1,7 @@
 //! Ensembles and data directories shared with the real servers of ZooKeeper 3.4 to 3.7.
 //!
 //! CI runs two cases with 3.4.14. The arguments `--include-ignored v3_5_10` run all cases of one
-//! release, as the soak does; that needs `cargo xtask prerequisites old-java kdc`.
+//! release, as the release check does; that needs `cargo xtask prerequisites old-java kdc`.
 
 mod elections;
 mod requests;
@@ -135,15 +135,15 @@ cases!(
     migrate,
     [
         v3_4_14(V3_4_14, None),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(V3_4_5, None),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6, None),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10, None),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4, None),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2, None),
     ]
 );
@@ -152,13 +152,13 @@ cases!(
     migration_and_rollback_work_with_digest_md5,
     migrate,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14, Some(QuorumSecurity::Digest)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10, Some(QuorumSecurity::Digest)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4, Some(QuorumSecurity::Digest)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2, Some(QuorumSecurity::Digest)),
     ]
 );
@@ -167,13 +167,13 @@ cases!(
     migration_and_rollback_work_with_kerberos,
     migrate,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14, Some(QuorumSecurity::Kerberos)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10, Some(QuorumSecurity::Kerberos)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4, Some(QuorumSecurity::Kerberos)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2, Some(QuorumSecurity::Kerberos)),
     ]
 );
@@ -227,17 +227,17 @@ cases!(
     old_leader_sends_diff_and_snap,
     catch_up,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(V3_4_5, Old(V3_4_5), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
     ]
 );
@@ -246,17 +246,17 @@ cases!(
     old_learner_accepts_diff_and_snap,
     catch_up,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(V3_4_5, Oxkeeper, Old(V3_4_5)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
     ]
 );
@@ -280,17 +280,17 @@ cases!(
     old_leader_sends_trunc,
     truncate,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(V3_4_5, Old(V3_4_5), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6, Old(V3_4_6), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14, Old(V3_4_14), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10, Old(V3_5_10), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4, Old(V3_6_4), Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2, Old(V3_7_2), Oxkeeper),
     ]
 );
@@ -299,17 +299,17 @@ cases!(
     old_learner_accepts_trunc,
     truncate,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(V3_4_5, Oxkeeper, Old(V3_4_5)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6, Oxkeeper, Old(V3_4_6)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14, Oxkeeper, Old(V3_4_14)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10, Oxkeeper, Old(V3_5_10)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4, Oxkeeper, Old(V3_6_4)),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2, Oxkeeper, Old(V3_7_2)),
     ]
 );
@@ -338,17 +338,17 @@ cases!(
     follower_rejoins_after_snap_from_an_idle_old_leader,
     rejoin_after_idle_snapshot,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(V3_4_5),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2),
     ]
 );
@@ -383,17 +383,17 @@ cases!(
     setting_compatible_with_makes_existing_data_readable,
     start_on_earlier_files,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(V3_4_5),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(V3_5_10),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(V3_6_4),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(V3_7_2),
     ]
 );
@@ -445,7 +445,7 @@ cases!(
     report_follower,
     [
         v3_4_14(V3_4_14),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6),
     ]
 );
@@ -471,9 +471,9 @@ cases!(
     setting_compatible_with_restores_the_quorum,
     recover_quorum,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14),
     ]
 );
@@ -492,9 +492,9 @@ cases!(
     follower_forwards_only_requests_that_an_old_leader_knows,
     forward_without_option,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14),
     ]
 );
@@ -536,9 +536,9 @@ cases!(
     old_follower_gets_no_snapshot_with_containers,
     withhold_containers,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_6(V3_4_6),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(V3_4_14),
     ]
 );

@@ -702,7 +702,7 @@ fn assert_skopeo_reads(image: &Path, directory: &Path) {
 
 /// The static program serves and resolves names in a directory with only itself and `/etc/hosts`.
 #[test]
-#[ignore = "soak: the binary is built once more"]
+#[ignore = "the binary is built once more; part of the release check"]
 fn static_binary_runs_in_an_empty_chroot() {
     assert!(is_root(), "this test needs root for its chroot");
     let directory = TemporaryDirectory::new();
@@ -929,7 +929,7 @@ fn check_systemd_service(root: &DebianRoot, port: u16) {
 /// Replaces Debian's packages and their data by ours in a running system, and back, in a new root
 /// directory.
 #[test]
-#[ignore = "soak: a debootstrap and a JRE are fetched"]
+#[ignore = "a debootstrap and a JRE are fetched; part of the release check"]
 fn debian_zookeeper_packages_are_replaced_and_restored() {
     let mut root = DebianRoot::create();
     root.run_ok(

@@ -346,7 +346,7 @@ cases!(
     [
         follower_observer_and_leader(&[OXKEEPER; 3], &[OXKEEPER], &[0, 3, 2]),
         beside_a_java_follower(&[OXKEEPER, Subject::Java39, OXKEEPER], &[], &[0, 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         five_voters(&[OXKEEPER; 5], &[], &[4, 0]),
     ]
 );
@@ -436,7 +436,7 @@ cases!(
     reload_learners,
     [
         java39(Subject::Java39),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38(Subject::Java38),
     ]
 );

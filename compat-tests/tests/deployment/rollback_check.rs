@@ -152,19 +152,19 @@ cases!(
     compare,
     [
         client_port_on_v3_4_14(Old(OldRelease::V3_4_14), "3.4", "client port in a server line"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_14(Old(OldRelease::V3_4_14), "3.4", ""),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_5_10(Old(OldRelease::V3_5_10), "3.5", ""),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_6_4(Old(OldRelease::V3_6_4), "3.6", ""),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_7_2(Old(OldRelease::V3_7_2), "3.7", ""),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_8_0(Java38, "3.8", ""),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_9_6(Java39, "3.9", ""),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_10_0(Java310, "3.10", ""),
     ]
 );

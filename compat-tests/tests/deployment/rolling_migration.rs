@@ -285,9 +285,9 @@ cases!(
             Java39,
             Java39
         ]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper([server_under_test(); 5]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_oxkeeper_ensemble_to_java39([
             Java39,
             server_under_test(),
@@ -295,7 +295,7 @@ cases!(
             server_under_test(),
             Java39
         ]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java39_ensemble_to_oxkeeper([
             server_under_test(),
             Java39,
@@ -303,7 +303,7 @@ cases!(
             Java39,
             server_under_test()
         ]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_mixed_ensemble_to_oxkeeper([
             Java39,
             Java39,
@@ -311,7 +311,7 @@ cases!(
             server_under_test(),
             server_under_test()
         ]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_to_oxkeeper_ensemble_to_java38([
             Java38,
             server_under_test(),

@@ -275,16 +275,16 @@ cases!(
             [server_under_test(), Java39, Java39, server_under_test()],
             false
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper_without_upgrading([server_under_test(); 4], false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_java39_with_upgrading(
             [server_under_test(), Java39, Java39, server_under_test()],
             true
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper_with_upgrading([Java39, Java39, server_under_test(), Java39], true),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper_without_upgrading(
             [Java39, Java39, server_under_test(), Java39],
             false

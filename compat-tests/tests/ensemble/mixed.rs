@@ -103,151 +103,151 @@ cases!(
             &[server_under_test(), Java38, Java38],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper_with_java39_observer(&[server_under_test(); 3], &[Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper_with_oxkeeper_observer(&[server_under_test(); 3], &[server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper_with_java39_observer(
             &[Java39, Java39, server_under_test()],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper_with_oxkeeper_observer(
             &[Java39, Java39, server_under_test()],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_java39_without_observer(&[server_under_test(), Java39, Java39], &[]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_java39_with_java39_observer(
             &[server_under_test(), Java39, Java39],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39_without_observer(&[Java39, server_under_test(), Java39], &[]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39_with_java39_observer(
             &[Java39, server_under_test(), Java39],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39_with_oxkeeper_observer(
             &[Java39, server_under_test(), Java39],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_oxkeeper_without_observer(
             &[Java39, server_under_test(), server_under_test()],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_oxkeeper_with_java39_observer(
             &[Java39, server_under_test(), server_under_test()],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(
             &[Java39, server_under_test(), server_under_test()],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_oxkeeper_without_observer(
             &[server_under_test(), Java39, server_under_test()],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_oxkeeper_with_java39_observer(
             &[server_under_test(), Java39, server_under_test()],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_oxkeeper_with_oxkeeper_observer(
             &[server_under_test(), Java39, server_under_test()],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java39_without_observer(
             &[server_under_test(), server_under_test(), Java39],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java39_with_java39_observer(
             &[server_under_test(), server_under_test(), Java39],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_led_by_oxkeeper_without_observer(&[Java38, Java38, server_under_test()], &[]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_led_by_oxkeeper_with_java39_observer(
             &[Java38, Java38, server_under_test()],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_led_by_oxkeeper_with_oxkeeper_observer(
             &[Java38, Java38, server_under_test()],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java38_led_by_java38_without_observer(&[server_under_test(), Java38, Java38], &[]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java38_led_by_java38_with_oxkeeper_observer(
             &[server_under_test(), Java38, Java38],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_oxkeeper_led_by_java38_without_observer(&[Java38, server_under_test(), Java38], &[]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_oxkeeper_led_by_java38_with_java39_observer(
             &[Java38, server_under_test(), Java38],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_oxkeeper_led_by_java38_with_oxkeeper_observer(
             &[Java38, server_under_test(), Java38],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_oxkeeper_led_by_oxkeeper_without_observer(
             &[Java38, server_under_test(), server_under_test()],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_oxkeeper_led_by_oxkeeper_with_java39_observer(
             &[Java38, server_under_test(), server_under_test()],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_oxkeeper_led_by_oxkeeper_with_oxkeeper_observer(
             &[Java38, server_under_test(), server_under_test()],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java38_led_by_oxkeeper_without_observer(
             &[server_under_test(), Java38, server_under_test()],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java38_led_by_oxkeeper_with_java39_observer(
             &[server_under_test(), Java38, server_under_test()],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java38_led_by_oxkeeper_with_oxkeeper_observer(
             &[server_under_test(), Java38, server_under_test()],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java38_without_observer(
             &[server_under_test(), server_under_test(), Java38],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java38_with_java39_observer(
             &[server_under_test(), server_under_test(), Java38],
             &[Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java38_with_oxkeeper_observer(
             &[server_under_test(), server_under_test(), Java38],
             &[server_under_test()]
@@ -260,29 +260,29 @@ cases!(
     kill_members_under_load,
     [
         seven_oxkeeper_voters(&[server_under_test(); 7], &[]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         five_oxkeeper_voters(&[server_under_test(); 5], &[Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         five_voters_of_two_versions_led_by_oxkeeper(
             &[Java39, server_under_test(), Java39, server_under_test(), server_under_test()],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         five_voters_of_two_versions_led_by_java39(
             &[server_under_test(), server_under_test(), Java39, server_under_test(), Java39],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         five_voters_of_three_versions_led_by_oxkeeper(
             &[Java38, Java39, server_under_test(), Java39, server_under_test()],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         five_voters_of_three_versions_led_by_java38(
             &[server_under_test(), Java39, Java39, Java38, Java38],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seven_voters_of_two_versions_led_by_oxkeeper(
             &[
                 Java39,
@@ -295,7 +295,7 @@ cases!(
             ],
             &[server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seven_voters_of_two_versions_led_by_java39(
             &[
                 server_under_test(),
@@ -308,7 +308,7 @@ cases!(
             ],
             &[]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seven_voters_of_three_versions_led_by_oxkeeper(
             &[Java39, Java39, server_under_test(), Java38, Java39, Java38, server_under_test()],
             &[]
@@ -445,9 +445,9 @@ cases!(
             Mode::Follower,
             Outage::Short
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Short),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Short),
     ]
 );
@@ -462,11 +462,11 @@ cases!(
             Mode::Observer,
             Outage::Short
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::Short),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::Short),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_to_oxkeeper([Java38, server_under_test()], Mode::Observer, Outage::Short),
     ]
 );
@@ -480,13 +480,13 @@ cases!(
             Mode::Follower,
             Outage::Long
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::Long),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::Long),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::Long),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::Long),
     ]
 );
@@ -500,13 +500,13 @@ cases!(
             Mode::Follower,
             Outage::DataLoss
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_oxkeeper([Java39, server_under_test()], Mode::Follower, Outage::DataLoss),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java39([server_under_test(), Java39], Mode::Follower, Outage::DataLoss),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_to_oxkeeper([Java38, server_under_test()], Mode::Follower, Outage::DataLoss),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java38([server_under_test(), Java38], Mode::Follower, Outage::DataLoss),
     ]
 );
@@ -521,11 +521,11 @@ cases!(
             Mode::Observer,
             Outage::DataLoss
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_oxkeeper([Java39, server_under_test()], Mode::Observer, Outage::DataLoss),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java39([server_under_test(), Java39], Mode::Observer, Outage::DataLoss),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java38([server_under_test(), Java38], Mode::Observer, Outage::DataLoss),
     ]
 );
@@ -535,13 +535,13 @@ cases!(
     synchronise_former_leader,
     [
         oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 0),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_oxkeeper([Java39, server_under_test()], 0),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java39([server_under_test(), Java39], 0),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_to_oxkeeper([Java38, server_under_test()], 0),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java38([server_under_test(), Java38], 0),
     ]
 );
@@ -552,11 +552,11 @@ cases!(
     [
         oxkeeper_to_java38([server_under_test(), Java38], 20),
         oxkeeper_to_oxkeeper([server_under_test(), server_under_test()], 20),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_to_oxkeeper([Java39, server_under_test()], 20),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_to_java39([server_under_test(), Java39], 20),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_to_oxkeeper([Java38, server_under_test()], 20),
     ]
 );
@@ -614,7 +614,7 @@ cases!(
     run_shadow_observer,
     [
         java38(Java38),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39(Java39),
     ]
 );

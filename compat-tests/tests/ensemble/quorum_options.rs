@@ -132,11 +132,11 @@ cases!(
     run_with_non_serving_leader,
     [
         java39_led_by_oxkeeper([Java39, Java39, server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper([server_under_test(); 3]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_oxkeeper([Java39, server_under_test(), server_under_test()]),
     ]
 );
@@ -201,9 +201,9 @@ cases!(
     run_with_oracle,
     [
         java39_led_by_oxkeeper([Java39, server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper([server_under_test(); 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java39([server_under_test(), Java39]),
     ]
 );
@@ -289,19 +289,19 @@ cases!(
     run_with_observer_masters,
     [
         java39_voters([Java39; 3], &[server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java39(
             [server_under_test(), server_under_test(), Java39],
             &[Java39, server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper(
             [Java39, Java39, server_under_test()],
             &[server_under_test(), Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_voters([server_under_test(); 3], &[server_under_test(), Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_oxkeeper(
             [server_under_test(), Java39, server_under_test()],
             &[server_under_test(), Java39]
@@ -378,7 +378,7 @@ cases!(
     compare_observer_reports,
     [
         on_an_observer_master(true),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         on_the_leader(false),
     ]
 );
@@ -417,44 +417,44 @@ cases!(
             700,
             Synchronisation::Snap
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         forced_snapshot_on_java39(Java39, ("forceSnapshotSync", "true"), 20, Synchronisation::Snap),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         forced_snapshot_on_oxkeeper(
             server_under_test(),
             ("forceSnapshotSync", "true"),
             20,
             Synchronisation::Snap
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         unforced_snapshot_on_java39(
             Java39,
             ("forceSnapshotSync", "false"),
             20,
             Synchronisation::Diff
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         unforced_snapshot_on_oxkeeper(
             server_under_test(),
             ("forceSnapshotSync", "false"),
             20,
             Synchronisation::Diff
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         negative_size_factor_on_java39(
             Java39,
             ("snapshotSizeFactor", "-1"),
             700,
             Synchronisation::Snap
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         large_size_factor_on_java39(
             Java39,
             ("snapshotSizeFactor", "1000000"),
             700,
             Synchronisation::Diff
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         large_size_factor_on_oxkeeper(
             server_under_test(),
             ("snapshotSizeFactor", "1000000"),
@@ -486,9 +486,9 @@ cases!(
     run_with_unreachable_addresses,
     [
         java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper([server_under_test(); 3]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
     ]
 );
@@ -579,7 +579,7 @@ fn a_changed_member_address_is_resolved_despite_slow_dns() {
 /// The leader needs this learner for its quorum. Loading takes at least 8 s, and `initLimit` is 3
 /// s.
 #[test]
-#[ignore = "soak"]
+#[ignore = "part of the release check"]
 fn a_synchronisation_that_makes_progress_may_exceed_init_limit() {
     let directory = TemporaryDirectory::new();
     let mut plan = Plan { init_limit: 6, ..Plan::new(&[Subject::Oxkeeper; 3], &[]) };
@@ -671,7 +671,7 @@ cases!(
     roll_over,
     [
         five_oxkeeper_voters(&[server_under_test(); 5]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         five_voters_of_two_versions_led_by_oxkeeper(&[
             Java39,
             server_under_test(),
@@ -679,7 +679,7 @@ cases!(
             server_under_test(),
             server_under_test()
         ]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         seven_oxkeeper_voters(&[server_under_test(); 7]),
     ]
 );
@@ -933,7 +933,7 @@ cases!(
     compare_eager_acl_checks,
     [
         java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_oxkeeper([server_under_test(), Java39, server_under_test()]),
     ]
 );

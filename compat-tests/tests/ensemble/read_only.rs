@@ -394,11 +394,11 @@ cases!(
             [server_under_test(), Java39, Java39],
             true
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper_with_local_sessions([server_under_test(); 3], true),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper_with_global_sessions([server_under_test(); 3], false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_java39_with_global_sessions(
             [server_under_test(), Java39, Java39],
             false

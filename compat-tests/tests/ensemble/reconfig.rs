@@ -829,11 +829,11 @@ cases!(
             &INVALID,
             [server_under_test(), server_under_test(), Java39, server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper(&INVALID, [server_under_test(); 4]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper(&INVALID, [Java39, Java39, server_under_test(), Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39(
             &INVALID,
             [Java39, server_under_test(), Java39, server_under_test()]
@@ -878,20 +878,20 @@ cases!(
             Java39,
             server_under_test()
         ]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39([Java39, server_under_test(), Java39, server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_java39_led_by_java39([server_under_test(), Java39, Java39, server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_oxkeeper([
             Java39,
             server_under_test(),
             server_under_test(),
             server_under_test()
         ]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper([server_under_test(); 4]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java38_oxkeeper_led_by_java38([Java38, server_under_test(), Java38, server_under_test()]),
     ]
 );
@@ -904,11 +904,11 @@ cases!(
             &ZK_CLI,
             [server_under_test(), server_under_test(), Java39, server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper(&ZK_CLI, [server_under_test(); 4]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper(&ZK_CLI, [Java39, Java39, server_under_test(), Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39(
             &ZK_CLI,
             [Java39, server_under_test(), Java39, server_under_test()]
@@ -920,16 +920,16 @@ cases!(
     groups_and_weights_need_a_non_incremental_reconfig,
     compare_with_java,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper(&GROUPS, [server_under_test(); 4]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper(&GROUPS, [Java39, Java39, server_under_test(), Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_led_by_java39(
             &GROUPS,
             [server_under_test(), server_under_test(), Java39, server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39(
             &GROUPS,
             [Java39, server_under_test(), Java39, server_under_test()]
@@ -945,9 +945,9 @@ cases!(
             &C_LIBRARY,
             [Java38, server_under_test(), Java38, server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper(&C_LIBRARY, [server_under_test(); 4]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_java38(&C_LIBRARY, [Java38; 4]),
     ]
 );
@@ -960,11 +960,11 @@ cases!(
             &CHANGES,
             [server_under_test(), server_under_test(), Java39, server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         all_oxkeeper(&CHANGES, [server_under_test(); 4]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_led_by_oxkeeper(&CHANGES, [Java39, Java39, server_under_test(), Java39]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_oxkeeper_led_by_java39(
             &CHANGES,
             [Java39, server_under_test(), Java39, server_under_test()]

@@ -346,25 +346,25 @@ cases!(
     compare,
     [
         oxkeeper_follower_of_oxkeeper([server_under_test(); 4], FOLLOWER),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_follower_of_java39(
             [server_under_test(), Java39, Java39, server_under_test()],
             FOLLOWER
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_observer_of_java39(
             [server_under_test(), Java39, Java39, server_under_test()],
             OBSERVER
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_follower_of_oxkeeper([Java39, Java39, server_under_test(), Java39], FOLLOWER),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_leader_of_java39([Java39, Java39, server_under_test(), Java39], LEADER),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39_observer_of_oxkeeper([Java39, Java39, server_under_test(), Java39], OBSERVER),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_leader_of_oxkeeper([server_under_test(); 4], LEADER),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         oxkeeper_observer_of_oxkeeper([server_under_test(); 4], OBSERVER),
     ]
 );

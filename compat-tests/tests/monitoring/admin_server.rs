@@ -326,7 +326,7 @@ fn admin_responses_match_java_39() {
 }
 
 #[test]
-#[ignore = "soak: Java against itself"]
+#[ignore = "soak: runs no Oxkeeper"]
 fn masked_admin_responses_of_java_39_are_reproducible() {
     compare(Subject::Java39);
 }

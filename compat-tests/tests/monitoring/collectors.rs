@@ -1,7 +1,7 @@
 //! What monitoring programs get out of `mntr`: telegraf's zookeeper plugin and the zookeeper
 //! receiver of OpenTelemetry's collector. Both take `zk_NAME`, white space and a value from each
 //! line. Telegraf gives up at a line of another form, and stores a value that is no integer as a
-//! text; the receiver skips it. `cargo xtask soak` builds and asks the programs' own packages.
+//! text; the receiver skips it. The release check builds and asks the programs' own packages.
 //!
 //! And what they get out of the JMX bridge, beside the beans of a Java server.
 
@@ -168,7 +168,7 @@ fn metrics(program: &Path, server: &Server) -> BTreeSet<String> {
 }
 
 #[test]
-#[ignore = "soak: downloads and builds the collectors' packages, for minutes"]
+#[ignore = "builds the collectors' packages for minutes; part of the release check"]
 fn telegraf_and_opentelemetry_get_the_same_metrics_as_from_java() {
     let options = Options::test_defaults().line("4lw.commands.whitelist", "*");
     let port = free_port();

@@ -177,7 +177,7 @@ const KNOWN_DIFFERENCES: &[&str] = &[];
 
 /// Checks the masks.
 #[test]
-#[ignore = "soak: Java against itself"]
+#[ignore = "soak: runs no Oxkeeper"]
 fn masked_four_letter_responses_of_java_39_are_reproducible() {
     compare(Subject::Java39, &[]);
 }

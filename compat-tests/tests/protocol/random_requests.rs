@@ -69,7 +69,7 @@ fn check_coverage(coverage: &Coverage) {
 
 /// Checks the method: Java compared with itself.
 #[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
+#[ignore = "soak: runs no Oxkeeper"]
 fn java39_matches_itself() {
     check_coverage(&run(Subject::Java39, Subject::Java39));
 }

@@ -171,13 +171,13 @@ macro_rules! group_tests {
 
             /// Checks the masks.
             #[test]
-            #[ignore = "soak"]
+            #[ignore = "soak: runs no Oxkeeper"]
             fn java39_matches_itself() {
                 compare(SCRIPTS, Subject::Java39, Reloads::Never, |_| false);
             }
 
             #[test]
-            #[ignore = "soak"]
+            #[ignore = "soak: runs no Oxkeeper"]
             fn java38_has_only_the_known_differences() {
                 compare(SCRIPTS, Subject::Java38, Reloads::Never, differs_in_java38);
             }

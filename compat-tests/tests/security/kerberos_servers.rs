@@ -1,5 +1,5 @@
-//! Kerberos between our servers and our CLI, set up as at Hadoop sites. The soak repeats these
-//! scenarios with the release binaries on an old glibc and old Kerberos libraries.
+//! Kerberos between our servers and our CLI, set up as at Hadoop sites. The release check repeats
+//! these scenarios with the release binaries on an old glibc and old Kerberos libraries.
 
 mod names;
 mod old_glibc;

@@ -90,99 +90,99 @@ cases!(
             [Java39, server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_java39_led_by_oxkeeper(
             QuorumSecurity::Digest,
             [Java39, Java39, server_under_test()],
             Java39
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_oxkeeper_led_by_java39(
             QuorumSecurity::Digest,
             [server_under_test(), server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_oxkeeper_java39_led_by_oxkeeper(
             QuorumSecurity::Digest,
             [server_under_test(), Java39, server_under_test()],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_java39_oxkeeper_led_by_java39(
             QuorumSecurity::Digest,
             [Java39, server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_java39_led_by_oxkeeper(
             QuorumSecurity::Tls,
             [Java39, Java39, server_under_test()],
             Java39
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_oxkeeper_led_by_java39(
             QuorumSecurity::Tls,
             [server_under_test(), server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_oxkeeper_java39_led_by_oxkeeper(
             QuorumSecurity::Tls,
             [server_under_test(), Java39, server_under_test()],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_java39_oxkeeper_led_by_java39(
             QuorumSecurity::Tls,
             [Java39, server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3], server_under_test()),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         kerberos_oxkeeper_led_by_java39(
             QuorumSecurity::Kerberos,
             [server_under_test(), server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         kerberos_oxkeeper_java39_led_by_oxkeeper(
             QuorumSecurity::Kerberos,
             [server_under_test(), Java39, server_under_test()],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         kerberos_all_oxkeeper(
             QuorumSecurity::Kerberos,
             [server_under_test(); 3],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_and_digest_java39_led_by_oxkeeper(
             QuorumSecurity::TlsAndDigest,
             [Java39, Java39, server_under_test()],
             Java39
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_and_digest_oxkeeper_led_by_java39(
             QuorumSecurity::TlsAndDigest,
             [server_under_test(), server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_and_digest_oxkeeper_java39_led_by_oxkeeper(
             QuorumSecurity::TlsAndDigest,
             [server_under_test(), Java39, server_under_test()],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_and_digest_java39_oxkeeper_led_by_java39(
             QuorumSecurity::TlsAndDigest,
             [Java39, server_under_test(), Java39],
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_and_digest_all_oxkeeper(
             QuorumSecurity::TlsAndDigest,
             [server_under_test(); 3],
@@ -209,23 +209,23 @@ cases!(
     truncate,
     [
         kerberos_oxkeeper_to_java39(QuorumSecurity::Kerberos, server_under_test(), Java39),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_java39_to_oxkeeper(QuorumSecurity::Digest, Java39, server_under_test()),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_oxkeeper_to_java39(QuorumSecurity::Digest, server_under_test(), Java39),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_java39_to_oxkeeper(QuorumSecurity::Tls, Java39, server_under_test()),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_oxkeeper_to_java39(QuorumSecurity::Tls, server_under_test(), Java39),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         kerberos_java39_to_oxkeeper(QuorumSecurity::Kerberos, Java39, server_under_test()),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_and_digest_java39_to_oxkeeper(
             QuorumSecurity::TlsAndDigest,
             Java39,
             server_under_test()
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_and_digest_oxkeeper_to_java39(
             QuorumSecurity::TlsAndDigest,
             server_under_test(),
@@ -294,39 +294,39 @@ cases!(
     toggle_security,
     [
         digest_all_oxkeeper(QuorumSecurity::Digest, [server_under_test(); 3]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_java39_oxkeeper_led_by_oxkeeper(
             QuorumSecurity::Tls,
             [Java39, server_under_test(), server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_oxkeeper_java39_led_by_java39(
             QuorumSecurity::Tls,
             [server_under_test(), Java39, Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         tls_all_oxkeeper(QuorumSecurity::Tls, [server_under_test(); 3]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_java39_oxkeeper_led_by_oxkeeper(
             QuorumSecurity::Digest,
             [Java39, server_under_test(), server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_oxkeeper_java39_led_by_java39(
             QuorumSecurity::Digest,
             [server_under_test(), Java39, Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         kerberos_java39_oxkeeper_led_by_oxkeeper(
             QuorumSecurity::Kerberos,
             [Java39, server_under_test(), server_under_test()]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         kerberos_oxkeeper_java39_led_by_java39(
             QuorumSecurity::Kerberos,
             [server_under_test(), Java39, Java39]
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         kerberos_all_oxkeeper(QuorumSecurity::Kerberos, [server_under_test(); 3]),
     ]
 );
@@ -409,7 +409,7 @@ cases!(
     connections_without_tls_are_blocked_and_logged,
     connect_without_tls,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39(Java39),
         oxkeeper(server_under_test()),
     ]
@@ -509,19 +509,19 @@ cases!(
         wrong_password_in_mixed_ensemble(Fault::WrongPassword, [Java39, server_under_test()]),
         untrusted_ca_in_oxkeeper_ensemble(Fault::UntrustedCa, [server_under_test(); 2]),
         wrong_host_in_oxkeeper_ensemble(Fault::WrongHost, [server_under_test(); 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         wrong_password_in_oxkeeper_ensemble(Fault::WrongPassword, [server_under_test(); 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         no_tls_in_oxkeeper_ensemble(Fault::NoTls, [server_under_test(); 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         no_tls_in_mixed_ensemble(Fault::NoTls, [Java39, server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         untrusted_ca_in_mixed_ensemble(Fault::UntrustedCa, [Java39, server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         wrong_host_in_mixed_ensemble(Fault::WrongHost, [Java39, server_under_test()]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         unknown_principal_in_oxkeeper_ensemble(Fault::UnknownPrincipal, [server_under_test(); 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         unknown_principal_in_mixed_ensemble(Fault::UnknownPrincipal, [Java39, server_under_test()]),
     ]
 );
@@ -558,17 +558,17 @@ cases!(
     a_reload_with_invalid_credentials_is_refused,
     reload_with_fault,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         wrong_password_with_oxkeeper_leader(Fault::WrongPassword, server_under_test()),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         wrong_password_with_java39_leader(Fault::WrongPassword, Java39),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         untrusted_ca_with_oxkeeper_leader(Fault::UntrustedCa, server_under_test()),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         untrusted_ca_with_java39_leader(Fault::UntrustedCa, Java39),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         unknown_principal_with_oxkeeper_leader(Fault::UnknownPrincipal, server_under_test()),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         unknown_principal_with_java39_leader(Fault::UnknownPrincipal, Java39),
     ]
 );

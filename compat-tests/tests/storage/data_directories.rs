@@ -73,14 +73,14 @@ macro_rules! java_writer_tests {
         }
 
         #[test]
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         fn oxkeeper_reads_java38_files() {
             compare($state, Subject::Java38, Subject::Java39, Subject::Oxkeeper);
         }
 
         /// Checks the comparison itself.
         #[test]
-        #[ignore = "soak"]
+        #[ignore = "soak: runs no Oxkeeper"]
         fn java39_reads_java39_files() {
             compare($state, Subject::Java39, Subject::Java39, Subject::Java39);
         }
@@ -104,7 +104,7 @@ macro_rules! state_tests {
             }
 
             #[test]
-            #[ignore = "soak"]
+            #[ignore = "part of the release check"]
             fn java38_reads_oxkeeper_files() {
                 read_with_java38($state);
             }
@@ -234,7 +234,7 @@ fn tools_read(writer: Subject) {
 }
 
 #[test]
-#[ignore = "waits for cargo xtask soak: Java against itself"]
+#[ignore = "soak: runs no Oxkeeper"]
 fn java_tools_read_java_files() {
     tools_read(Subject::Java39);
 }

@@ -33,7 +33,7 @@ cases!(
 );
 
 #[test]
-#[ignore = "needs minutes; part of the soak"]
+#[ignore = "needs minutes; part of the release check"]
 fn generated_drills_pass() {
     run_generated(drill::run);
 }

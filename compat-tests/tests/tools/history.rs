@@ -230,7 +230,7 @@ cases!(
     change_leaders,
     [
         oxkeeper(Subject::Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39(Subject::Java39),
     ]
 );

@@ -1,5 +1,5 @@
-//! The soak's cases, on Oxkeeper and on ZooKeeper: every set of members whose partition leaves a
-//! quorum, and every link to a learner.
+//! Every set of members whose partition leaves a quorum, and every link to a learner. The release
+//! check runs these cases on Oxkeeper, and the soak also on ZooKeeper.
 
 use super::*;
 
@@ -23,9 +23,9 @@ macro_rules! partitions {
     };
     (@fault $module:ident, $layout:expr, $partition:expr, $fault:expr) => {
         cases!($module, cut_under_locks, [
-            #[ignore = "soak"]
+            #[ignore = "part of the release check"]
             oxkeeper(Servers::AllOxkeeper, $layout, $partition, $fault),
-            #[ignore = "soak"]
+            #[ignore = "soak: runs no Oxkeeper"]
             java39(Servers::AllJava, $layout, $partition, $fault),
         ]);
     };

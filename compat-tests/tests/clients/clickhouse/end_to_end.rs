@@ -139,9 +139,9 @@ cases!(
     large_tables_return_the_expected_rows,
     run_large_loads,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         option_off(false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         option_on(true),
     ]
 );
@@ -167,7 +167,7 @@ cases!(
     [
         option_off(Oxkeeper, false),
         option_on(Oxkeeper, true),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39(Java39, false),
     ]
 );
@@ -191,17 +191,17 @@ cases!(
     queries_succeed_on_an_ensemble,
     run_on_ensemble,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_kills_option_off(Oxkeeper, true, false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         leader_kills_option_on(Oxkeeper, true, true),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java_follower_option_off(Java39, false, false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java_follower_option_on(Java39, false, true),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java_member_and_leader_kills_option_off(Java39, true, false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java_member_and_leader_kills_option_on(Java39, true, true),
     ]
 );

@@ -86,7 +86,7 @@ cases!(
     restart_java_follower,
     [
         diff_sync(false),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         snap_sync_and_data_directory(true),
     ]
 );
@@ -144,7 +144,7 @@ cases!(
     elect_plain_leader,
     [
         oxkeeper_with_option_off(Oxkeeper),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         java39(Java39),
     ]
 );
@@ -230,7 +230,7 @@ cases!(
     write_through_elections,
     [
         one_election(1),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         ten_elections(10),
     ]
 );

@@ -113,38 +113,38 @@ cases!(
     the_option_changes_no_reply_to_the_protocol_scripts,
     compare_scripts,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         empty_tree(Setup::EmptyTree),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         standard_options(Setup::Standard),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         extended_types(Setup::ExtendedTypes),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         ttl_nodes_of_3_5_3(Setup::Emulate353),
         enforce_quota(Setup::EnforceQuota),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         skip_acl(Setup::SkipAcl),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         server_defaults(Setup::Defaults),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         small_limits(Setup::Limits),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         reconfig_enabled(Setup::Reconfig),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         eager_acl_check(Setup::EagerAcl),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         digest_sha256(Setup::DigestSha256),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         no_digest_scheme(Setup::NoDigestScheme),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         plain_transactions(Setup::PlainTransactions),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         container_expiry(Setup::ContainerExpiry),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         unused_container_expiry(Setup::UnusedContainerExpiry),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         large_frames(Setup::LargeFrames),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         counters_near_overflow(Setup::NearOverflow),
     ]
 );

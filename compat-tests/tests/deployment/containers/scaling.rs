@@ -65,13 +65,13 @@ cases!(
     helm_scaling_loses_no_write_soak,
     run,
     [
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         onto_old_volumes_with_the_last_pod_leading(&all_resizes(|from, _| vec![Lead(from - 1)])),
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         onto_empty_volumes_with_the_leader_replaced_first(&all_resizes(|from, to| {
             (from..to).map(WipeVolume).chain([Lead(from.min(to) - 1)]).collect()
         })),
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         with_a_failed_surplus_pod(&[
             Members(5),
             Lead(0),
@@ -81,7 +81,7 @@ cases!(
             Kill(4),
             Members(4)
         ],),
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         when_two_of_five_lose_their_disks(&[
             Members(3),
             Members(5),
@@ -91,7 +91,7 @@ cases!(
             WipeVolume(1),
             Members(5)
         ],),
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         down_to_one_member_and_back(&[
             Members(3),
             BelowThree(2),
@@ -99,9 +99,9 @@ cases!(
             BelowThree(2),
             Members(3)
         ],),
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         after_upgrading_five_members(&[OldChart(5), Lead(3), Members(5), Members(3)]),
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         after_upgrade_rollback_and_upgrade(&[
             OldChart(3),
             Members(3),
@@ -109,7 +109,7 @@ cases!(
             Members(3),
             Members(5)
         ],),
-        #[ignore = "soak; needs helm"]
+        #[ignore = "needs helm; part of the release check"]
         with_fully_qualified_names(&[
             Members(4),
             MembersWith(4, "clusterDomain=cluster.local"),

@@ -125,7 +125,7 @@ fn helm_pods_reload_renewed_certificates_under_an_arbitrary_user() {
 
 /// The steps are those of docs/operate/kubernetes.md.
 #[test]
-#[ignore = "soak; needs helm"]
+#[ignore = "needs helm; part of the release check"]
 fn helm_enables_tls_and_sasl_on_a_running_release_soak() {
     let steps = [
         "options.portUnification=true,options.sslQuorum=false,auth.client.required=false,\
@@ -156,7 +156,7 @@ fn helm_enables_tls_and_sasl_on_a_running_release_soak() {
 
 /// The release has only a secure client port, so the tools in the pods need TLS and SASL.
 #[test]
-#[ignore = "soak; needs helm"]
+#[ignore = "needs helm; part of the release check"]
 fn helm_backs_up_and_restores_a_secured_release_soak() {
     let values = "tls.client.only=true,storage.log.enabled=true,backup.enabled=true,\
                   backup.existingClaim=backups,backup.existingSecret=passwords";

@@ -30,7 +30,7 @@ struct Procedure {
 }
 
 #[test]
-#[ignore = "soak"]
+#[ignore = "part of the release check"]
 fn ambari_and_bigtop_procedure_migrates_and_rolls_back() {
     let [preflight, options, java_home, restart] = blocks("Ambari and Bigtop");
     let java_home_file = "manager/zookeeper-env.sh";
@@ -39,7 +39,7 @@ fn ambari_and_bigtop_procedure_migrates_and_rolls_back() {
 }
 
 #[test]
-#[ignore = "soak"]
+#[ignore = "part of the release check"]
 fn cdh_procedure_migrates_and_rolls_back() {
     let [preflight, options, java_home] = blocks("CDH");
     let java_home_file = "manager/environment";

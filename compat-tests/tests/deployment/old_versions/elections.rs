@@ -42,17 +42,17 @@ cases!(
     members_migrate_in_any_order,
     migrate_and_roll_back,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5_ids_123([1, 2, 3]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5_ids_132([1, 3, 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5_ids_213([2, 1, 3]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5_ids_231([2, 3, 1]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5_ids_312([3, 1, 2]),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5_ids_321([3, 2, 1]),
     ]
 );
@@ -61,7 +61,7 @@ cases!(
     later_3_4_release_shares_the_ensemble,
     replace_and_restart,
     [
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         v3_4_5(&[(1, Old(V3_4_14)), (0, Oxkeeper), (2, Oxkeeper), (1, Old(V3_4_5))]),
     ]
 );

@@ -61,7 +61,7 @@ fn serve(program: &Path, directory: &Path) -> (Server, ChildGuard) {
 }
 
 #[test]
-#[ignore = "soak: the binary is built twice more"]
+#[ignore = "the binary is built twice more; part of the release check"]
 fn packages_image_and_c_library_work() {
     let directory = TemporaryDirectory::new();
     let (out, unpacked) = (directory.path.join("out"), directory.path.join("unpacked"));

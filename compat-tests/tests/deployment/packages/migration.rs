@@ -286,7 +286,7 @@ impl Machine {
 }
 
 #[test]
-#[ignore = "soak: a debootstrap and a JRE are fetched"]
+#[ignore = "a debootstrap and a JRE are fetched; part of the release check"]
 fn a_member_is_migrated_and_rolled_back() {
     let machine = Machine::boot();
     machine.install_without_zookeeper(&APT, "true");

@@ -49,24 +49,24 @@ cases!(
     [
         purge_and_rollback("", "remove; dpkg -i new.deb; purge; roll_back --force-confold"),
         purge_after_an_upgrade("", "remove; dpkg -i old.deb; dpkg -i new.deb; purge"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         purge_before_postinst("", "remove; dpkg --unpack new.deb; purge; dpkg --configure -a"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         removal_after_preinst("", "dpkg -i new.deb; purge"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         repeated_takeover(
             "",
             "dpkg -i new.deb; roll_back; dpkg -i new.deb; dpkg -i new.deb; purge"
         ),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         rollback_after_a_downgrade("", "dpkg -i new.deb; dpkg -i old.deb; roll_back"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         purge_script("", "dpkg -i new.deb; sh packaging/deb/purge-zookeeper; dpkg -P oxkeeper"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         linked_files(LINKED_FILES, "remove; dpkg -i new.deb; purge"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         linked_directories(LINKED_DIRECTORIES, "remove; dpkg -i new.deb; purge"),
-        #[ignore = "soak"]
+        #[ignore = "part of the release check"]
         local_diversion(
             "dpkg-divert --local --no-rename $SAMPLE/zoo.cfg",
             "dpkg -i new.deb; purge; dpkg -r oxkeeper; dpkg-divert --list | grep ^local"

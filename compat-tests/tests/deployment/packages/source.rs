@@ -35,7 +35,7 @@ unshare --net rpmbuild -tb --nodeps oxkeeper-*.tar.xz --define '_builddir /root'
 /// Builds the packages from the source tarball, in a Debian that has only their build dependencies
 /// and no network. Another bare Debian then installs them and follows the manual.
 #[test]
-#[ignore = "soak: Debian's Rust is fetched, and builds the binary"]
+#[ignore = "Debian's Rust is fetched, and builds the binary; part of the release check"]
 fn packages_are_built_without_a_network_and_run_the_examples() {
     let out = TemporaryDirectory::new();
     build_into(&out.path, &["source"]);

@@ -194,7 +194,7 @@ fn client_libraries_stay_connected_during_a_rolling_reload() {
 
 /// Prints the longest wait of a request beside the time of a start on the same data.
 #[test]
-#[ignore = "waits for cargo xtask soak: a million znodes"]
+#[ignore = "a million znodes; part of the release check"]
 fn measure_the_reload_pause_with_a_million_znodes() {
     let znodes = 1_000_000;
     let files = TemporaryDirectory::new();
