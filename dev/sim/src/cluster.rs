@@ -771,7 +771,9 @@ impl Cluster {
         {
             let upstream =
                 self.links.values().find(|link| link.learner.0 == host).map(|link| link.leader.0);
-            upstream.into_iter().for_each(|leader| self.stop_server(leader, None));
+            if let Some(leader) = upstream {
+                self.stop_server(leader, None);
+            }
         }
         self.deliver_to_clients(host);
     }

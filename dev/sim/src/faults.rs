@@ -132,7 +132,9 @@ impl ClusterFaults {
         // In some runs faults are rarer, so that the ensemble makes progress between them. A
         // reconfiguration needs that more often.
         if random.one_in(if changes { 2 } else { 5 }) {
-            all_others.iter_mut().for_each(|steps| *steps *= 4);
+            for steps in all_others {
+                *steps *= 4;
+            }
         }
         Self(drawn)
     }

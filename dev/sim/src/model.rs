@@ -113,7 +113,9 @@ impl Model {
                     .filter(|(_, node)| is_own(node))
                     .map(|(path, _)| path.clone())
                     .collect();
-                own.iter().for_each(|path| self.delete(path, header.zxid));
+                for path in &own {
+                    self.delete(path, header.zxid);
+                }
             }
             // A transaction takes effect as a whole or not at all.
             Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error(_))) => {}

@@ -531,9 +531,9 @@ impl Cluster {
                             .sockets
                             .iter_mut()
                             .find(|socket| socket.is_at((host, front, slot)));
-                        socket
-                            .into_iter()
-                            .for_each(|socket| socket.last_active_ms = self.now.mono_ms);
+                        if let Some(socket) = socket {
+                            socket.last_active_ms = self.now.mono_ms;
+                        }
                         let Some(index) = self.client_at(host, front, slot) else { continue };
                         if let Some((session, timeout_ms, timing)) = self.global_session(index) {
                             self.lease_checker.note_reply(

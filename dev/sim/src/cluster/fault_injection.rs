@@ -255,7 +255,9 @@ impl Cluster {
         }
         if random.one_in(4) {
             let all: Vec<(usize, usize)> = self.partitions.keys().copied().collect();
-            all.into_iter().for_each(|(from, to)| self.set_partitioned(from, to, false));
+            for (from, to) in all {
+                self.set_partitioned(from, to, false);
+            }
         }
     }
 

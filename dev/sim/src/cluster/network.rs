@@ -370,8 +370,9 @@ impl Cluster {
                 .timeout_checker
                 .report(|session| is_serving || self.is_connected(host, session));
             let link = self.links.values_mut().find(|other| other.learner == (host, link));
-            link.into_iter()
-                .for_each(|link| link.activity_reports.push_back(activity_reports.clone()));
+            if let Some(link) = link {
+                link.activity_reports.push_back(activity_reports.clone());
+            }
         }
     }
 

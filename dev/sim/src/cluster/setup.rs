@@ -102,7 +102,9 @@ impl Cluster {
             let left = random.below(20) as u32;
             origin = Zxid::new(1, u32::MAX - 2 - left);
             options.last_counter = 20 + left;
-            hosts.iter().for_each(|host| server_parts::initialize_at_zxid(&host.disk, origin));
+            for host in &hosts {
+                server_parts::initialize_at_zxid(&host.disk, origin);
+            }
         }
         for (host, sid) in hosts.iter().zip(1..) {
             ConfigFiles::write_initial(
