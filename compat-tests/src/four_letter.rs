@@ -59,7 +59,9 @@ pub fn normalized(shape: ComparisonMode, text: &str) -> Vec<String> {
     match shape {
         ComparisonMode::Exact => {}
         ComparisonMode::Numbers | ComparisonMode::NumbersSorted => {
-            lines.iter_mut().for_each(|line| *line = without_numbers(line))
+            for line in &mut lines {
+                *line = without_numbers(line);
+            }
         }
         ComparisonMode::Keys | ComparisonMode::KeysSorted => {
             lines.retain(|line| !line.strip_prefix("zk_").is_some_and(is_added_metric));

@@ -575,7 +575,9 @@ fn the_images_run_in_a_chroot() {
     assert!(is_root(), "this test needs root for its chroot");
     let images = built_packages("-image.tar");
     assert_eq!(images.len(), 2, "{images:?}");
-    images.iter().for_each(|image| assert_runs_in_chroot(image));
+    for image in &images {
+        assert_runs_in_chroot(image);
+    }
 }
 
 fn assert_runs_in_chroot(image: &Path) {

@@ -155,7 +155,10 @@ fn auth_to_local_rules_map_principals_as_in_java() {
         };
         let text = rule() + &rule();
         let mut rules = PrincipalRules::parse(&text, "TEST.LOCAL", UnmappedPolicy::Refused).ok();
-        rules.iter_mut().for_each(|rules| (rules.removes_host, rules.removes_realm) = (true, true));
+        if let Some(rules) = &mut rules {
+            rules.removes_host = true;
+            rules.removes_realm = true;
+        }
         for name in ["alice@A.ORG", "Alice@AxORG", "zk/h.a@A.ORG", "pc$@TEST.LOCAL"] {
             let oxkeeper_result = rules.as_ref().and_then(|rules| rules.id(name).ok());
             mapped += usize::from(oxkeeper_result.is_some());

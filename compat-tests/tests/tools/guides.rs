@@ -81,7 +81,9 @@ fn follow(path: &str, setup: &str, check: &str) -> String {
     for (index, block) in page.blocks.iter().enumerate() {
         if block.language != "text" {
             output = read(&index.to_string());
-            output.iter().for_each(|text| println!("--- {}\n{}{text}", block.location, block.text));
+            if let Some(text) = &output {
+                println!("--- {}\n{}{text}", block.location, block.text);
+            }
         } else if let (Some(output), None) = (output.take(), &block.directive) {
             let lines = block.text.lines().filter(|line| !has_line(&output, line));
             missing.extend(lines.map(|line| format!("{}: {line}", block.location)));

@@ -267,7 +267,9 @@ fn start_mock_server(port: u16, text: &'static str) {
 
 #[test]
 fn status_reports_roles_like_the_apache_script() {
-    apache_scripts().iter().for_each(|apache_scripts| compare_roles(apache_scripts));
+    for scripts in apache_scripts() {
+        compare_roles(&scripts);
+    }
 }
 
 fn compare_roles(apache_scripts: &Path) {
@@ -296,7 +298,9 @@ fn compare_roles(apache_scripts: &Path) {
 
 #[test]
 fn arguments_and_variables_work_as_in_the_apache_script() {
-    references().iter().for_each(|apache_scripts| compare_arguments(apache_scripts));
+    for scripts in references() {
+        compare_arguments(&scripts);
+    }
 }
 
 fn compare_arguments(apache_scripts: &Path) {

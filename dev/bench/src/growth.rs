@@ -341,7 +341,9 @@ mod tests {
             "log.21",
             "oxkeeper.new",
         ];
-        names.iter().for_each(|name| fs::write(scratch.path().join(name), "").unwrap());
+        for name in names {
+            fs::write(scratch.path().join(name), "").unwrap();
+        }
         purge(scratch.path()).unwrap();
         let mut left: Vec<_> =
             fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();

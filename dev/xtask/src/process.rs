@@ -24,9 +24,9 @@ pub fn reexec_without_cargo_variables() -> Result<(), String> {
     }
     let program = std::env::current_exe().map_err(|error| format!("xtask: {error}"))?;
     let mut command = Command::new(&program);
-    variables.iter().for_each(|name| {
+    for name in &variables {
         command.env_remove(name);
-    });
+    }
     Err(format!("{}: {}", program.display(), command.args(std::env::args_os().skip(1)).exec()))
 }
 

@@ -50,7 +50,9 @@ pub struct Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         let names: Vec<String> = self.processes.keys().cloned().collect();
-        names.iter().for_each(|name| self.kill(name));
+        for name in &names {
+            self.kill(name);
+        }
         if std::thread::panicking() {
             let kept = target_directory().join("hbase-logs");
             let _ = fs::remove_dir_all(&kept);

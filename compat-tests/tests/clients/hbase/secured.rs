@@ -192,9 +192,9 @@ fn shared_settings(cluster: &Cluster, hosts: &str, keytab: &str, ports: &Ports) 
 
 /// Writes both files of Hadoop. Each overrides the defaults of its own part only.
 fn configure_hadoop(cluster: &Cluster, process: &str, settings: &Settings) {
-    ["core-site.xml", "hdfs-site.xml"]
-        .iter()
-        .for_each(|file| cluster.configure(process, file, settings));
+    for file in ["core-site.xml", "hdfs-site.xml"] {
+        cluster.configure(process, file, settings);
+    }
 }
 
 /// Starts HDFS and HBase.
@@ -253,11 +253,15 @@ fn start_cluster(ensemble: &Ensemble, secrets: &Secrets) -> Cluster {
     // A controller that reaches no member in time ends.
     let wait = Wait::DEFAULT.within(START_TIMEOUT).every(Duration::from_millis(200));
     wait.until("the roles of the name nodes", || {
-        controllers.iter().for_each(|controller| cluster.restart_if_exited(controller, CONTROLLER));
+        for controller in &controllers {
+            cluster.restart_if_exited(controller, CONTROLLER);
+        }
         NAME_NODES.iter().all(|name| role_of(&cluster, name).is_some())
     });
     cluster.start("datanode", "org.apache.hadoop.hdfs.server.datanode.DataNode", &[]);
-    ROLES.iter().for_each(|(role, class)| cluster.start(role, class, &["start"]));
+    for (role, class) in ROLES {
+        cluster.start(role, class, &["start"]);
+    }
     cluster
 }
 

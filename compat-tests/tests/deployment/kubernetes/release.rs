@@ -41,7 +41,9 @@ impl Drop for Namespace {
 /// Returns the settings of a client that has these Java properties.
 pub fn client_security(definitions: &[&str]) -> Security {
     let mut properties = Properties::of_environment(|_| None);
-    definitions.iter().for_each(|definition| properties.define(definition));
+    for definition in definitions {
+        properties.define(definition);
+    }
     Security::from_properties(&properties).expect("the client's settings")
 }
 

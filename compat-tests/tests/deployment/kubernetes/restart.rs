@@ -25,9 +25,13 @@ fn full_restart_forms_a_quorum_with_a_minority_missing() {
     // If the last two left the voters when they stopped, the remaining pods would have no quorum.
     let missing = ["zk-0", "zk-1"];
     release.run_and_check("restart all pods, two of five late", || {
-        missing.iter().for_each(|pod| volumes::take_offline(release.shell, pod));
+        for pod in missing {
+            volumes::take_offline(release.shell, pod);
+        }
         release.shell.run("kubectl delete pods --all");
         release.check_ensemble(3, 5);
-        missing.iter().for_each(|pod| volumes::bring_online(release.shell, pod));
+        for pod in missing {
+            volumes::bring_online(release.shell, pod);
+        }
     });
 }

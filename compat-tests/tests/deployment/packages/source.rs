@@ -61,9 +61,9 @@ fn assert_built_packages_work(home: &Path) {
     let mut user = DebianRoot::create();
     user.copy_in(&entries(home, ".deb"));
     user.run_ok("apt-get -qq update");
-    examples::documented_commands("apt-get install")
-        .iter()
-        .for_each(|block| _ = user.run_ok(block));
+    for block in examples::documented_commands("apt-get install") {
+        user.run_ok(&block);
+    }
     user.run_ok(&examples::documented_commands("cp -r /usr/")[0]);
     user.boot(Network::Private);
     user.run_ok("apt-get install ./oxkeeper_*_all.deb ./oxkeeper-bin_*.deb");

@@ -38,12 +38,16 @@ impl MonitoredEnsemble {
     }
 
     fn spawn(&mut self, members: &[usize]) {
-        members.iter().for_each(|index| self.ensemble.spawn(*index));
+        for &index in members {
+            self.ensemble.spawn(index);
+        }
     }
 
     fn start(&mut self, members: &[usize]) {
         self.spawn(members);
-        members.iter().for_each(|index| self.ensemble.wait_until_serving(*index));
+        for &index in members {
+            self.ensemble.wait_until_serving(index);
+        }
     }
 
     fn file(&self, index: usize, name: &str) -> PathBuf {
@@ -137,7 +141,9 @@ cases!(
 fn resolve_diverged_history(case: &str, is_server_right: bool) {
     let mut cluster = new_cluster(case, &plan_with(0));
     let mut paths = cluster.write_and_stop();
-    [1, 2].iter().for_each(|index| cluster.ensemble.remove_data(*index));
+    for index in [1, 2] {
+        cluster.ensemble.remove_data(index);
+    }
     cluster.start(&[1, 2]);
     let mut writer = SequentialWriter::open(&cluster.ensemble, 2, "anew");
     writer.write(3);
@@ -151,7 +157,9 @@ fn resolve_diverged_history(case: &str, is_server_right: bool) {
         // If this server ran on, the last of the others could elect it while stopping. It would
         // then wait for followers, and the emptied members would elect one of themselves.
         cluster.stop(&[0, 1, 2]);
-        [1, 2].iter().for_each(|index| cluster.move_aside(*index));
+        for index in [1, 2] {
+            cluster.move_aside(index);
+        }
         cluster.spawn(&[0]);
         cluster.servers[0].expect("it is started", &[(Hlth, "no-quorum")], || {});
         cluster.spawn(&[1, 2]);

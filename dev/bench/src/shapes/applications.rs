@@ -228,9 +228,13 @@ pub fn clickhouse(runner: &mut Runner<'_>) -> io::Result<()> {
     let title = format!("ClickHouse: inserts into {TABLES} tables with {kept} parts");
     let rounds =
         runner.repeat(("clickhouse", title), &mut clients, usize::MAX, |clients, round| {
-            tables.iter().for_each(|table| table.insert(clients, round, kept));
+            for table in &tables {
+                table.insert(clients, round, kept);
+            }
             clients.pipeline(TABLES * 2 / SESSIONS, 2 * TABLES)?;
-            tables.iter().for_each(|table| table.replicate(clients, round, kept));
+            for table in &tables {
+                table.replicate(clients, round, kept);
+            }
             clients.pipeline(TABLES * 2 / SESSIONS, 0)
         })?;
     clients.close()?;
