@@ -19,7 +19,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
 
     // With the workspace and a test selected, cargo reuses the crates that it built for the tests.
-    execute(cargo(root).args(["build", "--workspace", "--test=guards", "--bin=waits"]))?;
+    execute(cargo(root).args(["build", "--workspace", "--test=testkit", "--bin=waits"]))?;
     let mut benchmark = Command::new(target().join("debug/waits"));
     benchmark.args(arguments).current_dir(root);
     // A real disk would add its own fsync time to the emulated one.

@@ -148,7 +148,7 @@ pub fn release_build() -> Step {
 /// The server with its debug assertions, and the load generator. Selecting a test makes cargo
 /// resolve features as it does for the test steps, so that no crate is compiled twice.
 pub fn debug_build() -> Step {
-    Step::new(DEBUG_BUILD, &["cargo", "build", "--workspace", "--test=guards"])
+    Step::new(DEBUG_BUILD, &["cargo", "build", "--workspace", "--test=testkit"])
         .args(&["--bin=oxkeeper", "--bin=oxkeeper-bench"])
         .build()
 }
