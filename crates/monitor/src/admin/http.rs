@@ -6,27 +6,29 @@
 //! must arrive within `HEAD_TIMEOUT`, and bodies have a minimum transfer rate. If a thread cannot
 //! be spawned, the accepting thread serves the request, so that health probes still work.
 
+mod body;
+mod head;
 pub mod pause;
+mod response;
 mod slots;
 mod wire;
 
-pub use wire::Body;
+pub use body::Body;
 
 use crate::log_limiter::SharedLogLimiter;
+use log::{debug, warn};
 use oxkeeper_admin_api::routes::Query;
 use oxkeeper_net::DescriptorHeadroom;
+use oxkeeper_tls::{Certificate, Context, PortMode, SessionError};
 use pause::RequestGuard;
-use slots::{Priority, Slot, Slots};
+use response::reason_phrase;
+use slots::{Slot, Slots};
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant, SystemTime};
-use wire::{HttpStream, reason_phrase, serve_requests};
-
-use log::{debug, warn};
-use oxkeeper_java_text::date::{CivilDateTime, MONTHS, WEEKDAYS};
-use oxkeeper_tls::{Certificate, Context, Phase, PortMode, Session, SessionError};
+use std::time::Duration;
+use wire::{HttpStream, serve_requests};
 
 /// Operators, health checks and metrics need few connections.
 pub const MAX_CONNECTIONS: usize = 64;
@@ -281,6 +283,7 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{Read, Write};
     use std::sync::RwLock;
     use std::sync::mpsc::{self, Sender};
 

@@ -15,14 +15,13 @@ mod units;
 
 pub use assess::connections::ReachedLimit;
 pub use assess::disk_errors::{DiskErrors, DiskWrite};
+pub use assess::former_member::{FORMER_MEMBER_REMEDY, former_member_message};
 pub use assess::refused_clients::{OversizedRequests, SessionAhead};
 pub use assess::replaced_data::ReplacedData;
+pub use assess::security::{HOSTNAME_REMEDY, JAAS_REMEDY, hostname_mismatch_text};
 pub use assess::server_lines::AnnouncedConfig;
 pub use assess::unserved_ports::UnservedPort;
-pub use assess::{
-    FORMER_MEMBER_REMEDY, HOSTNAME_REMEDY, HealthHistory, JAAS_REMEDY, assess,
-    former_member_message, hostname_mismatch_text,
-};
+pub use assess::{HealthHistory, assess};
 pub use facts::{
     ClockFacts, DirectoryProblem, EnsembleFacts, Facts, FileCorruption, FsyncFacts, LearnerLag,
     Limit, OwnLag, PeerContact, Repair, ServiceFacts, Usage,

@@ -1,9 +1,10 @@
 //! Health checks for replication lag: that of this server's learners, and its own.
 
-use super::{DraftFinding, age_ms, duration, grace_period_ms, waited_ms};
+use super::{DraftFinding, age_ms, grace_period_ms, waited_ms};
 use crate::health::{
     ClockFacts, EnsembleFacts, Facts, Kind, LearnerLag, MemberHealth, MemberState, Severity,
 };
+use oxkeeper_base::duration::precise as duration;
 use oxkeeper_zab::LearnerView;
 
 pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFinding> {

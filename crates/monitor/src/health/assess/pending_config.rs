@@ -2,7 +2,7 @@
 //! them, so an operator would not know that they are needed.
 
 use super::joining::servers;
-use super::presence;
+use super::members::presence;
 use crate::health::{EnsembleFacts, Facts, MemberState};
 use oxkeeper_zab::{JoinStep, Sid};
 

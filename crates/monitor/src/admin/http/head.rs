@@ -1,0 +1,165 @@
+//! Reads and parses the head of a request: the request line and the headers.
+
+use super::body::Framing;
+use super::wire::HttpStream;
+use super::{MAX_HEAD_BYTES, MAX_HEADERS, Request};
+use std::io;
+use std::net::SocketAddr;
+use std::time::Instant;
+
+/// A request with the framing of its body.
+pub(super) struct Head {
+    pub(super) request: Request,
+    pub(super) framing: Framing,
+    pub(super) keep_alive: bool,
+    /// HTTP/1.0, which nginx sends by default, has no chunked encoding.
+    pub(super) accepts_chunks: bool,
+    pub(super) expects_continue: bool,
+}
+
+/// Why a request has no head.
+pub(super) enum HeadError {
+    /// It is answered with this status.
+    Refused(u16),
+    /// The connection has ended.
+    Broken(io::Error),
+}
+
+pub(super) fn read_head(
+    wire: &mut HttpStream<'_>,
+    peer: SocketAddr,
+    deadline: Instant,
+) -> Result<Head, HeadError> {
+    loop {
+        match parse_head(&wire.buffer, peer) {
+            Ok(Some((mut head, length))) => {
+                wire.buffer.drain(..length);
+                head.request.certificate = wire.certificate();
+                return Ok(head);
+            }
+            Ok(None) if wire.buffer.len() >= MAX_HEAD_BYTES => {
+                return Err(HeadError::Refused(431));
+            }
+            Ok(None) => {}
+            Err(status) => return Err(HeadError::Refused(status)),
+        }
+        match wire.fill(deadline) {
+            Ok(true) => {}
+            Ok(false) => return Err(HeadError::Broken(io::ErrorKind::UnexpectedEof.into())),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                return Err(HeadError::Refused(408));
+            }
+            Err(error) => return Err(HeadError::Broken(error)),
+        }
+    }
+}
+
+/// Parses a head and returns its length; `None` if it is incomplete. The error is the status of a
+/// refusal.
+fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u16> {
+    let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+    let mut parsed = httparse::Request::new(&mut headers);
+    let length = match parsed.parse(bytes) {
+        Ok(httparse::Status::Complete(length)) if length <= MAX_HEAD_BYTES => length,
+        Ok(httparse::Status::Complete(_)) | Err(httparse::Error::TooManyHeaders) => {
+            return Err(431);
+        }
+        Ok(httparse::Status::Partial) => return Ok(None),
+        Err(httparse::Error::Version) => return Err(505),
+        Err(_) => return Err(400),
+    };
+    let (Some(method), Some(target), Some(version)) = (parsed.method, parsed.path, parsed.version)
+    else {
+        return Err(400);
+    };
+    let headers: Vec<(String, String)> = parsed
+        .headers
+        .iter()
+        .map(|header| {
+            (
+                header.name.to_ascii_lowercase(),
+                String::from_utf8_lossy(header.value).trim().to_owned(),
+            )
+        })
+        .collect();
+    let all = |name: &'static str| {
+        headers.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+    };
+    // Two lengths, or a length beside chunks, are a sign of request smuggling.
+    let framing = match (
+        all("content-length").collect::<Vec<_>>().as_slice(),
+        all("transfer-encoding").collect::<Vec<_>>().as_slice(),
+    ) {
+        ([], []) => Framing::Done,
+        ([length], []) if length.bytes().all(|byte| byte.is_ascii_digit()) => {
+            match length.parse::<u64>() {
+                Ok(0) => Framing::Done,
+                Ok(length) => Framing::Length(length),
+                Err(_) => return Err(400),
+            }
+        }
+        ([], [coding]) if coding.eq_ignore_ascii_case("chunked") => {
+            Framing::ChunkSize { after_chunk: false }
+        }
+        ([], [_]) => return Err(501),
+        _ => return Err(400),
+    };
+    if version == 1 && all("host").count() != 1 {
+        return Err(400);
+    }
+    let has_token = |token: &str| {
+        all("connection")
+            .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(token)))
+    };
+    let keep_alive = if version == 1 { !has_token("close") } else { has_token("keep-alive") };
+    let expects_continue =
+        version == 1 && all("expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
+    let (path, query) = split_target(target).ok_or(400u16)?;
+    let request =
+        Request { method: method.to_owned(), path, query, headers, peer, certificate: None };
+    Ok(Some((
+        Head { request, framing, keep_alive, accepts_chunks: version == 1, expects_continue },
+        length,
+    )))
+}
+
+type Query = Vec<(String, String)>;
+
+/// Returns the decoded path and query of a target.
+fn split_target(target: &str) -> Option<(String, Query)> {
+    let relative = match target.strip_prefix("http://").or_else(|| target.strip_prefix("https://"))
+    {
+        // The absolute form, which proxies receive.
+        Some(rest) => rest.find('/').map_or("/", |slash| &rest[slash..]),
+        None => target,
+    };
+    let relative = relative.split('#').next().unwrap_or_default();
+    let (path, query) = relative.split_once('?').unwrap_or((relative, ""));
+    let query = query
+        .split('&')
+        .filter(|pair| !pair.is_empty())
+        .map(|pair| {
+            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+            Some((decode(key, true)?, decode(value, true)?))
+        })
+        .collect::<Option<_>>()?;
+    Some((decode(path, false)?, query))
+}
+
+/// Decodes `%41`, and `+` in a query. Returns `None` if the result is not UTF-8.
+fn decode(text: &str, plus_is_space: bool) -> Option<String> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.bytes();
+    while let Some(byte) = rest.next() {
+        bytes.push(match byte {
+            b'%' => {
+                let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
+                let (high, low) = (digit(rest.next())?, digit(rest.next())?);
+                (high * 16 + low) as u8
+            }
+            b'+' if plus_is_space => b' ',
+            other => other,
+        });
+    }
+    String::from_utf8(bytes).ok()
+}

@@ -1,0 +1,144 @@
+//! Writes a response, with a deadline that grows with its size.
+
+use super::wire::HttpStream;
+use super::{CHUNK_BYTES, Content, MIN_BYTES_PER_SECOND, RESPONSE_TIMEOUT, Response, Stream};
+use oxkeeper_java_text::date::{CivilDateTime, MONTHS, WEEKDAYS};
+use std::io::{self, Read};
+use std::time::{Duration, Instant, SystemTime};
+
+/// Security headers of every response. They disable MIME sniffing, framing, caching and referrers.
+const SECURITY_HEADERS: &[(&str, &str)] = &[
+    ("X-Content-Type-Options", "nosniff"),
+    ("X-Frame-Options", "DENY"),
+    ("Referrer-Policy", "no-referrer"),
+    ("Cache-Control", "no-store"),
+    ("Cross-Origin-Resource-Policy", "same-origin"),
+    (
+        "Content-Security-Policy",
+        "default-src 'none'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'",
+    ),
+];
+
+pub(super) fn write_response(
+    wire: &mut HttpStream<'_>,
+    response: Response,
+    is_head: bool,
+    keep_alive: bool,
+    accepts_chunks: bool,
+) -> io::Result<()> {
+    let Response { status, headers, content } = response;
+    let length = match &content {
+        Content::Bytes(bytes) => bytes.len() as u64,
+        Content::File(_, length) => *length,
+        Content::Stream(_) => 0,
+    };
+    wire.slot.begin_response(if let Content::Bytes(bytes) = &content { bytes.len() } else { 0 });
+    let mut head = format!(
+        "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
+        reason_phrase(status),
+        http_date(SystemTime::now())
+    );
+    let has_header = |name: &str| headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
+    for (name, value) in headers
+        .iter()
+        .map(|(name, value)| (*name, value.as_str()))
+        .chain(SECURITY_HEADERS.iter().filter(|(name, _)| !has_header(name)).copied())
+    {
+        head.push_str(&format!("{name}: {value}\r\n"));
+    }
+    if wire.tls.is_some() {
+        // As Jetty: browsers come back over TLS only.
+        head.push_str("Strict-Transport-Security: max-age=86400; includeSubDomains\r\n");
+    }
+    match content {
+        Content::Stream(_) if accepts_chunks => head.push_str("Transfer-Encoding: chunked\r\n"),
+        Content::Stream(_) => {}
+        _ => head.push_str(&format!("Content-Length: {length}\r\n")),
+    }
+    if !keep_alive {
+        head.push_str("Connection: close\r\n");
+    }
+    head.push_str("\r\n");
+    let deadline =
+        Instant::now() + RESPONSE_TIMEOUT + Duration::from_secs(length / MIN_BYTES_PER_SECOND);
+    let mut head = head.into_bytes();
+    match content {
+        _ if is_head => wire.send(&head, deadline),
+        Content::Bytes(bytes) if bytes.len() <= CHUNK_BYTES => {
+            head.extend_from_slice(&bytes);
+            wire.send(&head, deadline)
+        }
+        Content::Bytes(bytes) => {
+            wire.send(&head, deadline)?;
+            wire.send(&bytes, deadline)
+        }
+        Content::File(mut file, length) => {
+            wire.send(&head, deadline)?;
+            let mut chunk = vec![0; CHUNK_BYTES];
+            let mut remaining = length;
+            while remaining > 0 {
+                let wanted = chunk.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+                file.read_exact(&mut chunk[..wanted])?;
+                wire.send(&chunk[..wanted], deadline)?;
+                remaining -= wanted as u64;
+            }
+            Ok(())
+        }
+        Content::Stream(mut stream) => {
+            wire.send(&head, deadline)?;
+            send_stream(wire, &mut *stream, accepts_chunks, deadline)
+        }
+    }
+}
+
+fn send_stream(
+    wire: &mut HttpStream<'_>,
+    stream: &mut dyn Stream,
+    is_chunked: bool,
+    mut deadline: Instant,
+) -> io::Result<()> {
+    loop {
+        let requested_at = Instant::now();
+        let Some(mut chunk) = stream.next_body_chunk()? else { break };
+        // Only the time spent waiting for the client counts against its minimum rate.
+        deadline += requested_at.elapsed()
+            + Duration::from_micros(chunk.len() as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
+        // An empty chunk would end the body.
+        if is_chunked && !chunk.is_empty() {
+            chunk = [format!("{:x}\r\n", chunk.len()).as_bytes(), &chunk, b"\r\n"].concat();
+        }
+        wire.send(&chunk, deadline)?;
+    }
+    if is_chunked { wire.send(b"0\r\n\r\n", deadline) } else { Ok(()) }
+}
+
+pub(super) fn reason_phrase(status: u16) -> &'static str {
+    match status {
+        200 => "OK",
+        204 => "No Content",
+        400 => "Bad Request",
+        401 => "Unauthorized",
+        403 => "Forbidden",
+        404 => "Not Found",
+        405 => "Method Not Allowed",
+        408 => "Request Timeout",
+        409 => "Conflict",
+        413 => "Content Too Large",
+        429 => "Too Many Requests",
+        431 => "Request Header Fields Too Large",
+        500 => "Server Error",
+        501 => "Not Implemented",
+        503 => "Service Unavailable",
+        505 => "HTTP Version Not Supported",
+        _ => "",
+    }
+}
+
+/// Shows a time as `Mon, 23 Nov 2026 04:43:36 GMT`.
+fn http_date(at: SystemTime) -> String {
+    let seconds = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
+    let CivilDateTime { year, month, day, weekday, hour, minute, second } =
+        CivilDateTime::from_epoch_seconds(seconds);
+    let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
+    format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
+}

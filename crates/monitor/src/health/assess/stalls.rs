@@ -1,0 +1,69 @@
+//! The health checks `writes-stalled`, `reactor-stalled` and `output-backlog`.
+
+use super::{CRITICAL_DURATION_MS, DraftFinding, GRACE_PERIOD_MS, age_ms};
+use crate::health::{Facts, Kind, Severity};
+use oxkeeper_zab::{Role, stall_threshold_ms};
+
+/// Detects stalled writes, from this server's pending writes or from the leader's report.
+pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
+    let (service, ensemble) = (&facts.service, facts.ensemble.as_ref());
+    // The leader, which looks twice in a tick, notices a stall within the same time.
+    let longest_ms = stall_threshold_ms(facts.tick_ms) * 3 / 2;
+    let since_ms = facts
+        .write_pending_since_ms
+        .map(|since_ms| since_ms.max(service.since_ms).max(facts.unpaused_since_ms))
+        .filter(|since_ms| age_ms(facts, *since_ms) > longest_ms);
+    let is_reported_by_leader = ensemble.is_some_and(|ensemble| ensemble.is_stalled);
+    if !service.is_serving || !(since_ms.is_some() || is_reported_by_leader) {
+        return None;
+    }
+    let remedy = match ensemble.map(|ensemble| (ensemble.role, ensemble.leader)) {
+        None => "check the transaction log disk".to_owned(),
+        Some((Role::Following | Role::Observing, Some(leader))) if !is_reported_by_leader => {
+            format!(
+                "this server may lag behind the leader: check the network to server {leader}, and the \
+             health of server {leader}, which lists servers that are down or lagging"
+            )
+        }
+        Some((Role::Following | Role::Observing, Some(leader))) => format!(
+            "commits need a quorum: check the health of server {leader}, which lists servers that \
+             are down or lagging"
+        ),
+        Some(_) => "commits need a quorum: start any stopped servers, and check the network to \
+             lagging followers and the health of each voter"
+            .to_owned(),
+    };
+    let draft =
+        DraftFinding::new(Kind::WritesStalled, Severity::Critical, "writes are stalled", remedy);
+    Some(DraftFinding { since_ms, ..draft })
+}
+
+pub(super) fn reactors(facts: &Facts) -> Option<DraftFinding> {
+    let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.unpaused_since_ms)))
+        .filter(|turn_ms| *turn_ms > GRACE_PERIOD_MS)?;
+    let severity =
+        if turn_ms > CRITICAL_DURATION_MS { Severity::Critical } else { Severity::Warning };
+    let remedy = "check whether log output is blocked; get a thread dump with kill -3; restart \
+                  the server if this persists";
+    let draft = DraftFinding::new(
+        Kind::ReactorStalled,
+        severity,
+        "a client I/O thread (reactor) is stalled and its clients get no responses",
+        remedy,
+    );
+    Some(draft.since(facts.now.mono_ms.saturating_sub(turn_ms)))
+}
+
+pub(super) fn output_backlog(facts: &Facts) -> Option<DraftFinding> {
+    /// A shorter overrun is a burst that clients absorb.
+    const SUSTAINED_MS: u64 = 3_000;
+    let since_ms =
+        facts.over_budget_since_ms.filter(|ms| facts.now.mono_ms >= ms + SUSTAINED_MS)?;
+    let draft = DraftFinding::new(
+        Kind::OutputBacklog,
+        Severity::Warning,
+        "unsent replies and events exceed the memory budget, so slow clients may be disconnected",
+        "find them with `oxkeeper cli top -s unsent`, or raise oxkeeper.maxUnsentBytes",
+    );
+    Some(draft.since(since_ms))
+}
