@@ -22,14 +22,14 @@ use crate::logging::{self, RollingFile};
 use oxkeeper_config::OperatorConfig;
 
 /// The limits in ZooKeeper's logback.xml.
-const FILE_BYTES: u64 = 10 << 20;
+const MAX_FILE_BYTES: u64 = 10 << 20;
 const MAX_BACKUPS: u32 = 10;
 
-/// Writes the lines.
+/// Writes audit lines to their own file, or else to the server's log.
 pub struct AuditLog {
     file: Option<Mutex<RollingFile>>,
     zone: Zone,
-    /// The system's user that runs the server.
+    /// The operating system user that runs the server.
     server_user: String,
 }
 
@@ -42,8 +42,10 @@ impl AuditLog {
         if !config.audit {
             return Ok(None);
         }
-        let open = |path| RollingFile::open(path, FILE_BYTES, MAX_BACKUPS).map(Mutex::new);
+
+        let open = |path| RollingFile::open(path, MAX_FILE_BYTES, MAX_BACKUPS).map(Mutex::new);
         let file = config.audit_file.as_deref().map(open).transpose()?;
+
         let environment = crate::four_letter::environment::gather("");
         let user = environment
             .into_iter()
@@ -58,6 +60,7 @@ impl AuditLog {
         let mut add = |key: &str, value: &str| {
             let _ = write!(text, "\t{key}={}", sanitize(value));
         };
+
         if let Some(users) = &line.users {
             add("user", users);
         }
@@ -72,8 +75,10 @@ impl AuditLog {
                 add(key, value);
             }
         }
-        add("result", if line.success { "success" } else { "failure" });
-        self.write(if line.success { Level::Info } else { Level::Error }, &text);
+
+        let (level, result) = outcome(line.success);
+        add("result", result);
+        self.write(level, &text);
     }
 
     /// Records an operator's request to the AdminServer, which has no session.
@@ -85,9 +90,10 @@ impl AuditLog {
         success: bool,
     ) {
         let names: Vec<&str> = ids.iter().map(user_name).filter(|name| !name.is_empty()).collect();
-        let (users, address) = (sanitize(&names.join(",")), Identity::ip(peer).id);
-        let (level, result) =
-            if success { (Level::Info, "success") } else { (Level::Error, "failure") };
+        let users = sanitize(&names.join(","));
+        let address = Identity::ip(peer).id;
+
+        let (level, result) = outcome(success);
         self.write(
             level,
             &format!("user={users}\tip={address}\toperation={operation}\tresult={result}"),
@@ -109,8 +115,7 @@ impl AuditLog {
 
     /// Records that the server has started, or has failed to.
     pub fn log_server_start(&self, success: bool) {
-        let (level, result) =
-            if success { (Level::Info, "success") } else { (Level::Error, "failure") };
+        let (level, result) = outcome(success);
         self.write(
             level,
             &format!("user={}\toperation=serverStart\tresult={result}", self.server_user),
@@ -135,6 +140,11 @@ impl AuditLog {
             None => logging::log_unfiltered(level, "Slf4jAuditLogger", text),
         }
     }
+}
+
+/// Returns the log level and the value of `result`.
+fn outcome(success: bool) -> (Level, &'static str) {
+    if success { (Level::Info, "success") } else { (Level::Error, "failure") }
 }
 
 fn sanitize(value: &str) -> String {

@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
-/// Default number of connections listed per measure.
+/// Default number of connections listed per sort key.
 pub const DEFAULT_LIMIT: usize = 100;
 const MAX_ADDRESSES: usize = 20;
 /// Clients choose their identities, and the length of each.
@@ -23,8 +23,10 @@ const MAX_IDENTITIES: usize = 8;
 const MAX_IDENTITY_CHARS: usize = 200;
 /// No rate is computed from a shorter time.
 const MIN_SPAN_MS: u64 = 1000;
+/// Nanoseconds of CPU time per second that make 1 % of a core.
+const CPU_NS_PER_PERCENT: f64 = 1e7;
 
-/// A connection with what it uses.
+/// A connection and its resource usage.
 #[derive(Clone, Debug)]
 pub struct Client {
     /// What `cons` shows of it.
@@ -35,9 +37,9 @@ pub struct Client {
     pub cpu_ns: u64,
     /// Bytes that it has sent to the server.
     pub bytes_in: u64,
-    /// Bytes that it has taken from the server.
+    /// Bytes that it has received from the server.
     pub bytes_out: u64,
-    /// Bytes of replies and events that it has not taken yet.
+    /// Bytes of replies and events that it has not received yet.
     pub unsent_bytes: u64,
     /// Time for which rate limits have delayed it, milliseconds.
     pub delayed_ms: u64,
@@ -67,7 +69,7 @@ pub enum SortKey {
 }
 
 impl SortKey {
-    /// Every one, with its name in requests and responses.
+    /// All keys, each with its name in requests and responses.
     pub const ALL: [(Self, &'static str); 7] = [
         (Self::Cpu, "cpu"),
         (Self::Requests, "requests"),
@@ -79,12 +81,12 @@ impl SortKey {
     ];
 }
 
-/// Which clients are asked for.
+/// Which clients a request lists, and in which order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Selection {
     /// The order of the list.
     pub sort: SortKey,
-    /// So many of the heaviest are listed for each measure.
+    /// The number of top connections that are listed for each sort key.
     pub limit: usize,
     /// Lists only the connection of this session.
     pub session: Option<SessionId>,
@@ -98,17 +100,17 @@ impl Default for Selection {
     }
 }
 
-/// The parameter of a [`Selection`] that is wrong. Its text says what the parameter may be.
+/// An invalid parameter of a [`Selection`]. Its text lists the valid values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadParameter {
     /// `sort` names no [`SortKey`].
     #[error("invalid sort: expected cpu, requests, in, out, unsent, watches or ephemerals")]
     Sort,
-    /// `limit` is no number.
+    /// `limit` is not a number.
     #[error("invalid limit: expected a number of connections")]
     Limit,
-    /// `session` is no session's id.
+    /// `session` is not a session id.
     #[error("invalid session: expected an id such as 0x100000a2b3c0001")]
     Session,
 }
@@ -119,25 +121,33 @@ impl Selection {
     /// # Errors
     /// A parameter is wrong.
     pub fn parse(query: &ClientsQuery) -> Result<Self, BadParameter> {
-        let [sort, limit, session] = [&query.sort, &query.limit, &query.session]
-            .map(|text| text.as_deref().map(str::trim).filter(|text| !text.is_empty()));
+        fn non_empty(parameter: &Option<String>) -> Option<&str> {
+            parameter.as_deref().map(str::trim).filter(|text| !text.is_empty())
+        }
+
         let mut selection = Self::default();
-        if let Some(text) = sort {
+        if let Some(text) = non_empty(&query.sort) {
             let found = SortKey::ALL.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
             selection.sort = found.ok_or(BadParameter::Sort)?.0;
         }
-        if let Some(text) = limit {
+        if let Some(text) = non_empty(&query.limit) {
             selection.limit = text.parse().map_err(|_| BadParameter::Limit)?;
         }
-        if let Some(text) = session {
+        if let Some(text) = non_empty(&query.session) {
             selection.session = Some(text.parse().map_err(|_| BadParameter::Session)?);
         }
         Ok(selection)
     }
 }
 
-/// The totals behind the rates, in the order of [`SortKey`].
-type Totals = [u64; 4];
+/// The counters from which a connection's rates are computed.
+#[derive(Clone, Copy, Default)]
+struct Totals {
+    cpu_ns: u64,
+    requests: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+}
 
 #[derive(Default)]
 struct Sample {
@@ -153,25 +163,48 @@ pub struct RateTracker {
     newer: Sample,
 }
 
-/// A client with a session, and its figure for each [`SortKey`].
+/// A client with a session, and its current rates.
 struct Row<'a> {
     client: &'a Client,
     session: &'a ConnectionSession,
-    values: [f64; SortKey::ALL.len()],
+    cpu_percent: f64,
+    requests_per_s: f64,
+    bytes_in_per_s: f64,
+    bytes_out_per_s: f64,
+}
+
+impl Row<'_> {
+    fn value(&self, key: SortKey) -> f64 {
+        match key {
+            SortKey::Cpu => self.cpu_percent,
+            SortKey::Requests => self.requests_per_s,
+            SortKey::In => self.bytes_in_per_s,
+            SortKey::Out => self.bytes_out_per_s,
+            SortKey::Unsent => self.client.unsent_bytes as f64,
+            SortKey::Watches => self.client.watches as f64,
+            SortKey::Ephemerals => self.client.ephemerals as f64,
+        }
+    }
 }
 
 impl Client {
     fn totals(&self) -> Totals {
-        [self.cpu_ns, self.connection.received, self.bytes_in, self.bytes_out]
+        Totals {
+            cpu_ns: self.cpu_ns,
+            requests: self.connection.received,
+            bytes_in: self.bytes_in,
+            bytes_out: self.bytes_out,
+        }
     }
 }
 
 impl RateTracker {
-    /// Returns the answer. `clients` are all connections of the server.
+    /// Returns the response. `clients` are all connections of the server.
     pub fn report(&mut self, now: Now, clients: &[Client], selection: Selection) -> Clients {
         let with_session = || {
             clients.iter().filter_map(|client| Some((client, client.connection.session.as_ref()?)))
         };
+
         if now.mono_ms >= self.newer.at_ms + MIN_SPAN_MS {
             let totals = with_session().map(|(client, session)| {
                 ((client.connection.address, session.id), client.totals())
@@ -179,11 +212,13 @@ impl RateTracker {
             let sample = Sample { at_ms: now.mono_ms, totals: totals.collect() };
             self.older = std::mem::replace(&mut self.newer, sample);
         }
+
         let rows: Vec<Row<'_>> = with_session()
             .filter(|(_, session)| selection.session.is_none_or(|id| id == session.id))
             .map(|(client, session)| self.row(now, client, session))
             .collect();
-        let listed = heaviest(&rows, selection).into_iter();
+        let listed = top_rows(&rows, selection).into_iter();
+
         Clients {
             connection_count: clients.len() as u64,
             sort: SortKey::ALL[selection.sort as usize].1.to_owned(),
@@ -193,33 +228,40 @@ impl RateTracker {
     }
 
     fn row<'a>(&self, now: Now, client: &'a Client, session: &'a ConnectionSession) -> Row<'a> {
+        // A connection that is newer than the sample has its rates since it was established.
         let (before, span_ms) =
             match self.older.totals.get(&(client.connection.address, session.id)) {
                 Some(before) => (*before, now.mono_ms.saturating_sub(self.older.at_ms)),
                 None => (Totals::default(), (now.wall_ms - session.established_ms).max(0) as u64),
             };
-        let totals = client.totals();
-        let [cpu, requests, bytes_in, bytes_out] = std::array::from_fn(|at| {
+        let rate = |total: u64, before: u64| {
             // A total that has shrunk was reset by `crst`.
-            let increase = totals[at].checked_sub(before[at]).unwrap_or(totals[at]);
+            let increase = total.checked_sub(before).unwrap_or(total);
             increase as f64 * 1000.0 / span_ms.max(MIN_SPAN_MS) as f64
-        });
-        let [unsent, watches, ephemerals] =
-            [client.unsent_bytes, client.watches, client.ephemerals].map(|level| level as f64);
-        let values = [cpu / 1e7, requests, bytes_in, bytes_out, unsent, watches, ephemerals];
-        Row { client, session, values }
+        };
+
+        let totals = client.totals();
+        Row {
+            client,
+            session,
+            cpu_percent: rate(totals.cpu_ns, before.cpu_ns) / CPU_NS_PER_PERCENT,
+            requests_per_s: rate(totals.requests, before.requests),
+            bytes_in_per_s: rate(totals.bytes_in, before.bytes_in),
+            bytes_out_per_s: rate(totals.bytes_out, before.bytes_out),
+        }
     }
 }
 
-/// Returns the positions of the rows that are listed, in their order.
-fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<usize> {
-    // Ties go by CPU time, so that a measure which is 0 for all adds no further rows.
+/// Returns the indices of the top `limit` rows by any sort key, in descending order of `sort`.
+fn top_rows(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<usize> {
+    // Ties go by CPU time, so that a key whose value is 0 for all adds no further rows.
     let order = |sort_key: SortKey| {
         move |one: &usize, other: &usize| {
-            let by = |at: usize| rows[*other].values[at].total_cmp(&rows[*one].values[at]);
-            by(sort_key as usize).then(by(SortKey::Cpu as usize)).then(one.cmp(other))
+            let by = |key| rows[*other].value(key).total_cmp(&rows[*one].value(key));
+            by(sort_key).then(by(SortKey::Cpu)).then(one.cmp(other))
         }
     };
+
     let mut all: Vec<usize> = (0..rows.len()).collect();
     if limit < all.len() {
         let mut listed = Vec::new();
@@ -228,16 +270,18 @@ fn heaviest(rows: &[Row<'_>], Selection { sort, limit, .. }: Selection) -> Vec<u
         }
         all = listed;
     }
+
     all.sort_unstable_by(order(sort));
     all.dedup();
     all
 }
 
-fn usage(Row { client, session, values }: &Row<'_>, shows_identities: bool) -> Usage {
+fn usage(row: &Row<'_>, shows_identities: bool) -> Usage {
+    let Row { client, session, .. } = row;
     let authenticated = client.identities.iter().filter(|identity| &*identity.scheme != "ip");
     let max_identities = if shows_identities { MAX_IDENTITIES } else { 0 };
-    let [cpu_percent, requests_per_s, bytes_in_per_s, bytes_out_per_s, ..] =
-        values.map(|rate| (rate * 1000.0).round() / 1000.0);
+    let round = |rate: f64| (rate * 1000.0).round() / 1000.0;
+
     Usage {
         address: client.connection.address.to_string(),
         session: Session(session.id),
@@ -256,10 +300,10 @@ fn usage(Row { client, session, values }: &Row<'_>, shows_identities: bool) -> U
         delayed_ms: client.delayed_ms,
         watches: client.watches,
         ephemerals: client.ephemerals,
-        cpu_percent,
-        requests_per_s,
-        bytes_in_per_s,
-        bytes_out_per_s,
+        cpu_percent: round(row.cpu_percent),
+        requests_per_s: round(row.requests_per_s),
+        bytes_in_per_s: round(row.bytes_in_per_s),
+        bytes_out_per_s: round(row.bytes_out_per_s),
     }
 }
 
@@ -269,13 +313,13 @@ fn format_identity(identity: &Identity) -> String {
     format!("{}:{name}", identity.scheme)
 }
 
-/// Returns the hosts with the most connections. A client that leaks them is heavy by no other
-/// measure.
+/// Returns the hosts with the most connections. No sort key reveals a client that leaks them.
 fn hosts(clients: &[Client]) -> Vec<Host> {
     let mut counts: HashMap<IpAddr, u64> = HashMap::new();
     for client in clients {
         *counts.entry(client.connection.address.ip()).or_default() += 1;
     }
+
     let mut counts: Vec<(IpAddr, u64)> = counts.into_iter().collect();
     counts.sort_unstable_by_key(|(host, count)| (Reverse(*count), *host));
     let first = counts.into_iter().take(MAX_ADDRESSES);

@@ -1,5 +1,5 @@
 //! Writes JSON in the layout of Jackson's default pretty printer, which ZooKeeper's AdminServer
-//! uses: one member of an object a line, indented by two blanks, and arrays on one line.
+//! uses: one object member per line, indented by two spaces, and arrays on one line.
 
 use crate::metrics::JavaDouble;
 use serde::{Serialize, Serializer};
@@ -67,7 +67,8 @@ impl Formatter for Jackson {
     }
 
     fn begin_object<W: ?Sized + Write>(&mut self, out: &mut W) -> io::Result<()> {
-        (self.depth, self.is_empty) = (self.depth + 1, true);
+        self.depth += 1;
+        self.is_empty = true;
         out.write_all(b"{")
     }
 
@@ -83,7 +84,11 @@ impl Formatter for Jackson {
 
     fn end_object<W: ?Sized + Write>(&mut self, out: &mut W) -> io::Result<()> {
         self.depth -= 1;
-        if std::mem::take(&mut self.is_empty) { out.write_all(b" ") } else { self.new_line(out) }?;
+        if std::mem::take(&mut self.is_empty) {
+            out.write_all(b" ")?;
+        } else {
+            self.new_line(out)?;
+        }
         out.write_all(b"}")
     }
 }

@@ -26,13 +26,13 @@ pub struct LogOptions {
     pub root_logger: Option<String>,
     /// `myid`, which each line contains.
     pub my_id: Option<i64>,
-    /// The file.
+    /// The path for the appender `ROLLINGFILE`.
     pub file: PathBuf,
     /// Size at which the file is renamed and a new one begun.
     pub file_bytes: u64,
     /// Number of renamed files that are kept.
     pub file_backups: u32,
-    /// Writes a JSON object a line in place of ZooKeeper's layout.
+    /// Writes one JSON object per line in place of ZooKeeper's layout.
     pub json: bool,
 }
 
@@ -49,11 +49,17 @@ pub fn start(options: &LogOptions, first_line: &str) {
         Ok(filter) if !filter.is_empty() => builder.parse_filters(&filter),
         _ => builder.filter_level(level_of(options.root_logger.as_deref())),
     };
+
     let appenders = Appenders::parse(options.root_logger.as_deref());
-    let mut problem = None;
-    let file = (appenders != Appenders::Console)
-        .then(|| RollingFile::open(&options.file, options.file_bytes, options.file_backups));
-    let file = file.and_then(|opened| opened.map_err(|error| problem = Some(error)).ok());
+    let mut file = None;
+    let mut open_error = None;
+    if appenders != Appenders::Console {
+        match RollingFile::open(&options.file, options.file_bytes, options.file_backups) {
+            Ok(opened) => file = Some(opened),
+            Err(error) => open_error = Some(error),
+        }
+    }
+
     let server_log = ServerLog {
         filter: builder.build(),
         level: AtomicUsize::new(UNSET),
@@ -63,6 +69,7 @@ pub fn start(options: &LogOptions, first_line: &str) {
         my_id: options.my_id.map_or(String::new(), |my_id| my_id.to_string()),
         zone: Zone::local(),
     };
+
     let mut is_first = false;
     let server_log = LOG.get_or_init(|| {
         is_first = true;
@@ -71,8 +78,9 @@ pub fn start(options: &LogOptions, first_line: &str) {
     if is_first && log::set_logger(server_log).is_ok() {
         log::set_max_level(server_log.filter.filter());
     }
+
     log::info!("{first_line}");
-    if let Some(error) = problem {
+    if let Some(error) = open_error {
         log::warn!(
             "Cannot write log file {}; logging to standard {}: {error}",
             options.file.display(),
@@ -131,10 +139,12 @@ impl Log for ServerLog {
         if !self.enabled(record.metadata()) {
             return;
         }
+
         LINE.with(|line| {
             // The thread's buffer is in use if a message logs while it is formatted.
             let Ok(mut line) = line.try_borrow_mut() else { return };
             line.clear();
+
             let thread = std::thread::current();
             let thread = thread.name().unwrap_or("unnamed");
             let result = if self.json {
@@ -145,6 +155,7 @@ impl Log for ServerLog {
             if result.is_err() {
                 return;
             }
+
             if self.to_console {
                 // Without a console there is nothing to report to.
                 let _ = match USES_STDOUT.load(Ordering::Relaxed) {
@@ -190,11 +201,13 @@ impl RollingFile {
         if self.bytes > 0 && self.bytes + line.len() as u64 > self.max_bytes {
             self.roll();
         }
+
         if self.file.is_none()
-            && let Ok(again) = Self::open(&self.path, self.max_bytes, self.max_backups)
+            && let Ok(reopened) = Self::open(&self.path, self.max_bytes, self.max_backups)
         {
-            *self = again;
+            *self = reopened;
         }
+
         if let Some(file) = &mut self.file
             && file.write_all(line).is_ok()
         {
@@ -209,6 +222,7 @@ impl RollingFile {
         for number in (1..self.max_backups).rev() {
             let _ = fs::rename(name(number), name(number + 1));
         }
+
         self.file = None;
         let rotated = if self.max_backups > 0 {
             fs::rename(&self.path, name(1))
@@ -239,6 +253,7 @@ impl Appenders {
             .skip(1)
             .map(|word| word.trim().to_ascii_uppercase())
             .collect();
+
         let has = |name: &str| words.iter().any(|word| word == name);
         match (has("CONSOLE"), has("ROLLINGFILE")) {
             (true, true) => Self::Both,
@@ -270,6 +285,7 @@ fn write_line(
 ) -> io::Result<()> {
     let module = record.module_path().unwrap_or_default();
     let module = module.rsplit("::").next().unwrap_or(module);
+
     write!(
         out,
         "{} [myid:{my_id}] - {:<5} [{}:{module}@{}] - ",
@@ -289,21 +305,19 @@ fn write_json(
     thread: &str,
     record: &Record<'_>,
 ) -> io::Result<()> {
-    let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     let CivilDateTime { year, month, day, hour, minute, second, .. } =
-        CivilDateTime::from_epoch_seconds(since.as_secs() as i64);
+        CivilDateTime::from_epoch_seconds(since_epoch.as_secs() as i64);
     write!(
         out,
         "{{\"time\":\"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z\"",
-        since.subsec_millis()
+        since_epoch.subsec_millis()
     )?;
+
+    let module = record.module_path().unwrap_or_default();
     write!(out, ",\"level\":\"{}\",\"myid\":\"{my_id}\"", record.level())?;
-    for (key, text) in [
-        ("thread", format_args!("{thread}")),
-        ("module", format_args!("{}", record.module_path().unwrap_or_default())),
-    ] {
-        write!(out, ",\"{key}\":\"{}\"", JsonEscaped(text))?;
-    }
+    write!(out, ",\"thread\":\"{}\"", JsonEscaped(format_args!("{thread}")))?;
+    write!(out, ",\"module\":\"{}\"", JsonEscaped(format_args!("{module}")))?;
     writeln!(
         out,
         ",\"line\":{},\"message\":\"{}\"}}",
@@ -318,17 +332,20 @@ struct JsonEscaped<'a>(fmt::Arguments<'a>);
 impl fmt::Display for JsonEscaped<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         struct Escaper<'a, 'b>(&'a mut fmt::Formatter<'b>);
+
         impl fmt::Write for Escaper<'_, '_> {
             fn write_str(&mut self, text: &str) -> fmt::Result {
-                text.chars().try_for_each(|character| match character {
-                    '"' | '\\' => write!(self.0, "\\{character}"),
-                    other if is_unsafe(other) => {
-                        write!(self.0, "\\u{:04x}", u32::from(other))
+                for character in text.chars() {
+                    match character {
+                        '"' | '\\' => write!(self.0, "\\{character}")?,
+                        other if is_unsafe(other) => write!(self.0, "\\u{:04x}", u32::from(other))?,
+                        other => fmt::Write::write_char(self.0, other)?,
                     }
-                    other => fmt::Write::write_char(self.0, other),
-                })
+                }
+                Ok(())
             }
         }
+
         fmt::Write::write_fmt(&mut Escaper(formatter), self.0)
     }
 }
@@ -355,15 +372,16 @@ pub struct Timestamp<'a>(pub SystemTime, pub &'a Zone);
 impl fmt::Display for Timestamp<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A clock before 1970 is shown as 1970.
-        let since = self.0.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let seconds = since.as_secs() as i64;
+        let since_epoch = self.0.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let seconds = since_epoch.as_secs() as i64;
         let local = seconds + i64::from(self.1.offset_seconds(seconds));
         let CivilDateTime { year, month, day, hour, minute, second, .. } =
             CivilDateTime::from_epoch_seconds(local);
+
         write!(
             formatter,
             "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02},{:03}",
-            since.subsec_millis()
+            since_epoch.subsec_millis()
         )
     }
 }

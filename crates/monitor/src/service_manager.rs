@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The longest sleep of the watchdog's thread, and so the delay of its end.
+/// The longest sleep of the watchdog's thread, which bounds the time that it needs to stop.
 const MAX_SLEEP: Duration = Duration::from_millis(100);
 
 /// Notifies the service manager that the server stops when it is dropped.
@@ -34,6 +34,7 @@ impl Manager {
             Some(abstract_name) => oxkeeper_kernel::sockets::abstract_address(abstract_name),
             None => SocketAddr::from_pathname(&name),
         };
+
         match address.and_then(|address| Ok(Self { socket: UnixDatagram::unbound()?, address })) {
             Ok(manager) => Some(manager),
             Err(error) => {
@@ -86,30 +87,37 @@ pub fn ping_watchdog_while_loading() -> Notifier {
     begin(if watchdog_interval().is_some() { "WATCHDOG=1" } else { "STATUS=Reloading" }, || ())
 }
 
+/// Sends the first notification, and starts the watchdog's thread if systemd expects pings.
 fn begin(first: &str, check: impl Fn() + Send + 'static) -> Notifier {
     let is_stopped = Arc::new(AtomicBool::new(false));
     let Some(manager) = Manager::open() else { return Notifier { manager: None, is_stopped } };
     manager.send(first);
+
+    // The thread gets a socket of its own.
     if let (Some(interval), Some(manager)) = (watchdog_interval(), Manager::open()) {
         let is_stopped = is_stopped.clone();
-        let watch = move || {
-            // Twice as often as required.
-            let pause = interval / 2;
-            let mut last = Instant::now();
-            while !is_stopped.load(Ordering::SeqCst) {
-                if last.elapsed() >= pause {
-                    last = Instant::now();
-                    check();
-                    manager.send("WATCHDOG=1");
-                }
-                thread::sleep(MAX_SLEEP.min(pause));
-            }
-        };
-        if let Err(error) = thread::Builder::new().name("Watchdog".to_owned()).spawn(watch) {
+        let ping = move || ping_watchdog(&manager, interval, &is_stopped, check);
+        if let Err(error) = thread::Builder::new().name("Watchdog".to_owned()).spawn(ping) {
             warn!("Cannot start the systemd watchdog thread: {error}");
         }
     }
+
     Notifier { manager: Some(manager), is_stopped }
+}
+
+fn ping_watchdog(manager: &Manager, interval: Duration, is_stopped: &AtomicBool, check: impl Fn()) {
+    // Twice as often as required, as sd_watchdog_enabled(3) recommends.
+    let pause = interval / 2;
+    let mut last_ping = Instant::now();
+
+    while !is_stopped.load(Ordering::SeqCst) {
+        if last_ping.elapsed() >= pause {
+            last_ping = Instant::now();
+            check();
+            manager.send("WATCHDOG=1");
+        }
+        thread::sleep(MAX_SLEEP.min(pause));
+    }
 }
 
 impl Notifier {

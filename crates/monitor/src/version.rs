@@ -12,7 +12,7 @@ use oxkeeper_java_text::CivilDateTime;
 
 /// The release of ZooKeeper whose behaviour this server has.
 pub const ZOOKEEPER: &str = "3.9.6";
-/// The version of Oxkeeper.
+/// This server's own version, as in `Cargo.toml`.
 pub const OXKEEPER: &str = env!("CARGO_PKG_VERSION");
 /// The date without `SOURCE_DATE_EPOCH`: 2026-12-31 00:00 UTC.
 const RELEASED_EPOCH_SECONDS: i64 = 1_798_675_200;
@@ -37,6 +37,7 @@ fn text(revision: Option<&str>, built_epoch_seconds: Option<&str>) -> String {
         }
         _ => format!("oxkeeper-{OXKEEPER}"),
     };
+
     let built = built_epoch_seconds
         .and_then(|seconds| seconds.parse().ok())
         .unwrap_or(RELEASED_EPOCH_SECONDS);

@@ -22,6 +22,7 @@ fn body(source: &str) -> String {
     let mut body = String::new();
     let mut exports = Vec::new();
     let mut is_in_import = false;
+
     for mut line in source.lines() {
         if let Some(bindings) = line.strip_prefix("import ") {
             is_in_import = true;
@@ -40,6 +41,7 @@ fn body(source: &str) -> String {
             _ => body += &format!("{line}\n"),
         }
     }
+
     body + &format!("return {{ {} }};\n", exports.join(", "))
 }
 

@@ -12,15 +12,15 @@ pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving 
 
 macro_rules! commands {
     ($($variant:ident $names:expr;)*) => {
-        /// A command.
+        /// A command of the AdminServer. ZooKeeper's Administrator's Guide describes each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        pub enum AdminCommand { $(#[doc = concat!("See the table: ", stringify!($variant), ".")] $variant,)* }
+        pub enum AdminCommand { $($variant,)* }
 
         impl AdminCommand {
             /// All commands, sorted by their first names.
             pub const ALL: &'static [AdminCommand] = &[$(AdminCommand::$variant,)*];
 
-            /// All names. The first one is printed in answers.
+            /// Returns the name and its aliases.
             #[must_use]
             pub const fn names(self) -> &'static [&'static str] {
                 match self { $(AdminCommand::$variant => &$names,)* }
@@ -70,7 +70,7 @@ impl AdminCommand {
         Self::ALL.iter().copied().find(|command| command.names().contains(&name))
     }
 
-    /// Returns the name in answers.
+    /// Returns the name that responses carry.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.names()[0]
@@ -163,11 +163,11 @@ pub struct AdminView<'a> {
 /// The ensemble, as a member sees it.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumView {
-    /// This server's number.
+    /// This server's id.
     pub my_id: i64,
     /// Whether it leads.
     pub is_leader: bool,
-    /// -1 without a leader.
+    /// The leader's id; -1 without a leader.
     pub leader_id: i64,
     /// Empty without a leader.
     pub leader_host: String,
@@ -175,11 +175,11 @@ pub struct QuorumView {
     pub zab_state: String,
     /// Whether this server votes in the active configuration.
     pub is_voting: bool,
-    /// This server's addresses.
+    /// Host and port of each of this server's quorum addresses.
     pub quorum_addresses: Vec<(String, u16)>,
-    /// This server's addresses for elections.
+    /// The same for its election addresses.
     pub election_addresses: Vec<(String, u16)>,
-    /// This server's address for clients, `host:port`.
+    /// This server's client address, `host:port`.
     pub client_address: String,
     /// The members that vote.
     pub voters: Vec<MemberView>,
@@ -190,7 +190,7 @@ pub struct QuorumView {
 /// A member that votes.
 #[derive(Clone, Debug, Default)]
 pub struct MemberView {
-    /// Its number.
+    /// Its server id.
     pub sid: i64,
     /// `host:port`.
     pub server_addresses: Vec<String>,
@@ -202,10 +202,10 @@ pub struct MemberView {
     pub is_observer: bool,
 }
 
-/// What the AdminServer shows about the link of a learner.
+/// What the AdminServer shows about the connection of a learner.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LearnerTraffic {
-    /// Since 1970.
+    /// When it connected, in milliseconds since 1970.
     pub established_ms: i64,
     /// Packets that have not been sent yet.
     pub queued_packets: u64,
@@ -224,8 +224,8 @@ pub struct LearnerTraffic {
 pub struct ObserverView {
     /// In the form of Java's socket addresses: `/127.0.0.1:36996`.
     pub remote_address: String,
-    /// Its number.
+    /// Its server id.
     pub sid: i64,
-    /// Statistics of its link.
+    /// Statistics of its connection.
     pub traffic: LearnerTraffic,
 }

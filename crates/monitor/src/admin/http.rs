@@ -47,10 +47,12 @@ const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
 const DRAINED_BYTES: usize = 64 << 10;
 /// Bytes of a file that are read and sent at once.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Requests on one connection.
+/// A connection is closed after this many requests.
 const MAX_REQUESTS: usize = 10_000;
 /// Idle limit for a connection without a thread of its own, since all others wait for it.
 const INLINE_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+const THREAD_STACK_BYTES: usize = 1 << 20;
 
 /// A request without its body.
 #[derive(Clone, Debug)]
@@ -65,12 +67,12 @@ pub struct Request {
     headers: Vec<(String, String)>,
     /// The socket's peer address, never taken from a header. IPv4-mapped addresses appear as IPv4.
     pub peer: SocketAddr,
-    /// The client's certificate, which the port's trust store knows.
+    /// The client's certificate, verified against the port's trust store.
     pub certificate: Option<Certificate>,
 }
 
 impl Request {
-    /// Returns the first field of this name, which is in lower case.
+    /// Returns the first header of this name. `name` must be in lower case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
@@ -83,12 +85,12 @@ impl Request {
     }
 }
 
-/// The body of an answer.
+/// The body of a response.
 #[derive(Debug)]
 pub enum Content {
-    /// These bytes.
+    /// Bytes in memory.
     Bytes(Vec<u8>),
-    /// The first bytes of a file.
+    /// A file, and how many of its bytes to send.
     File(File, u64),
     /// Bytes of unknown length.
     Stream(Box<dyn Stream>),
@@ -106,11 +108,9 @@ pub trait Stream: std::fmt::Debug {
 /// A response. `Date`, `Content-Length` and the security headers are added when it is sent.
 #[derive(Debug)]
 pub struct Response {
-    /// The status code.
     pub status: u16,
-    /// More fields. They replace those that would be added.
+    /// Further headers. They replace security headers of the same name.
     pub headers: Vec<(&'static str, String)>,
-    /// The body.
     pub content: Content,
 }
 
@@ -124,7 +124,7 @@ impl Response {
         }
     }
 
-    /// Returns an answer without a body.
+    /// Returns a response without a body.
     pub fn empty(status: u16) -> Self {
         Self { status, headers: Vec::new(), content: Content::Bytes(Vec::new()) }
     }
@@ -140,7 +140,7 @@ impl Response {
         Self::text(status, "text/html;charset=utf-8", page)
     }
 
-    /// Adds a field. Characters that would end the field are removed from its value.
+    /// Adds a header. Control characters are removed from its value, since they could end it.
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         let value: String = value.into();
@@ -152,10 +152,10 @@ impl Response {
 
 /// Answers requests, on many threads.
 pub trait Handler: Send + Sync + 'static {
-    /// The answer to a request. `body` is empty if the request has none.
+    /// Returns the response to a request. `body` is empty if the request has none.
     fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response;
 
-    /// Notes a plain connection to a port that takes TLS, too.
+    /// Called for a plaintext connection to a port that also accepts TLS.
     fn on_plaintext_connection(&self) {}
 }
 
@@ -187,11 +187,11 @@ pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<TcpListener> {
 pub struct TlsPort {
     /// Its certificates and rules.
     pub context: Arc<Context>,
-    /// Whether it takes plain connections, too.
+    /// Whether it also accepts plaintext connections.
     pub mode: PortMode,
 }
 
-/// Serves connections until the process ends.
+/// Serves connections until the process exits.
 pub fn serve(
     listener: &TcpListener,
     idle_time: Duration,
@@ -199,11 +199,12 @@ pub fn serve(
     tls: Option<&TlsPort>,
 ) {
     let slots = Arc::new(Slots::default());
-    let (accept_error_limiter, spawn_error_limiter) =
-        (SharedLogLimiter::new(), SharedLogLimiter::new());
+    let accept_error_limiter = SharedLogLimiter::new();
+    let spawn_error_limiter = SharedLogLimiter::new();
+
     loop {
         oxkeeper_net::wait_for_connection(listener);
-        let busy = RequestGuard::after_pause();
+        let first_request = RequestGuard::after_pause();
         let (stream, peer) = match listener.accept() {
             Ok((stream, peer)) => (Arc::new(stream), peer),
             Err(error) => {
@@ -211,10 +212,11 @@ pub fn serve(
                 if let Some(suppressed) = accept_error_limiter.allow() {
                     warn!("Cannot accept an HTTP connection: {error}{suppressed}");
                 }
-                std::thread::sleep(Duration::from_millis(50));
+                std::thread::sleep(ACCEPT_RETRY_DELAY);
                 continue;
             }
         };
+
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let max_connections = DescriptorHeadroom::at(&stream).max_unidentified(MAX_CONNECTIONS);
         let slot = slots.acquire(&stream, peer, max_connections);
@@ -224,13 +226,14 @@ pub fn serve(
             slot,
             handler: handler.clone(),
             tls: tls.cloned(),
-            first_request: Mutex::new(Some(busy)),
+            first_request: Mutex::new(Some(first_request)),
         });
-        let of_thread = connection.clone();
+
+        let on_thread = connection.clone();
         let spawned = std::thread::Builder::new()
             .name("admin".to_owned())
-            .stack_size(1 << 20)
-            .spawn(move || of_thread.serve(idle_time, MAX_REQUESTS));
+            .stack_size(THREAD_STACK_BYTES)
+            .spawn(move || on_thread.serve(idle_time, MAX_REQUESTS));
         if let Err(error) = spawned {
             if let Some(suppressed) = spawn_error_limiter.allow() {
                 warn!(
@@ -250,7 +253,7 @@ struct Connection {
     slot: Slot,
     handler: Arc<dyn Handler>,
     tls: Option<TlsPort>,
-    /// Counts from the accept on, since the request may not have arrived yet.
+    /// Makes a reload wait for the first request, which may not have arrived at the accept.
     first_request: Mutex<Option<RequestGuard>>,
 }
 
@@ -268,6 +271,7 @@ impl Connection {
             handler: &*self.handler,
             slot: &self.slot,
         };
+
         if let Err(error) = serve_requests(&mut wire, self, max_requests) {
             static TLS_FAILED: SharedLogLimiter = SharedLogLimiter::new();
             let is_tls_error = error.get_ref().is_some_and(|inner| inner.is::<SessionError>());

@@ -11,6 +11,7 @@ pub fn render(mut families: Vec<Family>, request: &Request) -> Response {
         .filter(|(key, _)| key == "name[]")
         .map(|(_, name)| name.as_str())
         .collect();
+
     if !requested_names.is_empty() {
         for family in &mut families {
             let name = family.name.clone();
@@ -20,5 +21,6 @@ pub fn render(mut families: Vec<Family>, request: &Request) -> Response {
         }
         families.retain(|family| !family.samples.is_empty());
     }
+
     Response::text(200, "text/plain; version=0.0.4; charset=utf-8", prometheus::text(&families))
 }

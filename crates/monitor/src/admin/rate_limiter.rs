@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Allows so many requests in each interval.
+/// Allows at most `max_requests` within any `interval`.
 pub struct RateLimiter {
     max_requests: usize,
     interval: Duration,
-    /// When those of the last interval came, oldest first.
+    /// The times of the allowed requests in the last interval, oldest first.
     allowed: VecDeque<Instant>,
 }
 
@@ -21,12 +21,13 @@ impl RateLimiter {
         self.allowed.pop_back();
     }
 
+    /// Returns whether a request may run, and counts it if so.
     pub fn allow(&mut self, now: Instant) -> bool {
         self.allowed.retain(|at| now.saturating_duration_since(*at) <= self.interval);
-        let free = self.allowed.len() < self.max_requests;
-        if free {
+        let has_room = self.allowed.len() < self.max_requests;
+        if has_room {
             self.allowed.push_back(now);
         }
-        free
+        has_room
     }
 }

@@ -27,7 +27,7 @@ pub fn failure(command: &str, error: &str) -> String {
     pretty(&api::Response { fields: (), command, error: Some(error) })
 }
 
-/// Returns the response of a command that has failed by itself.
+/// Returns the response of a command that ran and reports an error of its own.
 #[must_use]
 pub fn command_failure(command: &str, error: &str) -> String {
     pretty(&api::CommandError { error, command })
@@ -37,7 +37,10 @@ pub fn command_failure(command: &str, error: &str) -> String {
 #[must_use]
 pub fn render(command: AdminCommand, view: &AdminView<'_>) -> String {
     use AdminCommand as C;
-    let (name, server) = (command.name(), view.server);
+
+    let name = command.name();
+    let server = view.server;
+
     match command {
         C::ConnectionStatReset
         | C::ObserverConnectionStatReset
@@ -114,23 +117,23 @@ pub fn render(command: AdminCommand, view: &AdminView<'_>) -> String {
 }
 
 fn configuration(server: &ServerView<'_>) -> api::Configuration {
-    let row = &server.configuration;
+    let config = &server.configuration;
     api::Configuration {
-        client_port: Some(row.client_port),
-        secure_client_port: Some(row.secure_client_port).filter(|port| *port > 0),
-        data_dir: row.data_dir.clone(),
-        data_log_dir: row.data_log_dir.clone(),
-        tick_time: row.tick_time_ms,
-        max_client_cnxns: row.max_client_connections,
-        min_session_timeout: row.min_session_timeout_ms,
-        max_session_timeout: row.max_session_timeout_ms,
-        server_id: row.server_id,
-        client_port_listen_backlog: row.client_port_listen_backlog,
+        client_port: Some(config.client_port),
+        secure_client_port: Some(config.secure_client_port).filter(|port| *port > 0),
+        data_dir: config.data_dir.clone(),
+        data_log_dir: config.data_log_dir.clone(),
+        tick_time: config.tick_time_ms,
+        max_client_cnxns: config.max_client_connections,
+        min_session_timeout: config.min_session_timeout_ms,
+        max_session_timeout: config.max_session_timeout_ms,
+        server_id: config.server_id,
+        client_port_listen_backlog: config.client_port_listen_backlog,
     }
 }
 
 fn connections(server: &ServerView<'_>, with_sessions: bool) -> api::Connections {
-    let one = |view: &ConnectionView| api::Connection {
+    let describe = |view: &ConnectionView| api::Connection {
         remote_socket_address: JavaAddress(view.address).to_string().trim_start_matches('/').into(),
         interest_ops: view.interest_ops,
         outstanding_requests: view.queued as i64,
@@ -138,27 +141,24 @@ fn connections(server: &ServerView<'_>, with_sessions: bool) -> api::Connections
         packets_sent: view.sent as i64,
         session: with_sessions.then(|| session(view)),
     };
-    let [connections, secure_connections] = [false, true].map(|is_secure| {
-        server
-            .connections
-            .iter()
-            .filter(|view| view.is_on_secure_port == is_secure)
-            .map(one)
-            .collect()
-    });
-    api::Connections { connections, secure_connections }
+
+    let list = |is_secure: bool| {
+        let views = server.connections.iter();
+        views.filter(|view| view.is_on_secure_port == is_secure).map(describe).collect()
+    };
+    api::Connections { connections: list(false), secure_connections: list(true) }
 }
 
 fn session(connection: &ConnectionView) -> api::ConnectionSession {
     let Some(session) = &connection.session else {
-        let last_operation = "NA".to_owned();
         return api::ConnectionSession {
-            last_operation,
+            last_operation: "NA".to_owned(),
             last_cxid: -1,
             last_zxid: -1,
             ..Default::default()
         };
     };
+
     api::ConnectionSession {
         session_id: session.id.0,
         last_operation: session.last_operation.to_owned(),
@@ -187,6 +187,7 @@ fn dump<'a>(view: &AdminView<'a>) -> api::Dump<Lists<'a>> {
             ids.extend(bucket.sessions.iter().map(|session| session.0));
         }
     }
+
     api::Dump {
         expiry_time_to_session_ids: buckets,
         session_id_to_ephemeral_paths: Lists(view.server.ephemerals),
@@ -198,12 +199,14 @@ fn buffer_sizes([last, min, max]: [i64; 3]) -> api::BufferSizes {
 }
 
 fn statistics<'a>(view: &AdminView<'a>, connections: Option<api::Connections>) -> api::Stats<'a> {
-    let (server, statistics) = (view.server, &view.server.statistics);
+    let server = view.server;
+    let statistics = &server.statistics;
     let sizes =
         server.metrics.map_or(ResponseSizes::NONE, |metrics| metrics.reading.response_sizes);
     let sizes = buffer_sizes([sizes.last, sizes.min, sizes.max]);
     let lifetime_count =
         |counter| server.metrics.map_or(0, |metrics| metrics.reading.lifetime_counter(counter));
+
     api::Stats {
         version: server.version,
         read_only: server.mode == Mode::ReadOnly,
@@ -278,6 +281,7 @@ fn zab_state(quorum: &QuorumView, zxid: Zxid) -> api::ZabState<'_> {
 fn addresses(addresses: &[(String, u16)]) -> api::Addresses {
     let all: Vec<String> = addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect();
     let one = all.first().cloned().unwrap_or_default();
+
     api::Addresses {
         empty: addresses.is_empty(),
         all_addresses: all.clone(),
@@ -301,7 +305,7 @@ impl<K: Serialize> Serialize for Pairs<'_, K> {
     }
 }
 
-/// A list of two levels as an object of arrays. Only one array is in memory at a time.
+/// Serialises a [`Listing`] as an object of arrays. Only one array is in memory at a time.
 struct Lists<'a>(Option<&'a dyn Listing>);
 
 /// A key of [`Lists`] with its array.
@@ -318,7 +322,10 @@ impl Serialize for Lists<'_> {
             Some(List::Paths(session, paths)) => map.serialize_entry(&session, &paths),
             None => Ok(()),
         };
-        let (mut open, mut result) = (None, Ok(()));
+
+        // An entry of the other type than the open list's members is the key of the next list.
+        let mut open = None;
+        let mut result = Ok(());
         let mut each = |entry: Entry<'_>| {
             match (entry, &mut open) {
                 (Entry::Session(id), Some(List::Sessions(_, sessions))) => sessions.push(id.0),
@@ -330,9 +337,13 @@ impl Serialize for Lists<'_> {
             }
             if result.is_ok() { Ok(()) } else { Err(std::fmt::Error) }
         };
-        // A walk fails only if `each` does, whose error is in `result`.
-        let _ = self.0.map(|listing| listing.walk(&mut each));
+
+        if let Some(listing) = self.0 {
+            // A walk fails only if `each` does, whose error is in `result`.
+            let _ = listing.walk(&mut each);
+        }
         result?;
+
         write(open)?;
         map.end()
     }
@@ -343,9 +354,11 @@ struct Monitor<'a>(&'a ServerView<'a>);
 
 impl Serialize for Monitor<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (server, mut map) = (self.0, serializer.serialize_map(None)?);
+        let server = self.0;
+        let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("version", server.version)?;
         map.serialize_entry("server_state", server.mode.as_str())?;
+
         let Some(metrics) = server.metrics else { return map.end() };
         if let Some(peer_state) = metrics.peer_state {
             map.serialize_entry("peer_state", peer_state)?;
@@ -353,6 +366,7 @@ impl Serialize for Monitor<'_> {
         if let Some(id) = metrics.observer_master_id {
             map.serialize_entry("observer_master_id", &id)?;
         }
+
         if let Some(families) = metrics.families {
             let mut result = Ok(());
             for family in families.iter().filter(|family| !family.is_oxkeeper_only()) {
@@ -370,6 +384,7 @@ impl Serialize for Monitor<'_> {
                 Value::Text(text) => map.serialize_entry(key, text),
             })?;
         }
+
         if let Some(health) = &server.health {
             report_oxkeeper_keys(health, server.elections.as_ref(), |key, value| {
                 map.serialize_entry(key, &value)

@@ -12,13 +12,14 @@ use std::fs;
 /// ZooKeeper's text for a property without a value.
 const ABSENT: &str = "<NA>";
 
-/// Returns keys and values in the order of the answer. It reads some small files of the system;
+/// Returns keys and values in the order of the response. It reads some small system files;
 /// unknown values are `<NA>`, or 0 for memory.
 pub fn gather(version: &str) -> Vec<(&'static str, String)> {
     let absent = || ABSENT.to_owned();
     let user = User::current();
     let directory = std::env::current_dir().map(|path| path.display().to_string());
     let memory = Memory::current();
+
     vec![
         ("zookeeper.version", version.to_owned()),
         ("host.name", host_name().unwrap_or_else(absent)),
@@ -31,7 +32,7 @@ pub fn gather(version: &str) -> Vec<(&'static str, String)> {
         ("java.compiler", absent()),
         ("os.name", oxkeeper_java_text::system::property("os.name").unwrap_or_else(absent)),
         ("os.arch", java_architecture(std::env::consts::ARCH).to_owned()),
-        ("os.version", text(rustix::system::uname().release()).unwrap_or_else(absent)),
+        ("os.version", non_empty_text(rustix::system::uname().release()).unwrap_or_else(absent)),
         ("user.name", user.name.unwrap_or_else(absent)),
         ("user.home", user.home.unwrap_or_else(absent)),
         ("user.dir", directory.unwrap_or_else(|_| absent())),
@@ -41,7 +42,7 @@ pub fn gather(version: &str) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn text(name: &CStr) -> Option<String> {
+fn non_empty_text(name: &CStr) -> Option<String> {
     Some(name.to_str().ok()?.trim().to_owned()).filter(|name| !name.is_empty())
 }
 
@@ -58,13 +59,13 @@ fn java_architecture(rust: &str) -> &str {
 /// Returns the full name of this machine, as far as `/etc/hosts` knows it.
 #[must_use]
 pub fn host_name() -> Option<String> {
-    let name = text(rustix::system::uname().nodename())?;
+    let name = non_empty_text(rustix::system::uname().nodename())?;
     let hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
     Some(canonical(&name, &hosts).to_owned())
 }
 
 /// Returns the name of this host as Java's resolver finds it: the first one with its address in the
-/// hosts file. The network is not asked.
+/// hosts file. DNS is not queried.
 fn canonical<'a>(name: &'a str, hosts: &'a str) -> &'a str {
     let entries = || {
         hosts.lines().filter_map(|line| {
@@ -72,6 +73,7 @@ fn canonical<'a>(name: &'a str, hosts: &'a str) -> &'a str {
             Some((words.next()?, words))
         })
     };
+
     let Some((address, _)) = entries().find(|(_, names)| names.clone().any(|found| found == name))
     else {
         return name;
@@ -96,6 +98,7 @@ impl User {
         Self { name: name.or_else(|| variable("USER")), home: home.or_else(|| variable("HOME")) }
     }
 
+    /// Looks up a uid in the text of `/etc/passwd`.
     fn find(id: &str, users: &str) -> Self {
         let fields = users
             .lines()

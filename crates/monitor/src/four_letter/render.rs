@@ -17,40 +17,35 @@ use crate::metrics::{
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
-/// Returns whether the answer grows with the connections, the sessions or the watches.
+/// Returns whether the response grows with the connections, the sessions or the watches.
 pub fn has_long_response(command: Command) -> bool {
-    let needs = command.view_parts();
-    needs.connections || needs.sessions || needs.watches_by_path || needs.watches_by_session
+    let parts = command.view_parts();
+    parts.connections || parts.sessions || parts.watches_by_path || parts.watches_by_session
 }
 
-/// Writes the answer to an allowed command into a `String`, or into [`ChunkWriter`] if it may be
+/// Writes the response to an allowed command into a `String`, or into [`ChunkWriter`] if it may be
 /// long. The caller has executed `srst`, `crst` and `stmk` already. [`Command::TelnetClose`] has no
-/// answer.
+/// response.
 pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     match command {
-        Command::Ruok => return out.write_str("imok"),
-        Command::Envi => return environment(view, out),
-        Command::Gtmk | Command::Stmk => return write!(out, "{}", view.trace_mask),
-        Command::TelnetClose => return Ok(()),
-        Command::Hlth => {
-            return view.health.iter().try_for_each(|health| writeln!(out, "{}", health.to_json()));
-        }
-        Command::Isro if !view.serving => return out.write_str("null"),
-        Command::Hash if !view.serving => return out.write_str(NOT_SERVING),
-        _ if !view.serving => return writeln!(out, "{NOT_SERVING}"),
-        _ => {}
-    }
-    match command {
-        Command::Busy => view.busy_paths.iter().try_for_each(|PathRate { path, reads, writes }| {
-            writeln!(out, "{reads:.1}\t{writes:.1}\t{}", EscapedField(path))
-        }),
+        // These work whether or not the server is serving.
+        Command::Ruok => out.write_str("imok"),
+        Command::Envi => environment(view, out),
+        Command::Gtmk | Command::Stmk => write!(out, "{}", view.trace_mask),
+        Command::TelnetClose => Ok(()),
+        Command::Hlth => match &view.health {
+            Some(health) => writeln!(out, "{}", health.to_json()),
+            None => Ok(()),
+        },
+
+        // ZooKeeper ends these two responses without a newline.
+        Command::Isro if !view.serving => out.write_str("null"),
+        Command::Hash if !view.serving => out.write_str(NOT_SERVING),
+        _ if !view.serving => writeln!(out, "{NOT_SERVING}"),
+
+        Command::Busy => busy_paths(view, out),
         Command::Conf => configuration(view, out),
-        Command::Cons => {
-            view.connections
-                .iter()
-                .try_for_each(|connection| self::connection(connection, false, out))?;
-            writeln!(out)
-        }
+        Command::Cons => connections(view, false, out),
         Command::Crst => writeln!(out, "Connection stats reset."),
         Command::Dirs => writeln!(
             out,
@@ -58,14 +53,8 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
             view.data_dir_size_bytes, view.log_dir_size_bytes
         ),
         Command::Dump => dump(view, out),
-        Command::Ftfl => view
-            .keeper_features
-            .list()
-            .try_for_each(|(name, is_offered)| writeln!(out, "{name}\t{}", u8::from(is_offered))),
-        Command::Hash => view
-            .digests
-            .iter()
-            .try_for_each(|entry| writeln!(out, "{:x}: {}", entry.zxid, entry.digest)),
+        Command::Ftfl => keeper_features(view, out),
+        Command::Hash => digests(view, out),
         // The server crate renders these: it knows the leadership transfer's result and the client
         // rates.
         Command::Rqld | Command::Ydld | Command::Clts => Ok(()),
@@ -83,37 +72,54 @@ pub fn render(command: Command, view: &ServerView<'_>, out: &mut impl Write) -> 
                 "{connections} connections watching {paths} paths\nTotal watches:{watches}"
             )
         }
-        Command::Ruok
-        | Command::Envi
-        | Command::Gtmk
-        | Command::Stmk
-        | Command::TelnetClose
-        | Command::Hlth => {
-            unreachable!("answered before the server's state was asked for")
-        }
     }
 }
 
 fn environment(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     writeln!(out, "Environment:")?;
-    view.environment.iter().try_for_each(|(key, value)| writeln!(out, "{key}={value}"))
+    for (key, value) in &view.environment {
+        writeln!(out, "{key}={value}")?;
+    }
+    Ok(())
+}
+
+fn busy_paths(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
+    for PathRate { path, reads, writes } in &view.busy_paths {
+        writeln!(out, "{reads:.1}\t{writes:.1}\t{}", EscapedField(path))?;
+    }
+    Ok(())
+}
+
+fn keeper_features(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
+    for (name, is_offered) in view.keeper_features.list() {
+        writeln!(out, "{name}\t{}", u8::from(is_offered))?;
+    }
+    Ok(())
+}
+
+fn digests(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
+    for DigestView { zxid, digest } in &view.digests {
+        writeln!(out, "{zxid:x}: {digest}")?;
+    }
+    Ok(())
 }
 
 fn configuration(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
-    let row = &view.configuration;
-    writeln!(out, "clientPort={}", row.client_port)?;
-    writeln!(out, "secureClientPort={}", row.secure_client_port)?;
-    writeln!(out, "dataDir={}", row.data_dir)?;
+    let config = &view.configuration;
+    writeln!(out, "clientPort={}", config.client_port)?;
+    writeln!(out, "secureClientPort={}", config.secure_client_port)?;
+    writeln!(out, "dataDir={}", config.data_dir)?;
     writeln!(out, "dataDirSize={}", view.data_dir_size_bytes)?;
-    writeln!(out, "dataLogDir={}", row.data_log_dir)?;
+    writeln!(out, "dataLogDir={}", config.data_log_dir)?;
     writeln!(out, "dataLogSize={}", view.log_dir_size_bytes)?;
-    writeln!(out, "tickTime={}", row.tick_time_ms)?;
-    writeln!(out, "maxClientCnxns={}", row.max_client_connections)?;
-    writeln!(out, "minSessionTimeout={}", row.min_session_timeout_ms)?;
-    writeln!(out, "maxSessionTimeout={}", row.max_session_timeout_ms)?;
-    writeln!(out, "clientPortListenBacklog={}", row.client_port_listen_backlog)?;
-    writeln!(out, "serverId={}", row.server_id)?;
-    let Some(quorum) = &row.quorum else { return Ok(()) };
+    writeln!(out, "tickTime={}", config.tick_time_ms)?;
+    writeln!(out, "maxClientCnxns={}", config.max_client_connections)?;
+    writeln!(out, "minSessionTimeout={}", config.min_session_timeout_ms)?;
+    writeln!(out, "maxSessionTimeout={}", config.max_session_timeout_ms)?;
+    writeln!(out, "clientPortListenBacklog={}", config.client_port_listen_backlog)?;
+    writeln!(out, "serverId={}", config.server_id)?;
+
+    let Some(quorum) = &config.quorum else { return Ok(()) };
     let ports = |ports: &[u16]| ports.iter().map(u16::to_string).collect::<Vec<_>>().join("|");
     writeln!(out, "initLimit={}", quorum.init_limit)?;
     writeln!(out, "syncLimit={}", quorum.sync_limit)?;
@@ -121,11 +127,20 @@ fn configuration(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     writeln!(out, "electionPort={}", ports(&quorum.election_ports))?;
     writeln!(out, "quorumPort={}", ports(&quorum.quorum_ports))?;
     writeln!(out, "peerType={}", u8::from(quorum.observer))?;
+
     match &quorum.membership {
-        // The answer has a blank behind the colon, and no newline at its end.
+        // ZooKeeper prints a space after the colon, and no final newline.
         Some(membership) => write!(out, "membership: \n{membership}"),
         None => Ok(()),
     }
+}
+
+/// With `brief`, as for `stat`, the sessions are left out.
+fn connections(view: &ServerView<'_>, brief: bool, out: &mut impl Write) -> fmt::Result {
+    for view in &view.connections {
+        connection(view, brief, out)?;
+    }
+    writeln!(out)
 }
 
 fn connection(view: &ConnectionView, brief: bool, out: &mut impl Write) -> fmt::Result {
@@ -135,6 +150,7 @@ fn connection(view: &ConnectionView, brief: bool, out: &mut impl Write) -> fmt::
         " {}[{interest_ops:x}](queued={queued},recved={received},sent={sent}",
         JavaAddress(*address)
     )?;
+
     if let Some(session) =
         view.session.as_ref().filter(|session| !brief && session.id != SessionId::NONE)
     {
@@ -144,13 +160,10 @@ fn connection(view: &ConnectionView, brief: bool, out: &mut impl Write) -> fmt::
             write!(out, ",lcxid={:#x}", session.last_cxid)?;
         }
         write!(out, ",lzxid={:#x},lresp={}", session.last_zxid, session.last_response_ms)?;
-        let (last, min) = (session.last_latency_ms, session.min_latency_ms);
-        write!(
-            out,
-            ",llat={last},minlat={min},avglat={},maxlat={}",
-            session.average_latency_ms, session.max_latency_ms
-        )?;
+        write!(out, ",llat={},minlat={}", session.last_latency_ms, session.min_latency_ms)?;
+        write!(out, ",avglat={},maxlat={}", session.average_latency_ms, session.max_latency_ms)?;
     }
+
     out.write_str(")\n")
 }
 
@@ -160,18 +173,15 @@ fn statistics(view: &ServerView<'_>, with_clients: bool, out: &mut impl Write) -
     if view.mode == Mode::ReadOnly {
         writeln!(out, "READ-ONLY mode; serving only read-only clients")?;
     }
+
     if with_clients {
         writeln!(out, "Clients:")?;
-        view.connections
-            .iter()
-            .try_for_each(|connection| self::connection(connection, true, out))?;
-        writeln!(out)?;
+        connections(view, true, out)?;
     }
-    let (min, average, max) = (
-        statistics.latency_min_ms,
-        JavaDouble(statistics.latency_average_ms),
-        statistics.latency_max_ms,
-    );
+
+    let min = statistics.latency_min_ms;
+    let average = JavaDouble(statistics.latency_average_ms);
+    let max = statistics.latency_max_ms;
     writeln!(out, "Latency min/avg/max: {min}/{average}/{max}")?;
     writeln!(out, "Received: {}", statistics.packets_received)?;
     writeln!(out, "Sent: {}", statistics.packets_sent)?;
@@ -180,6 +190,7 @@ fn statistics(view: &ServerView<'_>, with_clients: bool, out: &mut impl Write) -
     writeln!(out, "Zxid: {}", statistics.zxid)?;
     writeln!(out, "Mode: {}", view.mode.as_str())?;
     writeln!(out, "Node count: {}", statistics.nodes)?;
+
     if view.mode == Mode::Leader {
         let [last, min, max] = statistics.proposal_sizes;
         writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}")?;
@@ -196,8 +207,15 @@ fn dump(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
             &utc
         }
     };
+
+    dump_sessions(&view.sessions, zone, out)?;
+    dump_ephemerals(view, out)?;
+    dump_connections(&view.connection_buckets, zone, out)
+}
+
+fn dump_sessions(sessions: &SessionsView, zone: &Zone, out: &mut impl Write) -> fmt::Result {
     writeln!(out, "SessionTracker dump:")?;
-    match &view.sessions {
+    match sessions {
         SessionsView::Tracked { local, global } => {
             if let Some(local) = local {
                 out.write_str("Local ")?;
@@ -211,14 +229,19 @@ fn dump(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
                 out.write_str("Local ")?;
                 session_sets(local, zone, out)?;
             }
+
             writeln!(out, "Global Sessions({}):", global.len())?;
             let mut sorted = global.clone();
             sorted.sort_unstable();
-            sorted
-                .iter()
-                .try_for_each(|(session, timeout_ms)| writeln!(out, "{session}\t{timeout_ms}ms"))?;
+            for (session, timeout_ms) in sorted {
+                writeln!(out, "{session}\t{timeout_ms}ms")?;
+            }
         }
     }
+    Ok(())
+}
+
+fn dump_ephemerals(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     writeln!(out, "ephemeral nodes dump:")?;
     writeln!(out, "Sessions with Ephemerals ({}):", view.ephemeral_sessions)?;
     if let Some(ephemerals) = view.ephemerals {
@@ -227,29 +250,42 @@ fn dump(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
             Entry::Path(path) => writeln!(out, "\t{}", EscapedField(path)),
         })?;
     }
+    Ok(())
+}
+
+fn dump_connections(
+    buckets: &[ConnectionBucket],
+    zone: &Zone,
+    out: &mut impl Write,
+) -> fmt::Result {
     writeln!(out, "Connections dump:")?;
-    let connections: usize =
-        view.connection_buckets.iter().map(|bucket| bucket.connections.len()).sum();
-    writeln!(out, "Connections Sets ({})/({connections}):", view.connection_buckets.len())?;
-    let mut buckets: Vec<&ConnectionBucket> = view.connection_buckets.iter().collect();
-    buckets.sort_by_key(|bucket| bucket.expires_ms);
-    buckets.iter().try_for_each(|bucket| {
+    let connections: usize = buckets.iter().map(|bucket| bucket.connections.len()).sum();
+    writeln!(out, "Connections Sets ({})/({connections}):", buckets.len())?;
+
+    let mut sorted: Vec<&ConnectionBucket> = buckets.iter().collect();
+    sorted.sort_by_key(|bucket| bucket.expires_ms);
+    for bucket in sorted {
         bucket_head(bucket.connections.len(), bucket.expires_ms, zone, out)?;
-        bucket.connections.iter().try_for_each(|(address, session)| {
-            writeln!(out, "\tip: {} sessionId: {session}", JavaAddress(*address))
-        })
-    })
+        for (address, session) in &bucket.connections {
+            writeln!(out, "\tip: {} sessionId: {session}", JavaAddress(*address))?;
+        }
+    }
+    Ok(())
 }
 
 fn session_sets(buckets: &[SessionBucket], zone: &Zone, out: &mut impl Write) -> fmt::Result {
     let sessions: usize = buckets.iter().map(|bucket| bucket.sessions.len()).sum();
     writeln!(out, "Session Sets ({})/({sessions}):", buckets.len())?;
+
     let mut sorted: Vec<&SessionBucket> = buckets.iter().collect();
     sorted.sort_by_key(|bucket| bucket.expires_ms);
-    sorted.iter().try_for_each(|bucket| {
+    for bucket in sorted {
         bucket_head(bucket.sessions.len(), bucket.expires_ms, zone, out)?;
-        bucket.sessions.iter().try_for_each(|session| writeln!(out, "\t{session}"))
-    })
+        for session in &bucket.sessions {
+            writeln!(out, "\t{session}")?;
+        }
+    }
+    Ok(())
 }
 
 fn bucket_head(members: usize, expires_ms: i64, zone: &Zone, out: &mut impl Write) -> fmt::Result {
@@ -272,6 +308,7 @@ fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     let mut line = |key: &str, value: Value<'_>| writeln!(out, "zk_{}\t{value}", EscapedField(key));
     line("version", Value::Text(view.version))?;
     line("server_state", Value::Text(view.mode.as_str()))?;
+
     let Some(metrics) = view.metrics else { return Ok(()) };
     if let Some(peer_state) = metrics.peer_state {
         line("peer_state", Value::Text(peer_state))?;
@@ -279,28 +316,32 @@ fn monitor(view: &ServerView<'_>, out: &mut impl Write) -> fmt::Result {
     if let Some(id) = metrics.observer_master_id {
         line("observer_master_id", Value::Integer(id))?;
     }
+
+    // An empty list means that the configured provider has no metrics.
     if metrics.families.is_some_and(<[_]>::is_empty) {
         return Ok(());
     }
-    // Beside the Prometheus provider Java prints only that provider's keys. Collectors need the
-    // plain ones, so both are printed.
+
+    // With the Prometheus provider, ZooKeeper prints only that provider's keys. Collectors need the
+    // default provider's keys, so both are printed.
     report(metrics.reading, metrics.gauges, &mut line)?;
     report_provider_keys(metrics.families.unwrap_or_default(), &mut line)?;
+
     let Some(health) = &view.health else { return Ok(()) };
     report_oxkeeper_keys(health, view.elections.as_ref(), |key, value| {
         line(key, Value::Integer(value))
     })
 }
 
-/// Collects text and passes it on in chunks, so that a long answer needs little memory here. The
-/// receiver ends the answer with an error if it is too long.
+/// Collects text and passes it on in chunks, so that a long response needs little memory. The
+/// receiver ends the response with an error if it is too long.
 pub struct ChunkWriter<F: FnMut(&[u8]) -> fmt::Result> {
     buffer: String,
     sink: F,
 }
 
 impl<F: FnMut(&[u8]) -> fmt::Result> ChunkWriter<F> {
-    /// Least length of a chunk, which may be longer by one line.
+    /// Minimum length of a chunk, which may be longer by one line.
     pub const CHUNK_BYTES: usize = 16 * 1024;
 
     /// `sink` receives the chunks.
@@ -320,6 +361,7 @@ impl<F: FnMut(&[u8]) -> fmt::Result> Write for ChunkWriter<F> {
         if self.buffer.len() < Self::CHUNK_BYTES {
             return Ok(());
         }
+
         let result = (self.sink)(self.buffer.as_bytes());
         self.buffer.clear();
         result

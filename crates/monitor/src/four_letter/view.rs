@@ -26,7 +26,7 @@ pub struct ServerView<'a> {
     pub serving: bool,
     /// What [`crate::version::full`] gives.
     pub version: &'a str,
-    /// The role.
+    /// For `srvr`, `stat`, `mntr` and `isro`.
     pub mode: Mode,
     /// For `srvr` and `stat`.
     pub statistics: Statistics,
@@ -36,7 +36,7 @@ pub struct ServerView<'a> {
     pub configuration: ConfigurationView,
     /// Bytes of the snapshot directory's files, for `conf` and `dirs`.
     pub data_dir_size_bytes: u64,
-    /// Bytes of the log directory's files; equal to the other when it is the same directory.
+    /// Bytes of the log directory's files; the same figure if the directories are one.
     pub log_dir_size_bytes: u64,
     /// For `dump`.
     pub sessions: SessionsView,
@@ -104,15 +104,15 @@ impl Mode {
 /// What `srvr` prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Statistics {
-    /// Least ms of a request since the last reset, 0 before the first.
+    /// Minimum request latency since the last reset, 0 before the first.
     pub latency_min_ms: i64,
-    /// Mean ms, rounded as [`crate::metrics::SummaryReading::average`] does.
+    /// Mean latency, rounded as [`crate::metrics::SummaryReading::average`] does.
     pub latency_average_ms: f64,
-    /// Greatest ms.
+    /// Maximum latency.
     pub latency_max_ms: i64,
     /// Packets received, including this command.
     pub packets_received: u64,
-    /// Packets sent.
+    /// Packets sent to clients.
     pub packets_sent: u64,
     /// Open connections, this one included.
     pub connections: usize,
@@ -120,14 +120,14 @@ pub struct Statistics {
     pub outstanding: u64,
     /// The last transaction applied.
     pub zxid: Zxid,
-    /// Znodes.
+    /// The number of znodes.
     pub nodes: u64,
     /// On a leader: bytes of the last, smallest, largest proposal, -1 before the first.
     pub proposal_sizes: [i64; 3],
 }
 
 impl Statistics {
-    /// With what the metrics know filled in.
+    /// Takes latencies and packet counts from the metrics. The caller fills in the rest.
     pub fn from_reading(reading: &Reading) -> Self {
         Self {
             latency_min_ms: reading.latency.min,
@@ -141,23 +141,23 @@ impl Statistics {
     }
 }
 
-/// One connection.
+/// A client connection, as `cons` prints it.
 #[derive(Clone, Debug)]
 pub struct ConnectionView {
-    /// The client's end.
+    /// The client's address.
     pub address: SocketAddr,
     /// What Java's selector waits for: 0 nothing (for a four-letter command), 1 read, 4 write, 5
     /// both.
     pub interest_ops: u32,
-    /// Whether it has come by `secureClientPort`.
+    /// Whether it was accepted on `secureClientPort`.
     pub is_on_secure_port: bool,
     /// Requests admitted and not answered.
     pub queued: u64,
-    /// Packets received.
+    /// Packets from the client.
     pub received: u64,
-    /// Packets sent.
+    /// Packets to the client.
     pub sent: u64,
-    /// What is known once there is a session.
+    /// `None` before the session is established.
     pub session: Option<ConnectionSession>,
 }
 
@@ -178,20 +178,20 @@ pub struct ConnectionSession {
     pub last_zxid: i64,
     /// When the last reply was made, in ms of the monotonic clock.
     pub last_response_ms: i64,
-    /// Ms of the last request.
+    /// Latency of the last request.
     pub last_latency_ms: i64,
-    /// Least ms; 0 before the first.
+    /// Minimum latency; 0 before the first request.
     pub min_latency_ms: i64,
-    /// Mean ms, truncated to a whole number.
+    /// Mean latency, truncated to a whole number.
     pub average_latency_ms: i64,
-    /// Greatest ms.
+    /// Maximum latency.
     pub max_latency_ms: i64,
 }
 
 /// What `conf` prints beside the sizes.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigurationView {
-    /// Plain port, -1 for none.
+    /// Plaintext port, -1 for none.
     pub client_port: i32,
     /// TLS port, -1 for none.
     pub secure_client_port: i32,
@@ -203,11 +203,11 @@ pub struct ConfigurationView {
     pub tick_time_ms: i32,
     /// Connections from one address; 0 for no limit.
     pub max_client_connections: i32,
-    /// Least session timeout granted.
+    /// Minimum session timeout granted.
     pub min_session_timeout_ms: i32,
-    /// Greatest session timeout granted.
+    /// Maximum session timeout granted.
     pub max_session_timeout_ms: i32,
-    /// -1 for the system's.
+    /// -1 for the system's default.
     pub client_port_listen_backlog: i32,
     /// `myid`; 0 standalone.
     pub server_id: i64,
@@ -216,11 +216,12 @@ pub struct ConfigurationView {
 }
 
 impl ConfigurationView {
-    /// Of a standalone server that listens on this port.
+    /// Describes a server that listens on `client_port`, and has no TLS port.
     pub fn from_config(config: &ServerConfig, client_port: u16) -> Self {
         // Java prints absolute paths and resolves nothing in them.
         let absolute =
             |path: PathBuf| std::path::absolute(&path).unwrap_or(path).display().to_string();
+
         Self {
             client_port: i32::from(client_port),
             secure_client_port: -1,
@@ -254,14 +255,14 @@ impl ConfigurationView {
     }
 }
 
-/// The further rows of a member.
+/// The lines of `conf` that only an ensemble member has.
 #[derive(Clone, Debug)]
 pub struct QuorumConfigurationView {
     /// In ticks.
     pub init_limit: i32,
     /// In ticks.
     pub sync_limit: i32,
-    /// Always 3 today.
+    /// Always 3, ZooKeeper's number for fast leader election.
     pub election_algorithm: i32,
     /// Ports of this server's election addresses.
     pub election_ports: Vec<u16>,
@@ -318,7 +319,6 @@ impl Default for SessionsView {
 pub struct SessionBucket {
     /// Ms since 1970.
     pub expires_ms: i64,
-    /// The sessions.
     pub sessions: Vec<SessionId>,
 }
 
@@ -340,64 +340,68 @@ pub struct DigestView {
     pub digest: i64,
 }
 
-/// Numbers of `wchs`. Watches of data and existence; those of children do not count.
+/// What `wchs` prints. Data and exists watches count, child watches do not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchSummary {
     /// Open connections that have set a watch, also if it has fired, as Java counts them.
     pub connections: usize,
     /// Watched paths.
     pub paths: usize,
-    /// Pairs of both.
+    /// Pairs of a connection and a path.
     pub watches: usize,
 }
 
 /// For `mntr`.
 #[derive(Clone, Copy)]
 pub struct MetricsView<'a> {
-    /// What the registry held.
+    /// The counters and summaries.
     pub reading: &'a Reading,
-    /// What the runtime knows.
+    /// The gauges, which the server sets.
     pub gauges: &'a GaugeValues,
-    /// The same in the spelling of a provider other than the default one, for the AdminServer. The
-    /// provider without metrics has none.
+    /// The same metrics under the names of the configured provider; `None` with the default one,
+    /// and empty with the provider that has no metrics.
     pub families: Option<&'a [Family]>,
     /// On a member of an ensemble, for example `following - broadcast`.
     pub peer_state: Option<&'a str>,
-    /// On an observer: the number of the member that it follows, -1 while there is none.
+    /// On an observer: the id of the member that it follows, -1 while there is none.
     pub observer_master_id: Option<i64>,
 }
 
-/// An entry of a list of two levels.
+/// A key or a member of a [`Listing`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry<'a> {
-    /// A session.
     Session(SessionId),
-    /// A path.
     Path(&'a str),
 }
 
-/// A list of two levels that is too long to be copied.
+/// Paths grouped by session, or sessions grouped by path. It may be too long to be copied.
 pub trait Listing {
-    /// Calls `each` for every head, and then for each of its members. An error ends the walk.
+    /// Calls `each` for every key, and then for each of its members. An error ends the walk.
     fn walk(&self, each: &mut dyn FnMut(Entry<'_>) -> fmt::Result) -> fmt::Result;
 }
 
 /// Sessions with their paths.
 impl Listing for Vec<(SessionId, Vec<String>)> {
     fn walk(&self, each: &mut dyn FnMut(Entry<'_>) -> fmt::Result) -> fmt::Result {
-        self.iter().try_for_each(|(session, paths)| {
+        for (session, paths) in self {
             each(Entry::Session(*session))?;
-            paths.iter().try_for_each(|path| each(Entry::Path(path)))
-        })
+            for path in paths {
+                each(Entry::Path(path))?;
+            }
+        }
+        Ok(())
     }
 }
 
 /// Paths with their sessions.
 impl Listing for Vec<(String, Vec<SessionId>)> {
     fn walk(&self, each: &mut dyn FnMut(Entry<'_>) -> fmt::Result) -> fmt::Result {
-        self.iter().try_for_each(|(path, sessions)| {
+        for (path, sessions) in self {
             each(Entry::Path(path))?;
-            sessions.iter().try_for_each(|session| each(Entry::Session(*session)))
-        })
+            for session in sessions {
+                each(Entry::Session(*session))?;
+            }
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,7 @@
-//! The health checks. Turns [`Facts`] about the server into findings, each with a severity, a
+//! Runs the health checks. Turns [`Facts`] about the server into findings, each with a severity, a
 //! description and a remedy, and tracks how long each problem has lasted.
+//!
+//! Each submodule has the checks of one subject, and returns [`DraftFinding`]s.
 
 mod clock;
 pub(super) mod connections;
@@ -25,8 +27,7 @@ mod unverified_peers;
 mod versions;
 
 use super::facts::Facts;
-use super::{DisplayRole, Finding, Health, Kind, MemberHealth, MemberState, Serving, Severity};
-use super::{certificates, clickhouse};
+use super::{DisplayRole, Finding, Health, Kind, MemberState, Serving, Severity, clickhouse};
 use oxkeeper_zab::{Role, Sid};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -42,6 +43,7 @@ const MAX_NOTIFICATION_INTERVAL_MS: u64 = 70_000;
 /// When each finding, and the state of each member, was first seen.
 #[derive(Debug, Default)]
 pub struct HealthHistory {
+    /// By kind, member and subject.
     findings: BTreeMap<(Kind, Option<Sid>, String), u64>,
     members: BTreeMap<Sid, (MemberState, u64)>,
     trends: limits::Trends,
@@ -49,7 +51,7 @@ pub struct HealthHistory {
     non_voter_since_ms: Option<u64>,
 }
 
-/// A finding without its age.
+/// A [`Finding`] as a check returns it. Its start is optional, and on the monotonic clock.
 struct DraftFinding {
     kind: Kind,
     severity: Severity,
@@ -83,6 +85,10 @@ impl DraftFinding {
         Self { since_ms: Some(since_ms), ..self }
     }
 
+    fn with_subject(self, subject: impl Into<String>) -> Self {
+        Self { subject: subject.into(), ..self }
+    }
+
     fn for_member(self, member: Sid) -> Self {
         Self { member: Some(member), ..self }
     }
@@ -91,123 +97,103 @@ impl DraftFinding {
 /// Runs all health checks.
 #[must_use]
 pub fn assess(facts: &Facts, history: &mut HealthHistory) -> Health {
-    let now = facts.now;
-    let wall = |mono_ms: u64| now.wall_ms - now.mono_ms.saturating_sub(mono_ms) as i64;
-    let members: Vec<MemberHealth> = match &facts.ensemble {
-        Some(ensemble) => ensemble
-            .config
-            .members
-            .iter()
-            .map(|(sid, member)| members::describe(facts, ensemble, (*sid, member), history))
-            .collect(),
-        None => Vec::new(),
-    };
-    let mut drafts: Vec<DraftFinding> = joining::findings(facts, &members);
+    let members = members::describe_all(facts, history);
+    let headroom = history.trends.headroom(facts.now.mono_ms, &facts.usages);
+
+    // Whether the server serves clients.
+    let mut drafts = joining::findings(facts, &members);
     let has_quorum = drafts.iter().all(|draft| draft.kind != Kind::NoQuorum);
-    let stall = stalls::writes(facts);
-    let is_stalled = stall.is_some();
-    drafts.extend(stall);
-    let headroom = history.trends.headroom(now.mono_ms, &facts.usages);
-    drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
-    drafts.extend(facts.former_member_id.map(|id| {
-        DraftFinding::new(
-            Kind::MemberFiles,
-            Severity::Warning,
-            former_member::former_member_message(id),
-            former_member::FORMER_MEMBER_REMEDY,
-        )
-    }));
-    drafts.extend(membership::finding(facts, history));
-    drafts.extend(non_voter::finding(facts, history));
-    drafts.extend(facts.unserved_ports.iter().map(unserved_ports::finding));
+    let write_stall = stalls::writes(facts);
+    let are_writes_stalled = write_stall.is_some();
+    drafts.extend(write_stall);
     drafts.extend(stalls::reactors(facts));
     drafts.extend(stalls::output_backlog(facts));
-    drafts.extend(disk::disk(facts));
+
+    // This server's resources, files and clients.
+    drafts.extend(headroom.iter().filter_map(|headroom| limits::finding(facts, headroom)));
+    drafts.extend(disk::corrupt_files(facts));
+    drafts.extend(disk::full_disk(facts));
+    drafts.extend(disk::slow_fsyncs(facts));
     drafts.extend(disk_errors::finding(facts));
     drafts.extend(replaced_data::finding(facts));
+    drafts.extend(facts.former_member_id.map(former_member::finding));
+    drafts.extend(facts.unserved_ports.iter().map(unserved_ports::finding));
     drafts.extend(facts.connection_limits.iter().map(connections::finding));
     drafts.extend(refused_clients::oversized_requests(facts));
     drafts.extend(refused_clients::sessions_ahead(facts));
-    drafts.extend(clock::clock(facts));
-    drafts.extend(lag::findings(facts, &members));
-    drafts.extend(security::sasl_without_jaas(facts));
-    for problem in &facts.kerberos_problems {
-        let draft =
-            DraftFinding::new(Kind::Kerberos, Severity::Warning, &problem.message, problem.remedy);
-        drafts.push(DraftFinding { subject: problem.subject.clone(), ..draft });
-    }
-    for issue in certificates::check_certificates(&facts.certificates, now.wall_ms) {
-        let draft =
-            DraftFinding::new(Kind::Certificate, issue.severity, issue.message, issue.remedy);
-        drafts.push(DraftFinding { subject: issue.subject, ..draft });
-    }
-    drafts.extend(
-        facts
-            .hostname_mismatches
-            .iter()
-            .filter_map(|mismatch| security::hostname_mismatch(mismatch, facts.ensemble.as_ref()?)),
-    );
-    drafts.extend(unverified_peers::finding(facts));
-    drafts.extend(facts.unenforced_security.iter().map(|requested| {
-        DraftFinding::new(
-            Kind::UnenforcedSecurity,
-            Severity::Warning,
-            requested.description(),
-            requested.remedy(),
-        )
-    }));
-    if !facts.keeper_znodes.is_empty() {
-        let message = clickhouse::message(&facts.keeper_znodes);
-        drafts.push(DraftFinding::new(
-            Kind::KeeperZnodes,
-            Severity::Warning,
-            message,
-            clickhouse::REMEDY,
-        ));
-    }
+    drafts.extend(clock::finding(facts));
+    drafts.extend(security::findings(facts));
+    drafts.extend(keeper_znodes(facts));
     drafts.extend(versions::newer_data(facts));
-    drafts.extend(elections::frequent_elections(facts));
-    // Without a quorum its finding names the missing ones.
-    drafts.extend(
-        facts
-            .ensemble
-            .iter()
-            .flat_map(|ensemble| other_members::others(facts, ensemble, &members, has_quorum)),
-    );
-    let previous_findings = std::mem::take(&mut history.findings);
-    let mut findings: Vec<Finding> = drafts
-        .into_iter()
-        .map(|DraftFinding { kind, severity, member, subject, since_ms, message, remedy }| {
-            let key = (kind, member, subject.clone());
-            let since_ms =
-                since_ms.or_else(|| previous_findings.get(&key).copied()).unwrap_or(now.mono_ms);
-            history.findings.insert(key, since_ms);
-            Finding { kind, severity, member, subject, since_ms: wall(since_ms), message, remedy }
-        })
-        .collect();
+
+    // The ensemble.
+    drafts.extend(membership::finding(facts, history));
+    drafts.extend(non_voter::finding(facts, history));
+    drafts.extend(lag::findings(facts, &members));
+    drafts.extend(elections::finding(facts));
+    drafts.extend(other_members::findings(facts, &members, has_quorum));
+
+    let mut findings = add_start_times(facts, drafts, history);
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.kind, finding.member));
-    let service = &facts.service;
-    let lacks_lease = facts.ensemble.as_ref().is_some_and(|it| it.lease_lapsed_since_ms.is_some());
-    let serving = match service {
-        _ if service.is_stopping => Serving::None,
-        _ if service.is_read_only => Serving::Reads,
-        _ if !service.is_serving || lacks_lease => Serving::None,
-        _ if facts.disk_full_since_ms.is_some() || facts.is_log_blocked || is_stalled => {
-            Serving::Reads
-        }
-        _ => Serving::All,
-    };
+
     Health {
         wanted_voters: None,
-        serving,
+        serving: serving(facts, are_writes_stalled),
         role: own_role(facts),
         leader: facts.ensemble.as_ref().and_then(|ensemble| ensemble.leader),
-        since_ms: wall(service.since_ms),
-        now_ms: now.wall_ms,
+        since_ms: wall_ms(facts, facts.service.since_ms),
+        now_ms: facts.now.wall_ms,
         findings,
         members,
         headroom,
         ports: Vec::new(),
+    }
+}
+
+fn keeper_znodes(facts: &Facts) -> Option<DraftFinding> {
+    if facts.keeper_znodes.is_empty() {
+        return None;
+    }
+
+    let message = clickhouse::message(&facts.keeper_znodes);
+    Some(DraftFinding::new(Kind::KeeperZnodes, Severity::Warning, message, clickhouse::REMEDY))
+}
+
+/// Gives each draft its start time. The history forgets the findings that have cleared.
+fn add_start_times(
+    facts: &Facts,
+    drafts: Vec<DraftFinding>,
+    history: &mut HealthHistory,
+) -> Vec<Finding> {
+    let previous = std::mem::take(&mut history.findings);
+
+    let mut findings = Vec::with_capacity(drafts.len());
+    for DraftFinding { kind, severity, member, subject, since_ms, message, remedy } in drafts {
+        let key = (kind, member, subject.clone());
+        let since_ms =
+            since_ms.or_else(|| previous.get(&key).copied()).unwrap_or(facts.now.mono_ms);
+        history.findings.insert(key, since_ms);
+
+        let since_ms = wall_ms(facts, since_ms);
+        findings.push(Finding { kind, severity, member, subject, since_ms, message, remedy });
+    }
+    findings
+}
+
+fn serving(facts: &Facts, are_writes_stalled: bool) -> Serving {
+    let service = &facts.service;
+    let lacks_lease = facts.ensemble.as_ref().is_some_and(|it| it.lease_lapsed_since_ms.is_some());
+
+    if service.is_stopping {
+        Serving::None
+    } else if service.is_read_only {
+        Serving::Reads
+    } else if !service.is_serving || lacks_lease {
+        Serving::None
+    } else if facts.disk_full_since_ms.is_some() || facts.is_log_blocked || are_writes_stalled {
+        Serving::Reads
+    } else {
+        Serving::All
     }
 }
 
@@ -228,7 +214,11 @@ fn grace_period_ms(facts: &Facts) -> u64 {
     GRACE_PERIOD_MS.max(2 * facts.tick_ms)
 }
 
-/// How long ago something was.
+/// Converts a past time on the monotonic clock to milliseconds since 1970.
+fn wall_ms(facts: &Facts, mono_ms: u64) -> i64 {
+    facts.now.wall_ms - age_ms(facts, mono_ms) as i64
+}
+
 fn age_ms(facts: &Facts, at_ms: u64) -> u64 {
     facts.now.mono_ms.saturating_sub(at_ms)
 }

@@ -8,25 +8,33 @@ use oxkeeper_tls::{CredentialKind, Date, Problem, ValidityPeriod};
 
 const DAY: i64 = 86_400;
 
-/// A fraction of the validity period, with a cap in seconds.
+/// The remaining validity below which a finding is raised.
 struct Threshold {
+    /// The validity period is divided by this.
     divisor: i64,
-    longest: i64,
+    max_seconds: i64,
+}
+
+impl Threshold {
+    fn is_reached(&self, lifetime: &ValidityPeriod, now: i64) -> bool {
+        let period = lifetime.ends - lifetime.begins;
+        lifetime.ends - now < (period / self.divisor).min(self.max_seconds)
+    }
 }
 
 /// Tools that renew certificates do so when a half, a third or a fifth is left. A later warning
 /// means that they have failed.
-const WARNING: Threshold = Threshold { divisor: 6, longest: 90 * DAY };
-const CRITICAL: Threshold = Threshold { divisor: 50, longest: 7 * DAY };
+const WARNING: Threshold = Threshold { divisor: 6, max_seconds: 90 * DAY };
+const CRITICAL: Threshold = Threshold { divisor: 50, max_seconds: 7 * DAY };
 /// CAs publish the next CRL only shortly before it is due.
-const CRL_WARNING: Threshold = Threshold { divisor: 12, longest: 30 * DAY };
+const CRL_WARNING: Threshold = Threshold { divisor: 12, max_seconds: 30 * DAY };
 
-/// What the handshakes of one kind of port depend on.
+/// The certificates and CRLs of one kind of port.
 #[derive(Clone, Debug)]
 pub struct CertificateStatus {
     /// What they are used for, such as the client port.
     pub purpose: &'static str,
-    /// The dates of what is in use.
+    /// The validity periods of the active certificates and CRLs.
     pub lifetimes: Vec<ValidityPeriod>,
     /// Why files cannot be used at present, or why peers would reject the active certificate.
     pub problems: Vec<Problem>,
@@ -37,7 +45,7 @@ pub struct CertificateStatus {
 pub struct CertificateFinding {
     /// How bad it is.
     pub severity: Severity,
-    /// The certificate, list or option that it is about.
+    /// The certificate, CRL or option that it is about.
     pub subject: String,
     /// What is wrong.
     pub message: String,
@@ -49,7 +57,8 @@ pub struct CertificateFinding {
 #[must_use]
 pub fn check_certificates(all: &[CertificateStatus], now_ms: i64) -> Vec<CertificateFinding> {
     let mut findings = Vec::new();
-    // The AdminServer and the links between servers share their files.
+
+    // The AdminServer and the quorum connections share their files.
     let mut seen = Vec::new();
     for CertificateStatus { purpose, lifetimes, problems } in all {
         let dates = lifetimes.iter().filter(|lifetime| !seen.contains(lifetime));
@@ -61,42 +70,60 @@ pub fn check_certificates(all: &[CertificateStatus], now_ms: i64) -> Vec<Certifi
         }
         seen.extend(lifetimes);
     }
+
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     findings
 }
 
+/// `now` is in seconds since 1970, like the dates of certificates.
 fn check_validity(
     purpose: &str,
     lifetime: &ValidityPeriod,
     now: i64,
 ) -> Option<CertificateFinding> {
-    let &ValidityPeriod { part, ref name, begins: not_before, ends: not_after } = lifetime;
-    let is_within = |threshold: Threshold| {
-        not_after - now < ((not_after - not_before) / threshold.divisor).min(threshold.longest)
-    };
-    if part == CredentialKind::RevocationList {
-        let (severity, state) = match now > not_after {
-            true => (Severity::Critical, "has expired"),
-            false if is_within(CRL_WARNING) => (Severity::Warning, "expires soon"),
-            false => return None,
-        };
-        let message =
-            format!("a CRL for {purpose} in {name} {state} (next update due {})", Date(not_after));
-        let remedy =
-            "replace it with a current CRL; until then, newly revoked certificates are accepted";
-        return Some(CertificateFinding { severity, subject: name.clone(), message, remedy });
+    if lifetime.part == CredentialKind::RevocationList {
+        check_crl(purpose, lifetime, now)
+    } else {
+        check_certificate(purpose, lifetime, now)
     }
+}
+
+fn check_crl(purpose: &str, lifetime: &ValidityPeriod, now: i64) -> Option<CertificateFinding> {
+    let &ValidityPeriod { ref name, ends: next_update, .. } = lifetime;
+    let (severity, state) = if now > next_update {
+        (Severity::Critical, "has expired")
+    } else if CRL_WARNING.is_reached(lifetime, now) {
+        (Severity::Warning, "expires soon")
+    } else {
+        return None;
+    };
+
+    let message =
+        format!("a CRL for {purpose} in {name} {state} (next update due {})", Date(next_update));
+    let remedy =
+        "replace it with a current CRL; until then, newly revoked certificates are accepted";
+    Some(CertificateFinding { severity, subject: name.clone(), message, remedy })
+}
+
+fn check_certificate(
+    purpose: &str,
+    lifetime: &ValidityPeriod,
+    now: i64,
+) -> Option<CertificateFinding> {
+    let &ValidityPeriod { part, ref name, begins: not_before, ends: not_after } = lifetime;
     let (severity, state) = if now < not_before {
         (Severity::Critical, format!("is not yet valid (valid from {})", Date(not_before)))
     } else if now > not_after {
         (Severity::Critical, format!("expired on {}", Date(not_after)))
-    } else if is_within(WARNING) {
-        let severity = if is_within(CRITICAL) { Severity::Critical } else { Severity::Warning };
+    } else if WARNING.is_reached(lifetime, now) {
+        let is_critical = CRITICAL.is_reached(lifetime, now);
+        let severity = if is_critical { Severity::Critical } else { Severity::Warning };
         (severity, format!("expires soon, on {}", Date(not_after)))
     } else {
         return None;
     };
-    let (noun, worst, remedy) = match part {
+
+    let (noun, max_severity, remedy) = match part {
         CredentialKind::Own => (
             "certificate",
             Severity::Critical,
@@ -115,10 +142,11 @@ fn check_validity(
             "renew it, also in the trust stores of peers, or remove it if it is not needed",
         ),
     };
+
     let remedy = if now < not_before { "check the clocks of this host and the CA" } else { remedy };
     let message = format!("the {noun} {name:?} for {purpose} {state}");
     Some(CertificateFinding {
-        severity: severity.min(worst),
+        severity: severity.min(max_severity),
         subject: name.clone(),
         message,
         remedy,

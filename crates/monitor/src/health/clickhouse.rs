@@ -14,7 +14,7 @@ pub const REMEDY: &str = "delete the copied znodes with `oxkeeper cli deleteall 
                           restart the ClickHouse servers that hang. oxkeeper.clickhouse.enabled \
                           has no effect while /keeper/feature_flags exists";
 
-/// Says what is wrong with a tree that has these of [`KEEPER_ZNODES`].
+/// Returns the finding's message. `znodes` are those of [`KEEPER_ZNODES`] that exist.
 #[must_use]
 pub fn message(znodes: &[&str]) -> String {
     format!(

@@ -13,7 +13,10 @@ use oxkeeper_tls::{HostnameMismatch, UnverifiedPeer};
 use oxkeeper_zab::{Config, JoiningServer, LearnerView, Role, Sid, SyncFailures, Waiting};
 use std::collections::BTreeMap;
 
-/// Files that a start needs were found missing or corrupt.
+/// A repaired corruption stays a finding for this long.
+const REPAIRED_RETENTION_MS: u64 = 3_600_000;
+
+/// Files needed for recovery were found missing or corrupt.
 #[derive(Clone, Debug)]
 pub struct FileCorruption {
     /// The first such file, and what is wrong with it.
@@ -28,7 +31,7 @@ impl FileCorruption {
     /// Returns whether it is a finding: until an hour after its repair.
     #[must_use]
     pub fn is_reported(&self, now_ms: u64) -> bool {
-        self.repair != Repair::Done || now_ms < self.since_ms + 3_600_000
+        self.repair != Repair::Done || now_ms < self.since_ms + REPAIRED_RETENTION_MS
     }
 }
 
@@ -57,16 +60,16 @@ pub struct DirectoryProblem {
 /// Everything that the health checks examine.
 #[derive(Clone, Debug)]
 pub struct Facts {
-    /// The moment, on both clocks.
+    /// The current time, on both clocks.
     pub now: Now,
     /// `tickTime`.
     pub tick_ms: u64,
     /// When the server was started.
     pub started_ms: u64,
-    /// Since when this process has run without a pause. What happened during one is still unread,
-    /// so that time says nothing about other members, the disk or the threads.
+    /// The end of the last pause of this process. A wait during a pause says nothing about other
+    /// members, the disk or the threads, so only later time counts.
     pub unpaused_since_ms: u64,
-    /// What clients get.
+    /// Whether clients are served, and since when.
     pub service: ServiceFacts,
     /// The ensemble; `None` on a standalone server.
     pub ensemble: Option<EnsembleFacts>,
@@ -100,13 +103,13 @@ pub struct Facts {
     pub is_log_blocked: bool,
     /// Since when a write has waited while none was committed here.
     pub write_pending_since_ms: Option<u64>,
-    /// What is used of each limit.
+    /// The usage of each resource and protocol limit.
     pub usages: Vec<Usage>,
     /// Whether [`Limit::Ephemerals`] applies only after `oxkeeper.compatibleWith` is removed.
     pub is_ephemeral_limit_deferred: bool,
-    /// Slow syncs of the log.
+    /// Slow fsyncs of the transaction log.
     pub fsyncs: FsyncFacts,
-    /// What is known of the clock.
+    /// Clock jumps and skew.
     pub clock: ClockFacts,
     /// The certificates in use.
     pub certificates: Vec<CertificateStatus>,
@@ -126,7 +129,7 @@ pub struct Facts {
     pub has_newer_znodes: bool,
 }
 
-/// What clients get.
+/// Whether clients are served, and since when.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceFacts {
     /// The server is being stopped.
@@ -137,7 +140,7 @@ pub struct ServiceFacts {
     pub is_read_only: bool,
     /// When this changed last.
     pub since_ms: u64,
-    /// When this member found each of the last leaders that replaced a failed one.
+    /// The times of the last leader changes that a failure caused.
     pub leader_changes_ms: Vec<u64>,
 }
 
@@ -158,9 +161,9 @@ pub struct EnsembleFacts {
     pub config: Config,
     /// A later configuration that is not known to be committed. An election needs its quorum too.
     pub pending_config: Option<Config>,
-    /// When something came in from that server last, if this one learns from it.
+    /// When this learner last received something from `leader`.
     pub last_leader_contact_ms: Option<u64>,
-    /// What is known of the others by their election messages.
+    /// The election connections to the other members.
     pub contacts: BTreeMap<Sid, PeerContact>,
     /// The learners, on a leader.
     pub learners: Vec<LearnerView>,
@@ -172,7 +175,7 @@ pub struct EnsembleFacts {
     pub tls_mismatches: BTreeMap<Sid, TlsMismatch>,
     /// The members that have asked for a leader, and have not joined this one.
     pub joining_servers: BTreeMap<Sid, JoiningServer>,
-    /// The learners on ZooKeeper whose last catch-up has failed.
+    /// The learners that run ZooKeeper and whose last sync has failed.
     pub sync_failures: BTreeMap<Sid, SyncFailures>,
     /// A received transaction that the version in `oxkeeper.compatibleWith` cannot read.
     pub first_incompatible_txn: Option<Zxid>,
@@ -208,28 +211,27 @@ pub struct OwnLag {
     pub is_skew_measured: bool,
 }
 
-/// What is known of another member by the connection for elections, which stays open between two
-/// elections.
+/// The state of the election connection to another member, which stays open between elections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerContact {
     /// Whether it is connected.
     pub is_connected: bool,
     /// When it was connected or lost.
     pub changed_ms: u64,
-    /// When something came in from it last.
+    /// When it last sent something.
     pub last_contact_ms: Option<u64>,
     /// The configuration in its last vote.
     pub config: Option<AnnouncedConfig>,
 }
 
-/// Slow syncs of the transaction log.
+/// Slow fsyncs of the transaction log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FsyncFacts {
     /// `fsync.warningthresholdms`.
     pub threshold_ms: u64,
-    /// When the sync began that is being executed.
+    /// When the running fsync began.
     pub running_since_ms: Option<u64>,
-    /// Slow syncs that followed each other.
+    /// The number of slow fsyncs in the latest series.
     pub slow_count: u64,
     /// When the first of them ended.
     pub first_ms: u64,
@@ -246,10 +248,10 @@ impl FsyncFacts {
     pub const MAX_MEDIAN_MS: u64 = 500;
 }
 
-/// What is known of the clock.
+/// Clock jumps, and the skew against the leader's clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockFacts {
-    /// The last jump, forward or back, and when it was noticed.
+    /// The size of the last jump, negative if it went back, and when it was noticed.
     pub jump: Option<(i64, u64)>,
     /// How far this clock is ahead of the leader's, if there were writes in the last minutes.
     pub ahead_ms: Option<i64>,
@@ -288,7 +290,7 @@ pub enum Limit {
 }
 
 impl Limit {
-    /// Every one.
+    /// All limits.
     pub const ALL: [Self; 11] = [
         Self::Disk,
         Self::Inodes,
@@ -303,7 +305,7 @@ impl Limit {
         Self::Ephemerals,
     ];
 
-    /// Returns the finding that warns of it.
+    /// Returns the health check that warns of it.
     #[must_use]
     pub const fn kind(self) -> Kind {
         match self {
@@ -325,20 +327,20 @@ impl Limit {
 /// How much of a limit is used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Usage {
-    /// The limit.
+    /// Which limit this is about.
     pub limit: Limit,
     /// What uses it: a directory, a znode, or a client. Empty for the process as a whole.
     pub subject: String,
-    /// Whether the one who asks may know the subject.
+    /// Whether the recipient of the report may know the subject.
     pub is_visible: bool,
-    /// What is used. It may be more than the limit.
+    /// The amount in use, which may exceed `max`.
     pub used: u64,
-    /// The limit, which is not 0.
+    /// The value of the limit; never 0.
     pub max: u64,
 }
 
 impl Usage {
-    /// Returns the used part; 1 at the limit.
+    /// Returns the used fraction; 1 at the limit.
     #[must_use]
     pub fn ratio(&self) -> f64 {
         self.used as f64 / self.max as f64

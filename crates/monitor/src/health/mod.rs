@@ -40,7 +40,7 @@ macro_rules! kinds {
         pub enum Kind { $(#[doc = $meaning] $variant,)* }
 
         impl Kind {
-            /// Every one.
+            /// All health checks.
             pub const ALL: &'static [Kind] = &[$(Kind::$variant,)*];
 
             /// Returns the name in JSON and in labels of metrics.
@@ -128,7 +128,7 @@ pub enum Severity {
     Critical,
 }
 
-/// What clients of this server get.
+/// Which requests this server answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Serving {
     /// Nothing: connections are closed.
@@ -139,7 +139,7 @@ pub enum Serving {
     All,
 }
 
-/// The role, as people call it.
+/// A server's role, as `status` and the console show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DisplayRole {
     /// Not part of an ensemble.
@@ -159,13 +159,13 @@ pub enum DisplayRole {
 /// A failed health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What it is about.
+    /// The check that failed.
     pub kind: Kind,
     /// How bad it is.
     pub severity: Severity,
     /// The other member that it is about.
     pub member: Option<Sid>,
-    /// What tells it from others of its kind, such as a path. It is never shown.
+    /// What distinguishes it from others of its kind, such as a path. It is never shown.
     pub subject: String,
     /// Since when, ms since 1970.
     pub since_ms: i64,
@@ -178,13 +178,13 @@ pub struct Finding {
 /// How near the server is to a limit, for the metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Headroom {
-    /// What is used, and of what.
+    /// The limit, and how much of it is used.
     pub usage: Usage,
-    /// When the limit is reached at the present rate; `None` if the use does not grow.
+    /// When the limit is reached at the present rate; `None` if the usage does not grow.
     pub time_to_limit_ms: Option<u64>,
 }
 
-/// Whether a member takes part.
+/// The state of a member, as far as this server can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
     /// It serves, as far as this server knows.
@@ -193,24 +193,24 @@ pub enum MemberState {
     Joining,
     /// It is not connected, or does not answer.
     Missing,
-    /// This server has no link with it; only the leader knows.
+    /// This server has no connection to it; only the leader knows.
     Unknown,
 }
 
 /// One member of the ensemble, as this server sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberHealth {
-    /// Its number.
+    /// Its server id.
     pub sid: Sid,
     /// Whether it is this server.
     pub is_self: bool,
-    /// Whether it takes part.
+    /// Whether it is up, joining or missing.
     pub presence: MemberState,
     /// Its role; what the configuration gives it if it is missing.
     pub role: DisplayRole,
     /// Since when it is present or missing, ms since 1970.
     pub since_ms: i64,
-    /// When it was last heard of, ms since 1970.
+    /// When it last sent something, ms since 1970.
     pub last_contact_ms: Option<i64>,
     /// Transactions that it has not acknowledged. Only the server that it learns from knows them,
     /// and of an observer only while that has replication lag.
@@ -230,15 +230,15 @@ pub struct MemberHealth {
 pub struct Health {
     /// The number in `oxkeeper.ensembleSizeFile`.
     pub wanted_voters: Option<usize>,
-    /// What clients get.
+    /// Which requests this server answers.
     pub serving: Serving,
-    /// The role.
+    /// This server's role.
     pub role: DisplayRole,
-    /// The leader, unless there is none or the server is alone.
+    /// The leader, unless there is none or the server is standalone.
     pub leader: Option<Sid>,
     /// Since when the server serves, or does not, ms since 1970.
     pub since_ms: i64,
-    /// When this was found, ms since 1970.
+    /// When the checks ran, ms since 1970.
     pub now_ms: i64,
     /// What is wrong, the worst first.
     pub findings: Vec<Finding>,
@@ -264,7 +264,7 @@ impl Health {
             message: "the server is starting".to_owned(),
             remedy: "wait; the log shows its progress".to_owned(),
         };
-        let findings = vec![finding];
+
         Self {
             wanted_voters: None,
             serving: Serving::None,
@@ -272,7 +272,7 @@ impl Health {
             leader: None,
             since_ms: now_ms,
             now_ms,
-            findings,
+            findings: vec![finding],
             members: Vec::new(),
             headroom: Vec::new(),
             ports: Vec::new(),
@@ -285,20 +285,20 @@ impl Health {
         self.findings.iter().find(|finding| finding.kind == kind)
     }
 
-    /// Returns the severity of the worst finding; `Note` if there is none.
+    /// Returns the severity of the worst finding, but at least `Warning` unless writes are served.
     #[must_use]
     pub fn worst_severity(&self) -> Severity {
-        let of_service =
+        let min_severity =
             if self.serving == Serving::All { Severity::Note } else { Severity::Warning };
-        self.findings
-            .iter()
-            .map(|finding| finding.severity)
-            .chain([of_service])
-            .max()
-            .unwrap_or(Severity::Note)
+        self.findings.iter().map(|finding| finding.severity).fold(min_severity, Severity::max)
     }
 
-    /// Returns the number of members that are not heard of.
+    /// Returns the number of findings that are warnings or critical.
+    pub(crate) fn problem_count(&self) -> usize {
+        self.findings.iter().filter(|finding| finding.severity > Severity::Note).count()
+    }
+
+    /// Returns the number of members in the state [`MemberState::Missing`].
     #[must_use]
     pub fn missing_member_count(&self) -> usize {
         self.members.iter().filter(|member| member.presence == MemberState::Missing).count()
@@ -312,7 +312,7 @@ impl Health {
         self.serving != Serving::None
             && !has_no_log
             && self.finding(Kind::DiskFull).is_none()
-            && !self.is_stalled()
+            && !self.is_reactor_stalled()
             && !self.are_writes_stuck()
     }
 
@@ -325,7 +325,7 @@ impl Health {
     }
 
     /// Whether a reactor has left its clients without answers for long.
-    fn is_stalled(&self) -> bool {
+    fn is_reactor_stalled(&self) -> bool {
         self.finding(Kind::ReactorStalled)
             .is_some_and(|finding| finding.severity == Severity::Critical)
     }

@@ -2,14 +2,14 @@
 
 use oxkeeper_admin_api::health as api;
 
-/// Whether a port takes TLS.
+/// Whether a port accepts TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortTls {
-    /// Plain connections only.
+    /// Plaintext connections only.
     Off,
     /// Both kinds.
     Optional,
-    /// No plain connections.
+    /// No plaintext connections.
     Required,
 }
 
@@ -20,9 +20,9 @@ pub struct Port {
     pub purpose: &'static str,
     /// Its number. The ports between members have none here, since each member has its own.
     pub number: Option<u16>,
-    /// Whether it takes TLS.
+    /// Whether it accepts TLS.
     pub tls: PortTls,
-    /// Whether a caller with TLS must show a certificate.
+    /// Whether a TLS client must present a certificate.
     pub needs_certificate: bool,
     /// Whether authentication is required.
     pub needs_auth: bool,
@@ -46,6 +46,7 @@ impl Port {
             PortTls::Optional => "optional",
             PortTls::Required => "required",
         };
+
         api::Port {
             purpose: self.purpose.to_owned(),
             port: self.number,

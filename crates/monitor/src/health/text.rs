@@ -7,10 +7,10 @@ use oxkeeper_admin_api::health as api;
 use oxkeeper_java_text::Zone;
 use std::time::{Duration, UNIX_EPOCH};
 
-const STALLED: &str = "writes do not complete: reads only";
+const WRITES_STALLED: &str = "writes do not complete: reads only";
 
 impl Severity {
-    /// The word in JSON.
+    /// Returns the value in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Severity::Note => "note",
@@ -21,7 +21,7 @@ impl Severity {
 }
 
 impl Serving {
-    /// The word in JSON.
+    /// Returns the value in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Serving::None => "none",
@@ -32,7 +32,7 @@ impl Serving {
 }
 
 impl DisplayRole {
-    /// The word in all texts.
+    /// Returns the name in JSON and in messages.
     pub const fn as_str(self) -> &'static str {
         match self {
             DisplayRole::Standalone => "standalone",
@@ -46,7 +46,7 @@ impl DisplayRole {
 }
 
 impl MemberState {
-    /// The word in JSON.
+    /// Returns the value in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             MemberState::Up => "up",
@@ -57,7 +57,7 @@ impl MemberState {
     }
 }
 
-/// Returns a time in the zone of the log, without its fractions.
+/// Formats a time as the log does, but without milliseconds.
 #[must_use]
 pub fn format_time(at_ms: i64) -> String {
     let at = UNIX_EPOCH + Duration::from_millis(u64::try_from(at_ms).unwrap_or_default());
@@ -66,7 +66,7 @@ pub fn format_time(at_ms: i64) -> String {
 }
 
 impl Health {
-    /// Returns the answer in one line, for the service manager and the console.
+    /// Returns the health in one line, for the service manager and the console.
     #[must_use]
     pub fn summary(&self) -> String {
         let worst = self
@@ -80,16 +80,13 @@ impl Health {
                 Serving::Reads | Serving::All => format!("ok, {role}"),
             };
         };
+
         let reason = format!("{} (since {})", worst.message, format_time(worst.since_ms));
-        let more = match self
-            .findings
-            .iter()
-            .filter(|finding| finding.severity > Severity::Note)
-            .count()
-        {
+        let more = match self.problem_count() {
             0 | 1 => String::new(),
-            findings => format!(" (and {} more)", findings - 1),
+            count => format!(" (and {} more)", count - 1),
         };
+
         match self.serving {
             Serving::None => format!("not serving: {reason}{more}"),
             Serving::Reads => format!("reads only: {reason}{more}"),
@@ -105,8 +102,8 @@ impl Health {
             _ if self.finding(Kind::DiskFull).is_some() => {
                 "the disk is full: reads only".to_owned()
             }
-            _ if self.is_stalled() => "a reactor takes no turns".to_owned(),
-            _ if self.are_writes_stuck() => STALLED.to_owned(),
+            _ if self.is_reactor_stalled() => "a reactor takes no turns".to_owned(),
+            _ if self.are_writes_stuck() => WRITES_STALLED.to_owned(),
             Serving::Reads | Serving::All => format!("ok, {}", self.role.as_str()),
         }
     }
@@ -116,7 +113,7 @@ impl Health {
     pub fn quorum_line(&self) -> String {
         match self.role {
             DisplayRole::ReadOnly => "no quorum: reads only".to_owned(),
-            _ if self.is_ready() && self.serving == Serving::Reads => STALLED.to_owned(),
+            _ if self.is_ready() && self.serving == Serving::Reads => WRITES_STALLED.to_owned(),
             _ => self.verdict_line(),
         }
     }
@@ -125,7 +122,8 @@ impl Health {
     #[must_use]
     pub fn finding_lines(&self) -> String {
         let line = |finding: &super::Finding| {
-            let (severity, since) = (finding.severity.as_str(), format_time(finding.since_ms));
+            let severity = finding.severity.as_str();
+            let since = format_time(finding.since_ms);
             format!("{severity}: {} (since {since}): {}\n", finding.message, finding.remedy)
         };
         self.findings.iter().map(line).collect()
@@ -138,6 +136,7 @@ impl Health {
             Severity::Note => "well",
             worse => worse.as_str(),
         };
+
         pretty(&api::Health {
             verdict: verdict.to_owned(),
             summary: self.summary(),

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// Values below this have a bucket each.
 const EXACT: u64 = 32;
 const EXACT_BITS: u32 = EXACT.trailing_zeros();
-/// Buckets for each doubling above.
+/// Buckets for each power of two from [`EXACT`] on.
 const STEPS: u64 = 16;
-/// Values are cut off at 2^40: in ms that is 34 years, in bytes a tebibyte.
+/// Values are capped at 2^40: in ms that is 34 years, in bytes a tebibyte.
 const TOP_BIT: u32 = 40;
 /// Number of buckets: 4.6 KB for each distribution.
 pub(super) const BUCKETS: usize = (EXACT + (TOP_BIT - EXACT_BITS) as u64 * STEPS) as usize;
@@ -25,7 +25,7 @@ impl Histogram {
         Box::new(Self { counts: [const { AtomicU64::new(0) }; BUCKETS] })
     }
 
-    /// Counts a value so many times. Only the owning thread may call this: the addition is not
+    /// Counts a value `times` times. Only the owning thread may call this: the addition is not
     /// atomic.
     pub(super) fn observe(&self, value: i64, times: u64) {
         let cell = &self.counts[bucket(value)];
@@ -52,6 +52,8 @@ fn bucket(value: i64) -> usize {
     if value < EXACT {
         return value as usize;
     }
+
+    // The highest bit selects the power of two, and the next four bits the step within it.
     let top = value.ilog2();
     let step = (value >> (top - STEPS.trailing_zeros())) & (STEPS - 1);
     (EXACT + u64::from(top - EXACT_BITS) * STEPS + step) as usize
@@ -63,6 +65,7 @@ fn middle(bucket: usize) -> i64 {
     if bucket < EXACT {
         return bucket as i64;
     }
+
     let above = bucket - EXACT;
     let top = (above / STEPS) as u32 + EXACT_BITS;
     let width = 1u64 << (top - STEPS.trailing_zeros());
@@ -79,38 +82,40 @@ impl MergedHistogram {
         Self { counts: Box::new([0; BUCKETS]) }
     }
 
-    /// Adds a value so many times.
+    /// Adds a value `times` times.
     pub(super) fn add(&mut self, value: i64, times: u64) {
         self.counts[bucket(value)] += times;
     }
 
-    /// Only what is there.
+    /// Returns the buckets that are not empty.
     pub(super) fn distribution(&self) -> Distribution {
         let non_empty = self.counts.iter().enumerate().filter(|(_, count)| **count > 0);
         Distribution(non_empty.map(|(bucket, count)| (bucket as u16, *count)).collect())
     }
 
-    /// The value below which the part `quantile` (0 to 1) lies, with the interpolation between two
-    /// neighbours that ZooKeeper's library applies; 0 without values.
+    /// Returns a quantile (0 to 1), interpolated between two neighbouring values as in ZooKeeper's
+    /// metrics library; 0 without values.
     pub(super) fn quantile(&self, quantile: f64) -> i64 {
         let count: u64 = self.counts.iter().sum();
         if count == 0 {
             return 0;
         }
+
         let position = quantile * (count + 1) as f64;
         if position < 1.0 {
-            return self.ranked(1);
+            return self.value_at_rank(1);
         }
         if position >= count as f64 {
-            return self.ranked(count);
+            return self.value_at_rank(count);
         }
-        let lower = self.ranked(position as u64) as f64;
-        let upper = self.ranked(position as u64 + 1) as f64;
+
+        let lower = self.value_at_rank(position as u64) as f64;
+        let upper = self.value_at_rank(position as u64 + 1) as f64;
         (lower + (position - position.floor()) * (upper - lower) + 0.5).floor() as i64
     }
 
-    /// The value of a rank, counted from 1.
-    fn ranked(&self, rank: u64) -> i64 {
+    /// The smallest value has rank 1.
+    fn value_at_rank(&self, rank: u64) -> i64 {
         let mut cumulative = 0;
         for (bucket, count) in self.counts.iter().enumerate() {
             cumulative += count;
@@ -122,8 +127,8 @@ impl MergedHistogram {
     }
 }
 
-/// Counts of values by bucket, without the empty ones: to be kept, and to be compared with a later
-/// one.
+/// A compact copy of a histogram: the index and count of each bucket that is not empty, in
+/// ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Distribution(Vec<(u16, u64)>);
 
@@ -133,11 +138,12 @@ impl Distribution {
         self.0.iter().map(|(_, count)| count).sum()
     }
 
-    /// What came after `earlier`, which is all if something has been forgotten in between.
+    /// Returns the values recorded after `earlier`; all of them if there was a reset in between.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         let mut later = Vec::with_capacity(self.0.len());
         let mut before = earlier.0.iter().peekable();
+
         for (bucket, count) in &self.0 {
             let known = match before.peek() {
                 Some((earlier, known)) if earlier == bucket => {
@@ -153,10 +159,11 @@ impl Distribution {
                 Some(more) => later.push((*bucket, more)),
             }
         }
+
         if before.next().is_some() { self.clone() } else { Self(later) }
     }
 
-    /// The value that the part `quantile` (0 to 1) does not exceed; not a number without values.
+    /// Returns a quantile (0 to 1) without interpolation; NaN without values.
     pub fn quantile(&self, quantile: f64) -> f64 {
         let rank = ((quantile * self.count() as f64).ceil() as u64).max(1);
         let mut cumulative = 0;
@@ -225,12 +232,16 @@ mod tests {
         };
         let nothing = snapshot(&histogram);
         assert!(nothing.quantile(0.5).is_nan());
-        [1, 1, 5, 300].iter().for_each(|value| histogram.observe(*value, 1));
+        for value in [1, 1, 5, 300] {
+            histogram.observe(value, 1);
+        }
         let earlier = snapshot(&histogram);
         assert_eq!((earlier.count(), earlier.count_up_to(5), earlier.count_up_to(0)), (4, 3, 0));
         assert_eq!((earlier.quantile(0.5), earlier.quantile(0.75)), (1.0, 5.0));
         assert_eq!(earlier.since(&nothing), earlier);
-        [5, 7, 9].iter().for_each(|value| histogram.observe(*value, 1));
+        for value in [5, 7, 9] {
+            histogram.observe(value, 1);
+        }
         let later = snapshot(&histogram).since(&earlier);
         assert_eq!((later.count(), later.quantile(0.5), later.quantile(1.0)), (3, 7.0, 9.0));
         histogram.clear();

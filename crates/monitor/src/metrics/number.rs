@@ -11,17 +11,27 @@ pub fn average(sum: i64, count: u64) -> f64 {
 
 fn round_to_four_places(value: f64) -> f64 {
     const PLACES: u128 = 10_000;
+    const FRACTION_BITS: u32 = 52;
+    /// IEEE 754's bias of 1023, plus the fraction bits, so that the mantissa is an integer.
+    const EXPONENT_BIAS: i32 = 1075;
+
+    // The magnitude is exactly `mantissa * 2^exponent`.
     let bits = value.abs().to_bits();
-    let exponent = ((bits >> 52) & 0x7ff) as i32 - 1075;
+    let biased_exponent = bits >> FRACTION_BITS;
+    let exponent = biased_exponent as i32 - EXPONENT_BIAS;
+    let implicit_bit = if biased_exponent == 0 { 0 } else { 1 << FRACTION_BITS };
+    let mantissa = (bits & ((1 << FRACTION_BITS) - 1)) | implicit_bit;
+
     // From 2^52 on a double is a whole number already; infinities and NaN cannot come from a mean.
     if exponent >= 0 {
         return value;
     }
-    let mantissa = (bits & ((1 << 52) - 1)) | if bits >> 52 == 0 { 0 } else { 1 << 52 };
+
+    // Twice the scaled value, truncated; adding one and halving rounds half up, exactly.
     let shift = exponent.unsigned_abs();
-    // Twice the scaled value, cut off; adding one and halving rounds half up, exactly.
     let doubled = if shift > 127 { 0 } else { (u128::from(mantissa) * PLACES * 2) >> shift };
     let scaled = doubled.div_ceil(2);
+
     let text = format!("{}.{:04}", scaled / PLACES, scaled % PLACES);
     text.parse::<f64>().expect("digits, a point, digits").copysign(value)
 }
@@ -40,9 +50,11 @@ impl fmt::Display for JavaDouble {
         if value.is_infinite() {
             return f.write_str(if value > 0.0 { "Infinity" } else { "-Infinity" });
         }
+
         if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
             return write!(f, "{value:?}");
         }
+
         let text = format!("{value:e}");
         let (digits, exponent) = text.split_once('e').expect("exponent notation");
         let point = if digits.contains('.') { "" } else { ".0" };

@@ -22,11 +22,13 @@ const WINDOW_MS: u64 = 10_000;
 const SAMPLES_PER_WINDOW: u64 = 4_000;
 /// Factor by which fewer requests are sampled after a window has had enough samples before its end.
 const DOWNSAMPLING_FACTOR: u32 = 4;
+/// At least one of this many requests is sampled.
+const MAX_SAMPLE_INTERVAL: u32 = 1 << 20;
 
 /// The load of a path, per second.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PathRate {
-    /// The path, cut off if it is very long.
+    /// The path, truncated if it is very long.
     pub path: String,
     /// Reads of this server's clients.
     pub reads: f64,
@@ -43,19 +45,21 @@ struct Counts {
 }
 
 impl Counts {
+    /// Returns the requests that were counted for this path itself.
     fn own(self) -> u64 {
         self.reads + self.writes
     }
 }
 
-/// Returns `/parent/*`, except for children of the root.
-fn siblings(path: &str, name: &mut String) -> bool {
-    name.clear();
+/// Writes `/parent/*` into `pattern`. Returns false for children of the root, which have none.
+fn write_sibling_pattern(path: &str, pattern: &mut String) -> bool {
+    pattern.clear();
     let Some((parent, _)) = path.rsplit_once('/').filter(|(parent, _)| !parent.is_empty()) else {
         return false;
     };
-    name.push_str(parent);
-    name.push_str("/*");
+
+    pattern.push_str(parent);
+    pattern.push_str("/*");
     true
 }
 
@@ -64,7 +68,8 @@ struct Window {
     paths: HashMap<Box<str>, Counts>,
     samples: u64,
     represented_requests: u64,
-    name: String,
+    /// Reused by [`write_sibling_pattern`].
+    pattern: String,
 }
 
 impl Window {
@@ -72,11 +77,12 @@ impl Window {
         self.samples += 1;
         self.represented_requests += u64::from(count);
         self.count(path, path_use, count);
-        let mut name = std::mem::take(&mut self.name);
-        if siblings(path, &mut name) {
-            self.count(&name, path_use, count);
+
+        let mut pattern = std::mem::take(&mut self.pattern);
+        if write_sibling_pattern(path, &mut pattern) {
+            self.count(&pattern, path_use, count);
         }
-        self.name = name;
+        self.pattern = pattern;
     }
 
     fn count(&mut self, path: &str, path_use: PathUse, count: u32) {
@@ -87,6 +93,7 @@ impl Window {
         if let Some(counts) = self.paths.get_mut(path) {
             return add(counts);
         }
+
         let inherited = if self.paths.len() < MAX_PATHS { 0 } else { self.evict_lowest() };
         add(self.paths.entry(path.into()).or_insert(Counts { inherited, ..Counts::default() }));
     }
@@ -104,11 +111,12 @@ impl Window {
 
 #[derive(Default)]
 struct Windows {
+    /// When `current` began.
     began_ms: u64,
-    now: Window,
-    before: Window,
-    /// Length of `before`.
-    before_ms: u64,
+    current: Window,
+    previous: Window,
+    /// Length of `previous`.
+    previous_ms: u64,
 }
 
 /// The counters of the busiest paths. No other lock may be taken while theirs is held.
@@ -142,14 +150,15 @@ impl BusyPaths {
     /// requests.
     pub fn record(&self, now_ms: u64, each: impl FnOnce(&mut dyn FnMut(&str, PathUse, u32))) {
         let mut windows = self.windows_at(now_ms);
-        each(&mut |path, path_use, count| windows.now.record(path, path_use, count));
+        each(&mut |path, path_use, count| windows.current.record(path, path_use, count));
+
         // After a sudden load, fewer and fewer requests are sampled until the window ends.
-        let samples = windows.now.samples;
+        let samples = windows.current.samples;
         if samples > SAMPLES_PER_WINDOW {
-            windows.now.samples =
+            windows.current.samples =
                 SAMPLES_PER_WINDOW - SAMPLES_PER_WINDOW / u64::from(DOWNSAMPLING_FACTOR);
             self.sample_interval.store(
-                self.sample_interval().saturating_mul(DOWNSAMPLING_FACTOR).min(1 << 20),
+                self.sample_interval().saturating_mul(DOWNSAMPLING_FACTOR).min(MAX_SAMPLE_INTERVAL),
                 Ordering::Relaxed,
             );
         }
@@ -159,28 +168,32 @@ impl BusyPaths {
     #[must_use]
     pub fn busiest(&self, now_ms: u64, limit: usize) -> Vec<PathRate> {
         let windows = self.windows_at(now_ms);
-        let elapsed_ms = windows.before_ms + now_ms.saturating_sub(windows.began_ms);
+        let elapsed_ms = windows.previous_ms + now_ms.saturating_sub(windows.began_ms);
+
         let mut sums: HashMap<&str, Counts> = HashMap::new();
-        for (path, counts) in windows.before.paths.iter().chain(&windows.now.paths) {
+        for (path, counts) in windows.previous.paths.iter().chain(&windows.current.paths) {
             let sum = sums.entry(path).or_default();
             sum.reads += counts.reads;
             sum.writes += counts.writes;
         }
+
         // If one child has most of the requests, only that child is shown.
         let mut largest: HashMap<String, u64> = HashMap::new();
-        let mut name = String::new();
+        let mut pattern = String::new();
         for (path, counts) in sums.iter().filter(|(path, _)| !path.ends_with("/*")) {
-            if siblings(path, &mut name) {
-                let max = largest.entry(name.clone()).or_default();
+            if write_sibling_pattern(path, &mut pattern) {
+                let max = largest.entry(pattern.clone()).or_default();
                 *max = counts.own().max(*max);
             }
         }
         let is_reported = |path: &str, counts: &Counts| {
-            !path.ends_with("/*") || largest.get(path).is_none_or(|limit| *limit * 2 < counts.own())
+            !path.ends_with("/*") || largest.get(path).is_none_or(|max| *max * 2 < counts.own())
         };
+
         let mut sorted: Vec<(&str, Counts)> =
             sums.into_iter().filter(|(path, counts)| is_reported(path, counts)).collect();
         sorted.sort_unstable_by_key(|(path, counts)| (Reverse(counts.own()), *path));
+
         let rate = |count: u64| count as f64 * 1000.0 / elapsed_ms.max(1000) as f64;
         let row = |(path, counts): (&str, Counts)| PathRate {
             path: path.to_owned(),
@@ -190,24 +203,28 @@ impl BusyPaths {
         sorted.into_iter().take(limit).map(row).collect()
     }
 
+    /// Locks the windows, and begins a new one if the current one is over.
     fn windows_at(&self, now_ms: u64) -> MutexGuard<'_, Windows> {
         let mut windows = unpoisoned(self.windows.lock());
         let elapsed_ms = now_ms.saturating_sub(windows.began_ms);
-        if elapsed_ms >= WINDOW_MS {
-            // After a long silence both windows are outdated.
-            let is_old = elapsed_ms >= 2 * WINDOW_MS;
-            let finished = std::mem::take(&mut windows.now);
-            if self.is_enabled {
-                let sample_interval = if is_old {
-                    1
-                } else {
-                    finished.represented_requests.div_ceil(SAMPLES_PER_WINDOW).clamp(1, 1 << 20)
-                };
-                self.sample_interval.store(sample_interval as u32, Ordering::Relaxed);
-            }
-            (windows.before, windows.before_ms) =
-                if is_old { Default::default() } else { (finished, elapsed_ms) };
-            windows.began_ms = now_ms;
+        if elapsed_ms < WINDOW_MS {
+            return windows;
+        }
+
+        windows.previous = std::mem::take(&mut windows.current);
+        windows.previous_ms = elapsed_ms;
+        windows.began_ms = now_ms;
+
+        // After a long silence both windows are outdated.
+        if elapsed_ms >= 2 * WINDOW_MS {
+            windows.previous = Window::default();
+            windows.previous_ms = 0;
+        }
+
+        if self.is_enabled {
+            let interval = windows.previous.represented_requests.div_ceil(SAMPLES_PER_WINDOW);
+            let interval = interval.clamp(1, MAX_SAMPLE_INTERVAL.into());
+            self.sample_interval.store(interval as u32, Ordering::Relaxed);
         }
         windows
     }
@@ -247,7 +264,7 @@ mod tests {
             paths.busiest(10_000 - 1, 500).iter().all(|row| row.path != "/deep/*"),
             "one child has all of it"
         );
-        assert!(paths.windows.lock().expect("not poisoned").now.paths.len() <= MAX_PATHS);
+        assert!(paths.windows.lock().expect("not poisoned").current.paths.len() <= MAX_PATHS);
     }
 
     #[test]

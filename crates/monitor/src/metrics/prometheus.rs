@@ -24,22 +24,21 @@ use oxkeeper_zab::ElectionCause;
 const WINDOW: Duration = Duration::from_secs(600);
 const STEPS: u32 = 10;
 
-/// Bounds of our histograms in microseconds.
+/// Upper bounds of the buckets of Oxkeeper's histograms, in microseconds.
 const BOUNDS_US: [i64; 16] = [
     100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 5_000_000, 10_000_000,
 ];
 
+const MICROS_PER_MS: i64 = 1000;
+
 /// A metric with all its samples.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Family {
-    /// Its name.
     pub name: String,
     /// `counter`, `gauge`, `summary` or `histogram`.
     pub kind: &'static str,
-    /// Its help text.
     pub help: String,
-    /// Its values.
     pub samples: Vec<Sample>,
 }
 
@@ -48,19 +47,18 @@ pub struct Family {
 pub struct Sample {
     /// The suffix of the name: none, `_count`, `_sum` or `_bucket`.
     pub suffix: &'static str,
-    /// Names and values.
     pub labels: Vec<(&'static str, String)>,
-    /// The value.
     pub value: f64,
 }
 
 impl Family {
-    /// Returns a family without values. Java's help texts repeat the name.
+    /// Returns a family without samples.
     fn new(name: &str, kind: &'static str, meaning: &str) -> Self {
         Self { name: name.to_owned(), kind, help: help(meaning), samples: Vec::new() }
     }
 
-    fn plain(mut self, value: f64) -> Self {
+    /// Adds a sample without labels.
+    fn with_value(mut self, value: f64) -> Self {
         self.samples.push(Sample { suffix: "", labels: Vec::new(), value });
         self
     }
@@ -93,7 +91,7 @@ impl Family {
     }
 }
 
-/// Makes a help text of a meaning in the table.
+/// Turns a description from the metric table into a sentence, without its markers.
 fn help(meaning: &str) -> String {
     let text = meaning.strip_prefix("quorum: ").unwrap_or(meaning);
     let text = text.split("; filled by the registry").next().unwrap_or(text);
@@ -111,26 +109,32 @@ pub fn text(families: &[Family]) -> String {
     for Family { name, kind, help, samples } in families {
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         let _ = write!(out, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
-        for Sample { suffix, labels, value } in samples {
-            let _ = write!(out, "{name}{suffix}");
-            for (index, (label, text)) in labels.iter().enumerate() {
-                let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-                let _ = write!(out, "{}{label}=\"{escaped}\"", if index == 0 { '{' } else { ',' });
-            }
-            let close = if labels.is_empty() { "" } else { "}" };
-            // The format spells infinity as Go does.
-            let _ = match value {
-                value if value.is_infinite() => {
-                    writeln!(out, "{close} {}Inf", if *value > 0.0 { '+' } else { '-' })
-                }
-                value => writeln!(out, "{close} {}", JavaDouble(*value)),
-            };
+        for sample in samples {
+            write_sample(&mut out, name, sample);
         }
     }
     out
 }
 
-/// Makes the families. It keeps earlier distributions for the quantiles.
+fn write_sample(out: &mut String, name: &str, Sample { suffix, labels, value }: &Sample) {
+    let _ = write!(out, "{name}{suffix}");
+    for (index, (label, text)) in labels.iter().enumerate() {
+        let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+        let _ = write!(out, "{}{label}=\"{escaped}\"", if index == 0 { '{' } else { ',' });
+    }
+    if !labels.is_empty() {
+        out.push('}');
+    }
+
+    // The format spells infinity as Go does.
+    let _ = if value.is_infinite() {
+        writeln!(out, " {}Inf", if *value > 0.0 { '+' } else { '-' })
+    } else {
+        writeln!(out, " {}", JavaDouble(*value))
+    };
+}
+
+/// Turns readings into families. It keeps earlier distributions for the quantiles.
 #[derive(Default)]
 pub struct Exporter {
     history: Mutex<VecDeque<(Instant, Distributions)>>,
@@ -147,29 +151,33 @@ impl Exporter {
     ) -> Vec<Family> {
         let current = metrics.distributions();
         let earlier = self.earlier(&current, now);
+
         let mut families = Vec::new();
         gauges.for_each_gauge(reading, |gauge, value| {
-            families.push(Family::new(gauge.name(), "gauge", gauge.meaning()).plain(value))
+            families.push(Family::new(gauge.name(), "gauge", gauge.meaning()).with_value(value))
         });
         for (set, values) in gauges.gauge_sets() {
             let mut family = Family::new(set.name(), "gauge", set.meaning());
-            values.iter().for_each(|(key, value)| family.push("", &[("key", key)], *value as f64));
+            for (key, value) in values {
+                family.push("", &[("key", key)], *value as f64);
+            }
             families.push(family);
         }
+
         for counter in Counter::ALL {
             families.push(
                 Family::new(counter.name(), "counter", counter.meaning())
-                    .plain(reading.counter(*counter) as f64),
+                    .with_value(reading.counter(*counter) as f64),
             );
         }
         for set in CounterSet::ALL {
             let mut family = Family::new(set.name(), "counter", set.meaning());
-            reading
-                .counter_set(*set)
-                .iter()
-                .for_each(|(key, value)| family.push("", &[("key", key)], *value as f64));
+            for (key, value) in reading.counter_set(*set) {
+                family.push("", &[("key", key)], *value as f64);
+            }
             families.push(family);
         }
+
         for summary in Summary::ALL {
             let mut family = Family::new(summary.name(), "summary", summary.meaning());
             let recent = current.summary(*summary).since(&earlier.summary(*summary));
@@ -184,7 +192,9 @@ impl Exporter {
             }
             families.push(family);
         }
-        families.extend(own(&current, reading));
+
+        families.push(request_durations(&current, reading));
+        families.push(stage_durations(&current, reading));
         families
     }
 
@@ -192,6 +202,7 @@ impl Exporter {
     /// later ones.
     fn earlier(&self, current: &Distributions, now: Instant) -> Distributions {
         let mut history = unpoisoned(self.history.lock());
+
         // Of the outdated ones the latest stays, so that the window is never too short.
         while history.get(1).is_some_and(|(at, _)| now.saturating_duration_since(*at) >= WINDOW) {
             history.pop_front();
@@ -200,6 +211,7 @@ impl Exporter {
         {
             history.push_back((now, current.clone()));
         }
+
         match history.front() {
             Some((at, earlier)) if now.saturating_duration_since(*at) >= WINDOW => earlier.clone(),
             _ => Distributions::default(),
@@ -218,6 +230,7 @@ fn push_summary(
         Detail::Basic => &[(0.5, "0.5")],
         Detail::Advanced => &[(0.5, "0.5"), (0.9, "0.9"), (0.99, "0.99")],
     };
+
     let key = key.map(|key| ("key", key));
     for (quantile, name) in quantiles {
         let labels: Vec<_> = key.into_iter().chain([("quantile", *name)]).collect();
@@ -230,51 +243,51 @@ fn push_summary(
         };
         family.push("", &labels, value);
     }
+
     let labels: Vec<_> = key.into_iter().collect();
     family.push("_count", &labels, summary.count as f64);
     family.push("_sum", &labels, summary.sum as f64);
 }
 
-/// Returns histograms of requests and their stages. Unlike quantiles they can be added up over an
+/// Returns a histogram of request latencies. Unlike quantiles, histograms can be added up over an
 /// ensemble.
-fn own(current: &Distributions, reading: &Reading) -> Vec<Family> {
-    let histogram = |name: &str, help: &str| Family::new(name, "histogram", help);
-    let mut requests = histogram(
+fn request_durations(current: &Distributions, reading: &Reading) -> Family {
+    let mut family = Family::new(
         "oxkeeper_request_duration_seconds",
+        "histogram",
         "Time from receiving a request to replying, with millisecond resolution.",
     );
     for (kind, summary) in [("read", Summary::ReadLatency), ("update", Summary::UpdateLatency)] {
-        push_histogram(
-            &mut requests,
-            ("kind", kind),
-            &current.summary(summary),
-            1000,
-            reading.summary(summary).sum,
-        );
+        let distribution = current.summary(summary);
+        let sum = reading.summary(summary).sum;
+        push_histogram(&mut family, ("kind", kind), &distribution, MICROS_PER_MS, sum);
     }
-    let mut stages = histogram(
+    family
+}
+
+fn stage_durations(current: &Distributions, reading: &Reading) -> Family {
+    let mut family = Family::new(
         "oxkeeper_stage_duration_seconds",
+        "histogram",
         "Duration of each write stage. The resolution is a microsecond for log_write and \
          log_sync, otherwise a millisecond.",
     );
+
     for (stage, summary) in [
         ("prepare_queue", Summary::PrepProcessorQueueTime),
         ("log_queue", Summary::SyncProcessorQueueTime),
         ("log_queue_and_sync", Summary::SyncProcessorQueueAndFlushTime),
     ] {
-        push_histogram(
-            &mut stages,
-            ("stage", stage),
-            &current.summary(summary),
-            1000,
-            reading.summary(summary).sum,
-        );
+        let distribution = current.summary(summary);
+        let sum = reading.summary(summary).sum;
+        push_histogram(&mut family, ("stage", stage), &distribution, MICROS_PER_MS, sum);
     }
+
     for stage in Stage::ALL {
         let (distribution, sum) = current.stage(stage);
-        push_histogram(&mut stages, ("stage", stage.name()), distribution, 1, *sum);
+        push_histogram(&mut family, ("stage", stage.name()), distribution, 1, *sum);
     }
-    vec![requests, stages]
+    family
 }
 
 /// `unit_us` is the unit of the distribution and of the sum, microseconds.
@@ -293,6 +306,7 @@ fn push_histogram(
             distribution.count_up_to(bound_us / unit_us) as f64,
         );
     }
+
     let count = distribution.count() as f64;
     family.push("_bucket", &[label, ("le", "+Inf")], count);
     family.push("_sum", &[label], sum as f64 * unit_us as f64 / 1e6);
@@ -304,6 +318,7 @@ fn push_histogram(
 pub fn health(health: &Health, version: &str) -> Vec<Family> {
     let gauge = |name: &str, help: &str| Family::new(name, "gauge", help);
     let flag = |is_set: bool| f64::from(u8::from(is_set));
+
     let mut findings = gauge(
         "oxkeeper_findings",
         "Health check warnings and critical results, by kind. See /api/health on the AdminServer \
@@ -317,18 +332,20 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
             .count();
         findings.push("", &[("kind", kind.name())], count as f64);
     }
+
     let mut build =
         gauge("oxkeeper_build_info", "The version of the server; the value is always 1.");
     build.push("", &[("version", version)], 1.0);
+
     vec![
         gauge("oxkeeper_serving", "1 if clients of this server can read and write, otherwise 0.")
-            .plain(flag(health.serving == Serving::All)),
+            .with_value(flag(health.serving == Serving::All)),
         gauge("oxkeeper_disk_full", "1 while the transaction log disk is full.")
-            .plain(flag(health.finding(Kind::DiskFull).is_some())),
+            .with_value(flag(health.finding(Kind::DiskFull).is_some())),
         gauge("oxkeeper_missing_members", "Ensemble members that this server cannot reach.")
-            .plain(health.missing_member_count() as f64),
+            .with_value(health.missing_member_count() as f64),
         gauge("oxkeeper_wanted_voters", "The number in oxkeeper.ensembleSizeFile, or 0.")
-            .plain(health.wanted_voters.unwrap_or(0) as f64),
+            .with_value(health.wanted_voters.unwrap_or(0) as f64),
         findings,
         build,
     ]
@@ -341,7 +358,8 @@ pub fn health(health: &Health, version: &str) -> Vec<Family> {
 /// may read the metrics and the number of series has to stay small.
 fn limits(headroom: &[Headroom]) -> [Family; 4] {
     let gauge = |name: &str, help: &str| Family::new(name, "gauge", help);
-    let of = |limit: Limit| headroom.iter().filter(move |one| one.usage.limit == limit);
+    let of_limit = |limit: Limit| headroom.iter().filter(move |it| it.usage.limit == limit);
+
     let mut used = gauge(
         "oxkeeper_limit_used_ratio",
         "Highest usage of a limit, by health check; 1 at the limit. Znode, session and packet \
@@ -354,12 +372,13 @@ fn limits(headroom: &[Headroom]) -> [Family; 4] {
     );
     for limit in Limit::ALL {
         let label = [("kind", limit.kind().name())];
-        used.push("", &label, of(limit).map(|one| one.usage.ratio()).fold(0.0, f64::max));
-        let left_ms = of(limit).filter_map(|one| one.time_to_limit_ms).min();
+        used.push("", &label, of_limit(limit).map(|it| it.usage.ratio()).fold(0.0, f64::max));
+        let left_ms = of_limit(limit).filter_map(|it| it.time_to_limit_ms).min();
         left.push("", &label, left_ms.map_or(f64::INFINITY, |ms| ms as f64 / 1000.0));
     }
+
     let free = |limit: Limit, mut family: Family| {
-        for Headroom { usage, .. } in of(limit) {
+        for Headroom { usage, .. } in of_limit(limit) {
             let free = usage.max.saturating_sub(usage.used);
             family.push("", &[("directory", &usage.subject)], free as f64);
         }
@@ -370,8 +389,7 @@ fn limits(headroom: &[Headroom]) -> [Family; 4] {
     [used, left, free(Limit::Disk, bytes), free(Limit::Inodes, inodes)]
 }
 
-/// Returns how often and for how long a member had no leader, and why, and what its clients have
-/// noticed.
+/// Returns how often, why and for how long a member had no leader, and the effect on its clients.
 #[must_use]
 pub fn elections(counts: &CoreCounts) -> Vec<Family> {
     let CoreCounts { kept, resubmitted, peer: counts, .. } = counts;
@@ -383,49 +401,52 @@ pub fn elections(counts: &CoreCounts) -> Vec<Family> {
     for (cause, count) in ElectionCause::ALL.iter().zip(counts.leaders_found_by_cause) {
         found.push("", &[("cause", cause.name())], count as f64);
     }
+
     let seconds = |ms: u64| ms as f64 / 1000.0;
     vec![
         found,
         Family::new("oxkeeper_leaderless_seconds_total", "counter", "Total time without a leader.")
-            .plain(seconds(counts.leaderless_ms)),
+            .with_value(seconds(counts.leaderless_ms)),
         Family::new(
             "oxkeeper_leaderless_last_seconds",
             "gauge",
             "Duration of the last period without a leader.",
         )
-        .plain(seconds(counts.last_leaderless_ms)),
+        .with_value(seconds(counts.last_leaderless_ms)),
         Family::new(
             "oxkeeper_election_last_seconds",
             "gauge",
             "Duration of the last leader election.",
         )
-        .plain(seconds(counts.last_election_ms)),
+        .with_value(seconds(counts.last_election_ms)),
         Family::new(
             "oxkeeper_kept_connections_total",
             "counter",
             "Client connections kept open after losing the leader.",
         )
-        .plain(*kept as f64),
+        .with_value(*kept as f64),
         Family::new(
             "oxkeeper_requests_handed_on_total",
             "counter",
             "Pending client requests resubmitted to a new leader.",
         )
-        .plain(*resubmitted as f64),
+        .with_value(*resubmitted as f64),
     ]
 }
 
 /// Returns what Prometheus' own collector shows of a process: CPU time, start, files, memory.
-/// What the system does not tell is left out.
+/// Values that the system does not provide are left out.
 #[must_use]
 pub fn process() -> Vec<Family> {
     use oxkeeper_kernel::{process, resources};
+
     let mut families = Vec::new();
     let mut add = |name: &str, kind: &'static str, help: &str, value: Option<f64>| {
         if let Some(value) = value {
-            families.push(Family::new(name, kind, help).plain(value));
+            families.push(Family::new(name, kind, help).with_value(value));
         }
     };
+
     let cpu = Some(process::cpu_time().as_millis() as f64 / 1000.0);
     add(
         "process_cpu_seconds_total",
@@ -440,14 +461,16 @@ pub fn process() -> Vec<Family> {
         "Start time of the process since unix epoch in seconds.",
         start,
     );
+
     let open = resources::open_descriptors().map(|files| files as f64);
     add("process_open_fds", "gauge", "Number of open file descriptors.", open);
     let max = rustix::process::getrlimit(rustix::process::Resource::Nofile)
         .current
         .map(|files| files as f64);
     add("process_max_fds", "gauge", "Maximum number of open file descriptors.", max);
-    let all = process::virtual_bytes().map(|bytes| bytes as f64);
-    add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", all);
+
+    let mapped = process::virtual_bytes().map(|bytes| bytes as f64);
+    add("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", mapped);
     let resident = process::resident_bytes().map(|bytes| bytes as f64);
     add("process_resident_memory_bytes", "gauge", "Resident memory size in bytes.", resident);
     families
@@ -474,9 +497,9 @@ mod tests {
         metrics.keep_all_distributions();
         metrics.record(|recorder| {
             recorder.add(Counter::ResponseBytes, 12);
-            [0, 0, 1, 2]
-                .iter()
-                .for_each(|ms| recorder.request_done(super::super::RequestKind::Read, *ms));
+            for ms in [0, 0, 1, 2] {
+                recorder.request_done(super::super::RequestKind::Read, ms);
+            }
             recorder.observe(Summary::FsyncTime, 4);
             recorder.observe_for_key(SummarySet::ReadPerNamespace, "words", 75);
             recorder.batch().observe_stage(Stage::LogSync, 300);

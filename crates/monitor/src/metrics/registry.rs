@@ -1,8 +1,8 @@
 //! Records metrics in memory of each thread, and merges them for readers.
 //!
-//! A thread's part (a shard) has one writer, its [`Recorder`], so that counting needs no atomic
-//! addition. `srst` raises a generation number: each writer clears its own part before it records
-//! again, and readers skip parts that are behind.
+//! Each thread has a shard with one writer, its [`Recorder`], so that counting needs no atomic
+//! addition. `srst` raises a generation number: each writer clears its own shard before it records
+//! again, and readers skip shards that are behind.
 
 mod keyed;
 mod reading;
@@ -26,13 +26,13 @@ use crate::log_limiter::SharedLogLimiter;
 
 use Ordering::{Acquire, Relaxed, Release};
 
-/// Values below this are only counted, each apart: nearly all are some milliseconds.
+/// Each value below this has a counter of its own. Nearly all values are a few milliseconds.
 const SMALL_VALUE_LIMIT: usize = 16;
 
 /// Bound on the keys of a set; further keys are not recorded. Without it, clients
 /// could fill the memory by creating top-level znodes.
 const MAX_KEYS: usize = 4096;
-/// Longer keys are not recorded either. A key stays when its znode is deleted, and each answer
+/// Longer keys are not recorded either. A key stays when its znode is deleted, and each response
 /// prints it several times.
 pub(super) const MAX_KEY_BYTES: usize = 512;
 
@@ -40,10 +40,12 @@ pub(super) const MAX_KEY_BYTES: usize = 512;
 #[derive(Clone)]
 pub struct Metrics {
     shared: Arc<Shared>,
+    /// The recorder of threads that have none of their own.
     common: Arc<Mutex<Recorder>>,
 }
 
-/// The upper half of a generation counts resets, the lower half the servers that have begun.
+/// The upper 32 bits of a generation count the calls of [`Metrics::reset`], and the lower 32 bits
+/// those of [`Metrics::reset_server_stats`].
 const ONE_RESET: u64 = 1 << 32;
 
 /// Whether no reset lies between two generations.
@@ -54,7 +56,7 @@ fn is_same_reset(a: u64, b: u64) -> bool {
 struct Shared {
     generation: AtomicU64,
     shards: Mutex<Vec<Arc<Shard>>>,
-    /// Parts whose recorder has been dropped, for the next recorder.
+    /// Shards whose recorder has been dropped, for the next recorder.
     idle: Mutex<Vec<Arc<Shard>>>,
     sets: [Mutex<keyed::Cells>; SummarySet::ALL.len()],
     counter_sets: [Mutex<BTreeMap<String, u64>>; CounterSet::ALL.len()],
@@ -69,7 +71,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// Returns the buckets of a distribution that keeps them.
+    /// Returns the detail with which a summary is recorded, which Prometheus may have raised.
     #[inline]
     fn detail(&self, detail: Detail) -> Detail {
         if detail == Detail::Basic && self.keeps_all.load(Relaxed) {
@@ -79,7 +81,7 @@ impl Shared {
         }
     }
 
-    /// Returns whether a set with so many keys takes this new one.
+    /// Returns whether a set that has `keys` keys accepts this new one.
     fn accepts_key(&self, keys: usize, key: &str) -> bool {
         let has_room = keys < MAX_KEYS && key.len() <= MAX_KEY_BYTES;
         if !has_room && !self.has_dropped_key.load(Relaxed) {
@@ -110,10 +112,10 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Every one.
+    /// All stages.
     pub const ALL: [Stage; 2] = [Stage::LogWrite, Stage::LogSync];
 
-    /// The label.
+    /// Returns the value of the Prometheus label `stage`.
     pub const fn name(self) -> &'static str {
         match self {
             Stage::LogWrite => "log_write",
@@ -127,9 +129,9 @@ impl Stage {
 pub enum LifetimeCounter {
     /// Authentications that failed.
     AuthFailed,
-    /// Plain connections of clients on other machines.
+    /// Plaintext connections of clients on other machines.
     NonMtlsRemote,
-    /// Plain connections of clients on this machine.
+    /// Plaintext connections of clients on this machine.
     NonMtlsLocal,
     /// Syncs of the log that took longer than the warning threshold.
     FsyncThresholdExceeded,
@@ -194,9 +196,13 @@ impl Metrics {
     /// Resets everything but each [`LifetimeCounter`], as `srst` does. Sets keep their keys.
     pub fn reset(&self) {
         self.shared.generation.fetch_add(ONE_RESET, Release);
-        SummarySet::ALL.iter().for_each(|set| self.shared.reset_set(*set));
+        for set in SummarySet::ALL {
+            self.shared.reset_set(*set);
+        }
         for counts in &self.shared.counter_sets {
-            lock(counts).values_mut().for_each(|count| *count = 0);
+            for count in lock(counts).values_mut() {
+                *count = 0;
+            }
         }
     }
 
@@ -207,7 +213,7 @@ impl Metrics {
     }
 
     /// Lets every distribution keep the buckets of its larger values from now on, for Prometheus.
-    /// That costs some hundred KB a thread.
+    /// That costs a few hundred KB per thread.
     pub fn keep_all_distributions(&self) {
         self.shared.keeps_all.store(true, Relaxed);
     }
@@ -221,11 +227,8 @@ impl Metrics {
     pub fn distributions(&self) -> Distributions {
         let generation = self.shared.generation.load(Acquire);
         let shards = lock(&self.shared.shards).clone();
-        let current: Vec<&Shard> = shards
-            .iter()
-            .map(|shard| &**shard)
-            .filter(|shard| is_same_reset(shard.generation.load(Acquire), generation))
-            .collect();
+        let current = shards_since_reset(&shards, generation);
+
         let merge = |cells: &mut dyn Iterator<Item = &SummaryCell>| {
             let mut merged: Option<MergedHistogram> = None;
             for cell in cells.filter(|cell| cell.count() > 0) {
@@ -233,6 +236,7 @@ impl Metrics {
             }
             merged.map_or_else(Distribution::default, |merged| merged.distribution())
         };
+
         Distributions {
             summaries: Summary::ALL
                 .iter()
@@ -251,26 +255,26 @@ impl Metrics {
         }
     }
 
-    /// Merges the parts of all threads.
+    /// Merges the shards of all threads.
     pub fn read(&self) -> Reading {
         let generation = self.shared.generation.load(Acquire);
         let shards = lock(&self.shared.shards).clone();
-        let current: Vec<&Shard> = shards
-            .iter()
-            .map(|shard| &**shard)
-            .filter(|shard| is_same_reset(shard.generation.load(Acquire), generation))
-            .collect();
-        let of_server: Vec<&Shard> = current
+        let current = shards_since_reset(&shards, generation);
+
+        // Latencies, packets and response sizes also begin again with each term.
+        let of_term: Vec<&Shard> = current
             .iter()
             .copied()
             .filter(|shard| shard.generation.load(Acquire) == generation)
             .collect();
+
         let sum = |cell: fn(&Shard) -> &AtomicU64| {
-            of_server.iter().map(|shard| cell(shard).load(Relaxed)).sum()
+            of_term.iter().map(|shard| cell(shard).load(Relaxed)).sum()
         };
         let merge = |detail, cell: &dyn Fn(&Shard) -> &SummaryCell| {
             SummaryReading::merge(detail, current.iter().map(|shard| cell(shard)))
         };
+
         let reading = Reading {
             counters: Counter::ALL
                 .iter()
@@ -297,11 +301,11 @@ impl Metrics {
                 .collect(),
             latency: SummaryReading::merge(
                 Detail::Basic,
-                of_server.iter().map(|shard| &shard.latency),
+                of_term.iter().map(|shard| &shard.latency),
             ),
             packets_received: sum(|shard| &shard.packets_received),
             packets_sent: sum(|shard| &shard.packets_sent),
-            response_sizes: of_server
+            response_sizes: of_term
                 .iter()
                 .map(|shard| shard.response_sizes.load())
                 .fold(ResponseSizes::NONE, ResponseSizes::merge),
@@ -309,6 +313,7 @@ impl Metrics {
                 self.shared.lifetime_counters[index].load(Relaxed)
             }),
         };
+
         self.shared.warn_of_dropped_keys();
         reading
     }
@@ -320,7 +325,16 @@ impl Default for Metrics {
     }
 }
 
-/// The part of one writer. Aligned so that two parts share no cache line, which x86 fetches in
+/// Leaves out the shards whose writers have not cleared them since the last reset.
+fn shards_since_reset(shards: &[Arc<Shard>], generation: u64) -> Vec<&Shard> {
+    shards
+        .iter()
+        .map(|shard| &**shard)
+        .filter(|shard| is_same_reset(shard.generation.load(Acquire), generation))
+        .collect()
+}
+
+/// The metrics of one writer. Aligned so that two shards share no cache line, which x86 fetches in
 /// pairs.
 #[repr(align(128))]
 struct Shard {
@@ -354,7 +368,7 @@ impl Shard {
         }
     }
 
-    /// Clears the part, on its own thread. The generation is stored last, so that readers see it
+    /// Clears the shard, on its own thread. The generation is stored last, so that readers see it
     /// with the cleared values.
     #[cold]
     fn clear(&self, generation: u64) {
@@ -365,13 +379,17 @@ impl Shard {
             size.store(-1, Relaxed);
         }
         self.latency.clear();
-        if is_same_reset(self.generation.load(Relaxed), generation) {
-            self.generation.store(generation, Release);
-            return;
+
+        // A new term keeps the other metrics.
+        if !is_same_reset(self.generation.load(Relaxed), generation) {
+            for counter in &self.counters {
+                counter.store(0, Relaxed);
+            }
+            for cell in self.summaries.iter().chain(&self.stages) {
+                cell.clear();
+            }
         }
-        self.counters.iter().for_each(|counter| counter.store(0, Relaxed));
-        self.summaries.iter().for_each(SummaryCell::clear);
-        self.stages.iter().for_each(SummaryCell::clear);
+
         self.generation.store(generation, Release);
     }
 }
@@ -419,7 +437,7 @@ impl SummaryCell {
 
     #[inline]
     fn observe(&self, detail: impl FnOnce() -> Detail, value: i64, times: u64) {
-        // A negative value is a large index.
+        // A negative value becomes a large index, so it is not counted as small.
         match self.small.get(value as usize) {
             Some(count) => bump(count, times),
             None => self.observe_other(detail(), value, times),
@@ -465,14 +483,18 @@ impl SummaryCell {
     }
 
     fn add_to(&self, merged: &mut MergedHistogram) {
-        self.small().for_each(|(value, count)| merged.add(value, count));
+        for (value, count) in self.small() {
+            merged.add(value, count);
+        }
         if let Some(histogram) = self.histogram.get() {
             histogram.add_to(merged);
         }
     }
 
     fn clear(&self) {
-        self.small.iter().for_each(|count| count.store(0, Relaxed));
+        for count in &self.small {
+            count.store(0, Relaxed);
+        }
         self.count.store(0, Relaxed);
         self.sum.store(0, Relaxed);
         self.min.store(i64::MAX, Relaxed);
@@ -483,7 +505,7 @@ impl SummaryCell {
     }
 }
 
-/// Correct for a single writer only.
+/// Adds without a locked instruction, which is correct only with a single writer.
 #[inline]
 fn bump(cell: &AtomicU64, amount: u64) {
     cell.store(cell.load(Relaxed).wrapping_add(amount), Relaxed);

@@ -10,7 +10,7 @@ use super::number::JavaDouble;
 use super::prometheus::Family;
 use super::registry::{LifetimeCounter, Reading, SummaryReading};
 use super::table::{Counter, CounterSet, Gauge, GaugeKind, GaugeSet, Summary, SummarySet};
-use crate::health::{Health, Kind, Serving, Severity};
+use crate::health::{Health, Kind, Serving};
 use oxkeeper_replica::core::CoreCounts;
 use oxkeeper_zab::ElectionCause;
 
@@ -109,7 +109,7 @@ impl GaugeValues {
         sets.iter().map(|set| (*set, &self.sets[set.index()]))
     }
 
-    /// Returns the value of a gauge that the registry fills itself.
+    /// Sets the gauges whose values come from the registry.
     fn fill(&mut self, reading: &Reading) {
         self.set_decimal(Gauge::AvgLatency, reading.latency.average())
             .set(Gauge::MinLatency, reading.latency.min)
@@ -142,6 +142,7 @@ pub fn report<E>(
 ) -> Result<(), E> {
     let mut gauges = gauges.clone();
     gauges.fill(reading);
+
     for gauge in Gauge::ALL {
         match (gauge.detail(), gauges.values[gauge.index()]) {
             (_, Some(value)) => each(gauge.name(), value)?,
@@ -155,6 +156,7 @@ pub fn report<E>(
             each(&format!("{key}_{}", set.name()), Value::Integer(*value))?;
         }
     }
+
     for counter in Counter::ALL {
         each(counter.name(), Value::Integer(reading.counter(*counter) as i64))?;
     }
@@ -163,6 +165,7 @@ pub fn report<E>(
             each(&format!("{key}_{}", set.name()), Value::Integer(*value as i64))?;
         }
     }
+
     for summary in Summary::ALL {
         report_summary(summary.name(), reading.summary(*summary), &mut each)?;
     }
@@ -174,7 +177,7 @@ pub fn report<E>(
     Ok(())
 }
 
-/// Calls `each` with the keys that `mntr` gains beside the Prometheus provider: the `_count` and
+/// Calls `each` with the keys that `mntr` gains with the Prometheus provider: the `_count` and
 /// `_sum` of summaries, and the metrics of the process. Keys with labels are left out, because
 /// collectors such as telegraf give up at the first brace.
 pub fn report_provider_keys<E>(
@@ -196,12 +199,11 @@ pub fn report_oxkeeper_keys<E>(
     elections: Option<&CoreCounts>,
     mut each: impl FnMut(&str, i64) -> Result<(), E>,
 ) -> Result<(), E> {
-    let findings =
-        health.findings.iter().filter(|finding| finding.severity > Severity::Note).count();
     each("oxkeeper_serving", i64::from(health.serving == Serving::All))?;
     each("oxkeeper_disk_full", i64::from(health.finding(Kind::DiskFull).is_some()))?;
     each("oxkeeper_missing_members", health.missing_member_count() as i64)?;
-    each("oxkeeper_findings", findings as i64)?;
+    each("oxkeeper_findings", health.problem_count() as i64)?;
+
     let Some(CoreCounts { kept, resubmitted, peer, .. }) = elections else { return Ok(()) };
     for (cause, count) in ElectionCause::ALL.iter().zip(peer.leaders_found_by_cause) {
         each(&format!("oxkeeper_leader_found_{}", cause.name()), count as i64)?;
@@ -223,6 +225,7 @@ fn report_summary<E>(
     each(&format!("max_{name}"), Value::Integer(summary.max))?;
     each(&format!("cnt_{name}"), Value::Integer(summary.count as i64))?;
     each(&format!("sum_{name}"), Value::Integer(summary.sum))?;
+
     for (prefix, value) in
         ["p50", "p95", "p99", "p999"].iter().zip(summary.percentiles.iter().flatten())
     {

@@ -5,7 +5,7 @@
 //! always 0 and exists only for existing dashboards and alerts. The prefix `quorum:` marks one that
 //! changes only in an ensemble, as in ZooKeeper.
 
-/// The values of a summary.
+/// Which values a summary reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// avg, min, max, cnt, sum.
@@ -32,7 +32,7 @@ macro_rules! rows {
         pub enum $kind { $(#[doc = $meaning] $variant,)* }
 
         impl $kind {
-            /// Every one, in the order of printing.
+            /// All metrics of this type, in the order of printing.
             pub const ALL: &'static [$kind] = &[$($kind::$variant,)*];
 
             /// The exported name, without prefix.

@@ -6,11 +6,12 @@ use super::{DRAINED_BYTES, MAX_HEADERS};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
+/// What comes next in the body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
     /// This many bytes are left.
     Length(u64),
-    /// The size of a chunk follows, behind the end of the previous chunk if `true`.
+    /// The size of a chunk. With `after_chunk`, the CRLF of the previous chunk precedes it.
     ChunkSize { after_chunk: bool },
     /// This many bytes of a chunk are left.
     Chunk(u64),
@@ -26,7 +27,7 @@ pub struct Body<'a, 'w> {
     pub(super) deadline: Instant,
     /// Limit for one read; by default that of the connection.
     pub(super) read_timeout: Option<Duration>,
-    /// That of the request, as long as the handler works on it.
+    /// The request's priority; `None` once the handler has returned.
     pub(super) priority: Option<Priority>,
 }
 
@@ -42,8 +43,8 @@ impl Body<'_, '_> {
         self.deadline = Instant::now() + time;
     }
 
-    /// Lets a read end with [`io::ErrorKind::TimedOut`] when nothing has arrived for so long. It
-    /// can be repeated.
+    /// Makes a read fail with [`io::ErrorKind::TimedOut`] when nothing has arrived for this long.
+    /// Such a read can be repeated.
     pub fn set_read_timeout(&mut self, read_timeout: Duration) {
         self.read_timeout = Some(read_timeout);
     }
@@ -51,7 +52,7 @@ impl Body<'_, '_> {
     /// Reads the whole body.
     ///
     /// # Errors
-    /// [`io::ErrorKind::FileTooLarge`] if it is longer than `most`, or those of the connection.
+    /// [`io::ErrorKind::FileTooLarge`] if it exceeds `max_bytes`, or those of the connection.
     pub fn read_all(&mut self, max_bytes: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
@@ -72,16 +73,17 @@ impl Body<'_, '_> {
         }
     }
 
-    /// Discards the rest of the body. Returns false if it is too long, and the connection has to
-    /// end.
+    /// Discards the rest of the body. Returns false if that fails or the rest is too long, so that
+    /// the connection must be closed.
     pub(super) fn drain(&mut self) -> bool {
         let drained = io::copy(&mut self.by_ref().take(DRAINED_BYTES as u64), &mut io::sink());
         drained.is_ok() && self.is_empty()
     }
 
-    pub(super) fn read_line(&mut self) -> io::Result<Vec<u8>> {
-        /// Reads a line: the size of a chunk or a trailing field.
+    /// Reads a line: the size of a chunk or a trailing field.
+    fn read_line(&mut self) -> io::Result<Vec<u8>> {
         const MAX_LINE_BYTES: usize = 4096;
+
         loop {
             if let Some(end) = self.wire.buffer.windows(2).position(|pair| pair == b"\r\n") {
                 let line = self.wire.buffer.drain(..end + 2).take(end).collect();
@@ -98,6 +100,7 @@ impl Body<'_, '_> {
         if Instant::now() >= self.deadline {
             return Err(io::Error::other("request timed out"));
         }
+
         let deadline = self
             .read_timeout
             .map_or(self.deadline, |read_timeout| self.deadline.min(Instant::now() + read_timeout));
@@ -105,7 +108,7 @@ impl Body<'_, '_> {
         if has_more { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
     }
 
-    /// Lets the connection be replaced while the handler waits for the socket.
+    /// Lets the connection be evicted while the handler waits for the socket.
     fn wait_for_client<T>(
         &mut self,
         wait: impl FnOnce(&mut HttpStream<'_>) -> io::Result<T>,
@@ -121,21 +124,15 @@ impl Body<'_, '_> {
         if after_chunk && !self.read_line()?.is_empty() {
             return Err(io::ErrorKind::InvalidData.into());
         }
+
         // Reading continues here after a timeout.
         self.framing = Framing::ChunkSize { after_chunk: false };
-        let line = self.read_line()?;
-        let digits = line.split(|byte| *byte == b';').next().unwrap_or_default();
-        let size = std::str::from_utf8(digits)
-            .ok()
-            .map(str::trim)
-            .filter(|text| text.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let size = size
-            .and_then(|text| u64::from_str_radix(text, 16).ok())
-            .ok_or(io::ErrorKind::InvalidData)?;
+        let size = parse_chunk_size(&self.read_line()?).ok_or(io::ErrorKind::InvalidData)?;
         if size > 0 {
             self.framing = Framing::Chunk(size);
             return Ok(());
         }
+
         // Trailing fields are ignored.
         self.read_timeout = None;
         for _ in 0..MAX_HEADERS {
@@ -146,6 +143,42 @@ impl Body<'_, '_> {
         }
         Err(io::ErrorKind::InvalidData.into())
     }
+
+    /// Reads at most `remaining` bytes, which are the rest of the body or of its current chunk.
+    fn read_data(&mut self, out: &mut [u8], remaining: u64) -> io::Result<usize> {
+        if out.is_empty() {
+            return Ok(0);
+        }
+        if self.wire.buffer.is_empty() {
+            self.fill()?;
+        }
+
+        let wanted = out.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+        let count = self.wire.buffer.len().min(wanted);
+        out[..count].copy_from_slice(&self.wire.buffer[..count]);
+        self.wire.buffer.drain(..count);
+
+        let remaining = remaining - count as u64;
+        self.framing = match self.framing {
+            Framing::Length(_) if remaining == 0 => Framing::Done,
+            Framing::Length(_) => Framing::Length(remaining),
+            _ if remaining == 0 => Framing::ChunkSize { after_chunk: true },
+            _ => Framing::Chunk(remaining),
+        };
+        Ok(count)
+    }
+}
+
+/// Parses the line that begins a chunk, and ignores its extensions.
+fn parse_chunk_size(line: &[u8]) -> Option<u64> {
+    let digits = line.split(|byte| *byte == b';').next()?;
+    let digits = std::str::from_utf8(digits).ok()?.trim();
+
+    // `from_str_radix` would also accept a plus sign.
+    if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    u64::from_str_radix(digits, 16).ok()
 }
 
 impl Read for Body<'_, '_> {
@@ -154,33 +187,13 @@ impl Read for Body<'_, '_> {
             let deadline = self.deadline;
             self.wait_for_client(|wire| wire.send(b"HTTP/1.1 100 Continue\r\n\r\n", deadline))?;
         }
+
         loop {
             match self.framing {
                 Framing::Done => return Ok(0),
                 Framing::ChunkSize { after_chunk } => self.next_chunk(after_chunk)?,
                 Framing::Length(remaining) | Framing::Chunk(remaining) => {
-                    if out.is_empty() {
-                        return Ok(0);
-                    }
-                    if self.wire.buffer.is_empty() {
-                        self.fill()?;
-                    }
-                    let count = self
-                        .wire
-                        .buffer
-                        .len()
-                        .min(out.len())
-                        .min(usize::try_from(remaining).unwrap_or(usize::MAX));
-                    out[..count].copy_from_slice(&self.wire.buffer[..count]);
-                    self.wire.buffer.drain(..count);
-                    let remaining = remaining - count as u64;
-                    self.framing = match self.framing {
-                        Framing::Length(_) if remaining == 0 => Framing::Done,
-                        Framing::Length(_) => Framing::Length(remaining),
-                        _ if remaining == 0 => Framing::ChunkSize { after_chunk: true },
-                        _ => Framing::Chunk(remaining),
-                    };
-                    return Ok(count);
+                    return self.read_data(out, remaining);
                 }
             }
         }

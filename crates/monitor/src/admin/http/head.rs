@@ -43,6 +43,7 @@ pub(super) fn read_head(
             Ok(None) => {}
             Err(status) => return Err(HeadError::Refused(status)),
         }
+
         match wire.fill(deadline) {
             Ok(true) => {}
             Ok(false) => return Err(HeadError::Broken(io::ErrorKind::UnexpectedEof.into())),
@@ -72,55 +73,60 @@ fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u
     else {
         return Err(400);
     };
-    let headers: Vec<(String, String)> = parsed
-        .headers
-        .iter()
-        .map(|header| {
-            (
-                header.name.to_ascii_lowercase(),
-                String::from_utf8_lossy(header.value).trim().to_owned(),
-            )
-        })
-        .collect();
-    let all = |name: &'static str| {
-        headers.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
-    };
-    // Two lengths, or a length beside chunks, are a sign of request smuggling.
-    let framing = match (
-        all("content-length").collect::<Vec<_>>().as_slice(),
-        all("transfer-encoding").collect::<Vec<_>>().as_slice(),
-    ) {
-        ([], []) => Framing::Done,
-        ([length], []) if length.bytes().all(|byte| byte.is_ascii_digit()) => {
-            match length.parse::<u64>() {
-                Ok(0) => Framing::Done,
-                Ok(length) => Framing::Length(length),
-                Err(_) => return Err(400),
-            }
-        }
-        ([], [coding]) if coding.eq_ignore_ascii_case("chunked") => {
-            Framing::ChunkSize { after_chunk: false }
-        }
-        ([], [_]) => return Err(501),
-        _ => return Err(400),
-    };
-    if version == 1 && all("host").count() != 1 {
+    let is_http_1_1 = version == 1;
+
+    let mut headers = Vec::with_capacity(parsed.headers.len());
+    for header in &*parsed.headers {
+        let value = String::from_utf8_lossy(header.value).trim().to_owned();
+        headers.push((header.name.to_ascii_lowercase(), value));
+    }
+
+    let framing = parse_framing(&headers)?;
+    if is_http_1_1 && values(&headers, "host").count() != 1 {
         return Err(400);
     }
+
     let has_token = |token: &str| {
-        all("connection")
+        values(&headers, "connection")
             .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(token)))
     };
-    let keep_alive = if version == 1 { !has_token("close") } else { has_token("keep-alive") };
-    let expects_continue =
-        version == 1 && all("expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
+    let keep_alive = if is_http_1_1 { !has_token("close") } else { has_token("keep-alive") };
+    let expects_continue = is_http_1_1
+        && values(&headers, "expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
+
     let (path, query) = split_target(target).ok_or(400u16)?;
     let request =
         Request { method: method.to_owned(), path, query, headers, peer, certificate: None };
-    Ok(Some((
-        Head { request, framing, keep_alive, accepts_chunks: version == 1, expects_continue },
-        length,
-    )))
+    let head = Head { request, framing, keep_alive, accepts_chunks: is_http_1_1, expects_continue };
+    Ok(Some((head, length)))
+}
+
+/// Returns the values of all headers of this name.
+fn values<'a>(headers: &'a [(String, String)], name: &'a str) -> impl Iterator<Item = &'a str> {
+    headers.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
+}
+
+/// Returns how the body is delimited. The error is the status of a refusal.
+fn parse_framing(headers: &[(String, String)]) -> Result<Framing, u16> {
+    let lengths: Vec<&str> = values(headers, "content-length").collect();
+    let codings: Vec<&str> = values(headers, "transfer-encoding").collect();
+
+    // Two lengths, or a length beside chunks, are a sign of request smuggling.
+    match (lengths.as_slice(), codings.as_slice()) {
+        ([], []) => Ok(Framing::Done),
+        ([length], []) if length.bytes().all(|byte| byte.is_ascii_digit()) => {
+            match length.parse::<u64>() {
+                Ok(0) => Ok(Framing::Done),
+                Ok(length) => Ok(Framing::Length(length)),
+                Err(_) => Err(400),
+            }
+        }
+        ([], [coding]) if coding.eq_ignore_ascii_case("chunked") => {
+            Ok(Framing::ChunkSize { after_chunk: false })
+        }
+        ([], [_]) => Err(501),
+        _ => Err(400),
+    }
 }
 
 type Query = Vec<(String, String)>;
@@ -135,6 +141,7 @@ fn split_target(target: &str) -> Option<(String, Query)> {
     };
     let relative = relative.split('#').next().unwrap_or_default();
     let (path, query) = relative.split_once('?').unwrap_or((relative, ""));
+
     let query = query
         .split('&')
         .filter(|pair| !pair.is_empty())
@@ -154,7 +161,8 @@ fn decode(text: &str, plus_is_space: bool) -> Option<String> {
         bytes.push(match byte {
             b'%' => {
                 let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
-                let (high, low) = (digit(rest.next())?, digit(rest.next())?);
+                let high = digit(rest.next())?;
+                let low = digit(rest.next())?;
                 (high * 16 + low) as u8
             }
             b'+' if plus_is_space => b' ',

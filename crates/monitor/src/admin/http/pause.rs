@@ -6,7 +6,7 @@ use std::sync::{Condvar, Mutex, MutexGuard};
 
 struct Traffic {
     is_paused: bool,
-    /// Requests that are under way.
+    /// Requests in progress.
     requests: usize,
 }
 
@@ -21,7 +21,7 @@ fn traffic() -> MutexGuard<'static, Traffic> {
 pub struct Pause(());
 
 impl Pause {
-    /// Begins the pause.
+    /// Stops accepting connections.
     pub fn begin() -> Self {
         traffic().is_paused = true;
         Self(())

@@ -3,6 +3,7 @@
 use super::wire::HttpStream;
 use super::{CHUNK_BYTES, Content, MIN_BYTES_PER_SECOND, RESPONSE_TIMEOUT, Response, Stream};
 use oxkeeper_java_text::date::{CivilDateTime, MONTHS, WEEKDAYS};
+use std::fs::File;
 use std::io::{self, Read};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -19,51 +20,33 @@ const SECURITY_HEADERS: &[(&str, &str)] = &[
     ),
 ];
 
+/// What the request and the state of the connection require of a response.
+#[derive(Clone, Copy)]
+pub(super) struct ResponseMode {
+    /// The method is HEAD.
+    pub(super) omits_body: bool,
+    pub(super) keep_alive: bool,
+    pub(super) accepts_chunks: bool,
+}
+
 pub(super) fn write_response(
     wire: &mut HttpStream<'_>,
     response: Response,
-    is_head: bool,
-    keep_alive: bool,
-    accepts_chunks: bool,
+    mode: ResponseMode,
 ) -> io::Result<()> {
-    let Response { status, headers, content } = response;
-    let length = match &content {
-        Content::Bytes(bytes) => bytes.len() as u64,
-        Content::File(_, length) => *length,
-        Content::Stream(_) => 0,
+    let (length, bytes_in_memory) = match &response.content {
+        Content::Bytes(bytes) => (bytes.len() as u64, bytes.len()),
+        Content::File(_, length) => (*length, 0),
+        Content::Stream(_) => (0, 0),
     };
-    wire.slot.begin_response(if let Content::Bytes(bytes) = &content { bytes.len() } else { 0 });
-    let mut head = format!(
-        "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
-        reason_phrase(status),
-        http_date(SystemTime::now())
-    );
-    let has_header = |name: &str| headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-    for (name, value) in headers
-        .iter()
-        .map(|(name, value)| (*name, value.as_str()))
-        .chain(SECURITY_HEADERS.iter().filter(|(name, _)| !has_header(name)).copied())
-    {
-        head.push_str(&format!("{name}: {value}\r\n"));
-    }
-    if wire.tls.is_some() {
-        // As Jetty: browsers come back over TLS only.
-        head.push_str("Strict-Transport-Security: max-age=86400; includeSubDomains\r\n");
-    }
-    match content {
-        Content::Stream(_) if accepts_chunks => head.push_str("Transfer-Encoding: chunked\r\n"),
-        Content::Stream(_) => {}
-        _ => head.push_str(&format!("Content-Length: {length}\r\n")),
-    }
-    if !keep_alive {
-        head.push_str("Connection: close\r\n");
-    }
-    head.push_str("\r\n");
+    wire.slot.begin_response(bytes_in_memory);
+
+    let mut head = format_head(&response, length, mode, wire.tls.is_some()).into_bytes();
     let deadline =
         Instant::now() + RESPONSE_TIMEOUT + Duration::from_secs(length / MIN_BYTES_PER_SECOND);
-    let mut head = head.into_bytes();
-    match content {
-        _ if is_head => wire.send(&head, deadline),
+
+    match response.content {
+        _ if mode.omits_body => wire.send(&head, deadline),
         Content::Bytes(bytes) if bytes.len() <= CHUNK_BYTES => {
             head.extend_from_slice(&bytes);
             wire.send(&head, deadline)
@@ -72,23 +55,70 @@ pub(super) fn write_response(
             wire.send(&head, deadline)?;
             wire.send(&bytes, deadline)
         }
-        Content::File(mut file, length) => {
+        Content::File(file, length) => {
             wire.send(&head, deadline)?;
-            let mut chunk = vec![0; CHUNK_BYTES];
-            let mut remaining = length;
-            while remaining > 0 {
-                let wanted = chunk.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
-                file.read_exact(&mut chunk[..wanted])?;
-                wire.send(&chunk[..wanted], deadline)?;
-                remaining -= wanted as u64;
-            }
-            Ok(())
+            send_file(wire, file, length, deadline)
         }
         Content::Stream(mut stream) => {
             wire.send(&head, deadline)?;
-            send_stream(wire, &mut *stream, accepts_chunks, deadline)
+            send_stream(wire, &mut *stream, mode.accepts_chunks, deadline)
         }
     }
+}
+
+/// Returns the status line and the headers. `length` is ignored for a stream.
+fn format_head(response: &Response, length: u64, mode: ResponseMode, is_tls: bool) -> String {
+    let Response { status, headers, content } = response;
+    let mut head = format!(
+        "HTTP/1.1 {status} {}\r\nDate: {}\r\n",
+        reason_phrase(*status),
+        http_date(SystemTime::now())
+    );
+
+    for (name, value) in headers {
+        head.push_str(&format!("{name}: {value}\r\n"));
+    }
+    for (name, value) in SECURITY_HEADERS {
+        if !headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
+            head.push_str(&format!("{name}: {value}\r\n"));
+        }
+    }
+    if is_tls {
+        // As Jetty: browsers come back over TLS only.
+        head.push_str("Strict-Transport-Security: max-age=86400; includeSubDomains\r\n");
+    }
+
+    match content {
+        Content::Stream(_) if mode.accepts_chunks => {
+            head.push_str("Transfer-Encoding: chunked\r\n");
+        }
+        // The end of the connection marks the end of the body.
+        Content::Stream(_) => {}
+        _ => head.push_str(&format!("Content-Length: {length}\r\n")),
+    }
+    if !mode.keep_alive {
+        head.push_str("Connection: close\r\n");
+    }
+
+    head.push_str("\r\n");
+    head
+}
+
+fn send_file(
+    wire: &mut HttpStream<'_>,
+    mut file: File,
+    length: u64,
+    deadline: Instant,
+) -> io::Result<()> {
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut remaining = length;
+    while remaining > 0 {
+        let wanted = chunk.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+        file.read_exact(&mut chunk[..wanted])?;
+        wire.send(&chunk[..wanted], deadline)?;
+        remaining -= wanted as u64;
+    }
+    Ok(())
 }
 
 fn send_stream(
@@ -100,15 +130,18 @@ fn send_stream(
     loop {
         let requested_at = Instant::now();
         let Some(mut chunk) = stream.next_body_chunk()? else { break };
+
         // Only the time spent waiting for the client counts against its minimum rate.
         deadline += requested_at.elapsed()
             + Duration::from_micros(chunk.len() as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
+
         // An empty chunk would end the body.
         if is_chunked && !chunk.is_empty() {
             chunk = [format!("{:x}\r\n", chunk.len()).as_bytes(), &chunk, b"\r\n"].concat();
         }
         wire.send(&chunk, deadline)?;
     }
+
     if is_chunked { wire.send(b"0\r\n\r\n", deadline) } else { Ok(()) }
 }
 
@@ -139,6 +172,7 @@ fn http_date(at: SystemTime) -> String {
     let seconds = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() as i64;
     let CivilDateTime { year, month, day, weekday, hour, minute, second } =
         CivilDateTime::from_epoch_seconds(seconds);
-    let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
+    let weekday = WEEKDAYS[weekday as usize];
+    let month = MONTHS[month as usize - 1];
     format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
 }

@@ -17,10 +17,11 @@ use std::time::{Duration, Instant};
 
 /// Waiting connections that are allowed regardless of how many are working.
 const MIN_WAITING: usize = 4;
-/// Bound on the answers in memory, beyond which readers that are behind by [`STALLED`] are closed.
+/// Limit for the responses in memory. Beyond it, the connections of stalled readers are closed.
 const MAX_UNSENT_BYTES: usize = 256 << 20;
-const STALLED: Duration = Duration::from_secs(1);
-/// Limit for the thread of a replaced connection to give its descriptor back.
+/// A reader is stalled when it is this far behind the minimum transfer rate.
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
+/// How long to wait for the thread of an evicted connection to release its descriptor.
 const EVICTION_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A request's priority for a handler slot.
@@ -57,13 +58,13 @@ impl Priority {
 #[derive(Default)]
 pub(super) struct Slots {
     table: Mutex<Table>,
-    /// Notified when a connection stops working, is replaced, or ends.
+    /// Notified when a connection stops working, is evicted, or is closed.
     changed: Condvar,
 }
 
 #[derive(Default)]
 struct Table {
-    next: u64,
+    next_id: u64,
     /// The connection limit at the last accept.
     max_connections: usize,
     entries: HashMap<u64, Entry>,
@@ -73,11 +74,11 @@ struct Entry {
     stream: Arc<TcpStream>,
     peer: SocketAddr,
     state: State,
-    /// When the present request or answer began, plus the time that its bytes so far would have
+    /// When the current request or response began, plus the time that its bytes so far would have
     /// taken at the minimum rate. Never in the future: the kernel's buffers take megabytes for a
     /// client that reads nothing.
     credited_until: Instant,
-    /// Memory of the answer that is being sent.
+    /// Memory of the response that is being sent.
     response_bytes: usize,
 }
 
@@ -94,12 +95,18 @@ impl Table {
         self.entries.values().filter(|entry| entry.state == state).count()
     }
 
-    /// Closes the one of these waiting connections that is furthest behind, and returns its peer.
+    fn unsent_bytes(&self) -> usize {
+        self.entries.values().map(|entry| entry.response_bytes).sum()
+    }
+
+    /// Closes the evictable waiting connection that is furthest behind, and returns its peer.
     fn evict(&mut self, is_evictable: impl Fn(&Entry) -> bool) -> Option<SocketAddr> {
         let waiting = self.entries.values_mut().filter(|entry| entry.state == State::Waiting);
         let entry =
             waiting.filter(|entry| is_evictable(entry)).min_by_key(|entry| entry.credited_until)?;
-        (entry.state, entry.response_bytes) = (State::Evicted, 0);
+
+        entry.state = State::Evicted;
+        entry.response_bytes = 0;
         let _ = entry.stream.shutdown(Shutdown::Both);
         Some(entry.peer)
     }
@@ -118,27 +125,38 @@ impl Slots {
         max_connections: usize,
     ) -> Slot {
         static EVICTION_LOG: SharedLogLimiter = SharedLogLimiter::new();
+
         let mut table = self.table();
         table.max_connections = max_connections;
         let max_waiting = max_connections
             .saturating_sub(table.count(State::Working))
             .max(MIN_WAITING.min(max_connections));
-        let too_many = (table.count(State::Waiting) + 1).saturating_sub(max_waiting);
+        let excess = (table.count(State::Waiting) + 1).saturating_sub(max_waiting);
+
         let mut evicted = None;
-        if too_many > 0 {
-            (0..too_many).for_each(|_| evicted = table.evict(|_| true));
+        if excess > 0 {
+            for _ in 0..excess {
+                evicted = table.evict(|_| true);
+            }
             self.changed.notify_all();
+
             let is_leaving = |table: &mut Table| table.count(State::Evicted) > 0;
             let waited = self.changed.wait_timeout_while(table, EVICTION_TIMEOUT, is_leaving);
             table = unpoisoned(waited).0;
         }
-        let number = table.next;
-        table.next += 1;
-        let (stream, credited_until) = (stream.clone(), Instant::now());
-        let entry =
-            Entry { stream, peer, state: State::Waiting, credited_until, response_bytes: 0 };
-        table.entries.insert(number, entry);
+
+        let id = table.next_id;
+        table.next_id += 1;
+        let entry = Entry {
+            stream: stream.clone(),
+            peer,
+            state: State::Waiting,
+            credited_until: Instant::now(),
+            response_bytes: 0,
+        };
+        table.entries.insert(id, entry);
         drop(table);
+
         if let Some(slowest) = evicted
             && let Some(suppressed) = EVICTION_LOG.allow()
         {
@@ -148,41 +166,47 @@ impl Slots {
                  it{suppressed}"
             );
         }
-        Slot { slots: self.clone(), number }
+        Slot { slots: self.clone(), id }
     }
 }
 
 /// A connection's entry, removed when this is dropped.
 pub(super) struct Slot {
     slots: Arc<Slots>,
-    number: u64,
+    id: u64,
 }
 
 impl Slot {
     fn entry<'t>(&self, table: &'t mut Table) -> &'t mut Entry {
-        table.entries.get_mut(&self.number).expect("only its place removes an entry")
+        table.entries.get_mut(&self.id).expect("only its slot removes an entry")
     }
 
-    /// Notes that the next request is awaited.
+    /// Restarts the measurement of the transfer rate for the next request.
     pub(super) fn begin_request(&self) {
         self.begin_response(0);
     }
 
-    /// Notes that an answer is sent from now on, which takes so much memory.
+    /// Restarts it for a response that holds `bytes` of memory, and enforces [`MAX_UNSENT_BYTES`].
     pub(super) fn begin_response(&self, bytes: usize) {
         static STALLED_READER: SharedLogLimiter = SharedLogLimiter::new();
-        let (mut table, now) = (self.slots.table(), Instant::now());
+
+        let mut table = self.slots.table();
+        let now = Instant::now();
         let entry = self.entry(&mut table);
-        (entry.credited_until, entry.response_bytes) = (now, bytes);
-        let is_stalled =
-            |entry: &Entry| entry.response_bytes > 0 && entry.credited_until + STALLED < now;
+        entry.credited_until = now;
+        entry.response_bytes = bytes;
+
+        let is_stalled = |entry: &Entry| {
+            entry.response_bytes > 0 && entry.credited_until + STALL_THRESHOLD < now
+        };
         let mut closed = None;
-        while table.entries.values().map(|e| e.response_bytes).sum::<usize>() > MAX_UNSENT_BYTES
+        while table.unsent_bytes() > MAX_UNSENT_BYTES
             && let Some(peer) = table.evict(is_stalled)
         {
             closed = Some(peer);
         }
         drop(table);
+
         if let Some(peer) = closed
             && let Some(suppressed) = STALLED_READER.allow()
         {
@@ -194,7 +218,7 @@ impl Slot {
         }
     }
 
-    /// Credits bytes that the client has sent or taken.
+    /// Credits bytes that the client has sent or received.
     pub(super) fn record_transfer(&self, bytes: usize) {
         let credit = Duration::from_micros(bytes as u64 * 1_000_000 / MIN_BYTES_PER_SECOND);
         let mut table = self.slots.table();
@@ -202,10 +226,10 @@ impl Slot {
         entry.credited_until = (entry.credited_until + credit).min(Instant::now());
     }
 
-    /// Waits for the connection's turn to work. It is not replaced until [`Self::end_work`].
+    /// Waits for the connection's turn to work. It is not evicted until [`Self::end_work`].
     ///
     /// # Errors
-    /// It has been replaced.
+    /// It has been evicted.
     pub(super) fn begin_work(&self, priority: Priority) -> io::Result<()> {
         let must_wait = |table: &mut Table| {
             self.entry(table).state == State::Waiting
@@ -213,6 +237,7 @@ impl Slot {
         };
         let waited = self.slots.changed.wait_while(self.slots.table(), must_wait);
         let mut table = unpoisoned(waited);
+
         let entry = self.entry(&mut table);
         if entry.state == State::Evicted {
             return Err(io::Error::other("evicted by a new connection"));
@@ -234,7 +259,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.slots.table().entries.remove(&self.number);
+        self.slots.table().entries.remove(&self.id);
         self.slots.changed.notify_all();
     }
 }

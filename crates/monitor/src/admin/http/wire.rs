@@ -2,9 +2,9 @@
 //! requests.
 
 use super::body::Body;
-use super::head::{HeadError, read_head};
+use super::head::{Head, HeadError, read_head};
 use super::pause::{self, RequestGuard};
-use super::response::write_response;
+use super::response::{ResponseMode, write_response};
 use super::slots::{Priority, Slot};
 use super::{BODY_TIMEOUT, CHUNK_BYTES, Connection, Content, HEAD_TIMEOUT, Handler, Response};
 use oxkeeper_base::unpoisoned;
@@ -13,30 +13,38 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::{Duration, Instant};
 
+const READ_BYTES: usize = 16 << 10;
+/// Before a connection is closed, its input is discarded for this long, and for this many reads.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_LINGER_READS: usize = 64;
+
 /// A socket with the bytes that have been read and not used yet.
 pub(super) struct HttpStream<'a> {
     pub(super) stream: &'a TcpStream,
     pub(super) buffer: Vec<u8>,
     pub(super) idle_time: Duration,
-    /// `None` on a plain connection.
+    /// `None` on a plaintext connection.
     pub(super) tls: Option<Session>,
     pub(super) handler: &'a dyn Handler,
     pub(super) slot: &'a Slot,
 }
 
 impl HttpStream<'_> {
-    /// Reads more. Returns false at the end of the stream.
+    /// Returns the timeout for the next read or write, or an error if the deadline has passed.
+    fn timeout_until(&self, deadline: Instant) -> io::Result<Duration> {
+        let timeout = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
+        if timeout.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(timeout) }
+    }
+
+    /// Appends more bytes to the buffer. Returns false at the end of the stream.
     pub(super) fn fill(&mut self, deadline: Instant) -> io::Result<bool> {
-        let mut chunk = [0; 16 << 10];
+        let mut chunk = [0; READ_BYTES];
         loop {
-            let remaining = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
-            if remaining.is_zero() {
-                return Err(io::ErrorKind::TimedOut.into());
-            }
-            self.stream.set_read_timeout(Some(remaining))?;
+            self.stream.set_read_timeout(Some(self.timeout_until(deadline)?))?;
             match self.stream.read(&mut chunk).inspect(|count| self.slot.record_transfer(*count)) {
                 Ok(0) => return Ok(false),
                 Ok(count) if self.tls.is_some() => {
+                    // Handshake messages and partial records yield no plaintext.
                     let before = self.buffer.len();
                     let phase = self.decrypt(&mut chunk[..count], deadline)?;
                     if self.buffer.len() > before || phase == Phase::Ended {
@@ -65,6 +73,7 @@ impl HttpStream<'_> {
             self.handler.on_plaintext_connection();
             self.tls = None;
         }
+
         // After an error this is the alert that tells the client why.
         self.write(&unsent, deadline)?;
         outcome.map_err(io::Error::other)
@@ -94,11 +103,7 @@ impl HttpStream<'_> {
         for chunk in bytes.chunks(CHUNK_BYTES) {
             let mut remaining = chunk;
             while !remaining.is_empty() {
-                let time = deadline.saturating_duration_since(Instant::now()).min(self.idle_time);
-                if time.is_zero() {
-                    return Err(io::ErrorKind::TimedOut.into());
-                }
-                self.stream.set_write_timeout(Some(time))?;
+                self.stream.set_write_timeout(Some(self.timeout_until(deadline)?))?;
                 match stream.write(remaining).inspect(|count| self.slot.record_transfer(*count)) {
                     Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                     Ok(count) => remaining = &remaining[count..],
@@ -117,59 +122,42 @@ pub(super) fn serve_requests(
     connection: &Connection,
     max_requests: usize,
 ) -> io::Result<()> {
-    let Connection { peer, slot, handler, .. } = connection;
     wire.stream.set_nodelay(true)?;
-    let mut busy = unpoisoned(connection.first_request.lock()).take();
+    let mut in_progress = unpoisoned(connection.first_request.lock()).take();
+
     for remaining in (0..max_requests).rev() {
-        slot.begin_request();
-        if wire.buffer.is_empty() {
-            match wire.fill(Instant::now() + wire.idle_time) {
-                Ok(true) => {}
-                Ok(false) => return Ok(()),
-                Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(()),
-                Err(error) => return Err(error),
-            }
+        connection.slot.begin_request();
+        if !wait_for_request(wire)? {
+            return Ok(());
         }
-        busy.get_or_insert_with(RequestGuard::begin);
-        let head_time = if max_requests == 1 { wire.idle_time } else { HEAD_TIMEOUT };
-        let head = match read_head(wire, *peer, Instant::now() + head_time) {
+        in_progress.get_or_insert_with(RequestGuard::begin);
+
+        // A connection without a thread serves one request, and all others wait for it.
+        let head_timeout = if max_requests == 1 { wire.idle_time } else { HEAD_TIMEOUT };
+        let head = match read_head(wire, connection.peer, Instant::now() + head_timeout) {
             Ok(head) => head,
             Err(HeadError::Broken(error)) => return Err(error),
-            Err(HeadError::Refused(status)) => {
-                write_response(
-                    wire,
-                    Response::error_page(status, "Invalid request."),
-                    false,
-                    false,
-                    false,
-                )?;
-                return close_gracefully(wire);
-            }
+            Err(HeadError::Refused(status)) => return refuse(wire, status),
         };
-        let priority = Priority::for_path(&head.request.path);
-        slot.begin_work(priority)?;
-        let is_head = head.request.method == "HEAD";
-        let mut body = Body {
-            wire,
-            framing: head.framing,
-            expects_continue: head.expects_continue,
-            deadline: Instant::now() + BODY_TIMEOUT,
-            read_timeout: None,
-            priority: Some(priority),
-        };
-        let response = handler.handle(&head.request, &mut body);
-        body.priority = None;
-        slot.end_work();
+
+        let (response, mut body) = run_handler(wire, &head)?;
+
         let ends_by_closing =
             matches!(response.content, Content::Stream(_)) && !head.accepts_chunks;
-        // The answer does not wait for a body that the handler has not needed.
+        // The response does not wait for a body that the handler has not read.
         let keep_alive = head.keep_alive
             && !ends_by_closing
             && remaining > 0
             && body.may_be_drained()
             && !pause::is_active();
-        write_response(body.wire, response, is_head, keep_alive, head.accepts_chunks)?;
-        busy = None;
+        let mode = ResponseMode {
+            omits_body: head.request.method == "HEAD",
+            keep_alive,
+            accepts_chunks: head.accepts_chunks,
+        };
+        write_response(body.wire, response, mode)?;
+        in_progress = None;
+
         if !keep_alive || !body.drain() {
             return close_gracefully(wire);
         }
@@ -177,8 +165,51 @@ pub(super) fn serve_requests(
     Ok(())
 }
 
-/// Closes the connection after the peer has had time to read the answer. Unread input would cause a
-/// reset, which destroys it.
+/// Waits for the first byte of a request. Returns false if the client closes or stays idle.
+fn wait_for_request(wire: &mut HttpStream<'_>) -> io::Result<bool> {
+    if !wire.buffer.is_empty() {
+        return Ok(true);
+    }
+
+    match wire.fill(Instant::now() + wire.idle_time) {
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(false),
+        outcome => outcome,
+    }
+}
+
+/// Waits for a handler slot and runs the handler. Returns its response and the unread body.
+fn run_handler<'a, 'w>(
+    wire: &'a mut HttpStream<'w>,
+    head: &Head,
+) -> io::Result<(Response, Body<'a, 'w>)> {
+    let HttpStream { slot, handler, .. } = *wire;
+    let priority = Priority::for_path(&head.request.path);
+    slot.begin_work(priority)?;
+
+    let mut body = Body {
+        wire,
+        framing: head.framing,
+        expects_continue: head.expects_continue,
+        deadline: Instant::now() + BODY_TIMEOUT,
+        read_timeout: None,
+        priority: Some(priority),
+    };
+    let response = handler.handle(&head.request, &mut body);
+
+    body.priority = None;
+    slot.end_work();
+    Ok((response, body))
+}
+
+/// Answers an invalid request, and closes the connection.
+fn refuse(wire: &mut HttpStream<'_>, status: u16) -> io::Result<()> {
+    let mode = ResponseMode { omits_body: false, keep_alive: false, accepts_chunks: false };
+    write_response(wire, Response::error_page(status, "Invalid request."), mode)?;
+    close_gracefully(wire)
+}
+
+/// Closes the connection after the peer has had time to read the response. Unread input would cause
+/// a TCP reset, which discards the response.
 fn close_gracefully(wire: &mut HttpStream<'_>) -> io::Result<()> {
     if let Some(session) = &mut wire.tls {
         let mut close_notify = Vec::new();
@@ -186,8 +217,9 @@ fn close_gracefully(wire: &mut HttpStream<'_>) -> io::Result<()> {
         wire.write(&close_notify, Instant::now() + wire.idle_time)?;
     }
     wire.stream.shutdown(Shutdown::Write)?;
-    let deadline = Instant::now() + Duration::from_secs(1);
-    for _ in 0..64 {
+
+    let deadline = Instant::now() + LINGER_TIMEOUT;
+    for _ in 0..MAX_LINGER_READS {
         wire.buffer.clear();
         if !wire.fill(deadline)? {
             break;

@@ -23,5 +23,5 @@ pub(super) fn finding(&ReachedLimit { option, max, client }: &ReachedLimit) -> D
 
     let remedy = format!("look for a client that leaks connections, or raise {option}");
     let draft = DraftFinding::new(Kind::ConnectionLimit, Severity::Warning, message, remedy);
-    DraftFinding { subject: option.to_owned(), ..draft }
+    draft.with_subject(option)
 }

@@ -15,11 +15,11 @@ pub enum DiskWrite {
     Probe,
     /// The last committed zxid.
     EpochRecord,
-    /// A snapshot.
+    /// One of this server's own snapshots.
     Snapshot,
 }
 
-/// The state of these writes.
+/// The failures of the [`DiskWrite`]s, and of storing a leader's snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct DiskErrors {
     /// The error of each write whose last attempt has failed.

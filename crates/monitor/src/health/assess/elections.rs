@@ -3,11 +3,11 @@
 use super::{DraftFinding, age_ms};
 use crate::health::{Facts, Kind, Severity};
 
-/// More terms than this within the period mean that leaders do not last.
+/// More leader changes than this within [`ELECTION_WINDOW_MS`] are a finding.
 const MAX_ELECTIONS: usize = 3;
 const ELECTION_WINDOW_MS: u64 = 900_000;
 
-pub(super) fn frequent_elections(facts: &Facts) -> Option<DraftFinding> {
+pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
     let recent: Vec<u64> = facts
         .service
         .leader_changes_ms
@@ -15,8 +15,10 @@ pub(super) fn frequent_elections(facts: &Facts) -> Option<DraftFinding> {
         .copied()
         .filter(|at_ms| age_ms(facts, *at_ms) < ELECTION_WINDOW_MS)
         .collect();
-    let first_ms =
-        *recent.first().filter(|_| recent.len() > MAX_ELECTIONS && facts.ensemble.is_some())?;
+    if recent.len() <= MAX_ELECTIONS || facts.ensemble.is_none() {
+        return None;
+    }
+
     let message = format!(
         "the leader has changed {} times in {} minutes",
         recent.len(),
@@ -24,5 +26,5 @@ pub(super) fn frequent_elections(facts: &Facts) -> Option<DraftFinding> {
     );
     let remedy =
         "check the leader's host, disk and network; the logs give the reason for each election";
-    Some(DraftFinding::new(Kind::Elections, Severity::Warning, message, remedy).since(first_ms))
+    Some(DraftFinding::new(Kind::Elections, Severity::Warning, message, remedy).since(recent[0]))
 }

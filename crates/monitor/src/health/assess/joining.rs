@@ -3,7 +3,7 @@
 //! lasted.
 
 use super::{CRITICAL_DURATION_MS, DraftFinding, age_ms, grace_period_ms, pending_config};
-use crate::health::{Facts, Kind, MemberHealth, MemberState, Severity};
+use crate::health::{EnsembleFacts, Facts, Kind, MemberHealth, MemberState, Severity};
 use oxkeeper_zab::{JoinStep, Obstacle, Role, Sid};
 
 /// A synchronisation that takes longer is worth a look.
@@ -12,36 +12,51 @@ const LONG_CATCH_UP_MS: u64 = 60_000;
 /// Returns why the server does not serve; nothing if it does.
 pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFinding> {
     if facts.service.is_stopping {
-        let (message, remedy) =
-            ("the server is shutting down", "wait for it to exit before starting it again");
+        let message = "the server is shutting down";
+        let remedy = "wait for it to exit before starting it again";
         return vec![DraftFinding::new(Kind::Stopping, Severity::Note, message, remedy)];
     }
-    if let Some(draft) = lapsed_lease(facts) {
+
+    let Some(ensemble) = &facts.ensemble else { return Vec::new() };
+    if let Some(draft) = lapsed_lease(ensemble) {
         return vec![draft];
     }
-    if facts.service.is_serving && facts.ensemble.as_ref().is_some_and(|it| it.is_isolated) {
+
+    if !facts.service.is_serving {
+        return reasons_for_waiting(facts, ensemble, members);
+    }
+
+    if ensemble.is_isolated {
         let message = "no quorum: the other servers are not responding; refusing new clients";
         let remedy = "check the network between the servers, and whether they are paused";
         return vec![DraftFinding::new(Kind::NoQuorum, Severity::Warning, message, remedy)];
     }
-    let Some(ensemble) = facts.ensemble.as_ref().filter(|_| !facts.service.is_serving) else {
-        return Vec::new();
-    };
+    Vec::new()
+}
+
+/// Returns what keeps a member from joining the ensemble, or else how far it has got.
+fn reasons_for_waiting(
+    facts: &Facts,
+    ensemble: &EnsembleFacts,
+    members: &[MemberHealth],
+) -> Vec<DraftFinding> {
     let duration_ms = age_ms(facts, facts.service.since_ms);
     let severity =
         if duration_ms > grace_period_ms(facts) { Severity::Critical } else { Severity::Note };
     let presence = |sid: Sid| Some(members.iter().find(|member| member.sid == sid)?.presence);
     let is_missing = |sid: Sid| presence(sid) == Some(MemberState::Missing);
     let may_be_gone = |sid: Sid| is_missing(sid) || presence(sid) == Some(MemberState::Unknown);
+
     let mut drafts = Vec::new();
     for (sid, mismatch) in &ensemble.tls_mismatches {
         let draft =
             DraftFinding::new(Kind::QuorumTls, severity, mismatch.message(*sid), mismatch.remedy());
         drafts.push(draft.for_member(*sid));
     }
+
     if !ensemble.config.quorum().is_reached(|sid| !is_missing(sid)) {
         let missing: Vec<Sid> = ensemble.config.voters().filter(|sid| is_missing(*sid)).collect();
-        let message = format!("no quorum: {} missing", servers(&missing));
+        let message = format!("no quorum: {} missing", servers_are(&missing));
         let remedy = if ensemble.tls_mismatches.is_empty() {
             "start the missing servers, or check DNS and the network between the servers"
         } else {
@@ -49,21 +64,24 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
         };
         drafts.push(DraftFinding::new(Kind::NoQuorum, severity, message, remedy));
     }
+
     // The reason for a failed join is kept across retries, but dropped if the server it names is
     // down.
     let obstacle = ensemble.waiting.and_then(|waiting| waiting.obstacle);
     if let Some(obstacle) = obstacle.filter(|obstacle| !obstacle.member().is_some_and(may_be_gone))
     {
         let draft =
-            DraftFinding::new(kind(obstacle), severity, obstacle.problem(), obstacle.remedy());
+            DraftFinding::new(kind_of(obstacle), severity, obstacle.problem(), obstacle.remedy());
         drafts.push(DraftFinding { member: obstacle.member(), ..draft });
     }
+
     if let Some(error) = &facts.disk_errors.leader_snapshot {
         let message = format!("the leader's snapshot could not be stored in dataDir: {error}");
         let remedy = "make room for a whole snapshot, or repair the disk; the server then joins \
                       automatically";
         drafts.push(DraftFinding::new(Kind::DiskErrors, severity, message, remedy));
     }
+
     let pending = pending_config::describe_wait(facts, ensemble);
     if drafts.is_empty() || pending.is_some() {
         let mut draft = progress(facts, ensemble.waiting.map(|waiting| waiting.step), duration_ms);
@@ -73,11 +91,11 @@ pub(super) fn findings(facts: &Facts, members: &[MemberHealth]) -> Vec<DraftFind
         let kind = if facts.service.is_read_only { Kind::ReadOnly } else { draft.kind };
         drafts.push(DraftFinding { kind, ..draft });
     }
+
     drafts.into_iter().map(|draft| draft.since(facts.service.since_ms)).collect()
 }
 
-fn lapsed_lease(facts: &Facts) -> Option<DraftFinding> {
-    let ensemble = facts.ensemble.as_ref()?;
+fn lapsed_lease(ensemble: &EnsembleFacts) -> Option<DraftFinding> {
     let since_ms = ensemble.lease_lapsed_since_ms?;
 
     let (kind, message) = if ensemble.role == Role::Leading || ensemble.is_isolated {
@@ -89,7 +107,7 @@ fn lapsed_lease(facts: &Facts) -> Option<DraftFinding> {
     Some(DraftFinding::new(kind, Severity::Critical, message, remedy).since(since_ms))
 }
 
-fn kind(obstacle: Obstacle) -> Kind {
+fn kind_of(obstacle: Obstacle) -> Kind {
     match obstacle {
         Obstacle::Newcomer => Kind::VoteWaits,
         Obstacle::Gap => Kind::HistoryGap,
@@ -104,8 +122,9 @@ fn kind(obstacle: Obstacle) -> Kind {
 
 /// Describes a step that ends by itself. Without one, the member has its history and applies it.
 fn progress(facts: &Facts, step: Option<JoinStep>, duration_ms: u64) -> DraftFinding {
-    const SNAPSHOT: &str = "wait; a large snapshot takes minutes";
-    const MOMENT: &str = "wait; if this persists, check the health of the other servers";
+    const LONG_WAIT_REMEDY: &str = "wait; a large snapshot takes minutes";
+    const SHORT_WAIT_REMEDY: &str = "wait; if this persists, check the health of the other servers";
+
     let after = |limit_ms, severity| if duration_ms > limit_ms { severity } else { Severity::Note };
     let catching_up = |message: &str, remedy| {
         DraftFinding::new(
@@ -115,6 +134,7 @@ fn progress(facts: &Facts, step: Option<JoinStep>, duration_ms: u64) -> DraftFin
             remedy,
         )
     };
+
     match step {
         Some(JoinStep::Flushing) => DraftFinding::new(
             Kind::AwaitingDisk,
@@ -125,34 +145,43 @@ fn progress(facts: &Facts, step: Option<JoinStep>, duration_ms: u64) -> DraftFin
         ),
         Some(JoinStep::Electing) => {
             let severity = after(CRITICAL_DURATION_MS.max(5 * facts.tick_ms), Severity::Critical);
-            DraftFinding::new(Kind::Electing, severity, "leader election is in progress", MOMENT)
+            DraftFinding::new(
+                Kind::Electing,
+                severity,
+                "leader election is in progress",
+                SHORT_WAIT_REMEDY,
+            )
         }
         Some(JoinStep::Connecting(sid)) => {
-            catching_up(&format!("this server is connecting to server {sid}"), MOMENT)
+            catching_up(&format!("this server is connecting to server {sid}"), SHORT_WAIT_REMEDY)
         }
         Some(JoinStep::AwaitingLeader(sid)) => catching_up(
             &format!("this server is waiting for server {sid} to start the sync"),
-            MOMENT,
+            SHORT_WAIT_REMEDY,
         ),
         Some(JoinStep::Receiving(sid)) => {
-            catching_up(&format!("this server is syncing from server {sid}"), SNAPSHOT)
+            catching_up(&format!("this server is syncing from server {sid}"), LONG_WAIT_REMEDY)
         }
-        Some(JoinStep::AwaitingFollowers) => {
-            catching_up("this leader is waiting for a quorum of followers to connect", MOMENT)
+        Some(JoinStep::AwaitingFollowers) => catching_up(
+            "this leader is waiting for a quorum of followers to connect",
+            SHORT_WAIT_REMEDY,
+        ),
+        Some(JoinStep::Synchronising) => catching_up(
+            "this leader is waiting for a quorum of followers to sync",
+            LONG_WAIT_REMEDY,
+        ),
+        None => {
+            catching_up("this server has synced and is about to serve clients", SHORT_WAIT_REMEDY)
         }
-        Some(JoinStep::Synchronising) => {
-            catching_up("this leader is waiting for a quorum of followers to sync", SNAPSHOT)
-        }
-        None => catching_up("this server has synced and is about to serve clients", MOMENT),
     }
 }
 
-/// Names servers with their verb.
-pub(super) fn servers(sids: &[Sid]) -> String {
+/// Returns the start of a sentence: `server 2 is`, or `servers 2 and 3 are`.
+pub(super) fn servers_are(sids: &[Sid]) -> String {
     let names: Vec<String> = sids.iter().map(Sid::to_string).collect();
     match names.as_slice() {
         [] => "no server is".to_owned(),
         [one] => format!("server {one} is"),
-        [max @ .., last] => format!("servers {} and {last} are", max.join(", ")),
+        [others @ .., last] => format!("servers {} and {last} are", others.join(", ")),
     }
 }

@@ -25,7 +25,8 @@ pub(super) fn txn_count(
     match ensemble.learner_lags.get(&learner.sid) {
         lag if learner.is_observer && !lag.is_some_and(|lag| is_late(facts, lag)) => None,
         None => Some(0),
-        Some(lag) if lag.position.0 >> 32 == last.0 >> 32 => {
+        // The counter restarts in each epoch, so only zxids of one epoch can be subtracted.
+        Some(lag) if lag.position.epoch() == last.epoch() => {
             Some((last.0 - lag.position.0).max(0).unsigned_abs())
         }
         Some(_) => Some(last.counter().into()),
@@ -43,6 +44,7 @@ fn learner_finding(
 ) -> Option<DraftFinding> {
     let sid = member.sid;
     let lag = ensemble.learner_lags.get(&sid).filter(|lag| is_late(facts, lag))?;
+
     let message = format!(
         "server {sid} has a replication lag of {}, and has not acknowledged the last {} \
          transactions",
@@ -63,6 +65,7 @@ fn own_finding(ensemble: &EnsembleFacts) -> Option<DraftFinding> {
         "this server has a replication lag of {}, so its clients may read stale data",
         duration(lag.delay_ms.unsigned_abs())
     );
+
     let mut remedy = format!(
         "check the bandwidth and packet loss of the network from server {}, and that server's \
          health",
@@ -71,6 +74,7 @@ fn own_finding(ensemble: &EnsembleFacts) -> Option<DraftFinding> {
     if !lag.is_skew_measured {
         remedy += "; if both have the same zxid, the leader's time was set back instead";
     }
+
     let draft = DraftFinding::new(Kind::MemberBehind, Severity::Warning, message, remedy);
     Some(draft.for_member(ensemble.me))
 }

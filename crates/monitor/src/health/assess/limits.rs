@@ -13,7 +13,7 @@ const WINDOW_MS: u64 = 900_000;
 const SAMPLE_INTERVAL_MS: u64 = 10_000;
 /// No rate is computed from a shorter time.
 const MIN_SPAN_MS: u64 = 2_000;
-/// Longer subjects are cut off. A path can be as long as a request.
+/// Longer subjects are truncated. A path can be as long as a request.
 const MAX_SUBJECT_CHARS: usize = 300;
 
 const DEFERRED_EPHEMERALS_REMEDY: &str = "before you remove that option, spread the znodes over \
@@ -21,38 +21,59 @@ const DEFERRED_EPHEMERALS_REMEDY: &str = "before you remove that option, spread 
                                           or set closeSessionTxn.enabled=false; at the limit, \
                                           creates fail with QuotaExceeded";
 
-/// Earlier samples of each usage that still exists: when, and how much.
+/// Earlier samples of each usage that still exists, by limit and subject.
 #[derive(Debug, Default)]
-pub(super) struct Trends(BTreeMap<(Limit, String), VecDeque<(u64, u64)>>);
+pub(super) struct Trends(BTreeMap<(Limit, String), VecDeque<Sample>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at_ms: u64,
+    used: u64,
+}
 
 impl Trends {
-    /// Notes the usages, and returns them with the time that is left of each.
+    /// Records the usages, and returns each with the time until it reaches its limit.
     pub fn headroom(&mut self, now_ms: u64, usages: &[Usage]) -> Vec<Headroom> {
-        let mut before = std::mem::take(&mut self.0);
-        let mut track = |usage: &Usage| {
-            let key = (usage.limit, usage.subject.clone());
-            let mut samples = before.remove(&key).unwrap_or_default();
-            samples.retain(|(at_ms, _)| now_ms <= at_ms + WINDOW_MS);
-            if samples.back().is_none_or(|(at_ms, _)| now_ms >= at_ms + SAMPLE_INTERVAL_MS) {
-                samples.push_back((now_ms, usage.used));
+        let mut previous = std::mem::take(&mut self.0);
+
+        let mut headroom = Vec::with_capacity(usages.len());
+        for usage in usages {
+            // The size of a single packet has no growth rate.
+            let mut time_to_limit_ms = None;
+            if !matches!(usage.limit, Limit::Reply | Limit::Request) {
+                let key = (usage.limit, usage.subject.clone());
+                let mut samples = previous.remove(&key).unwrap_or_default();
+                add_sample(&mut samples, now_ms, usage.used);
+                time_to_limit_ms = extrapolate(&samples, now_ms, usage);
+                self.0.insert(key, samples);
             }
-            // Growth counts from the lowest sample on, since a purge may have made room.
-            let lowest = samples.iter().copied().min_by_key(|(_, used)| *used);
-            self.0.insert(key, samples);
-            let (at_ms, earlier_used) = lowest?;
-            let (span_ms, increase) =
-                (now_ms.checked_sub(at_ms)?, usage.used.checked_sub(earlier_used)?);
-            let remaining = usage.max.saturating_sub(usage.used);
-            (span_ms >= MIN_SPAN_MS && increase > 0)
-                .then(|| (remaining as f64 / increase as f64 * span_ms as f64) as u64)
-        };
-        let headroom = |usage: &Usage| {
-            let is_one_frame = matches!(usage.limit, Limit::Reply | Limit::Request);
-            let time_to_limit_ms = if is_one_frame { None } else { track(usage) };
-            Headroom { usage: usage.clone(), time_to_limit_ms }
-        };
-        usages.iter().map(headroom).collect()
+
+            headroom.push(Headroom { usage: usage.clone(), time_to_limit_ms });
+        }
+        headroom
     }
+}
+
+/// Drops the samples that have left the window, and adds one if it is due.
+fn add_sample(samples: &mut VecDeque<Sample>, now_ms: u64, used: u64) {
+    samples.retain(|sample| now_ms <= sample.at_ms + WINDOW_MS);
+    if samples.back().is_none_or(|last| now_ms >= last.at_ms + SAMPLE_INTERVAL_MS) {
+        samples.push_back(Sample { at_ms: now_ms, used });
+    }
+}
+
+/// Returns the milliseconds until the limit is reached; `None` if the usage does not grow.
+fn extrapolate(samples: &VecDeque<Sample>, now_ms: u64, usage: &Usage) -> Option<u64> {
+    // Growth counts from the lowest sample on, since a purge may have made room.
+    let lowest = samples.iter().min_by_key(|sample| sample.used)?;
+    let span_ms = now_ms.checked_sub(lowest.at_ms)?;
+    let increase = usage.used.checked_sub(lowest.used)?;
+    if span_ms < MIN_SPAN_MS || increase == 0 {
+        return None;
+    }
+
+    let remaining = usage.max.saturating_sub(usage.used);
+    Some((remaining as f64 / increase as f64 * span_ms as f64) as u64)
 }
 
 impl Usage {
@@ -87,7 +108,7 @@ pub(super) fn finding(
             format!("{} that applies once oxkeeper.compatibleWith is removed", message(usage));
         let draft =
             DraftFinding::new(limit.kind(), Severity::Warning, message, DEFERRED_EPHEMERALS_REMEDY);
-        return Some(DraftFinding { subject: usage.subject.clone(), ..draft });
+        return Some(draft.with_subject(&usage.subject));
     }
 
     let mut message = message(usage);
@@ -97,11 +118,12 @@ pub(super) fn finding(
             duration(time_to_limit_ms)
         );
     }
+
     // Only protocol limits can be exceeded, which breaks clients.
     let severity =
         if used > max && limit != Limit::Memory { Severity::Critical } else { Severity::Warning };
     let draft = DraftFinding::new(limit.kind(), severity, message, remedy(limit));
-    Some(DraftFinding { subject: usage.subject.clone(), ..draft })
+    Some(draft.with_subject(&usage.subject))
 }
 
 fn message(usage: &Usage) -> String {
@@ -111,13 +133,16 @@ fn message(usage: &Usage) -> String {
         Some((end, _)) => format!("{}...", &usage.subject[..end]),
         None => usage.subject.clone(),
     };
-    let (percent, remaining) = (u128::from(used) * 100 / u128::from(max), max.saturating_sub(used));
+    let percent = u128::from(used) * 100 / u128::from(max);
+    let remaining = max.saturating_sub(used);
+
     let client_text = || format!("{percent} % of the Java client's {} limit", format_size(max));
     let buffer_text = || format!("{percent} % of jute.maxbuffer");
     let counter_text = || match used > max {
         true => "has overflowed".to_owned(),
         false => format!("has reached {used}, {percent} % of its range"),
     };
+
     match limit {
         Limit::Disk => {
             format!("the disk of {name} is {percent} % full, with {} free", format_size(remaining))

@@ -19,12 +19,12 @@ pub(super) fn finding(facts: &Facts, history: &HealthHistory) -> Option<DraftFin
             (ROLLOUT_GRACE_MS, Severity::Warning)
         }
     };
+
     let (message, remedy) = wait.describe();
     let since_ms = history.findings.get(&(Kind::Membership, None, message.clone()));
     let persists = since_ms.is_some_and(|since_ms| age_ms(facts, *since_ms) > grace_ms);
     let severity = if persists { severity } else { Severity::Note };
-    Some(DraftFinding {
-        subject: message.clone(),
-        ..DraftFinding::new(Kind::Membership, severity, message, remedy)
-    })
+
+    let subject = message.clone();
+    Some(DraftFinding::new(Kind::Membership, severity, message, remedy).with_subject(subject))
 }

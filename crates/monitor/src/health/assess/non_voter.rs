@@ -39,7 +39,8 @@ fn follows_without_vote(ensemble: &EnsembleFacts) -> bool {
         return false;
     }
 
-    // Without dynamic reconfiguration each server keeps its own lines, and the leader's count.
+    // Without dynamic reconfiguration each server keeps its own `server.N` lines, and those of the
+    // leader decide who votes.
     let leader_config = ensemble.leader.and_then(|sid| server_lines::comparable(ensemble, sid));
     !ensemble.config.is_voter(ensemble.me)
         || leader_config.is_some_and(|config| !config.is_voter(ensemble.me))

@@ -1,7 +1,7 @@
 //! Explains an election that waits for the voters of a pending configuration. No active file lists
 //! them, so an operator would not know that they are needed.
 
-use super::joining::servers;
+use super::joining::servers_are;
 use super::members::presence;
 use crate::health::{EnsembleFacts, Facts, MemberState};
 use oxkeeper_zab::{JoinStep, Sid};
@@ -13,7 +13,8 @@ pub(super) const REMEDY: &str = "start the missing servers. Only if they are per
 /// Returns what the election waits for, if a pending configuration has no quorum.
 pub(super) fn describe_wait(facts: &Facts, ensemble: &EnsembleFacts) -> Option<String> {
     let pending = ensemble.pending_config.as_ref()?;
-    // With the same members, as when a leader numbers the first list, `no-quorum` says it all.
+    // If the members are the same, as when a leader gives the initial configuration its version,
+    // `no-quorum` already names them.
     if ensemble.waiting?.step != JoinStep::Electing || pending.is_same(&ensemble.config) {
         return None;
     }
@@ -29,7 +30,7 @@ pub(super) fn describe_wait(facts: &Facts, ensemble: &EnsembleFacts) -> Option<S
     Some(format!(
         "the election needs a quorum of the pending configuration {:x}, but {} missing",
         pending.version,
-        servers(&missing)
+        servers_are(&missing)
     ))
 }
 

@@ -67,7 +67,7 @@ pub(super) fn oversized_requests(facts: &Facts) -> Option<DraftFinding> {
         client_text(client)
     );
     let draft = DraftFinding::new(Kind::RequestSize, Severity::Warning, message, OVERSIZED_REMEDY);
-    Some(DraftFinding { subject: "oversized".to_owned(), ..draft.since(first_ms) })
+    Some(draft.since(first_ms).with_subject("oversized"))
 }
 
 pub(super) fn sessions_ahead(facts: &Facts) -> Option<DraftFinding> {

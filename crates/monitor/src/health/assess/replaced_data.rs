@@ -41,7 +41,7 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
 
     let draft = DraftFinding::new(Kind::DataReplaced, Severity::Warning, message, REMEDY);
     // The subject makes the log report each replacement.
-    Some(DraftFinding { subject: mismatch.to_string(), ..draft.since(*replaced_ms) })
+    Some(draft.since(*replaced_ms).with_subject(mismatch.to_string()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Health checks for authentication and TLS.
 
-use super::DraftFinding;
+use super::{DraftFinding, unverified_peers};
+use crate::health::certificates::check_certificates;
 use crate::health::{EnsembleFacts, Facts, Kind, Severity};
 use oxkeeper_tls::HostnameMismatch;
 
@@ -20,8 +21,44 @@ pub fn hostname_mismatch_text(HostnameMismatch { host, subject }: &HostnameMisma
 pub const JAAS_REMEDY: &str = "set -Djava.security.auth.login.config to a JAAS file with a Server \
                                section, and restart the server";
 
-pub(super) fn sasl_without_jaas(facts: &Facts) -> Option<DraftFinding> {
-    let failures = Some(facts.sasl_without_jaas).filter(|failures| *failures > 0)?;
+pub(super) fn findings(facts: &Facts) -> Vec<DraftFinding> {
+    let mut drafts = Vec::from_iter(sasl_without_jaas(facts));
+    for problem in &facts.kerberos_problems {
+        let draft =
+            DraftFinding::new(Kind::Kerberos, Severity::Warning, &problem.message, problem.remedy);
+        drafts.push(draft.with_subject(&problem.subject));
+    }
+
+    for issue in check_certificates(&facts.certificates, facts.now.wall_ms) {
+        let draft =
+            DraftFinding::new(Kind::Certificate, issue.severity, issue.message, issue.remedy);
+        drafts.push(draft.with_subject(issue.subject));
+    }
+
+    if let Some(ensemble) = &facts.ensemble {
+        for mismatch in &facts.hostname_mismatches {
+            drafts.extend(hostname_mismatch(mismatch, ensemble));
+        }
+    }
+    drafts.extend(unverified_peers::finding(facts));
+
+    for setting in &facts.unenforced_security {
+        drafts.push(DraftFinding::new(
+            Kind::UnenforcedSecurity,
+            Severity::Warning,
+            setting.description(),
+            setting.remedy(),
+        ));
+    }
+    drafts
+}
+
+fn sasl_without_jaas(facts: &Facts) -> Option<DraftFinding> {
+    let failures = facts.sasl_without_jaas;
+    if failures == 0 {
+        return None;
+    }
+
     let message = format!(
         "SASL authentication fails because the server has no JAAS section (failures: {failures})"
     );
@@ -29,7 +66,7 @@ pub(super) fn sasl_without_jaas(facts: &Facts) -> Option<DraftFinding> {
 }
 
 /// Reports a certificate as long as its host is that of a member.
-pub(super) fn hostname_mismatch(
+fn hostname_mismatch(
     mismatch: &HostnameMismatch,
     ensemble: &EnsembleFacts,
 ) -> Option<DraftFinding> {
@@ -39,12 +76,14 @@ pub(super) fn hostname_mismatch(
         .iter()
         .filter(|(_, member)| member.addresses.iter().any(|at| at.host == mismatch.host));
     let (&sid, _) = members.next()?;
+
     let draft = DraftFinding::new(
         Kind::CertificateHost,
         Severity::Warning,
         hostname_mismatch_text(mismatch),
         HOSTNAME_REMEDY,
     );
+
     // The host does not tell members on one machine apart.
     Some(if sid == ensemble.me || members.next().is_some() { draft } else { draft.for_member(sid) })
 }

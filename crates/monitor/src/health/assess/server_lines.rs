@@ -88,7 +88,7 @@ pub(super) fn findings(ensemble: &EnsembleFacts, sid: Sid) -> Vec<DraftFinding> 
         drafts.push(warning(format!("server {sid} is configured with a different set of voters")));
     }
     if let Some(message) = port_conflicts(ensemble, sid) {
-        drafts.push(DraftFinding { subject: "ports".to_owned(), ..warning(message) });
+        drafts.push(warning(message).with_subject("ports"));
     }
     drafts
 }

@@ -6,8 +6,10 @@ use oxkeeper_zab::{Role, stall_threshold_ms};
 
 /// Detects stalled writes, from this server's pending writes or from the leader's report.
 pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
-    let (service, ensemble) = (&facts.service, facts.ensemble.as_ref());
-    // The leader, which looks twice in a tick, notices a stall within the same time.
+    let service = &facts.service;
+    let ensemble = facts.ensemble.as_ref();
+
+    // The leader checks twice per tick, so it notices a stall within the same time.
     let longest_ms = stall_threshold_ms(facts.tick_ms) * 3 / 2;
     let since_ms = facts
         .write_pending_since_ms
@@ -17,12 +19,13 @@ pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
     if !service.is_serving || !(since_ms.is_some() || is_reported_by_leader) {
         return None;
     }
+
     let remedy = match ensemble.map(|ensemble| (ensemble.role, ensemble.leader)) {
         None => "check the transaction log disk".to_owned(),
         Some((Role::Following | Role::Observing, Some(leader))) if !is_reported_by_leader => {
             format!(
-                "this server may lag behind the leader: check the network to server {leader}, and the \
-             health of server {leader}, which lists servers that are down or lagging"
+                "this server may lag behind the leader: check the network to server {leader}, and \
+                 the health of server {leader}, which lists servers that are down or lagging"
             )
         }
         Some((Role::Following | Role::Observing, Some(leader))) => format!(
@@ -39,8 +42,12 @@ pub(super) fn writes(facts: &Facts) -> Option<DraftFinding> {
 }
 
 pub(super) fn reactors(facts: &Facts) -> Option<DraftFinding> {
-    let turn_ms = Some(facts.longest_turn_ms.min(age_ms(facts, facts.unpaused_since_ms)))
-        .filter(|turn_ms| *turn_ms > GRACE_PERIOD_MS)?;
+    // A pause of the whole process does not count as a stall.
+    let turn_ms = facts.longest_turn_ms.min(age_ms(facts, facts.unpaused_since_ms));
+    if turn_ms <= GRACE_PERIOD_MS {
+        return None;
+    }
+
     let severity =
         if turn_ms > CRITICAL_DURATION_MS { Severity::Critical } else { Severity::Warning };
     let remedy = "check whether log output is blocked; get a thread dump with kill -3; restart \
@@ -57,6 +64,7 @@ pub(super) fn reactors(facts: &Facts) -> Option<DraftFinding> {
 pub(super) fn output_backlog(facts: &Facts) -> Option<DraftFinding> {
     /// A shorter overrun is a burst that clients absorb.
     const SUSTAINED_MS: u64 = 3_000;
+
     let since_ms =
         facts.over_budget_since_ms.filter(|ms| facts.now.mono_ms >= ms + SUSTAINED_MS)?;
     let draft = DraftFinding::new(

@@ -21,5 +21,5 @@ pub(super) fn finding(
 ) -> DraftFinding {
     let message = format!("the {purpose} port {port} is not served: {reason}");
     let draft = DraftFinding::new(Kind::PortUnserved, Severity::Warning, message, *remedy);
-    DraftFinding { subject: (*purpose).to_owned(), ..draft }
+    draft.with_subject(*purpose)
 }

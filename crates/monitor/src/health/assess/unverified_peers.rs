@@ -29,5 +29,5 @@ pub(super) fn finding(facts: &Facts) -> Option<DraftFinding> {
     let listed = Vec::from_iter(peers.into_iter().take(MAX_LISTED)).join(", ");
     let message = format!("a peer is connected with a certificate that names no member: {listed}");
     let draft = DraftFinding::new(Kind::CertificateHost, Severity::Warning, message, REMEDY);
-    Some(DraftFinding { subject: "incoming".to_owned(), ..draft })
+    Some(draft.with_subject("incoming"))
 }

@@ -1,14 +1,14 @@
 //! Distributions by key, such as the bytes read from each top-level znode.
 //!
 //! Clients choose the keys, and a distribution takes up to 4.8 KB. So the server has one table of
-//! them, with one bound. A thread collects its values in a small [`PendingSamples`], which is moved to the
-//! table when it is full, and before the metrics are read or reset. A backlog is locked before the
-//! table.
+//! them, with one bound. A thread collects its values in a small [`PendingSamples`], which is moved
+//! to the table when it is full, and before the metrics are read or reset. Pending samples are
+//! locked before the table.
 
 use super::*;
 use std::ops::Range;
 
-/// A backlog is full with so many runs, or so many bytes of keys.
+/// [`PendingSamples`] are flushed at this many runs, or this many bytes of keys.
 const MAX_RUNS: usize = 128;
 const MAX_TEXT_BYTES: usize = 4096;
 
@@ -18,6 +18,7 @@ pub(super) type Cells = HashMap<Arc<str>, Arc<SummaryCell>>;
 /// Values of one thread and one set that are not in the table yet.
 #[derive(Default)]
 pub(super) struct PendingSamples {
+    /// The keys of the runs, concatenated.
     text: String,
     runs: Vec<Run>,
 }
@@ -35,7 +36,10 @@ impl PendingSamples {
     pub fn push(&mut self, key: &str, value: i64, times: u64) {
         let is_same = |run: &&mut Run| self.text.as_bytes()[run.key.start..] == *key.as_bytes();
         let key = match self.runs.last_mut().filter(is_same) {
-            Some(last) if last.value == value => return last.times += times,
+            Some(last) if last.value == value => {
+                last.times += times;
+                return;
+            }
             Some(last) => last.key.clone(),
             None => {
                 self.text.push_str(key);
@@ -51,7 +55,9 @@ impl PendingSamples {
     }
 
     pub fn flush(&mut self, shared: &Shared, set: SummarySet) {
-        let (mut cells, detail) = (lock(&shared.sets[set.index()]), shared.detail(set.detail()));
+        let mut cells = lock(&shared.sets[set.index()]);
+        let detail = shared.detail(set.detail());
+
         for runs in self.runs.chunk_by(|one, next| one.key == next.key) {
             let key = &self.text[runs[0].key.clone()];
             let cell = match cells.get(key) {
@@ -59,8 +65,11 @@ impl PendingSamples {
                 None if !shared.accepts_key(cells.len(), key) => continue,
                 None => cells.entry(key.into()).or_insert(Arc::new(SummaryCell::new())),
             };
-            runs.iter().for_each(|run| cell.observe(|| detail, run.value, run.times));
+            for run in runs {
+                cell.observe(|| detail, run.value, run.times);
+            }
         }
+
         self.runs.clear();
         self.text.clear();
         // A rejected key may be as long as a request.
@@ -88,6 +97,8 @@ impl Shared {
     }
 
     pub(super) fn reset_set(&self, set: SummarySet) {
-        self.flushed(set).values_mut().for_each(|cell| *cell = Arc::new(SummaryCell::new()));
+        for cell in self.flushed(set).values_mut() {
+            *cell = Arc::new(SummaryCell::new());
+        }
     }
 }

@@ -79,11 +79,11 @@ pub struct SummaryReading {
     pub count: u64,
     /// Their sum.
     pub sum: i64,
-    /// The least, 0 without values.
+    /// The minimum, 0 without values.
     pub min: i64,
-    /// The greatest, 0 without values.
+    /// The maximum, 0 without values.
     pub max: i64,
-    /// 50 %, 95 %, 99 % and 99.9 % of the values lie below; only for advanced summaries.
+    /// p50, p95, p99 and p999; only for advanced summaries.
     pub percentiles: Option<[i64; 4]>,
 }
 
@@ -94,9 +94,13 @@ impl SummaryReading {
     }
 
     pub(super) fn merge<'a>(detail: Detail, cells: impl Iterator<Item = &'a SummaryCell>) -> Self {
-        let (mut count, mut sum, mut min, mut max) = (0, 0i64, i64::MAX, i64::MIN);
-        // Most cells are empty, since each thread records only a few metrics.
+        let mut count = 0;
+        let mut sum = 0i64;
+        let mut min = i64::MAX;
+        let mut max = i64::MIN;
         let mut merged = None;
+
+        // Most cells are empty, since each thread records only a few metrics.
         for cell in cells.filter(|cell| cell.count() > 0) {
             count += cell.count();
             sum = sum.wrapping_add(cell.sum());
@@ -106,7 +110,14 @@ impl SummaryReading {
                 cell.add_to(merged.get_or_insert_with(MergedHistogram::new));
             }
         }
-        let (min, max) = if min > max { (0, 0) } else { (min, max) };
+
+        // There were no values.
+        if min > max {
+            min = 0;
+            max = 0;
+        }
+
+        // The middle of a bucket may lie outside of the observed values.
         let quantile = |part| merged.as_ref().map_or(0, |all| all.quantile(part).clamp(min, max));
         let percentiles =
             (detail == Detail::Advanced).then(|| [0.5, 0.95, 0.99, 0.999].map(quantile));

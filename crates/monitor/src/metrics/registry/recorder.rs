@@ -42,7 +42,7 @@ impl Recorder {
         self.observe_repeated(summary, value, 1);
     }
 
-    /// Adds a value so many times.
+    /// Adds a value `times` times.
     #[inline]
     pub fn observe_repeated(&self, summary: Summary, value: i64, times: u64) {
         if times > 0 {
@@ -55,12 +55,12 @@ impl Recorder {
         self.observe_repeated_for_key(set, key, value, 1);
     }
 
-    /// Adds a value so many times to the distribution of a key.
+    /// Adds a value `times` times to the distribution of a key.
     pub fn observe_repeated_for_key(&self, set: SummarySet, key: &str, value: i64, times: u64) {
-        let mut backlog = lock(&self.shard.sets[set.index()]);
-        backlog.push(key, value, times);
-        if backlog.is_full() {
-            backlog.flush(&self.shared, set);
+        let mut pending = lock(&self.shard.sets[set.index()]);
+        pending.push(key, value, times);
+        if pending.is_full() {
+            pending.flush(&self.shared, set);
         }
     }
 
@@ -76,13 +76,16 @@ impl Recorder {
         if latency_ms < 0 || count == 0 {
             return;
         }
+
         let shard = self.shard();
         shard.latency.observe(|| Detail::Basic, latency_ms, count);
+
         let summary = match kind {
             RequestKind::Read => Summary::ReadLatency,
             RequestKind::Update => Summary::UpdateLatency,
         };
         shard.summaries[summary.index()].observe(|| Detail::Advanced, latency_ms, count);
+
         // A read waits for the earlier writes of its session, and for nothing else.
         if kind == RequestKind::Read && self.shared.is_member.load(Relaxed) {
             shard.summaries[Summary::ReadCommitProcTime.index()].observe(
@@ -103,7 +106,7 @@ impl Recorder {
         }
     }
 
-    /// Returns the thread's part, cleared if there was a reset since the last record.
+    /// Returns the thread's shard, cleared if there was a reset since the last record.
     #[inline]
     pub(super) fn shard(&self) -> &Shard {
         let generation = self.shared.generation.load(Relaxed);
@@ -135,7 +138,7 @@ impl Batch<'_> {
         self.observe_repeated(summary, value, 1);
     }
 
-    /// Adds a value so many times.
+    /// Adds a value `times` times.
     #[inline]
     pub fn observe_repeated(&self, summary: Summary, value: i64, times: u64) {
         if times > 0 {
@@ -156,7 +159,8 @@ impl Batch<'_> {
         for value in values {
             if value != run {
                 self.observe_repeated(summary, run, times);
-                (run, times) = (value, 0);
+                run = value;
+                times = 0;
             }
             times += 1;
         }
@@ -186,6 +190,7 @@ impl Batch<'_> {
     pub fn response_sizes(&self, sizes: ResponseSizes) {
         let cells = &self.shard.response_sizes;
         cells.last.store(sizes.last, Relaxed);
+
         let min = cells.min.load(Relaxed);
         if min < 0 || sizes.min < min {
             cells.min.store(sizes.min, Relaxed);
