@@ -1,6 +1,8 @@
 //! Connects the state machine of a client to its sockets. All of this runs under the handle's lock,
 //! and never blocks.
 
+mod probe;
+
 use crate::Security;
 use crate::handle::{Inbox, Resolve};
 use crate::login::Step;
@@ -9,6 +11,7 @@ use oxkeeper_client::{Batch, Client, HostPort, Input, Level, Output, RequestBatc
 use oxkeeper_net::Stream;
 use oxkeeper_net::mio::{Interest, Registry, Token};
 use oxkeeper_sasl::{Initiator, InitiatorStep};
+use probe::Probe;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -107,16 +110,6 @@ struct Login {
     initiator: Option<Box<dyn Initiator>>,
     /// Whether a step has begun on this connection and waits for a KDC, as far as we know.
     waits_for_kdc: bool,
-}
-
-/// A second connection that asks whether a server is read-write.
-struct Probe {
-    stream: Stream,
-    is_up: bool,
-    tls: Option<Box<TlsLayer>>,
-    deadline_ms: u64,
-    is_sent: bool,
-    answer: Vec<u8>,
 }
 
 /// An output of the state machine that concerns sockets.
@@ -555,60 +548,6 @@ impl Engine {
         self.probe = None;
         self.client.handle(now_ms, Input::Probed { is_read_write });
         self.drain(now_ms, turn);
-    }
-}
-
-impl Probe {
-    /// Continues without blocking. Returns whether the server is read-write, as soon as that is
-    /// known.
-    fn step(&mut self, buffer: &mut [u8]) -> Option<bool> {
-        if !self.is_up {
-            match connect_outcome(&self.stream)? {
-                Ok(()) => self.is_up = true,
-                Err(_) => return Some(false),
-            }
-        }
-        loop {
-            if let Err(error) = self.ask() {
-                return (error.kind() != ErrorKind::WouldBlock).then_some(false);
-            }
-            match self.stream.read(buffer) {
-                // The server answers `rw`, `ro` or `null`, and closes the connection.
-                Ok(0) => return Some(self.answer == b"rw"),
-                Ok(count) => {
-                    match &mut self.tls {
-                        None => self.answer.extend_from_slice(&buffer[..count.min(8)]),
-                        Some(tls) => {
-                            if tls.receive(&mut buffer[..count], &mut self.answer).is_err() {
-                                return Some(false);
-                            }
-                        }
-                    }
-                    if self.answer.len() >= 2 {
-                        return Some(self.answer == b"rw");
-                    }
-                }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return None,
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return Some(false),
-            }
-        }
-    }
-
-    /// Sends the question once that is possible.
-    fn ask(&mut self) -> io::Result<()> {
-        if let Some(tls) = &mut self.tls {
-            tls.flush(&mut self.stream)?;
-        }
-        if self.is_sent || self.tls.as_ref().is_some_and(|tls| !tls.is_open()) {
-            return Ok(());
-        }
-        let count = match &mut self.tls {
-            None => self.stream.write(b"isro")?,
-            Some(tls) => tls.write(&mut self.stream, b"isro")?,
-        };
-        self.is_sent = count == 4;
-        if self.is_sent { Ok(()) } else { Err(ErrorKind::WriteZero.into()) }
     }
 }
 
