@@ -35,7 +35,7 @@ struct LargeReply {
 /// A completion or an event for the user of a client.
 #[derive(Clone, Copy, Debug)]
 pub enum Delivery<'a> {
-    /// A request has ended.
+    /// A request has got its reply, or has failed without one.
     Completed(Completion<'a>),
     /// A watched znode has changed.
     Watch(WatchEvent<'a>),

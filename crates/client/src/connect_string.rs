@@ -4,12 +4,16 @@
 use crate::Chroot;
 use std::fmt;
 
-/// A server.
+const DEFAULT_CLIENT_PORT: u16 = 2181;
+/// The characters for which C's `isspace` is true.
+const C_WHITESPACE: [char; 6] = [' ', '\t', '\n', '\r', '\x0b', '\x0c'];
+
+/// A server as the connect string names it, before DNS resolution.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HostPort {
     /// Name or address. IPv6 addresses have no brackets.
     pub host: String,
-    /// Client port.
+    /// The server's `clientPort`, or with TLS its `secureClientPort`.
     pub port: u16,
 }
 
@@ -28,10 +32,10 @@ pub enum HostError {
     /// Brackets are empty or not closed, or the host is a `dns-srv://` name.
     #[error("invalid host in {0}")]
     BadHost(String),
-    /// A port is no valid number.
+    /// A port is not a valid number.
     #[error("invalid port in {0}")]
     BadPort(String),
-    /// The part from the first slash on is no valid path.
+    /// The part from the first slash on is not a valid path.
     #[error("invalid chroot")]
     BadChroot,
     /// There is no server, although one is needed.
@@ -64,7 +68,7 @@ impl ConnectString {
     }
 
     /// Parses as the C client does: each entry needs a port, which may be octal or hexadecimal.
-    /// Leading blanks and empty entries are skipped, and IPv6 addresses need no brackets.
+    /// Leading whitespace and empty entries are skipped, and IPv6 addresses need no brackets.
     ///
     /// # Errors
     /// The cases in which `zookeeper_init` fails with EINVAL.
@@ -82,6 +86,7 @@ impl ConnectString {
     /// An entry has no valid port.
     pub fn hosts_like_c(text: &[u8]) -> Result<Vec<HostPort>, HostError> {
         Self::reject_dns_srv(text)?;
+
         let mut hosts = Vec::new();
         for entry in text.split(|byte| *byte == b',').filter(|entry| !entry.is_empty()) {
             let entry = oxkeeper_proto::java_string::decode(entry);
@@ -89,7 +94,7 @@ impl ConnectString {
                 entry.rsplit_once(':').ok_or_else(|| HostError::NoPort(entry.to_string()))?;
             let port =
                 port_like_strtol(port).ok_or_else(|| HostError::BadPort(entry.to_string()))?;
-            let host = host.trim_start_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c']);
+            let host = host.trim_start_matches(C_WHITESPACE);
             hosts.push(HostPort { host: without_brackets(host).to_string(), port });
         }
         Ok(hosts)
@@ -104,40 +109,38 @@ impl ConnectString {
         let (hosts, chroot) = split_chroot(text.as_bytes());
         let hosts = &text[..hosts.len()];
         let chroot = Chroot::new(chroot).ok_or(HostError::BadChroot)?;
-        let mut parsed = Vec::new();
+
         // Java trims control characters, too.
-        for entry in hosts
+        let hosts = hosts
             .split(',')
             .map(|entry| entry.trim_matches(|c| c <= ' '))
             .filter(|entry| !entry.is_empty())
-        {
-            let (host, port) = match entry.strip_prefix('[') {
-                Some(rest) => {
-                    let (host, rest) = rest
-                        .rsplit_once(']')
-                        .ok_or_else(|| HostError::BadHost(entry.to_string()))?;
-                    if host.is_empty() {
-                        return Err(HostError::BadHost(entry.to_string()));
-                    }
-                    let port = if rest.is_empty() {
-                        None
-                    } else {
-                        Some(rest.strip_prefix(':').unwrap_or(""))
-                    };
-                    (host, port)
-                }
-                None => match entry.rsplit_once(':') {
-                    Some((host, port)) => (host, Some(port).filter(|port| !port.is_empty())),
-                    None => (entry, None),
-                },
-            };
-            let port = port
-                .map_or(Ok(2181), str::parse)
-                .map_err(|_| HostError::BadPort(entry.to_string()))?;
-            parsed.push(HostPort { host: host.to_string(), port });
-        }
-        Ok(Self { hosts: parsed, chroot })
+            .map(host_like_java)
+            .collect::<Result<_, _>>()?;
+        Ok(Self { hosts, chroot })
     }
+}
+
+/// Parses `host` or `[host]`, with an optional `:port`.
+fn host_like_java(entry: &str) -> Result<HostPort, HostError> {
+    let (host, port) = match entry.strip_prefix('[') {
+        Some(rest) => match rest.rsplit_once(']') {
+            None | Some(("", _)) => return Err(HostError::BadHost(entry.to_string())),
+            Some((host, "")) => (host, None),
+            // Without a colon the port counts as empty, which is invalid.
+            Some((host, rest)) => (host, Some(rest.strip_prefix(':').unwrap_or(""))),
+        },
+        None => match entry.rsplit_once(':') {
+            Some((host, port)) => (host, Some(port).filter(|port| !port.is_empty())),
+            None => (entry, None),
+        },
+    };
+
+    let port = match port {
+        Some(port) => port.parse().map_err(|_| HostError::BadPort(entry.to_string()))?,
+        None => DEFAULT_CLIENT_PORT,
+    };
+    Ok(HostPort { host: host.to_string(), port })
 }
 
 fn split_chroot(text: &[u8]) -> (&[u8], &[u8]) {
@@ -151,13 +154,15 @@ fn without_brackets(host: &str) -> &str {
 /// Parses a port as `strtol` does with base 0. Numbers beyond 65535 are an error here, while the C
 /// client takes their low 16 bits.
 fn port_like_strtol(text: &str) -> Option<u16> {
-    let text = text.trim_start_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c']);
+    let text = text.trim_start_matches(C_WHITESPACE);
     let text = text.strip_prefix('+').unwrap_or(text);
     let (digits, radix) = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => (digits, 16),
         None if text.len() > 1 && text.starts_with('0') => (&text[1..], 8),
         None => (text, 10),
     };
+
+    // `from_str_radix` would also accept a plus sign.
     if !digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return None;
     }

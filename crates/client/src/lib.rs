@@ -9,6 +9,7 @@
 //! converts Rust strings.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod batch;
 mod buffers;

@@ -122,13 +122,13 @@ pub enum WatchesToRemove {
 pub enum Operation<'a> {
     /// create, create2, createContainer or createTTL, depending on the mode.
     Create {
-        /// Path of the new znode.
+        /// Path of the new znode. In sequential modes the server appends a number.
         path: &'a [u8],
-        /// Data. Null and empty data differ.
+        /// Initial data. `None` sends null, which differs from empty data.
         data: Option<&'a [u8]>,
-        /// ACL. `None` sends a null list.
+        /// Who may access the znode. `None` sends a null list.
         acl: Option<&'a [AclRef<'a>]>,
-        /// Kind of znode.
+        /// Whether the znode is ephemeral, sequential, a container, or has a TTL.
         mode: CreateMode,
         /// Time to live for the modes that have one, from 1 to 2^40 - 1; negative for all others.
         ttl_ms: i64,
@@ -136,117 +136,117 @@ pub enum Operation<'a> {
         /// one.
         with_stat: bool,
     },
-    /// delete
+    /// Deletes a znode that has no children.
     Delete {
-        /// Path of the znode.
+        /// The znode to delete.
         path: &'a [u8],
         /// Expected data version, -1 for any.
         version: i32,
     },
-    /// exists
+    /// Returns a znode's Stat, or `NO_NODE`.
     Exists {
-        /// Path of the znode.
+        /// The znode to look for.
         path: &'a [u8],
-        /// Watcher for the next change.
+        /// Watcher for its next creation, data change or deletion. It is set also on `NO_NODE`.
         watch: Option<WatcherId>,
     },
-    /// getData
+    /// Returns a znode's data and Stat.
     GetData {
-        /// Path of the znode.
+        /// The znode to read.
         path: &'a [u8],
-        /// Watcher for the next change.
+        /// Watcher for its next data change or its deletion.
         watch: Option<WatcherId>,
     },
-    /// getData of `/zookeeper/config`, without the chroot
+    /// Returns the data and Stat of `/zookeeper/config`, regardless of the chroot.
     GetConfig {
-        /// Watcher for the next change.
+        /// Watcher for the next reconfiguration.
         watch: Option<WatcherId>,
     },
-    /// setData
+    /// Replaces a znode's data, and returns the new Stat.
     SetData {
-        /// Path of the znode.
+        /// The znode to change.
         path: &'a [u8],
-        /// New data.
+        /// New data. `None` sends null, which differs from empty data.
         data: Option<&'a [u8]>,
         /// Expected data version, -1 for any.
         version: i32,
     },
-    /// getACL
+    /// Returns a znode's ACL and Stat.
     GetAcl {
-        /// Path of the znode.
+        /// The znode to read.
         path: &'a [u8],
     },
-    /// setACL
+    /// Replaces a znode's ACL, and returns the new Stat.
     SetAcl {
-        /// Path of the znode.
+        /// The znode to change.
         path: &'a [u8],
         /// New ACL. `None` sends a null list.
         acl: Option<&'a [AclRef<'a>]>,
         /// Expected ACL version, -1 for any.
         version: i32,
     },
-    /// getChildren, or getChildren2 with `with_stat`
+    /// Returns the names of a znode's children, in no defined order.
     GetChildren {
         /// Path of the parent.
         path: &'a [u8],
-        /// Watcher for the next change.
+        /// Watcher for the next creation or deletion of a child, or the deletion of the parent.
         watch: Option<WatcherId>,
-        /// Whether the reply has a Stat.
+        /// Whether to use getChildren2, whose reply has the parent's Stat.
         with_stat: bool,
     },
-    /// sync
+    /// Waits until the server has caught up with the leader.
     Sync {
         /// Any path. The reply repeats it.
         path: &'a [u8],
     },
-    /// check outside of a multi
+    /// Compares a znode's data version, outside of a multi.
     Check {
-        /// Path of the znode.
+        /// The znode whose version is compared.
         path: &'a [u8],
         /// Expected data version, -1 for any.
         version: i32,
     },
-    /// multi
+    /// Applies all of these operations in one transaction, or none of them.
     Multi(&'a [MultiOp<'a>]),
-    /// multiRead
+    /// Runs several reads in one request. Each has its own result or error.
     MultiRead(&'a [ReadOp<'a>]),
-    /// reconfig
+    /// Changes the members of the ensemble, and returns the new configuration.
     Reconfig {
         /// Servers to add or change: `server.N=...`, separated by commas.
         joining: Option<&'a [u8]>,
-        /// Numbers of servers to remove, separated by commas.
+        /// Ids of servers to remove, separated by commas.
         leaving: Option<&'a [u8]>,
         /// All servers of the new configuration, in place of the other two lists.
         members: Option<&'a [u8]>,
         /// Version of the configuration to change, -1 for any.
         from_config: i64,
     },
-    /// whoAmI
+    /// Returns the identities with which this connection has authenticated.
     WhoAmI,
-    /// getEphemerals
+    /// Returns the paths of this session's ephemeral znodes.
     GetEphemerals {
         /// Beginning of the paths to list.
         prefix: &'a [u8],
     },
-    /// getAllChildrenNumber
+    /// Returns the number of all descendants of a znode.
     GetAllChildrenNumber {
         /// Root of the counted subtree.
         path: &'a [u8],
     },
-    /// addWatch
+    /// Sets a watch that stays after it has fired.
     AddWatch {
-        /// Path of the znode.
+        /// The znode to watch, which need not exist.
         path: &'a [u8],
         /// Whether the watch covers descendants.
         mode: AddWatchMode,
-        /// Watcher to call.
+        /// Receives the events.
         watcher: WatcherId,
     },
     /// A request that the caller has encoded, with the chroot in its paths.
     Raw {
-        /// Operation.
+        /// The opcode for the request header.
         op: OpCode,
-        /// Bytes behind the request header.
+        /// Bytes after the request header.
         body: &'a [u8],
         /// Watch that the request sets.
         watch: Option<RawWatch<'a>>,
@@ -260,7 +260,7 @@ pub struct RawWatch<'a> {
     pub rule: TableKind,
     /// Path with the chroot.
     pub server_path: &'a [u8],
-    /// Watcher to call.
+    /// Receives the events.
     pub watcher: WatcherId,
 }
 
@@ -269,13 +269,13 @@ pub struct RawWatch<'a> {
 pub enum MultiOp<'a> {
     /// See [`Operation::Create`].
     Create {
-        /// Path of the new znode.
+        /// Path of the new znode. In sequential modes the server appends a number.
         path: &'a [u8],
-        /// Data.
+        /// Initial data. `None` sends null, which differs from empty data.
         data: Option<&'a [u8]>,
-        /// ACL. `None` sends a null list.
+        /// Who may access the znode. `None` sends a null list.
         acl: Option<&'a [AclRef<'a>]>,
-        /// Kind of znode.
+        /// Whether the znode is ephemeral, sequential, a container, or has a TTL.
         mode: CreateMode,
         /// Time to live for the modes that have one; negative for all others.
         ttl_ms: i64,
@@ -284,23 +284,23 @@ pub enum MultiOp<'a> {
     },
     /// See [`Operation::Delete`].
     Delete {
-        /// Path of the znode.
+        /// The znode to delete.
         path: &'a [u8],
         /// Expected data version, -1 for any.
         version: i32,
     },
     /// See [`Operation::SetData`].
     SetData {
-        /// Path of the znode.
+        /// The znode to change.
         path: &'a [u8],
-        /// New data.
+        /// New data. `None` sends null, which differs from empty data.
         data: Option<&'a [u8]>,
         /// Expected data version, -1 for any.
         version: i32,
     },
-    /// See [`Operation::Check`].
+    /// Makes the multi fail unless a znode exists with this version.
     Check {
-        /// Path of the znode.
+        /// The znode whose version is compared.
         path: &'a [u8],
         /// Expected data version, -1 for any.
         version: i32,
@@ -312,7 +312,7 @@ pub enum MultiOp<'a> {
 pub enum ReadOp<'a> {
     /// See [`Operation::GetData`].
     GetData {
-        /// Path of the znode.
+        /// The znode to read.
         path: &'a [u8],
     },
     /// See [`Operation::GetChildren`].
@@ -417,8 +417,10 @@ impl RequestBatch {
     }
 }
 
-/// Position of the xid in a frame, behind the length.
+/// Position of the xid in a frame, after the length.
 pub(crate) const XID_OFFSET: usize = 4;
+/// Bytes of the xid and the opcode, with which each request begins.
+pub(crate) const REQUEST_HEADER_BYTES: usize = 8;
 
 /// Appends the frame of a request. On an error the buffer is unchanged.
 #[inline]
@@ -428,17 +430,32 @@ pub(crate) fn encode_frame(
     xid: i32,
     operation: &Operation<'_>,
 ) -> Result<(OpCode, Option<Box<WatchEffect>>), SubmitError> {
-    let at = out.len();
-    out.extend_from_slice(&[0; 4]);
-    out.int(xid);
     let op = operation.op();
+    let at = begin_frame(out);
+    out.int(xid);
     out.int(op.0);
+
     let encoded = encode_body(out, chroot, operation)
         .and_then(|effect| finish_frame(out, at).map(|()| (op, effect)));
     if encoded.is_err() {
         out.truncate(at);
     }
     encoded
+}
+
+/// Appends the frame of a request that has no body, such as a ping.
+pub(crate) fn push_empty_request(out: &mut Vec<u8>, xid: i32, op: OpCode) {
+    out.int(REQUEST_HEADER_BYTES as i32);
+    out.int(xid);
+    out.int(op.0);
+}
+
+/// Reserves the length of a frame, and returns its position for [`finish_frame`].
+#[inline]
+pub(crate) fn begin_frame(out: &mut Vec<u8>) -> usize {
+    let at = out.len();
+    out.extend_from_slice(&[0; 4]);
+    at
 }
 
 /// Writes the length of a frame that begins at `at` and reaches to the end.
@@ -449,7 +466,7 @@ pub(crate) fn finish_frame(out: &mut [u8], at: usize) -> Result<(), SubmitError>
 }
 
 impl Operation<'_> {
-    /// Returns the operation code.
+    /// Returns the opcode with which the request is sent.
     pub fn op(&self) -> OpCode {
         match self {
             Self::Create { mode, with_stat, .. } => mode.op(*with_stat),
@@ -524,19 +541,13 @@ fn encode_body(
             for operation in operations {
                 put_multi_op(out, chroot, operation)?;
             }
-            put_multi_header(out, -1, true);
+            put_multi_end(out);
         }
         Operation::MultiRead(operations) => {
             for operation in operations {
-                let (op, path) = match *operation {
-                    ReadOp::GetData { path } => (OpCode::GET_DATA, path),
-                    ReadOp::GetChildren { path } => (OpCode::GET_CHILDREN, path),
-                };
-                put_multi_header(out, op.0, false);
-                put_path(out, chroot, path, false)?;
-                out.boolean(false);
+                put_read_op(out, chroot, operation)?;
             }
-            put_multi_header(out, -1, true);
+            put_multi_end(out);
         }
         Operation::Reconfig { joining, leaving, members, from_config } => {
             out.buffer(joining);
@@ -604,6 +615,7 @@ pub(crate) fn put_path(
     if path.len() > MAX_BODY_BYTES || !path::is_valid(path, is_sequential) {
         return Err(SubmitError::BadArguments);
     }
+
     out.int(chroot.pushed_length(path) as i32);
     chroot.push(path, out);
     Ok(())
@@ -640,6 +652,7 @@ fn put_create(out: &mut Vec<u8>, chroot: &Chroot, create: Create<'_>) -> Result<
     if !ttl_fits {
         return Err(SubmitError::BadArguments);
     }
+
     put_path(out, chroot, path, mode.is_sequential())?;
     put_data(out, data)?;
     put_acl(out, acl);
@@ -653,7 +666,29 @@ fn put_create(out: &mut Vec<u8>, chroot: &Chroot, create: Create<'_>) -> Result<
 fn put_multi_header(out: &mut Vec<u8>, kind: i32, is_last: bool) {
     out.int(kind);
     out.boolean(is_last);
+    // The error code, which only replies use.
     out.int(-1);
+}
+
+fn put_multi_end(out: &mut Vec<u8>) {
+    put_multi_header(out, -1, true);
+}
+
+fn put_read_op(
+    out: &mut Vec<u8>,
+    chroot: &Chroot,
+    operation: &ReadOp<'_>,
+) -> Result<(), SubmitError> {
+    let (op, path) = match *operation {
+        ReadOp::GetData { path } => (OpCode::GET_DATA, path),
+        ReadOp::GetChildren { path } => (OpCode::GET_CHILDREN, path),
+    };
+
+    put_multi_header(out, op.0, false);
+    put_path(out, chroot, path, false)?;
+    // The watch flag.
+    out.boolean(false);
+    Ok(())
 }
 
 fn put_multi_op(

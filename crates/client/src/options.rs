@@ -1,4 +1,4 @@
-//! Settings of a client.
+//! The settings with which a [`Client`](crate::Client) is created.
 
 use crate::{Chroot, HostPort, WatcherId};
 use oxkeeper_proto::SessionId;
@@ -6,7 +6,7 @@ use oxkeeper_proto::SessionId;
 /// The password of a session. Servers make all of them this long.
 pub type Password = [u8; 16];
 
-/// Settings of a client.
+/// The servers, the session and the security of a client. Start from [`Options::new`].
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Servers, with names or addresses.
@@ -29,7 +29,7 @@ pub struct Options {
     pub first_xid: i32,
     /// Length of the longest frame accepted from a server. A longer one ends the connection.
     pub max_frame_bytes: usize,
-    /// Least time between two lookups of the hosts' names while connected. 0 looks them up with
+    /// Minimum time between two lookups of the hosts' names while connected. 0 looks them up with
     /// each ping, a negative number never.
     pub resolution_delay_ms: i64,
     /// Watcher of session events, besides all watchers that are registered for something.

@@ -128,7 +128,7 @@ pub enum Output<'a> {
     SaslStart(SocketAddr),
     /// The server has sent this SASL token; answer with [`Input::Sasl`].
     SaslToken(&'a [u8]),
-    /// A request has ended. Each request does so exactly once.
+    /// A request has got its reply, or has failed without one. This comes once for each request.
     Completed(Completion<'a>),
     /// A watched znode has changed.
     Watch(WatchEvent<'a>),
@@ -140,12 +140,12 @@ pub enum Output<'a> {
     Log(Level, String),
 }
 
-/// The end of a request.
+/// The outcome of a request: the server's reply, or the reason why there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Completion<'a> {
     /// Tag that the caller has given to the request.
     pub tag: u64,
-    /// Operation of the request.
+    /// Opcode of the request, which determines the format of `body`.
     pub op: OpCode,
     /// xid of the request, or 0 if it had none.
     pub xid: i32,
@@ -163,9 +163,9 @@ pub struct Completion<'a> {
 /// A request that was sent, see [`crate::Client::note_requests`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotedRequest {
-    /// xid of the request.
+    /// The number that the request has on the wire, and that its reply repeats.
     pub xid: i32,
-    /// Operation of the request.
+    /// The opcode in the request header.
     pub op: OpCode,
     /// Path with the chroot, if the operation has one.
     pub path: Vec<u8>,
@@ -193,9 +193,9 @@ pub struct SessionEvent<'a> {
     pub state: State,
     /// Watchers to call: all that are registered for something, then the default watcher.
     pub watchers: &'a [WatcherId],
-    /// Id of the session.
+    /// The id that the server has assigned, as it appears in the server's log.
     pub session: SessionId,
-    /// Password of the session.
+    /// With the id, it lets another client resume the session.
     pub password: &'a Password,
 }
 
@@ -208,7 +208,7 @@ pub enum Level {
     Warn = 2,
     /// The session has changed.
     Info = 3,
-    /// Details for debugging.
+    /// Details that operators do not normally need.
     Debug = 4,
 }
 

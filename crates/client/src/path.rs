@@ -7,11 +7,13 @@ pub fn is_valid(path: &[u8], is_sequential: bool) -> bool {
         return true;
     }
     let [b'/', rest @ ..] = path else { return false };
+
     let is_name = |component: &[u8]| !matches!(component, b"" | b"." | b"..");
     let mut start = 0;
     for (at, byte) in rest.iter().enumerate() {
         match byte {
             b'/' if is_name(&rest[start..at]) => start = at + 1,
+            // The C client's comparison is off by one, so it accepts the control character 0x1f.
             b'/' | ..0x1f => return false,
             _ => {}
         }

@@ -15,7 +15,7 @@ fn text<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], JuteError> {
     Ok(r.buffer()?.unwrap_or_default())
 }
 
-/// Decodes the reply to a create. Only that to create itself has no Stat.
+/// Decodes the reply to a create. It has a Stat unless the opcode was `create`.
 ///
 /// # Errors
 /// The body has another format.
@@ -34,6 +34,7 @@ pub fn created(body: &[u8]) -> Result<(&[u8], Option<Stat>), JuteError> {
 pub fn stat(body: &[u8]) -> Result<Stat, JuteError> {
     // Most replies have one. Unlike in `Stat::read`, the compiler checks the length only once.
     const STAT_BYTES: usize = 68;
+
     let mut r = reader(body.first_chunk::<STAT_BYTES>().ok_or(JuteError::EndOfInput)?);
     Ok(Stat {
         czxid: r.long()?,
@@ -80,17 +81,17 @@ pub fn number(body: &[u8]) -> Result<i32, JuteError> {
 #[derive(Clone, Debug)]
 pub struct Strings<'a> {
     reader: Reader<'a>,
-    left: usize,
+    remaining: usize,
 }
 
 impl<'a> Strings<'a> {
     fn read(r: &mut Reader<'a>) -> Result<Self, JuteError> {
-        let left = count(r)?;
+        let remaining = count(r)?;
         let reader = r.clone();
-        for _ in 0..left {
+        for _ in 0..remaining {
             r.buffer()?;
         }
-        Ok(Self { reader, left })
+        Ok(Self { reader, remaining })
     }
 }
 
@@ -98,12 +99,12 @@ impl<'a> Iterator for Strings<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
-        self.left = self.left.checked_sub(1)?;
+        self.remaining = self.remaining.checked_sub(1)?;
         Some(text(&mut self.reader).unwrap_or_default())
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        (self.remaining, Some(self.remaining))
     }
 }
 
@@ -138,9 +139,9 @@ pub fn strings(body: &[u8]) -> Result<(Strings<'_>, Option<Stat>), JuteError> {
 pub struct AclEntry<'a> {
     /// Bits of [`oxkeeper_proto::perms`].
     pub perms: i32,
-    /// The scheme.
+    /// Authentication scheme, such as `world` or `digest`.
     pub scheme: &'a [u8],
-    /// The id.
+    /// Identity within the scheme, such as `anyone`.
     pub id: &'a [u8],
 }
 
@@ -177,18 +178,18 @@ pub enum MultiResult<'a> {
     Created {
         /// Path of the new znode, with the chroot.
         path: &'a [u8],
-        /// Stat of the new znode; `None` for create itself.
+        /// Stat of the new znode; `None` if the opcode was `create`.
         stat: Option<Stat>,
     },
     /// A delete has succeeded.
     Deleted,
-    /// A setData has succeeded.
+    /// A setData has succeeded, and this is the new Stat.
     Set(Stat),
     /// A check has succeeded.
     Checked,
-    /// Result of a getData.
+    /// Result of a getData. Null data is `None`.
     Data(Option<&'a [u8]>, Stat),
-    /// Result of a getChildren.
+    /// The names that a getChildren has found.
     Children(Strings<'a>),
     /// The operation was not executed. Within a failed multi, OK stands before the operation
     /// that has failed, and [`ErrorCode::RUNTIME_INCONSISTENCY`] after it.
@@ -209,6 +210,7 @@ pub fn multi(body: &[u8]) -> Result<Vec<MultiResult<'_>>, JuteError> {
         if is_last {
             return Ok(results);
         }
+
         results.push(match op.kind() {
             Some(OpKind::Write(WriteKind::Create)) => {
                 MultiResult::Created { path: text(&mut r)?, stat: None }

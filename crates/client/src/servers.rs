@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 /// An IP version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressFamily {
-    /// IPv4.
+    /// Addresses such as `192.0.2.1`.
     Ipv4,
-    /// IPv6.
+    /// Addresses such as `2001:db8::1`.
     Ipv6,
 }
 
@@ -120,38 +120,47 @@ impl Servers {
         {
             return Update::Stay;
         }
+
         if self.shuffle {
             self.random.shuffle(&mut list);
         }
         let before = std::mem::replace(&mut self.addresses, list);
         self.next = 0;
         self.sort_by_family();
+
         self.outage.silent.retain(|address| seen.contains(address));
         self.outage.refusing.clear();
         self.outage.retries.clear();
         self.failed = 0;
         self.moving = None;
-        if before.is_empty() {
-            return Update::Stay;
-        }
+
+        if before.is_empty() { Update::Stay } else { self.rebalance(&before) }
+    }
+
+    /// Decides whether this client moves after the list has changed from `before`, and where to.
+    fn rebalance(&mut self, before: &[SocketAddr]) -> Update {
         let (old, new): (VecDeque<_>, VecDeque<_>) =
             self.addresses.iter().partition(|address| before.contains(address));
-        let (old_count, before_count, count) =
-            (old.len() as f64, before.len() as f64, self.addresses.len() as f64);
-        let is_here = self.current.is_some_and(|current| seen.contains(&current));
+        let old_count = old.len() as f64;
+        let before_count = before.len() as f64;
+        let count = self.addresses.len() as f64;
+        let is_still_listed = self.current.is_some_and(|current| self.addresses.contains(&current));
+
         let new_share = if count > before_count {
-            if is_here && self.random.unit() >= 1.0 - before_count / count {
+            // Just enough clients move to give the new servers their share.
+            if is_still_listed && self.random.unit() >= 1.0 - before_count / count {
                 return Update::Stay;
             }
             1.0
-        } else if is_here {
+        } else if is_still_listed {
             return Update::Stay;
         } else if before_count > old_count {
             1.0 - old_count * (before_count - count) / (count * (before_count - old_count))
         } else {
-            // The new list is empty.
+            // No server was added or removed, which `update` has already ruled out.
             1.0
         };
+
         self.moving = Some(Move { old, new, new_share });
         Update::Move
     }
@@ -189,6 +198,7 @@ impl Servers {
         if let Some(preferred) = self.preferred.take().or_else(|| self.outage.retries.pop_front()) {
             return Some(preferred);
         }
+
         if let Some(moving) = &mut self.moving {
             let wants_new = self.random.unit() < moving.new_share;
             let taken =
@@ -200,6 +210,7 @@ impl Servers {
             }
             self.moving = None;
         }
+
         let address = *self.addresses.get(self.next)?;
         self.next = (self.next + 1) % self.addresses.len();
         Some(address)
@@ -242,9 +253,12 @@ impl Servers {
         self.outage.attempts = self.outage.attempts.saturating_add(1);
         self.outage.refusing.retain(|address| *address != current);
         self.outage.silent.retain(|address| *address != current);
+
         if !has_timed_out {
-            return self.outage.refusing.push_back(current);
+            self.outage.refusing.push_back(current);
+            return;
         }
+
         self.outage.silent.push(current);
         if self.has_round_failed() {
             // Two full timeouts in a row would outlast the session, although a server that was

@@ -1,7 +1,7 @@
 //! The watches of a client: which watchers an event concerns, and what a new connection has to
 //! register again. Paths include the chroot.
 
-use crate::operation::{TableKind, WatchesToRemove};
+use crate::operation::{TableKind, WatchesToRemove, begin_frame, finish_frame};
 use crate::output::WatcherId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
 use oxkeeper_proto::{ErrorCode, EventType, OpCode, Write};
@@ -60,7 +60,7 @@ impl Watchers {
 const SET_WATCHES_BYTES: usize = 128 * 1024;
 
 /// Number of watchers up to which [`Seen`] searches a list.
-const SHORT: usize = 16;
+const MAX_LIST_SEARCH: usize = 16;
 
 impl Watches {
     /// Registers the watch that a request has set, if its reply has this effect. An exists sets a
@@ -74,6 +74,7 @@ impl Watches {
             (TableKind::PersistentRecursive, ErrorCode::OK) => &mut self.recursive,
             _ => return,
         };
+
         match table.get_mut(path) {
             Some(watchers) => watchers.add(watcher),
             None => drop(table.insert(path.into(), Watchers::One(watcher))),
@@ -119,10 +120,12 @@ impl Watches {
             &mut self.persistent,
             &mut self.recursive,
         ];
+
         for (table, is_chosen) in all.into_iter().zip(chosen(which)) {
             if !is_chosen {
                 continue;
             }
+
             let is_empty = match (table.get_mut(path), watcher) {
                 (None, _) => false,
                 (Some(_), None) => true,
@@ -147,10 +150,12 @@ impl Watches {
         let data = if is_change || is_delete { self.data.remove(path) } else { None };
         let exist = if is_change || is_delete { self.exist.remove(path) } else { None };
         let child = if is_child || is_delete { self.child.remove(path) } else { None };
-        let slice = |watchers: &'_ Option<Watchers>| {
+
+        let count = |watchers: &'_ Option<Watchers>| {
             watchers.as_ref().map_or(0, |watchers| watchers.as_slice().len())
         };
-        if slice(&data) + slice(&exist) + slice(&child) == 1 {
+        if count(&data) + count(&exist) + count(&child) == 1 {
+            // A single watcher needs no search for duplicates, which would allocate.
             let one = data.or(exist).or(child).expect("one of them has it");
             fired.extend_from_slice(one.as_slice());
         } else {
@@ -159,27 +164,32 @@ impl Watches {
                 // Later groups are called first, and a watcher in several groups with the last of
                 // them: collect in reverse.
                 let at = fired.len();
-                fired.extend(group.as_slice().iter().filter(|watcher| seen.is_new(**watcher)));
+                fired.extend(group.as_slice().iter().filter(|watcher| seen.insert(**watcher)));
                 fired[at..].reverse();
             }
             fired.reverse();
         }
-        if self.persistent.is_empty() && self.recursive.is_empty()
-            || !(is_change || is_delete || is_child)
-        {
-            return;
+
+        let has_persistent = !self.persistent.is_empty() || !self.recursive.is_empty();
+        if has_persistent && (is_change || is_delete || is_child) {
+            self.collect_persistent(path, is_child, fired);
         }
+    }
+
+    /// Appends the persistent and recursive watchers of an event that are not in `fired` yet.
+    fn collect_persistent(&self, path: &[u8], is_child: bool, fired: &mut Vec<WatcherId>) {
         let mut seen = Seen::default();
         for watcher in fired.iter() {
-            seen.is_new(*watcher);
+            seen.insert(*watcher);
         }
+
         let own = self.persistent.get(path).into_iter();
         // Recursive watches get no events of children, since they get those of each child itself.
         let above =
             if is_child || self.recursive.is_empty() { None } else { Some(with_ancestors(path)) };
         let above = above.into_iter().flatten().filter_map(|path| self.recursive.get(path));
         for watchers in own.chain(above) {
-            fired.extend(watchers.as_slice().iter().filter(|watcher| seen.is_new(**watcher)));
+            fired.extend(watchers.as_slice().iter().filter(|watcher| seen.insert(**watcher)));
         }
     }
 
@@ -187,10 +197,11 @@ impl Watches {
     pub fn all(&self, last: WatcherId, all: &mut Vec<WatcherId>) {
         all.clear();
         let mut seen = Seen::default();
-        seen.is_new(last);
+        seen.insert(last);
+
         for table in [&self.child, &self.exist, &self.data, &self.persistent, &self.recursive] {
             for watchers in table.values() {
-                all.extend(watchers.as_slice().iter().filter(|watcher| seen.is_new(**watcher)));
+                all.extend(watchers.as_slice().iter().filter(|watcher| seen.insert(**watcher)));
             }
         }
         all.push(last);
@@ -205,28 +216,46 @@ impl Watches {
             .enumerate()
             .flat_map(|(number, table)| table.keys().map(move |path| (number, path)))
             .peekable();
+
         while paths.peek().is_some() {
-            let mut lists: [(i32, Vec<u8>); 5] = Default::default();
+            let mut lists: [PathList; 5] = Default::default();
             let mut bytes = 0;
             while bytes < SET_WATCHES_BYTES {
                 let Some((number, path)) = paths.next() else { break };
                 bytes += path.len();
-                lists[number].0 += 1;
-                lists[number].1.buffer(Some(path));
+                lists[number].count += 1;
+                lists[number].encoded.buffer(Some(path));
             }
-            let is_classic = lists[3].0 == 0 && lists[4].0 == 0;
-            let lists = if is_classic { &lists[..3] } else { &lists[..] };
-            let length = 4 + 4 + 8 + lists.iter().map(|(_, bytes)| 4 + bytes.len()).sum::<usize>();
-            out.int(i32::try_from(length).expect("a path is shorter than 2 GiB"));
-            out.int(xid);
-            out.int(if is_classic { OpCode::SET_WATCHES.0 } else { OpCode::SET_WATCHES2.0 });
-            out.long(last_zxid);
-            for (count, bytes) in lists {
-                out.int(*count);
-                out.extend_from_slice(bytes);
-            }
+            push_set_watches_frame(&lists, last_zxid, xid, out);
         }
     }
+}
+
+/// The paths of one table in a SetWatches request.
+#[derive(Default)]
+struct PathList {
+    count: i32,
+    encoded: Vec<u8>,
+}
+
+/// `lists` are in the order of the protocol: data, exist, child, persistent, recursive.
+fn push_set_watches_frame(lists: &[PathList; 5], last_zxid: i64, xid: i32, out: &mut Vec<u8>) {
+    let (one_shot, persistent) = lists.split_at(3);
+    let (op, lists) = if persistent.iter().all(|list| list.count == 0) {
+        (OpCode::SET_WATCHES, one_shot)
+    } else {
+        (OpCode::SET_WATCHES2, &lists[..])
+    };
+
+    let at = begin_frame(out);
+    out.int(xid);
+    out.int(op.0);
+    out.long(last_zxid);
+    for list in lists {
+        out.int(list.count);
+        out.extend_from_slice(&list.encoded);
+    }
+    finish_frame(out, at).expect("a path is shorter than 2 GiB");
 }
 
 /// Returns whether each of the tables child, data, exist, persistent and recursive is concerned.
@@ -263,13 +292,13 @@ struct Seen {
 
 impl Seen {
     /// Adds a watcher. Returns false if it was there.
-    fn is_new(&mut self, watcher: WatcherId) -> bool {
+    fn insert(&mut self, watcher: WatcherId) -> bool {
         if self.many.is_empty() {
             if self.few.contains(&watcher) {
                 return false;
             }
             self.few.push(watcher);
-            if self.few.len() > SHORT {
+            if self.few.len() > MAX_LIST_SEARCH {
                 self.many.extend(self.few.drain(..));
             }
             return true;

@@ -2,15 +2,20 @@
 
 use super::session::ConnectResponse;
 use super::{Client, NEVER_MS, PING_XID, Phase, QueuedOutput, SET_WATCHES_XID};
-use crate::operation::finish_frame;
+use crate::operation::{begin_frame, finish_frame, push_empty_request};
 use crate::{Level, SaslStep, State, SubmitError, TLS_UNANSWERED};
 use core::net::SocketAddr;
 use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 
-/// Intervals between two questions of a read-only client for a read-write server: they double from
-/// the first to the longest, as in the C client.
+/// A read-only client probes for a read-write server at intervals that double from the first to the
+/// maximum, as in the C client.
 const FIRST_PROBE_MS: u64 = 200;
 const MAX_PROBE_MS: u64 = 60_000;
+
+/// Linux's error numbers with their `strerror` texts, which the C client's log lines contain.
+pub(super) const NO_ERRNO: (i32, &str) = (0, "Success");
+const ETIMEDOUT: (i32, &str) = (110, "Connection timed out");
+const ESTALE: (i32, &str) = (116, "Stale file handle");
 
 /// The search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
@@ -42,18 +47,20 @@ impl Client {
             Phase::Connecting | Phase::Tls | Phase::Handshake | Phase::Sasl { .. } => {
                 self.read_deadline_ms()
             }
-            Phase::Open => self.next_timer_of_open_ms(),
+            Phase::Open => self.next_timer_while_open_ms(),
             Phase::Over => NEVER_MS,
         };
+
         let timer = timer.min(self.next_deadline_ms());
         (timer != NEVER_MS).then_some(timer)
     }
 
-    fn next_timer_of_open_ms(&self) -> u64 {
+    fn next_timer_while_open_ms(&self) -> u64 {
         let mut timer = self.read_deadline_ms();
         if let Some(closing) = self.closing {
             return timer.min(closing.deadline_ms);
         }
+
         if self.requests.is_empty() {
             timer = timer.min(self.ping_due_ms());
         }
@@ -72,6 +79,8 @@ impl Client {
             if !self.link.has_answered && !self.servers.may_be_slow() {
                 limit_ms = limit_ms.min(self.session.connect_timeout_ms(self.servers.len()));
             }
+
+            // The name of this server no longer resolves, so its address may drop all packets.
             if self.servers.current().is_some_and(|server| self.lookup.stale.contains(&server)) {
                 limit_ms = limit_ms.min(self.session.timeout_ms.div_ceil(10));
             }
@@ -90,6 +99,7 @@ impl Client {
 
     pub(super) fn tick(&mut self) {
         self.check_deadlines();
+
         match self.phase {
             Phase::Waiting { until_ms } => {
                 if self.now_ms >= until_ms && self.prepare_addresses() {
@@ -117,13 +127,16 @@ impl Client {
             self.finish_close();
             return;
         }
+
         if self.now_ms >= self.read_deadline_ms() {
             self.time_out();
             return;
         }
+
         if self.closing.is_some() {
             return;
         }
+
         if self.requests.is_empty() && self.now_ms >= self.ping_due_ms() {
             self.ping();
         }
@@ -146,10 +159,7 @@ impl Client {
     /// Sends a ping, and frees unused memory: nothing else has been sent for a while.
     fn ping(&mut self) {
         self.release_buffers();
-        let out = self.link.unsent.tail();
-        out.int(8);
-        out.int(PING_XID);
-        out.int(OpCode::PING.0);
+        push_empty_request(self.link.unsent.tail(), PING_XID, OpCode::PING);
         // Counts as sent even if the socket is full, so that pings do not pile up.
         self.link.last_sent_ms = self.now_ms;
     }
@@ -161,8 +171,9 @@ impl Client {
             "connection to {} timed out (exceeded timeout by {late_ms}ms)",
             self.server_text()
         );
-        self.log_failure(ErrorCode::OPERATION_TIMEOUT, (110, "Connection timed out"), &text);
+        self.log_failure(ErrorCode::OPERATION_TIMEOUT, ETIMEDOUT, &text);
 
+        // If the attempt had less than the full read timeout, requests wait for the next server.
         let limit_ms = self.read_deadline_ms() - self.link.last_received_ms;
         if limit_ms < self.session.read_timeout_ms() {
             self.keep_unsent();
@@ -186,6 +197,7 @@ impl Client {
             self.pause();
             return;
         };
+
         self.link.restart_timers(self.now_ms);
         self.phase = Phase::Connecting;
         self.state = if self.options.tls { State::TlsConnecting } else { State::Connecting };
@@ -215,11 +227,8 @@ impl Client {
     pub(super) fn on_connect_response(&mut self, response: ConnectResponse) {
         let expected = self.session.id_to_resume();
         if expected != SessionId::NONE && expected != response.session {
-            self.log_failure(
-                ErrorCode::SESSION_EXPIRED,
-                (116, "Stale file handle"),
-                &format!("sessionId={:#x} has expired.", expected.0),
-            );
+            let text = format!("sessionId={:#x} has expired.", expected.0);
+            self.log_failure(ErrorCode::SESSION_EXPIRED, ESTALE, &text);
             self.end(State::Expired, ErrorCode::SESSION_EXPIRED);
             return;
         }
@@ -227,8 +236,10 @@ impl Client {
             self.protocol_error("a session timeout of 0");
             return;
         }
+
         self.session.establish(response);
         self.deadlines.record_contact(self.now_ms);
+
         if self.options.sasl {
             // The C library runs no timers while SASL waits for a KDC or a password.
             self.report_rebalance();
@@ -255,12 +266,12 @@ impl Client {
     fn send_sasl(&mut self, token: &[u8], is_last: bool) {
         let xid = self.requests.take_xid();
         let out = self.link.unsent.tail();
-        let at = out.len();
-        out.int(0);
+        let at = begin_frame(out);
         out.int(xid);
         out.int(OpCode::SASL.0);
         out.buffer(Some(token));
         finish_frame(out, at).expect("a token is shorter than 2 GiB");
+
         self.phase = Phase::Sasl { awaits: Some(xid), is_last };
     }
 
@@ -287,6 +298,7 @@ impl Client {
         self.state = if self.session.is_read_only { State::ReadOnly } else { State::Connected };
         self.servers.succeeded();
         self.deadlines.end_rebalance();
+
         let text = format!(
             "session establishment complete on server {}, sessionId={:#x}, negotiated timeout={} \
              {}",
@@ -296,8 +308,10 @@ impl Client {
             if self.session.is_read_only { "(READ-ONLY mode)" } else { "" },
         );
         self.log(Level::Info, text);
+
         self.probe = Probe::new(self.now_ms);
         self.lookup.connected(self.now_ms);
+
         let out = self.link.unsent.tail();
         for credentials in self.credentials.iter().rev() {
             credentials.push_request(out);
@@ -305,6 +319,7 @@ impl Client {
         self.watches.push_set_watches(self.session.last_zxid, SET_WATCHES_XID, out);
         self.requests.send_held(out);
         self.deadlines.clear_unsent();
+
         self.outputs.push(QueuedOutput::Session(self.state));
     }
 
@@ -344,10 +359,12 @@ impl Client {
             self.servers.skip();
             return;
         }
+
         self.log(Level::Info, format!("r/w server found at {address}"));
         self.drop_link();
         self.outputs.push(QueuedOutput::Session(State::Connecting));
         self.fail_all(ErrorCode::CONNECTION_LOSS);
+
         self.servers.prefer(address);
         self.state = State::Lost;
         self.lookup.is_due = false;
@@ -369,6 +386,7 @@ impl Client {
             }
             Phase::Waiting { .. } | Phase::Resolving { .. } | Phase::Over => return,
         };
+
         let error = if tls { SubmitError::TLS } else { ErrorCode::CONNECTION_LOSS };
         self.log_failure(error, (errno, reason), text);
         self.connection_lost(error);
@@ -376,11 +394,7 @@ impl Client {
 
     /// Disconnects from a server that has broken the protocol.
     pub(super) fn protocol_error(&mut self, what: &str) {
-        self.log_failure(
-            ErrorCode::CONNECTION_LOSS,
-            (0, "Success"),
-            &format!("the server sent {what}"),
-        );
+        self.log_failure(ErrorCode::CONNECTION_LOSS, NO_ERRNO, &format!("the server sent {what}"));
         self.disconnect(ErrorCode::CONNECTION_LOSS);
     }
 
@@ -396,19 +410,23 @@ impl Client {
         }
         self.clear_link();
         self.phase = Phase::Waiting { until_ms: self.now_ms };
+
         if self.closing.is_some() {
             self.fail_all(error);
             self.finish_close();
             return;
         }
+
         if self.deadlines.end_rebalance() || self.state.is_connected() {
             self.outputs.push(QueuedOutput::Session(State::Connecting));
         }
+
         // Kept requests also survive a refusal, since the abandoned server may just be slow. A TLS
         // error needs the user's attention.
         if !self.keeps_unsent() || error == SubmitError::TLS {
             self.fail_all(error);
         }
+
         self.state = State::Lost;
         if self.servers.failed() {
             self.pause();
@@ -419,13 +437,15 @@ impl Client {
     fn pause(&mut self) {
         self.release_buffers();
         self.lookup.is_due = true;
+
         let hosts =
             self.options.hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         if hosts.is_empty() {
-            // Ends with other servers, or with a request, which then fails.
+            // The pause ends when the user sets other servers, or submits a request, which fails.
             self.phase = Phase::Waiting { until_ms: NEVER_MS };
             return;
         }
+
         self.log(
             Level::Warn,
             format!("Delaying connection after exhaustively trying all servers [{hosts}]"),
@@ -446,6 +466,7 @@ impl Client {
         self.drop_link();
         self.state = state;
         self.phase = Phase::Over;
+
         self.outputs.push(QueuedOutput::Session(state));
         self.fail_all(error);
         self.release_buffers();
@@ -461,7 +482,7 @@ impl Client {
         self.outputs.push(QueuedOutput::Closed);
     }
 
-    /// Has the caller drop the connection if there is one, and forgets its bytes.
+    /// Tells the caller to drop the connection if there is one, and discards its buffered bytes.
     pub(super) fn drop_link(&mut self) {
         if !matches!(self.phase, Phase::Waiting { .. } | Phase::Resolving { .. } | Phase::Over) {
             self.outputs.push(QueuedOutput::Disconnect);

@@ -2,7 +2,7 @@
 
 use super::AUTH_XID;
 use crate::SubmitError;
-use crate::operation::finish_frame;
+use crate::operation::{begin_frame, finish_frame};
 use oxkeeper_proto::{OpCode, Write};
 
 /// The longest scheme and secret together: no server takes more, and a frame's length has 31 bits.
@@ -32,10 +32,10 @@ impl Credentials {
 
     /// Appends the request that presents them.
     pub fn push_request(&self, out: &mut Vec<u8>) {
-        let at = out.len();
-        out.int(0);
+        let at = begin_frame(out);
         out.int(AUTH_XID);
         out.int(OpCode::AUTH.0);
+        // `AuthPacket.type`, which servers ignore.
         out.int(0);
         out.buffer(Some(&self.scheme));
         out.buffer(Some(&self.secret));

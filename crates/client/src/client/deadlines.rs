@@ -6,6 +6,7 @@ use super::{Client, NEVER_MS, Phase, QueuedOutput};
 use crate::{Level, State};
 use core::num::NonZeroU32;
 use oxkeeper_proto::{ErrorCode, SessionId};
+use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
@@ -32,7 +33,7 @@ impl Deadlines {
         self.report_rebalance_ms = Some(report_ms);
     }
 
-    /// Returns whether there was a move that the watchers do not know of.
+    /// Ends a move to another server. Returns whether the watchers were not told of it yet.
     pub fn end_rebalance(&mut self) -> bool {
         self.report_rebalance_ms.take().is_some()
     }
@@ -101,29 +102,41 @@ impl Client {
         if now_ms < self.next_deadline_ms() {
             return;
         }
+
         let is_due = |deadline: Option<u64>| deadline.is_some_and(|due_ms| now_ms >= due_ms);
         if is_due(self.deadlines.report_rebalance_ms) {
             self.report_rebalance();
         }
+
         if is_due(self.expiry_ms()) {
-            let (id, silent_ms) = (self.session.id.0, now_ms - self.deadlines.last_contact_ms);
+            let id = self.session.id.0;
+            let silent_ms = now_ms - self.deadlines.last_contact_ms;
             let text = format!("Session {id:#x} expired: no server answered for {silent_ms} ms");
             self.log(Level::Error, text);
             self.end(State::Expired, ErrorCode::SESSION_EXPIRED);
         }
+
         if is_due(self.request_due_ms()) {
-            let overdue = || is_due(self.request_due_ms()).then(|| self.requests.take_first())?;
-            let requests = std::iter::from_fn(overdue).collect();
-            self.outputs.push(QueuedOutput::Failed { requests, error: ErrorCode::REQUEST_TIMEOUT });
-            self.log(Level::Error, format!("Request timed out on server {}", self.server_text()));
-            if self.phase == Phase::Open {
-                self.disconnect(ErrorCode::CONNECTION_LOSS);
-            } else {
-                self.fail_all(ErrorCode::CONNECTION_LOSS);
-            }
+            self.fail_overdue_requests();
         }
         if is_due(self.deadlines.fail_unsent_ms) {
             self.fail_all(ErrorCode::OPERATION_TIMEOUT);
+        }
+    }
+
+    /// See [`Self::set_request_timeout_ms`].
+    fn fail_overdue_requests(&mut self) {
+        let mut requests = VecDeque::new();
+        while self.request_due_ms().is_some_and(|due_ms| self.now_ms >= due_ms) {
+            requests.extend(self.requests.take_first());
+        }
+        self.outputs.push(QueuedOutput::Failed { requests, error: ErrorCode::REQUEST_TIMEOUT });
+        self.log(Level::Error, format!("Request timed out on server {}", self.server_text()));
+
+        if self.phase == Phase::Open {
+            self.disconnect(ErrorCode::CONNECTION_LOSS);
+        } else {
+            self.fail_all(ErrorCode::CONNECTION_LOSS);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Receives large replies without copying them. The caller reads such a frame directly into a
 //! buffer of its size, and then takes that buffer. Both steps are optional.
 
-use super::frames::PREFIX;
+use super::frames::LENGTH_BYTES;
 use super::link::Buffer;
 use super::{Client, Phase};
 
@@ -26,7 +26,7 @@ impl Client {
     /// Returns the next frame, if it is large and incomplete.
     #[inline]
     pub fn partial_frame(&mut self) -> Option<PartialFrame<'_>> {
-        let prefix = self.link.received.rest().first_chunk::<PREFIX>()?;
+        let prefix = self.link.received.rest().first_chunk::<LENGTH_BYTES>()?;
         let length = u32::from_be_bytes(*prefix) as usize;
         if length < MIN_LARGE_FRAME_BYTES { None } else { self.reserve_frame(length) }
     }
@@ -37,13 +37,14 @@ impl Client {
         if self.phase != Phase::Open || length > self.options.max_frame_bytes {
             return None;
         }
+
         let received = &mut self.link.received;
-        let missing_bytes = (PREFIX + length).saturating_sub(received.rest().len());
+        let missing_bytes = (LENGTH_BYTES + length).saturating_sub(received.rest().len());
         if missing_bytes == 0 {
             return None;
         }
 
-        let capacity = PADDING_BYTES + PREFIX + length;
+        let capacity = PADDING_BYTES + LENGTH_BYTES + length;
         if received.start != PADDING_BYTES || received.bytes.capacity() < capacity {
             let mut bytes = Vec::new();
             bytes.try_reserve_exact(capacity).ok()?;

@@ -2,7 +2,7 @@
 
 use crate::clear_or_free;
 
-/// Consumed bytes are cut off from this many on.
+/// A buffer is compacted once this many bytes, and at least half of it, are consumed.
 const COMPACT_BYTES: usize = 64 * 1024;
 
 /// The connection's buffers. Its stage is [`super::Phase`].

@@ -7,7 +7,7 @@ use crate::{HostPort, Level};
 use core::net::{IpAddr, SocketAddr};
 use oxkeeper_proto::ErrorCode;
 
-/// Lookups that the caller has been asked for.
+/// The pending DNS lookups, which the caller performs, and the results of earlier ones.
 #[derive(Debug)]
 pub(super) struct HostLookup {
     /// Whether names are looked up before the next attempt.
@@ -24,13 +24,13 @@ pub(super) struct HostLookup {
     pub stale: Vec<SocketAddr>,
 }
 
-/// What an answer is worth.
+/// Whether the result of a lookup still counts.
 enum Answer {
     /// It belongs to the last lookup.
     Current,
     /// The answer to a later lookup will come.
     Superseded,
-    /// It concerns hosts that have been replaced, and no other lookup is under way.
+    /// It concerns hosts that have been replaced, and no other lookup is pending.
     Outdated,
 }
 
@@ -52,6 +52,7 @@ impl HostLookup {
         let before = std::mem::take(&mut self.known);
         let fresh = found.concat();
         let mut found = found.into_iter();
+
         for host in hosts {
             let last = || {
                 let (_, last) = before.iter().find(|(known, _)| known == host)?;
@@ -61,6 +62,7 @@ impl HostLookup {
             let addresses = found.next().filter(|addresses| !addresses.is_empty()).or_else(last);
             self.known.push((host.clone(), addresses.unwrap_or_default()));
         }
+
         let known = self.known.iter().flat_map(|(_, addresses)| addresses.iter().copied());
         let is_stale = |address: &SocketAddr| !fresh.is_empty() && !fresh.contains(address);
         self.stale = known.clone().filter(is_stale).collect();
@@ -74,7 +76,7 @@ impl HostLookup {
         self.is_due = true;
     }
 
-    /// Marks the lookups under way as being about hosts that no longer count.
+    /// Marks the pending lookups as being about hosts that have been replaced.
     fn outdate(&mut self) {
         self.outdated = self.unanswered;
     }
@@ -95,6 +97,7 @@ impl Client {
     pub fn set_servers(&mut self, now_ms: u64, hosts: Vec<HostPort>) {
         self.advance_time(now_ms);
         self.options.hosts = hosts;
+
         match literal_addresses(&self.options.hosts) {
             Some(addresses) => {
                 self.lookup.outdate();
@@ -140,14 +143,17 @@ impl Client {
         if !self.lookup.is_due {
             return true;
         }
+
         if let Some(addresses) = literal_addresses(&self.options.hosts) {
             self.lookup.is_due = false;
             self.servers.update(addresses);
             return true;
         }
+
         if self.lookup.unanswered == 0 {
             self.look_up_hosts();
         }
+
         // After a silent server only a third of the session timeout is left. With known addresses,
         // a resolver that hangs gets a small part of that, and only once.
         let until_ms = if self.servers.is_empty() {
@@ -183,12 +189,14 @@ impl Client {
             Answer::Outdated if is_waiting => return self.look_up_hosts(),
             Answer::Outdated | Answer::Superseded => return,
         }
+
         for (host, addresses) in self.options.hosts.iter().zip(&addresses) {
             if addresses.is_empty() {
                 self.outputs
                     .push(QueuedOutput::Log(Level::Warn, format!("could not resolve {host}")));
             }
         }
+
         let addresses = self.lookup.merge(&self.options.hosts, addresses);
         if !addresses.is_empty() || self.options.hosts.is_empty() {
             self.take_addresses(addresses);
@@ -202,6 +210,7 @@ impl Client {
         self.lookup.is_due = false;
         let update = self.servers.update(addresses);
         self.servers.postpone(&self.lookup.stale);
+
         match self.phase {
             Phase::Resolving { .. } => self.connect_next(),
             Phase::Connecting
@@ -230,6 +239,7 @@ impl Client {
         if self.phase == Phase::Open {
             self.deadlines.begin_rebalance(self.read_deadline_ms());
         }
+
         self.drop_link();
         self.fail_all(ErrorCode::CONNECTION_LOSS);
         self.state = crate::State::NotConnected;
@@ -237,7 +247,7 @@ impl Client {
     }
 }
 
-/// Returns the address of a host that is given as a number.
+/// Returns the address of a host that is an IP literal.
 fn literal_address(host: &HostPort) -> Option<SocketAddr> {
     let address: IpAddr = host.host.parse().ok()?;
     Some(SocketAddr::new(address, host.port))

@@ -29,7 +29,7 @@ mod session;
 
 pub use large_frames::{MIN_LARGE_FRAME_BYTES, PartialFrame};
 
-use crate::operation::{RequestBatch, WatchEffect, server_path};
+use crate::operation::{RequestBatch, WatchEffect, push_empty_request, server_path};
 use crate::servers::Servers;
 use crate::watches::Watches;
 use crate::{
@@ -47,7 +47,7 @@ use oxkeeper_proto::{ErrorCode, OpCode, SessionId, Write};
 use requests::Requests;
 use session::Session;
 
-/// xids with a meaning of their own.
+/// Reserved xids, for packets that are not matched with a queued request.
 const EVENT_XID: i32 = -1;
 const PING_XID: i32 = -2;
 const AUTH_XID: i32 = -4;
@@ -58,7 +58,7 @@ const SET_WATCHES_XID: i32 = -8;
 const CLOSE_FLUSH_MS: u64 = 3000;
 const CLOSE_TIMEOUT_MS: u64 = 1500;
 
-/// A time that does not come.
+/// The deadline of a timer that is not running.
 const NEVER_MS: u64 = u64::MAX;
 
 /// The stage of the connection.
@@ -167,6 +167,7 @@ impl Client {
     /// Handles what has happened outside.
     pub fn handle(&mut self, now_ms: u64, input: Input<'_>) {
         self.advance_time(now_ms);
+
         match input {
             Input::Tick => self.tick(),
             Input::Resolved(addresses) => self.hosts_resolved(addresses),
@@ -193,7 +194,7 @@ impl Client {
         }
     }
 
-    /// Returns the next thing to do or to know. Replies are decoded here, one a call, and borrow
+    /// Returns the next action or notification. Replies are decoded here, one per call, and borrow
     /// from the received bytes.
     #[inline]
     pub fn poll(&mut self) -> Option<Output<'_>> {
@@ -220,6 +221,8 @@ impl Client {
         if count > 0 {
             self.link.last_sent_ms = self.now_ms;
             self.link.unsent.consume(count);
+
+            // Once closeSession is written, the wait for its reply begins.
             if let Some(closing) =
                 self.closing.as_mut().filter(|closing| closing.pending == PendingRequests::Fail)
                 && self.link.unsent.is_empty()
@@ -256,6 +259,7 @@ impl Client {
     ) -> Result<(), SubmitError> {
         self.advance_time(now_ms);
         self.check_usable()?;
+
         let is_open = self.phase == Phase::Open;
         let open = is_open.then(|| self.link.unsent.tail());
         self.requests.add(self.now_ms, open, &self.options.chroot, tag, operation)?;
@@ -273,12 +277,14 @@ impl Client {
         if batch.is_empty() {
             return;
         }
+
         if let Err(error) = self.check_usable() {
             let requests = batch.requests.drain(..).map(|(_, pending)| pending).collect();
             *batch = RequestBatch::default();
             self.outputs.push(QueuedOutput::Failed { requests, error: error.code() });
             return;
         }
+
         let is_open = self.phase == Phase::Open;
         let open = is_open.then(|| self.link.unsent.tail());
         self.requests.add_batch(self.now_ms, open, batch);
@@ -310,6 +316,7 @@ impl Client {
         if !is_local {
             self.check_usable()?;
         }
+
         let path = server_path(&self.options.chroot, path);
         if !self.watches.contains(&path, which, watcher) {
             return Err(SubmitError::NoWatcher);
@@ -318,6 +325,7 @@ impl Client {
             self.watches.unregister(&path, which, watcher);
             return Ok(());
         }
+
         let mut body = Vec::with_capacity(path.len() + 8);
         body.buffer(Some(&path));
         body.int(which as i32);
@@ -342,6 +350,7 @@ impl Client {
     ) -> Result<(), SubmitError> {
         self.advance_time(now_ms);
         self.check_usable()?;
+
         let credentials = Credentials::new(scheme, secret, tag)?;
         if self.phase == Phase::Open {
             credentials.push_request(self.link.unsent.tail());
@@ -373,6 +382,7 @@ impl Client {
             self.abandon();
             return;
         }
+
         self.log(
             Level::Info,
             format!(
@@ -384,11 +394,10 @@ impl Client {
         if pending == PendingRequests::Fail {
             self.fail_all(SubmitError::CLOSING);
         }
+
         let xid = self.requests.take_xid();
-        let out = self.link.unsent.tail();
-        out.int(8);
-        out.int(xid);
-        out.int(OpCode::CLOSE_SESSION.0);
+        push_empty_request(self.link.unsent.tail(), xid, OpCode::CLOSE_SESSION);
+
         let deadline_ms = match pending {
             PendingRequests::Fail => self.now_ms + CLOSE_FLUSH_MS,
             // Only a silent server ends the wait for replies.
@@ -429,7 +438,7 @@ impl Client {
         self.servers.advance();
     }
 
-    /// Replaces the default watcher.
+    /// Replaces [`Options::default_watcher`], which receives session events.
     pub fn set_default_watcher(&mut self, watcher: WatcherId) {
         self.options.default_watcher = watcher;
     }
@@ -457,7 +466,7 @@ impl Client {
         self.session.id
     }
 
-    /// Returns the password of the session.
+    /// Returns the secret that is needed, with the id, to resume the session.
     pub fn password(&self) -> &Password {
         &self.session.password
     }

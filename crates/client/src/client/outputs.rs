@@ -19,12 +19,12 @@ pub(super) enum QueuedOutput {
     SaslStart(SocketAddr),
     SaslToken(Vec<u8>),
     Session(State),
-    /// Requests that end without a reply; never empty.
+    /// Requests that fail without a reply; never empty.
     Failed {
         requests: VecDeque<Pending>,
         error: ErrorCode,
     },
-    /// The end of an `addauth`.
+    /// The outcome of an `addauth`.
     AuthDone {
         tag: u64,
         error: ErrorCode,
@@ -75,8 +75,10 @@ impl Client {
     /// Takes the next output from the queue.
     pub(super) fn poll_queue(&mut self) -> Option<Output<'_>> {
         if let Some((pending, error)) = self.outputs.take_failed() {
-            return Some(Output::Completed(ended(pending.tag, pending.op, pending.xid, error)));
+            let completion = without_reply(pending.tag, pending.op, pending.xid, error);
+            return Some(Output::Completed(completion));
         }
+
         Some(match self.outputs.queue.pop_front()? {
             QueuedOutput::Resolve => Output::Resolve(&self.options.hosts),
             QueuedOutput::Connect(address) => Output::Connect(address),
@@ -99,7 +101,7 @@ impl Client {
             }
             QueuedOutput::Failed { .. } => unreachable!("failed requests were taken above"),
             QueuedOutput::AuthDone { tag, error } => {
-                Output::Completed(ended(tag, OpCode::AUTH, 0, error))
+                Output::Completed(without_reply(tag, OpCode::AUTH, 0, error))
             }
             QueuedOutput::Closed => Output::Closed,
             QueuedOutput::Log(level, text) => Output::Log(level, text),
@@ -108,6 +110,6 @@ impl Client {
 }
 
 /// Returns the completion of a request that ends without a reply.
-fn ended(tag: u64, op: OpCode, xid: i32, error: ErrorCode) -> Completion<'static> {
+fn without_reply(tag: u64, op: OpCode, xid: i32, error: ErrorCode) -> Completion<'static> {
     Completion { tag, op, xid, error, zxid: -1, body: &[] }
 }

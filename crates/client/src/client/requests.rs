@@ -1,6 +1,8 @@
 //! Requests in flight: their xids, and their frames while there is no open connection.
 
-use crate::operation::{Pending, RequestBatch, WatchEffect, XID_OFFSET, encode_frame};
+use crate::operation::{
+    Pending, REQUEST_HEADER_BYTES, RequestBatch, WatchEffect, XID_OFFSET, encode_frame,
+};
 use crate::{Chroot, NotedRequest, Operation, SubmitError, clear_or_free};
 use oxkeeper_proto::{OpCode, Reader};
 use std::collections::VecDeque;
@@ -27,8 +29,8 @@ impl Requests {
         }
     }
 
-    /// Encodes a request into `open`, the bytes for an open connection, or holds it back where that
-    /// is `None`.
+    /// Encodes a request into `open`, the send buffer of an open connection. Without one, the
+    /// request is held back.
     #[inline]
     pub fn add(
         &mut self,
@@ -45,6 +47,7 @@ impl Requests {
         if let Some(recorded) = &mut self.recorded {
             recorded.push(record(&out[start..], xid, op));
         }
+
         self.take_xid();
         self.in_flight.push_back(Pending { tag, xid, op, effect, submitted_ms: now_ms });
         Ok(())
@@ -59,11 +62,13 @@ impl Requests {
         } else {
             out.append(&mut batch.bytes);
         }
+
         self.in_flight.reserve(batch.requests.len());
         for (at, mut pending) in batch.requests.drain(..) {
             pending.submitted_ms = now_ms;
             pending.xid = self.next_xid;
             self.next_xid = following_xid(self.next_xid);
+
             let at = base + at + XID_OFFSET;
             out[at..at + 4].copy_from_slice(&pending.xid.to_be_bytes());
             if let Some(recorded) = &mut self.recorded {
@@ -71,6 +76,7 @@ impl Requests {
             }
             self.in_flight.push_back(pending);
         }
+
         clear_or_free(&mut batch.bytes);
     }
 
@@ -146,7 +152,7 @@ impl Requests {
 /// Describes the request whose frame begins here.
 #[cold]
 fn record(frame: &[u8], xid: i32, op: OpCode) -> NotedRequest {
-    let body = frame.get(XID_OFFSET + 8..).unwrap_or_default();
+    let body = frame.get(XID_OFFSET + REQUEST_HEADER_BYTES..).unwrap_or_default();
     let path = if op.has_path() {
         Reader::new(body).buffer().ok().flatten().unwrap_or_default()
     } else {

@@ -3,9 +3,11 @@
 //! As in the C client, the read timeout is 2/3 of the session timeout, a ping is sent after 1/3
 //! without other traffic, and the back-off after all servers have failed is 1/60.
 
-use crate::operation::finish_frame;
+use crate::operation::{begin_frame, finish_frame};
 use crate::{Options, Password};
 use oxkeeper_proto::{Reader, SessionId, Write};
+
+const PROTOCOL_VERSION: i32 = 0;
 
 /// The shortest pause after all servers have failed: a session timeout of 0 is allowed and must not
 /// make a busy loop.
@@ -57,7 +59,7 @@ impl Session {
         self.timeout_ms * 2 / 3
     }
 
-    /// Returns the share of the session timeout that each of so many addresses gets to answer.
+    /// Returns how long a server gets to answer: the session timeout, shared among all addresses.
     pub fn connect_timeout_ms(&self, addresses: usize) -> u64 {
         (self.timeout_ms / addresses.max(1) as u64).max(1)
     }
@@ -74,9 +76,8 @@ impl Session {
 
     /// Appends the first frame of a connection.
     pub fn push_connect_request(&self, can_be_read_only: bool, out: &mut Vec<u8>) {
-        let at = out.len();
-        out.int(0);
-        out.int(0);
+        let at = begin_frame(out);
+        out.int(PROTOCOL_VERSION);
         out.long(self.last_zxid);
         out.int(i32::try_from(self.timeout_ms).unwrap_or(i32::MAX));
         out.long(self.id_to_resume().0);
@@ -104,6 +105,7 @@ impl ConnectResponse {
         let session = SessionId(r.long().ok()?);
         let password = r.buffer().ok()?.unwrap_or_default();
         let password = if password.is_empty() { [0; 16] } else { password.try_into().ok()? };
+
         // Servers before 3.4 do not send this flag.
         let is_read_only = r.boolean().unwrap_or(false);
         Some(Self { timeout_ms, session, password, is_read_only })

@@ -1038,7 +1038,9 @@ fn multis_are_encoded() {
     for (kind, rest) in [(15, &[-1, -1, 1][..]), (2, &[1]), (5, &[-1, 2]), (13, &[3])] {
         multi_header(&mut multi_body, kind, false);
         multi_body.ustring(Some("/x/a"));
-        rest.iter().for_each(|number| multi_body.int(*number));
+        for number in rest {
+            multi_body.int(*number);
+        }
     }
     multi_header(&mut multi_body, -1, true);
     let reads = [ReadOp::GetData { path }, ReadOp::GetChildren { path }];
