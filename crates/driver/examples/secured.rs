@@ -12,13 +12,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let (servers, definitions) =
         arguments.split_first().ok_or("usage: secured HOST:PORT [-Dname=value ...]")?;
+
     let mut properties = Properties::default();
-    definitions
-        .iter()
-        .filter_map(|argument| argument.strip_prefix("-D"))
-        .for_each(|definition| properties.define(definition));
+    for definition in definitions.iter().filter_map(|argument| argument.strip_prefix("-D")) {
+        properties.define(definition);
+    }
     let security = Security::from_properties(&properties)?;
-    security.remarks().iter().for_each(|remark| eprintln!("{remark}"));
+    for remark in security.remarks() {
+        eprintln!("{remark}");
+    }
+
     let client = Builder::new(servers, 10_000)?
         .security(security)
         .on_log(|level, line| eprintln!("{level:?}: {line}"))
@@ -26,6 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if client.wait_connected(Duration::from_secs(10)) != State::Connected {
         return Err(format!("no session with {servers}").into());
     }
+
     for identity in client.who_am_i()? {
         println!("{}: {}", identity.scheme, identity.user);
     }

@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if client.wait_connected(Duration::from_secs(10)) != State::Connected {
         return Err(format!("no server of {servers} answers").into());
     }
+
     loop {
         // The request that reads also sets the watch, so no change is missed.
         match client.get(path, true) {
@@ -35,6 +36,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             },
             Err(error) => return Err(error.into()),
         }
+
         while events.recv()?.path != *path {}
     }
 }

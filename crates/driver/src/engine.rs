@@ -5,7 +5,7 @@ mod probe;
 
 use crate::Security;
 use crate::handle::{Inbox, Resolve};
-use crate::login::Step;
+use crate::login::{Login, Step};
 use crate::tls::{self, TlsLayer};
 use oxkeeper_client::{Batch, Client, HostPort, Input, Level, Output, RequestBatch, SaslStep};
 use oxkeeper_net::Stream;
@@ -26,24 +26,24 @@ const READS_PER_TURN: usize = 4;
 /// Time in which a server must answer whether it is read-write, as in the C client.
 const PROBE_MS: u64 = 1000;
 
-/// Logged in place of what happens to the connection meanwhile.
+/// Logged in place of the connection's error if it fails while a SASL step waits for the KDC.
 const KDC_TIMEOUT_MESSAGE: &str =
     "SASL authentication failed: timed out; check that the KDC is reachable";
 
-/// One turn of the handle's thread: readiness of the sockets, and what is to be delivered.
+/// The state of the event loop's iterations: readiness of the sockets, and what to deliver.
 pub(crate) struct Turn {
     buffer: Box<[u8]>,
     /// What TLS has decrypted.
     plain: Vec<u8>,
     pub batch: Batch,
     pub log: Vec<(Level, String)>,
-    /// Stays true until a read would block, since the poll reports changes only.
+    /// Stays true until a read would block, since the poll is edge-triggered.
     pub is_link_readable: bool,
     /// Whether the connection has ended. There may be bytes left to read.
     pub is_link_closed: bool,
     pub is_link_writable: bool,
     pub is_probe_ready: bool,
-    /// Whether the socket may have more bytes, of which the poll does not report.
+    /// Whether the socket may have more bytes, which the poll will not report.
     pub has_more: bool,
 }
 
@@ -67,8 +67,8 @@ impl Turn {
 pub(crate) enum Incoming {
     /// The addresses of each host, from the resolver.
     Resolved(Vec<Vec<SocketAddr>>),
-    /// The outcome of a step of the login with this number.
-    Login(u64, Step),
+    /// The outcome of the SASL step with this number.
+    Sasl(u64, Step),
 }
 
 /// The state machine with its sockets.
@@ -80,7 +80,7 @@ pub(crate) struct Engine {
     inbox: Arc<Inbox>,
     link: Option<Link>,
     probe: Option<Probe>,
-    login: Login,
+    sasl: SaslExchange,
     /// Whether the resolver is at work.
     is_resolving: bool,
     /// Hosts to resolve afterwards.
@@ -102,11 +102,11 @@ struct Link {
     tls: Option<Box<TlsLayer>>,
 }
 
-/// The login on the current connection.
+/// The SASL authentication on the current connection.
 #[derive(Default)]
-struct Login {
-    /// Counts logins, since the answer to an earlier one may come late.
-    number: u64,
+struct SaslExchange {
+    /// Changes with each step and each lost connection, so that a late result is ignored.
+    step_number: u64,
     initiator: Option<Box<dyn Initiator>>,
     /// Whether a step has begun on this connection and waits for a KDC, as far as we know.
     waits_for_kdc: bool,
@@ -140,7 +140,7 @@ impl Engine {
             inbox,
             link: None,
             probe: None,
-            login: Login::default(),
+            sasl: SaslExchange::default(),
             is_resolving: false,
             next_hosts: None,
             spare: RequestBatch::default(),
@@ -171,6 +171,7 @@ impl Engine {
         [self.client.next_timer_ms(), probe].into_iter().flatten().min()
     }
 
+    /// Passes the result of a DNS lookup or a SASL step to the state machine.
     pub fn incoming(&mut self, now_ms: u64, item: Incoming, turn: &mut Turn) {
         match item {
             Incoming::Resolved(addresses) => {
@@ -181,11 +182,11 @@ impl Engine {
                 }
                 self.drain(now_ms, turn);
             }
-            Incoming::Login(number, step) if number == self.login.number => {
+            Incoming::Sasl(number, step) if number == self.sasl.step_number => {
                 self.handle_sasl_result(now_ms, step, turn);
                 self.drain(now_ms, turn);
             }
-            Incoming::Login(..) => {}
+            Incoming::Sasl(..) => {}
         }
     }
 
@@ -196,17 +197,18 @@ impl Engine {
             turn.is_link_writable = false;
             self.link_is_writable(now_ms, turn);
         }
+
         for _ in 0..READS_PER_TURN {
             let Some(link) = self.link.as_mut().filter(|link| link.is_up) else { return };
             if !turn.is_link_readable {
                 return;
             }
+
             let outcome = link.stream.read(&mut turn.buffer);
             match outcome {
                 Ok(0) => {
                     turn.is_link_readable = false;
-                    // The C client reports this error.
-                    self.link_failed(now_ms, &io::Error::from_raw_os_error(libc::EHOSTDOWN));
+                    self.link_closed_by_server(now_ms);
                 }
                 Ok(count) => {
                     // After a short read the socket is empty, and the poll will report more. It
@@ -229,6 +231,7 @@ impl Engine {
             }
             self.drain(now_ms, turn);
         }
+
         turn.has_more = turn.is_link_readable;
     }
 
@@ -237,17 +240,20 @@ impl Engine {
         let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link else { return };
         let was_open = tls.is_open();
         let received = tls.receive(&mut turn.buffer[..count], &mut turn.plain);
+
         // The rest of a handshake, or the alert that tells the server why it is refused. What does
         // not fit is written later.
         let flushed = tls.flush(stream);
         let outcome = received.and(flushed.or_else(|error| {
             if error.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(error) }
         }));
-        let (is_open, has_ended) = (tls.is_open(), tls.has_ended());
+        let is_open = tls.is_open();
+        let has_ended = tls.has_ended();
         if let Err(error) = outcome {
             turn.plain.clear();
             return self.link_failed(now_ms, &error);
         }
+
         if !was_open {
             self.client.handle(now_ms, if is_open { Input::TlsUp } else { Input::Received(&[]) });
         }
@@ -257,7 +263,7 @@ impl Engine {
         }
         if has_ended {
             self.drain(now_ms, turn);
-            self.link_failed(now_ms, &io::Error::from_raw_os_error(libc::EHOSTDOWN));
+            self.link_closed_by_server(now_ms);
         }
     }
 
@@ -267,11 +273,13 @@ impl Engine {
             self.link_failed(now_ms, &error);
         }
         self.drain(now_ms, turn);
+
         self.drive_probe(now_ms, turn);
         if self.client.next_timer_ms().is_some_and(|timer_ms| now_ms >= timer_ms) {
             self.client.handle(now_ms, Input::Tick);
             self.drain(now_ms, turn);
         }
+
         if !self.write(now_ms)
             && let Some(error) = self.link.as_mut().and_then(|link| link.failure.take())
         {
@@ -296,6 +304,7 @@ impl Engine {
         else {
             return self.client.unsent().is_empty();
         };
+
         if let Some(tls) = &mut link.tls
             && let Err(error) = tls.flush(&mut link.stream)
         {
@@ -305,6 +314,7 @@ impl Engine {
             }
             return false;
         }
+
         while link.is_writable && !self.client.unsent().is_empty() {
             let written = match &mut link.tls {
                 None => link.stream.write(self.client.unsent()),
@@ -322,6 +332,7 @@ impl Engine {
             }
             break;
         }
+
         link.failure.is_none() && self.client.unsent().is_empty()
     }
 
@@ -330,15 +341,14 @@ impl Engine {
         loop {
             let Some(output) = self.client.poll() else { return };
             let Some(output) = turn.batch.take_output(output) else { continue };
+
             let action = match output {
                 Output::Log(level, text) => {
-                    let is_kdc_silent =
-                        level == Level::Error && std::mem::take(&mut self.login.waits_for_kdc);
                     // The connection has failed because the server has waited for us.
-                    turn.log.push((
-                        level,
-                        if is_kdc_silent { KDC_TIMEOUT_MESSAGE.to_owned() } else { text },
-                    ));
+                    let is_kdc_silent =
+                        level == Level::Error && std::mem::take(&mut self.sasl.waits_for_kdc);
+                    let text = if is_kdc_silent { KDC_TIMEOUT_MESSAGE.to_owned() } else { text };
+                    turn.log.push((level, text));
                     continue;
                 }
                 Output::Resolve(hosts) => Action::Resolve(hosts.to_vec()),
@@ -369,24 +379,7 @@ impl Engine {
                     self.resolve(hosts);
                 }
             }
-            Action::Connect(address) => {
-                turn.is_link_readable = false;
-                turn.is_link_closed = false;
-                turn.is_link_writable = false;
-                self.login.waits_for_kdc = false;
-                match self.connect(address, LINK) {
-                    Ok(stream) => {
-                        self.link = Some(Link {
-                            stream,
-                            is_up: false,
-                            is_writable: false,
-                            failure: None,
-                            tls: None,
-                        })
-                    }
-                    Err(error) => self.link_failed(now_ms, &error),
-                }
-            }
+            Action::Connect(address) => self.open_link(now_ms, address, turn),
             Action::Disconnect => {
                 self.drop_link();
                 self.probe = None;
@@ -394,21 +387,13 @@ impl Engine {
             Action::Probe(address) => match self.connect(address, PROBE) {
                 Ok(stream) => {
                     turn.is_probe_ready = false;
-                    let tls = self.dial(address, turn);
-                    let deadline_ms = now_ms + PROBE_MS;
-                    self.probe = Some(Probe {
-                        stream,
-                        is_up: false,
-                        tls,
-                        deadline_ms,
-                        is_sent: false,
-                        answer: Vec::new(),
-                    });
+                    let tls = self.start_tls(address, turn);
+                    self.probe = Some(Probe::new(stream, tls, now_ms + PROBE_MS));
                 }
                 Err(_) => self.client.handle(now_ms, Input::Probed { is_read_write: false }),
             },
             Action::StartTls(address) => {
-                let tls = self.dial(address, turn);
+                let tls = self.start_tls(address, turn);
                 if let Some(link) = &mut self.link {
                     link.tls = tls;
                 }
@@ -417,7 +402,7 @@ impl Engine {
                 let host = self.client.host_of(address);
                 self.run_sasl_step(move |login| login.begin(&host, address.ip()));
             }
-            Action::ContinueSasl(token) => match self.login.initiator.take() {
+            Action::ContinueSasl(token) => match self.sasl.initiator.take() {
                 Some(initiator) => self.run_sasl_step(move |login| login.step(initiator, &token)),
                 None => self.client.handle(now_ms, Input::Sasl(SaslStep::Failed)),
             },
@@ -425,37 +410,60 @@ impl Engine {
         }
     }
 
+    fn open_link(&mut self, now_ms: u64, address: SocketAddr, turn: &mut Turn) {
+        // These describe the previous connection.
+        turn.is_link_readable = false;
+        turn.is_link_closed = false;
+        turn.is_link_writable = false;
+        self.sasl.waits_for_kdc = false;
+
+        match self.connect(address, LINK) {
+            Ok(stream) => {
+                self.link = Some(Link {
+                    stream,
+                    is_up: false,
+                    is_writable: false,
+                    failure: None,
+                    tls: None,
+                });
+            }
+            Err(error) => self.link_failed(now_ms, &error),
+        }
+    }
+
     /// Begins TLS with the server at this address. `None` without TLS.
-    fn dial(&self, address: SocketAddr, turn: &mut Turn) -> Option<Box<TlsLayer>> {
+    fn start_tls(&self, address: SocketAddr, turn: &mut Turn) -> Option<Box<TlsLayer>> {
         let session = self.security.dial(&self.client.host_of(address), address, |warning| {
             turn.log.push((Level::Error, warning))
         })?;
         Some(Box::new(TlsLayer::new(session)))
     }
 
-    /// Takes a step of a login on another thread, since it may wait for a KDC.
-    fn run_sasl_step(&mut self, step: impl FnOnce(&crate::login::Login) -> Step + Send + 'static) {
-        self.login.number += 1;
-        let (number, inbox) = (self.login.number, Arc::clone(&self.inbox));
+    /// Runs a SASL step on another thread, since it may wait for a KDC.
+    fn run_sasl_step(&mut self, step: impl FnOnce(&Login) -> Step + Send + 'static) {
+        self.sasl.step_number += 1;
+        let number = self.sasl.step_number;
+        let inbox = Arc::clone(&self.inbox);
         let login = self.security.login().cloned();
-        self.login.waits_for_kdc = login.as_ref().is_some_and(|login| login.is_kerberos());
+        self.sasl.waits_for_kdc = login.as_ref().is_some_and(|login| login.is_kerberos());
+
         let work = move || {
             let outcome = login.map_or_else(
                 || Err("no SASL credentials are configured".to_owned()),
                 |login| step(&login),
             );
-            inbox.push(Incoming::Login(number, outcome));
+            inbox.push(Incoming::Sasl(number, outcome));
         };
         if let Err(error) = std::thread::Builder::new().name("zk-login".to_string()).spawn(work) {
-            self.inbox.push(Incoming::Login(number, Err(error.to_string())));
+            self.inbox.push(Incoming::Sasl(number, Err(error.to_string())));
         }
     }
 
     fn handle_sasl_result(&mut self, now_ms: u64, step: Step, turn: &mut Turn) {
-        self.login.waits_for_kdc = false;
+        self.sasl.waits_for_kdc = false;
         let next = match step {
             Ok((initiator, next)) => {
-                self.login.initiator = Some(initiator);
+                self.sasl.initiator = Some(initiator);
                 next
             }
             Err(reason) => {
@@ -463,6 +471,7 @@ impl Engine {
                 return self.client.handle(now_ms, Input::Sasl(SaslStep::Failed));
             }
         };
+
         let step = match &next {
             InitiatorStep::Send(token) => SaslStep::Continue(token),
             InitiatorStep::SendLast(token) => SaslStep::Done(Some(token)),
@@ -479,9 +488,10 @@ impl Engine {
     }
 
     fn drop_link(&mut self) {
-        // Ignore the result of a login step that is still running.
-        self.login.number += 1;
-        self.login.initiator = None;
+        // Ignore the result of a SASL step that is still running.
+        self.sasl.step_number += 1;
+        self.sasl.initiator = None;
+
         if let Some(mut link) = self.link.take() {
             if let Some(tls) = &mut link.tls {
                 tls.close(&mut link.stream);
@@ -491,9 +501,16 @@ impl Engine {
         }
     }
 
+    fn link_closed_by_server(&mut self, now_ms: u64) {
+        // The C client reports the end of the stream as this error.
+        self.link_failed(now_ms, &io::Error::from_raw_os_error(libc::EHOSTDOWN));
+    }
+
     fn link_failed(&mut self, now_ms: u64, error: &io::Error) {
         self.drop_link();
-        let (errno, reason) = (error.raw_os_error().unwrap_or(0), tls::reason(error));
+
+        let errno = error.raw_os_error().unwrap_or(0);
+        let reason = tls::reason(error);
         self.client.handle(
             now_ms,
             Input::LinkDown { errno, reason: &reason, tls: tls::is_tls_error(error) },
@@ -507,6 +524,7 @@ impl Engine {
             link.is_writable = true;
             return;
         }
+
         match connect_outcome(&link.stream) {
             None => {}
             Some(Ok(())) => {
@@ -525,6 +543,7 @@ impl Engine {
         let inbox = Arc::clone(&self.inbox);
         let resolver = Arc::clone(&self.resolver);
         let unresolved = vec![Vec::new(); hosts.len()];
+
         let work = move || {
             let addresses =
                 hosts.iter().map(|host| resolver.resolve(host).unwrap_or_default()).collect();
@@ -545,6 +564,7 @@ impl Engine {
             None if now_ms >= probe.deadline_ms => false,
             None => return,
         };
+
         self.probe = None;
         self.client.handle(now_ms, Input::Probed { is_read_write });
         self.drain(now_ms, turn);

@@ -9,20 +9,22 @@ use std::time::{Duration, Instant};
 
 /// The longest answer that is read. `cons` and `dump` of a large server have some megabytes.
 const MAX_ANSWER_BYTES: u64 = 64 << 20;
+const READ_BYTES: usize = 16 << 10;
 
 /// A blocking connection to a server, plain or over TLS. All calls share one deadline.
 pub struct Connection {
     socket: TcpStream,
     tls: Option<TlsLayer>,
-    /// Received and not read yet: with TLS the plaintext.
+    /// The bytes of the last read from the socket, decrypted if there is TLS.
     received: Vec<u8>,
+    /// How many of them the caller has read.
     taken: usize,
     deadline: Instant,
 }
 
 impl Connection {
-    /// Connects to an address of a host. With TLS the certificate must be trusted, but names that
-    /// host only if `zookeeper.ssl.hostnameVerification` is set, as in Java's tool.
+    /// Connects to an address of a host. With TLS the certificate must be trusted. As in Java's
+    /// tool, it must match the host only if `zookeeper.ssl.hostnameVerification` is set.
     ///
     /// # Errors
     /// Those of the system, and [`ErrorKind::TimedOut`]. The text of a refused certificate has the
@@ -36,6 +38,7 @@ impl Connection {
         let deadline = Instant::now() + timeout;
         let socket = TcpStream::connect_timeout(&address, timeout)?;
         socket.set_nodelay(true)?;
+
         let tls = security.tls_session_for_command(host, address).map(TlsLayer::new);
         let mut connection = Self { socket, tls, received: Vec::new(), taken: 0, deadline };
         while connection.tls.as_ref().is_some_and(|tls| !tls.is_open()) {
@@ -46,6 +49,7 @@ impl Connection {
                 Ok(false) | Err(_) => return Err(io::Error::other(TLS_UNANSWERED)),
             }
         }
+
         connection.send_encrypted()?;
         Ok(connection)
     }
@@ -80,14 +84,17 @@ impl Connection {
         }
     }
 
-    fn left(&self) -> io::Result<Duration> {
+    fn time_left(&self) -> io::Result<Duration> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() { Err(ErrorKind::TimedOut.into()) } else { Ok(left) }
     }
 
     fn send_encrypted(&mut self) -> io::Result<()> {
-        self.socket.set_write_timeout(Some(self.left()?))?;
-        self.tls.as_mut().map_or(Ok(()), |tls| tls.flush(&mut self.socket)).map_err(clear)
+        self.socket.set_write_timeout(Some(self.time_left()?))?;
+        self.tls
+            .as_mut()
+            .map_or(Ok(()), |tls| tls.flush(&mut self.socket))
+            .map_err(normalize_timeout)
     }
 
     /// Reads from the socket. Returns false at the end.
@@ -95,17 +102,19 @@ impl Connection {
         if self.tls.as_ref().is_some_and(TlsLayer::has_ended) {
             return Ok(false);
         }
-        let mut piece = [0; 16 << 10];
-        self.socket.set_read_timeout(Some(self.left()?))?;
-        let count = match self.socket.read(&mut piece) {
+
+        let mut chunk = [0; READ_BYTES];
+        self.socket.set_read_timeout(Some(self.time_left()?))?;
+        let count = match self.socket.read(&mut chunk) {
             Ok(count) => count,
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(true),
-            Err(error) => return Err(clear(error)),
+            Err(error) => return Err(normalize_timeout(error)),
         };
+
         match &mut self.tls {
-            None => self.received.extend_from_slice(&piece[..count]),
+            None => self.received.extend_from_slice(&chunk[..count]),
             Some(tls) => {
-                let outcome = tls.receive(&mut piece[..count], &mut self.received);
+                let outcome = tls.receive(&mut chunk[..count], &mut self.received);
                 // The alert that tells the server why it is refused.
                 let _ = tls.flush(&mut self.socket);
                 outcome.map_err(|error| io::Error::other(tls::reason(&error)))?;
@@ -116,18 +125,20 @@ impl Connection {
 }
 
 /// Turns `WouldBlock`, by which a socket reports its timeout, into `TimedOut`.
-fn clear(error: io::Error) -> io::Error {
+fn normalize_timeout(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
 }
 
 impl Read for Connection {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.taken == self.received.len() {
-            (self.taken, self.received) = (0, Vec::new());
+            self.taken = 0;
+            self.received = Vec::new();
             if into.is_empty() || !self.fill()? {
                 return Ok(0);
             }
         }
+
         let rest = &self.received[self.taken..];
         let count = rest.len().min(into.len());
         into[..count].copy_from_slice(&rest[..count]);
@@ -138,12 +149,12 @@ impl Read for Connection {
 
 impl Write for Connection {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.socket.set_write_timeout(Some(self.left()?))?;
+        self.socket.set_write_timeout(Some(self.time_left()?))?;
         match &mut self.tls {
             None => self.socket.write(bytes),
             Some(tls) => tls.write(&mut self.socket, bytes),
         }
-        .map_err(clear)
+        .map_err(normalize_timeout)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -166,6 +177,7 @@ pub fn ask(
     let mut connection = Connection::open(security, host, address, timeout)?;
     connection.write_all(command.as_bytes())?;
     connection.flush()?;
+
     if connection.tls.is_none() {
         // As nc does: some servers answer only when our side is closed.
         let _ = connection.socket.shutdown(Shutdown::Write);

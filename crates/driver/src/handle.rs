@@ -64,13 +64,13 @@ impl Resolve for SystemResolver {
     }
 }
 
-/// Options of a handle.
+/// What [`Handle::start`] needs besides the sink.
 pub struct StartOptions {
-    /// Options of the client.
+    /// The servers, the session timeout and the other settings of the state machine.
     pub client: Options,
     /// Name of the thread, of which Linux shows 15 bytes.
     pub thread_name: String,
-    /// Resolver for the names of hosts.
+    /// Turns host names into addresses; by default [`SystemResolver`].
     pub resolver: Arc<dyn Resolve>,
     /// Addresses of the hosts, in the same order, if they are known already.
     pub resolved: Option<Vec<Vec<SocketAddr>>>,
@@ -114,13 +114,14 @@ pub(crate) struct Shared {
     wakeup: Arc<Wakeup>,
     outbox: Mutex<Outbox>,
     engine: Mutex<Engine>,
-    /// Answers of the resolver.
+    /// Results of DNS lookups and SASL steps.
     inbox: Arc<Inbox>,
     /// Whether a caller has used the engine, so that the thread must not sleep.
     needs_poll: AtomicBool,
     state: AtomicI32,
-    begin: Instant,
-    end: End,
+    /// The origin of the state machine's clock.
+    started_at: Instant,
+    exit: ThreadExit,
 }
 
 /// Results of other threads for the handle's thread.
@@ -143,12 +144,13 @@ struct Outbox {
     refusal: Option<SubmitError>,
 }
 
-/// The end of the thread.
-struct End {
+/// Lets callers wait for the handle's thread to exit.
+#[derive(Default)]
+struct ThreadExit {
     thread: Mutex<Option<JoinHandle<()>>>,
     id: Mutex<Option<ThreadId>>,
-    is_over: Mutex<bool>,
-    over: Condvar,
+    has_exited: Mutex<bool>,
+    exited: Condvar,
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -158,7 +160,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Shared {
     fn now_ms(&self) -> u64 {
-        self.begin.elapsed().as_millis() as u64
+        self.started_at.elapsed().as_millis() as u64
     }
 
     /// Calls the state machine after all earlier requests, and wakes the thread for the
@@ -170,9 +172,20 @@ impl Shared {
         let result = work(engine.client(), now_ms);
         self.publish(&mut engine);
         drop(engine);
+
         self.needs_poll.store(true, Ordering::SeqCst);
         self.wakeup.wake();
         result
+    }
+
+    /// Encodes a request into the outbox, unless requests are refused.
+    #[inline]
+    fn enqueue(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
+        let mut outbox = lock(&self.outbox);
+        if let Some(refusal) = outbox.refusal {
+            return Err(refusal);
+        }
+        outbox.batch.push(&self.chroot, tag, operation)
     }
 
     /// Submits the requests in the outbox.
@@ -203,7 +216,7 @@ impl Shared {
     }
 
     fn is_own_thread(&self) -> bool {
-        *lock(&self.end.id) == Some(thread::current().id())
+        *lock(&self.exit.id) == Some(thread::current().id())
     }
 }
 
@@ -221,13 +234,14 @@ impl Handle {
                         create them with Security::from_properties";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
+        options.client.tls = options.security.has_tls();
+        options.client.sasl = options.security.has_login();
+
         let poll = Poll::new()?;
         let wakeup = Wakeup::for_poll(poll.registry(), WAKE)?;
         let inbox = Arc::new(Inbox { items: Mutex::default(), wakeup: Arc::clone(&wakeup) });
         let chroot = options.client.chroot.clone();
         let hosts = options.client.hosts.clone();
-        (options.client.tls, options.client.sasl) =
-            (options.security.has_tls(), options.security.has_login());
 
         let mut client = Client::new(0, options.client);
         match AddressOrder::of_process() {
@@ -242,6 +256,7 @@ impl Handle {
         if let Some(resolved) = options.resolved {
             engine.client().set_resolved_servers(0, hosts, resolved);
         }
+
         let shared = Arc::new(Shared {
             chroot,
             wakeup,
@@ -250,22 +265,19 @@ impl Handle {
             inbox,
             needs_poll: AtomicBool::new(true),
             state: AtomicI32::new(State::NotConnected.code()),
-            begin: Instant::now(),
-            end: End {
-                thread: Mutex::default(),
-                id: Mutex::default(),
-                is_over: Mutex::new(false),
-                over: Condvar::new(),
-            },
+            started_at: Instant::now(),
+            exit: ThreadExit::default(),
         });
+
         let on_thread = Arc::clone(&shared);
         let thread = thread::Builder::new().name(options.thread_name).spawn(move || {
-            let over = OnDrop(&on_thread);
-            *lock(&on_thread.end.id) = Some(thread::current().id());
+            let exit_guard = ExitGuard(&on_thread);
+            *lock(&on_thread.exit.id) = Some(thread::current().id());
             run(&on_thread, poll, sink);
-            drop(over);
+            drop(exit_guard);
         })?;
-        *lock(&shared.end.thread) = Some(thread);
+        *lock(&shared.exit.thread) = Some(thread);
+
         Ok(Self { _owners: Arc::new(Owner(Arc::clone(&shared))), shared })
     }
 
@@ -276,13 +288,7 @@ impl Handle {
     /// The request was refused, and has no completion.
     #[inline]
     pub fn submit(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
-        {
-            let mut outbox = lock(&self.shared.outbox);
-            if let Some(refusal) = outbox.refusal {
-                return Err(refusal);
-            }
-            outbox.batch.push(&self.shared.chroot, tag, operation)?;
-        }
+        self.shared.enqueue(tag, operation)?;
         self.shared.wakeup.wake();
         Ok(())
     }
@@ -294,13 +300,8 @@ impl Handle {
     /// # Errors
     /// As [`Self::submit`].
     pub fn submit_now(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
-        {
-            let mut outbox = lock(&self.shared.outbox);
-            if let Some(refusal) = outbox.refusal {
-                return Err(refusal);
-            }
-            outbox.batch.push(&self.shared.chroot, tag, operation)?;
-        }
+        self.shared.enqueue(tag, operation)?;
+
         if let Ok(mut engine) = self.shared.engine.try_lock()
             && engine.can_write()
         {
@@ -310,9 +311,11 @@ impl Handle {
                 return Ok(());
             }
             drop(engine);
+
             // The handle's thread writes the rest, or reports the error.
             self.shared.needs_poll.store(true, Ordering::SeqCst);
         }
+
         self.shared.wakeup.wake();
         Ok(())
     }
@@ -352,7 +355,7 @@ impl Handle {
         self.shared.with_client(|client, now_ms| client.add_auth(now_ms, tag, scheme, credentials))
     }
 
-    /// Begins to close the session, and refuses further requests. The thread ends after delivering
+    /// Begins to close the session, and refuses further requests. The thread exits after delivering
     /// `Delivery::Closed`; see [`Client::close`] for how long that may take. Further calls have no
     /// effect.
     pub fn close(&self, pending: PendingRequests) {
@@ -360,21 +363,21 @@ impl Handle {
         self.shared.with_client(|client, now_ms| client.close(now_ms, pending));
     }
 
-    /// Waits for the end of the thread, and returns whether it has ended. From the sink it returns
-    /// false at once.
+    /// Waits for the thread to exit, and returns whether it has. From the sink it returns false at
+    /// once.
     pub fn join(&self, timeout: Duration) -> bool {
-        let end = &self.shared.end;
         if self.shared.is_own_thread() {
             return false;
         }
-        let is_over = lock(&end.is_over);
-        let waited = end.over.wait_timeout_while(is_over, timeout, |is_over| !*is_over);
-        let is_over = *unpoisoned(waited).0;
-        if is_over && let Some(thread) = lock(&end.thread).take() {
+
+        let exit = &self.shared.exit;
+        let waited = exit.exited.wait_timeout_while(lock(&exit.has_exited), timeout, |it| !*it);
+        let has_exited = *unpoisoned(waited).0;
+        if has_exited && let Some(thread) = lock(&exit.thread).take() {
             // The thread is about to return. If the sink has panicked, the thread has reported it.
             drop(thread.join());
         }
-        is_over
+        has_exited
     }
 
     /// See [`Client::set_servers`].
@@ -449,56 +452,41 @@ impl Handle {
     }
 }
 
-/// Reports the end of the thread, also after a panic of the sink.
-struct OnDrop<'a>(&'a Shared);
+/// Reports that the thread exits, also after a panic of the sink.
+struct ExitGuard<'a>(&'a Shared);
 
-impl Drop for OnDrop<'_> {
+impl Drop for ExitGuard<'_> {
     fn drop(&mut self) {
         lock(&self.0.outbox).refusal = Some(SubmitError::Closing);
-        *lock(&self.0.end.is_over) = true;
-        self.0.end.over.notify_all();
+        *lock(&self.0.exit.has_exited) = true;
+        self.0.exit.exited.notify_all();
     }
 }
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 64 * 1024;
 
+/// The event loop of the handle's thread.
 fn run(shared: &Shared, mut poll: Poll, mut sink: Box<dyn Sink>) {
     let mut events = Events::with_capacity(16);
     let mut turn = Turn::new(READ_BYTES);
+
     loop {
+        // Cleared before the engine runs, so that a later call is not missed.
         shared.needs_poll.store(false, Ordering::SeqCst);
         let now_ms = shared.now_ms();
-        let (timer_ms, is_over);
-        {
-            let mut engine = lock(&shared.engine);
-            for item in std::mem::take(&mut *lock(&shared.inbox.items)) {
-                engine.incoming(now_ms, item, &mut turn);
-            }
-            engine.read(now_ms, &mut turn);
-            shared.take_requests(&mut engine, now_ms);
-            engine.finish_turn(now_ms, &mut turn);
-            is_over = engine.is_closed();
-            if is_over {
-                // Later requests would never complete, so they are refused.
-                lock(&shared.outbox).refusal = Some(SubmitError::Closing);
-                shared.take_requests(&mut engine, now_ms);
-                engine.finish_turn(now_ms, &mut turn);
-                turn.batch.push(crate::Delivery::Closed);
-            }
-            shared.publish(&mut engine);
-            timer_ms = engine.next_timer_ms();
-        }
-        for (level, text) in turn.log.drain(..) {
-            sink.log(level, &text);
-        }
-        if !turn.batch.is_empty() {
-            sink.deliver(&mut turn.batch);
-            turn.batch.clear();
-        }
-        if is_over {
+
+        let mut engine = lock(&shared.engine);
+        let is_closed = drive_engine(shared, &mut engine, now_ms, &mut turn);
+        let timer_ms = engine.next_timer_ms();
+        // The sink may call the handle, which takes this lock.
+        drop(engine);
+
+        deliver(&mut turn, &mut *sink);
+        if is_closed {
             return;
         }
+
         let may_sleep = !turn.has_more && shared.wakeup.prepare_to_sleep(|| shared.has_work());
         let timeout = if may_sleep {
             timer_ms.map(|timer_ms| Duration::from_millis(timer_ms.saturating_sub(shared.now_ms())))
@@ -513,16 +501,53 @@ fn run(shared: &Shared, mut poll: Poll, mut sink: Box<dyn Sink>) {
             lock(&shared.engine).client().abandon();
         }
         shared.wakeup.awake();
-        for event in &events {
-            match event.token() {
-                LINK => {
-                    turn.is_link_closed |= event.is_read_closed() || event.is_error();
-                    turn.is_link_readable |= event.is_readable() || turn.is_link_closed;
-                    turn.is_link_writable |= event.is_writable() || event.is_error();
-                }
-                PROBE => turn.is_probe_ready = true,
-                _ => {}
+
+        record_readiness(&events, &mut turn);
+    }
+}
+
+/// Reads, submits queued requests, runs timers and writes. Returns whether the client is closed.
+fn drive_engine(shared: &Shared, engine: &mut Engine, now_ms: u64, turn: &mut Turn) -> bool {
+    for item in std::mem::take(&mut *lock(&shared.inbox.items)) {
+        engine.incoming(now_ms, item, turn);
+    }
+    engine.read(now_ms, turn);
+    shared.take_requests(engine, now_ms);
+    engine.finish_turn(now_ms, turn);
+
+    let is_closed = engine.is_closed();
+    if is_closed {
+        // Later requests would never complete, so they are refused.
+        lock(&shared.outbox).refusal = Some(SubmitError::Closing);
+        shared.take_requests(engine, now_ms);
+        engine.finish_turn(now_ms, turn);
+        turn.batch.push(crate::Delivery::Closed);
+    }
+
+    shared.publish(engine);
+    is_closed
+}
+
+fn deliver(turn: &mut Turn, sink: &mut dyn Sink) {
+    for (level, text) in turn.log.drain(..) {
+        sink.log(level, &text);
+    }
+    if !turn.batch.is_empty() {
+        sink.deliver(&mut turn.batch);
+        turn.batch.clear();
+    }
+}
+
+fn record_readiness(events: &Events, turn: &mut Turn) {
+    for event in events {
+        match event.token() {
+            LINK => {
+                turn.is_link_closed |= event.is_read_closed() || event.is_error();
+                turn.is_link_readable |= event.is_readable() || turn.is_link_closed;
+                turn.is_link_writable |= event.is_writable() || event.is_error();
             }
+            PROBE => turn.is_probe_ready = true,
+            _ => {}
         }
     }
 }

@@ -7,6 +7,7 @@
 //! - [`ask`] and [`ask_host`] send a server a four-letter command.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod engine;
 mod four_letter;

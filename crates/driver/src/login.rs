@@ -40,7 +40,7 @@ impl fmt::Debug for Login {
     }
 }
 
-/// Why a section of the JAAS file is no login.
+/// Why a section of the JAAS file cannot be used to authenticate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginError {
     /// DIGEST-MD5 without `username` or `password`.
@@ -108,7 +108,7 @@ impl Login {
         }
     }
 
-    /// Begins a login to the server at a host. May wait for a KDC.
+    /// Begins to authenticate to the server at a host. May wait for a KDC.
     pub fn begin(&self, host: &str, address: IpAddr) -> Step {
         let initiator: Box<dyn Initiator> = match &self.mechanism {
             Mechanism::Digest { user, password } => Box::new(DigestInitiator::new(
@@ -119,7 +119,7 @@ impl Login {
                 oxkeeper_tls::random(),
             )),
             Mechanism::Kerberos { tickets, .. } => {
-                let context = tickets.context_for(self.server.names(host, address));
+                let context = tickets.context_for(self.server.service_name(host, address));
                 Box::new(GssInitiator::new(context.map_err(|error| error.to_string())?))
             }
         };
@@ -129,8 +129,8 @@ impl Login {
     /// Continues with the server's token. May wait for a KDC.
     pub fn step(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
         if token.is_empty() && matches!(self.mechanism, Mechanism::Digest { .. }) {
-            // What servers without SASL answer, and those that continue without a login that has
-            // failed.
+            // This is the answer of a server without SASL, and of one that keeps the connection
+            // after a failed authentication.
             return Err(
                 "the server has no SASL configuration, or rejected the credentials; check the \
                  Server section of its JAAS file"
@@ -148,27 +148,30 @@ fn advance(mut initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
 
 impl ServerName {
     fn new(properties: &Properties, mechanism: &Mechanism) -> Self {
-        let named = properties.get("zookeeper.server.principal");
-        let (name, named_realm) = named.map_or((None, None), |name| match name.split_once('@') {
+        let principal = properties.get("zookeeper.server.principal");
+        let (name, named_realm) = match principal.and_then(|name| name.split_once('@')) {
             Some((name, realm)) => (Some(name), Some(realm)),
-            None => (Some(name), None),
-        });
+            None => (principal, None),
+        };
         let (service, host) = match name.map(|name| name.split_once('/').unwrap_or((name, ""))) {
             Some((service, host)) => (service, Some(host).filter(|host| !host.is_empty())),
             None => (properties.get("zookeeper.sasl.client.username").unwrap_or("zookeeper"), None),
         };
+
         let own_realm = || match mechanism {
             Mechanism::Kerberos { principal, .. } => {
                 principal.split_once('@').map(|(_, realm)| realm)
             }
             Mechanism::Digest { .. } => None,
         };
+
         // Without a realm the library asks name servers for the host's own name, as `krb5.conf`
         // allows, and finds the realm there.
         let is_literal = !properties.is_true("zookeeper.sasl.client.canonicalize.hostname", true);
         let given =
             properties.get("zookeeper.server.realm").filter(|_| is_literal || host.is_some());
         let realm = named_realm.or(given).or_else(|| own_realm().filter(|_| is_literal));
+
         Self {
             service: service.to_owned(),
             host: host.map(str::to_owned),
@@ -177,7 +180,7 @@ impl ServerName {
         }
     }
 
-    fn names(&self, host: &str, address: IpAddr) -> ServiceName {
+    fn service_name(&self, host: &str, address: IpAddr) -> ServiceName {
         let service = self.service.clone();
         let host = self.host.as_deref().unwrap_or(host).to_owned();
         if let Some(realm) = &self.realm {

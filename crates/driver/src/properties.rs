@@ -17,7 +17,7 @@ pub struct Properties(Vec<(String, String)>);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub struct PropertiesFileError {
-    /// The file.
+    /// The path, as it was passed to [`Properties::load_file`].
     pub file: PathBuf,
     /// What is wrong with it.
     pub cause: PropertiesFileCause,
@@ -64,12 +64,14 @@ impl Properties {
     pub fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let [tool, launcher, overriding] =
             jvm::VARIABLES.map(|name| jvm::variable_arguments(&variable(name).unwrap_or_default()));
+
         let of_scripts = ["CLIENT_JVMFLAGS", "JVMFLAGS"]
             .map(|name| variable(name).unwrap_or_default())
             .join(" ");
         let of_scripts = of_scripts.split_whitespace().map(|argument| {
             if argument.starts_with(QUOTES) { argument.trim_matches(QUOTES) } else { argument }
         });
+
         let flags = [tool, launcher, of_scripts.map(str::to_owned).collect(), overriding].concat();
         let mut properties = Self::default();
         for definition in flags.iter().filter_map(|flag| flag.strip_prefix("-D")) {
@@ -100,16 +102,20 @@ impl Properties {
     /// # Errors
     /// The file cannot be read, or is malformed.
     pub fn load_file(&mut self, file: impl AsRef<Path>) -> Result<(), PropertiesFileError> {
+        const PREFIX: &[u8] = b"zookeeper.";
+
         let failed = |cause| PropertiesFileError { file: file.as_ref().to_owned(), cause };
         let bytes = std::fs::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
         let text = encoding::decode(&bytes);
+
         // Lines in another encoding than the file's beginning would be lost silently. UTF-16
         // read as bytes has zeros, and the name of a property shows bytes among UTF-16.
-        let is_mixed = properties::is_utf16(&bytes)
-            && (bytes.len() % 2 == 1 || bytes.windows(10).any(|part| part == b"zookeeper."));
+        let has_ascii_name = || bytes.windows(PREFIX.len()).any(|part| part == PREFIX);
+        let is_mixed = properties::is_utf16(&bytes) && (bytes.len() % 2 == 1 || has_ascii_name());
         if is_mixed || text.contains('\0') {
             return Err(failed(PropertiesFileCause::Utf16));
         }
+
         let entries = if encoding::declares_encoding(&bytes) {
             properties::parse_text(&text)
         } else {
@@ -117,14 +123,13 @@ impl Properties {
         };
         let entries =
             entries.map_err(|error| failed(PropertiesFileCause::MalformedEscape(error.line)))?;
-        self.0.extend(entries.iter().map(|entry| {
+
+        for entry in &entries {
             // Files that were joined have a byte order mark before a later name.
             let name = entry.key.trim_start_matches(properties::BYTE_ORDER_MARK);
-            (
-                trim(name.trim_start_matches(encoding::BYTE_ORDER_MARK)).to_owned(),
-                trim(&entry.value).to_owned(),
-            )
-        }));
+            let name = name.trim_start_matches(encoding::BYTE_ORDER_MARK);
+            self.0.push((trim(name).to_owned(), trim(&entry.value).to_owned()));
+        }
         Ok(())
     }
 
@@ -166,7 +171,7 @@ impl Properties {
         given.map(|(_, value)| value.clone()).or_else(|| system::property(name))
     }
 
-    /// Returns whether a property is true, in any case of letters.
+    /// Returns whether a property is `true`, ignoring case.
     pub fn is_true(&self, name: &str, default: bool) -> bool {
         self.get(name).map_or(default, |value| trim(value).eq_ignore_ascii_case("true"))
     }

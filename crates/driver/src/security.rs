@@ -62,48 +62,48 @@ impl fmt::Debug for Security {
 /// secret is in it.
 #[derive(Debug, thiserror::Error)]
 pub enum SecurityError {
-    /// A property that has to be true or false.
+    /// A boolean property is neither `true` nor `false`.
     #[error("{name}={}: invalid value; use true or false", .value.escape_debug())]
     Switch {
-        /// The property.
+        /// The full name, such as `zookeeper.client.secure`.
         name: &'static str,
-        /// Its value.
+        /// The text that was found instead.
         value: String,
     },
-    /// A property of TLS.
+    /// A `zookeeper.ssl.*` property, or the file that it names, cannot be used.
     #[error("zookeeper.{0}")]
     Tls(OptionError),
     /// The JAAS file cannot be read.
     #[error("{JAAS_FILE}={path}: {cause}; correct the path or the file's mode")]
     File {
-        /// The file.
+        /// The location of the JAAS file.
         path: String,
-        /// The system's text.
+        /// The operating system's error message.
         cause: String,
     },
     /// The JAAS file is malformed.
     // Java's text has several lines.
     #[error("{JAAS_FILE}={path}: {}", .error.to_string().replace("\n\t", " "))]
     Jaas {
-        /// The file.
+        /// The location of the JAAS file.
         path: String,
-        /// What is wrong.
+        /// The syntax error.
         error: JaasError,
     },
     /// The section of the JAAS file cannot be used.
     #[error("{JAAS_FILE}={path}: {error}")]
     Section {
-        /// The file.
+        /// The location of the JAAS file.
         path: String,
-        /// What is wrong.
+        /// Why the section is missing or unusable.
         error: SectionError,
     },
-    /// The section says too little for a login, or Kerberos cannot be used.
+    /// The section lacks credentials, or Kerberos cannot be used.
     #[error("{JAAS_FILE}={path}: {error}")]
     Login {
-        /// The file.
+        /// The location of the JAAS file.
         path: String,
-        /// What is wrong.
+        /// What is missing or has failed.
         error: LoginError,
     },
     /// A section is named, but no JAAS file.
@@ -126,35 +126,10 @@ impl Security {
                 return Err(SecurityError::Switch { name, value: value.to_owned() });
             }
         }
+
         let mut security = Self::default();
         if properties.is_true("zookeeper.client.secure", false) {
-            let fips_mode = properties.is_true("zookeeper.fips-mode", true);
-            let lookup = |name: &str| {
-                let name = format!("zookeeper.{name}");
-                let value = properties.get(&name)?;
-                // Blanks may belong to a password.
-                Some(
-                    if BOOLEAN_PROPERTIES.contains(&name.as_str()) { trim(value) } else { value }
-                        .to_owned(),
-                )
-            };
-            let lenient = |name: &str| match name {
-                "ssl.hostnameVerification" => {
-                    lookup(name).or_else(|| fips_mode.then(|| "false".to_owned()))
-                }
-                _ => lookup(name),
-            };
-            let open = |lookup: &dyn Fn(&str) -> Option<String>| {
-                Options::read(Family::Client, fips_mode, lookup)
-                    .and_then(|options| Context::open(options, Side::Client))
-                    .map(Arc::new)
-            };
-            let context = open(&lookup).map_err(SecurityError::Tls)?;
-            let command_context = open(&lenient).map_err(SecurityError::Tls)?;
-            security
-                .remarks
-                .extend(context.remarks().iter().map(|remark| format!("zookeeper.{remark}")));
-            security.tls = Some(Tls { context, command_context, accepts_address: !fips_mode });
+            security.load_tls(properties).map_err(SecurityError::Tls)?;
         } else if let Some(name) = properties
             .asks_for_tls()
             .filter(|_| properties.get("zookeeper.client.secure").is_none())
@@ -165,10 +140,40 @@ impl Security {
                  zookeeper.client.secure=true"
             ));
         }
+
         if properties.is_true("zookeeper.sasl.client", true) {
             security.find_login(properties)?;
         }
         Ok(security)
+    }
+
+    fn load_tls(&mut self, properties: &Properties) -> Result<(), OptionError> {
+        let fips_mode = properties.is_true("zookeeper.fips-mode", true);
+        let lookup = |name: &str| {
+            let name = format!("zookeeper.{name}");
+            let value = properties.get(&name)?;
+            // Only booleans are trimmed, since spaces may belong to a password.
+            let is_boolean = BOOLEAN_PROPERTIES.contains(&name.as_str());
+            Some(if is_boolean { trim(value) } else { value }.to_owned())
+        };
+        let command_lookup = |name: &str| match name {
+            "ssl.hostnameVerification" => {
+                lookup(name).or_else(|| fips_mode.then(|| "false".to_owned()))
+            }
+            _ => lookup(name),
+        };
+
+        let open = |lookup: &dyn Fn(&str) -> Option<String>| {
+            Options::read(Family::Client, fips_mode, lookup)
+                .and_then(|options| Context::open(options, Side::Client))
+                .map(Arc::new)
+        };
+        let context = open(&lookup)?;
+        let command_context = open(&command_lookup)?;
+
+        self.remarks.extend(context.remarks().iter().map(|remark| format!("zookeeper.{remark}")));
+        self.tls = Some(Tls { context, command_context, accepts_address: !fips_mode });
+        Ok(())
     }
 
     /// Takes the login from the JAAS file that is named, or from Java's default file.
@@ -176,6 +181,7 @@ impl Security {
         if let Some(path) = properties.get(JAAS_FILE) {
             return self.read_login(properties, path);
         }
+
         let default = JaasFile::default_location(&|name| properties.system_property(name));
         match (default.filter(|path| Path::new(path).exists()), properties.get(JAAS_SECTION)) {
             (Some(path), Some(_)) => self.read_login(properties, &path),
@@ -192,16 +198,16 @@ impl Security {
     }
 
     fn read_login(&mut self, properties: &Properties, path: &str) -> Result<(), SecurityError> {
-        let section = properties.get(JAAS_SECTION);
-        let (owned, property) = (|| path.to_owned(), |name: &str| properties.system_property(name));
-        let bytes =
-            std::fs::read(JaasFile::locate(path, &property, &|path| Path::new(path).exists()))
-                .map_err(|error| SecurityError::File {
-                    path: owned(),
-                    cause: os_error_text(error),
-                })?;
+        let property = |name: &str| properties.system_property(name);
+        let location = JaasFile::locate(path, &property, &|path| Path::new(path).exists());
+        let bytes = std::fs::read(location).map_err(|error| SecurityError::File {
+            path: path.to_owned(),
+            cause: os_error_text(error),
+        })?;
         let file = JaasFile::read(&bytes, &property)
-            .map_err(|error| SecurityError::Jaas { path: owned(), error })?;
+            .map_err(|error| SecurityError::Jaas { path: path.to_owned(), error })?;
+
+        let section = properties.get(JAAS_SECTION);
         if section.is_none() && file.section("Client").is_none() {
             // Servers and clients often share their flags, and then the file has a section for
             // servers only.
@@ -211,13 +217,15 @@ impl Security {
             ));
             return Ok(());
         }
+
         let mut logins = file
             .logins(section.unwrap_or("Client"))
-            .map_err(|error| SecurityError::Section { path: owned(), error })?;
+            .map_err(|error| SecurityError::Section { path: path.to_owned(), error })?;
         let settings = Settings::of(&property);
         let login = logins
             .open(|login, has_next| open_login(login, has_next, &settings, properties))
-            .map_err(|error| SecurityError::Login { path: owned(), error })?;
+            .map_err(|error| SecurityError::Login { path: path.to_owned(), error })?;
+
         self.remarks
             .extend(logins.remarks.iter().map(|remark| format!("{JAAS_FILE}={path}: {remark}")));
         self.remarks.extend(settings.remark().filter(|_| login.is_kerberos()));
@@ -237,7 +245,7 @@ impl Security {
         PROCESS_DEFAULT.get().cloned().unwrap_or_default()
     }
 
-    /// Returns what is left out or odd, one line each, for the user.
+    /// Returns warnings for the user about settings that were ignored or look wrong, one line each.
     pub fn remarks(&self) -> &[String] {
         &self.remarks
     }
@@ -247,7 +255,7 @@ impl Security {
         self.tls.is_some()
     }
 
-    /// Returns whether the client logs in with SASL.
+    /// Returns whether the client authenticates with SASL.
     pub fn has_login(&self) -> bool {
         self.login.is_some()
     }
@@ -266,11 +274,11 @@ impl Security {
         self.login.as_ref()
     }
 
-    /// Returns a TLS session for a client's connection to a host, which the user has named so, at
-    /// an address. `None` without TLS.
+    /// Returns a TLS session for a connection to `address`, which the connect string names `host`.
+    /// `None` without TLS.
     ///
-    /// Certificates that have changed are read before; if they cannot be used, `on_warning` gets
-    /// the reason, and the old ones stay.
+    /// Changed certificate files are reloaded first. If that fails, `on_warning` gets the reason,
+    /// and the previous certificates stay in use.
     pub(crate) fn dial(
         &self,
         host: &str,
@@ -284,8 +292,9 @@ impl Security {
                  certificates stay in use"
             ));
         }
-        let number = address.ip().to_string();
-        let names = [host, &number];
+
+        let ip = address.ip().to_string();
+        let names = [host, &ip];
         Some(tls.context.dial(if tls.accepts_address { &names } else { &names[..1] }))
     }
 
@@ -310,6 +319,7 @@ fn open_login(
     properties: &Properties,
 ) -> Result<Login, LoginError> {
     let oxkeeper_sasl::Login::Kerberos(login) = login else { return Login::new(login, properties) };
+
     if !settings.apply() {
         return Err(match properties.get("java.security.krb5.conf") {
             Some(file) => LoginError::Configuration(file.to_owned()),
@@ -320,6 +330,7 @@ fn open_login(
             )),
         });
     }
+
     let login = settings.with_login_defaults(login);
     if has_next {
         let checked = Kerberos::load().and_then(|kerberos| kerberos.checked_initiator(&login));

@@ -5,8 +5,8 @@ use oxkeeper_net::{FlushOutcome, WriteBuffer};
 use oxkeeper_tls::{Phase, Session, SessionError};
 use std::io::{self, ErrorKind, Write};
 
-/// Plaintext that is encrypted at once. The next bytes wait until the socket has taken these.
-const PIECE_BYTES: usize = 64 * 1024;
+/// Maximum plaintext that is encrypted in one step. More waits until the socket has taken it.
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// TLS of one connection. The socket stays with the caller.
 pub(crate) struct TlsLayer {
@@ -34,7 +34,7 @@ impl TlsLayer {
         self.session.phase() == Phase::Ended
     }
 
-    /// Takes bytes from the socket, which are changed, and appends the plaintext in them.
+    /// Decrypts bytes from the socket in place, and appends their plaintext to `plain`.
     ///
     /// # Errors
     /// The server is refused, or has refused us. [`Self::flush`] then tells it why.
@@ -49,15 +49,15 @@ impl TlsLayer {
     /// [`ErrorKind::WouldBlock`] if earlier bytes still wait, and none of these was taken.
     pub fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
         self.flush(socket)?;
-        let piece = &data[..data.len().min(PIECE_BYTES)];
-        self.session.send(piece, self.unsent.tail()).map_err(failure)?;
+        let chunk = &data[..data.len().min(CHUNK_BYTES)];
+        self.session.send(chunk, self.unsent.tail()).map_err(failure)?;
         match self.flush(socket) {
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
-            _ => Ok(piece.len()),
+            _ => Ok(chunk.len()),
         }
     }
 
-    /// Tells the peer that nothing more will come, as far as the socket takes that at once.
+    /// Sends `close_notify`, if the socket takes it without blocking.
     pub fn close(&mut self, socket: &mut impl Write) {
         self.session.close(self.unsent.tail());
         let _ = self.flush(socket);
@@ -75,7 +75,7 @@ impl TlsLayer {
     }
 }
 
-/// Makes an error that [`is_tls_error`] knows.
+/// Wraps an error so that [`is_tls_error`] recognises it.
 fn failure(error: SessionError) -> io::Error {
     io::Error::other(error)
 }

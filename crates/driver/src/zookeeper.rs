@@ -5,8 +5,8 @@ use crate::{Batch, Delivery, Handle, Sink};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_client::reply::{self, MultiResult};
 use oxkeeper_client::{
-    AclRef, AddWatchMode, CreateMode, Level, Operation, PendingRequests, State, SubmitError,
-    TableKind, WatcherId, WatchesToRemove, text_of_wire, wire_text,
+    AclRef, AddWatchMode, Completion, CreateMode, Level, Operation, PendingRequests, State,
+    SubmitError, TableKind, WatcherId, WatchesToRemove, text_of_wire, wire_text,
 };
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, JuteError, OpCode, SessionId};
@@ -56,7 +56,7 @@ impl From<JuteError> for Error {
 pub struct Event {
     /// Number of an [`oxkeeper_proto::EventType`], or -1 for a change of the session's state.
     pub kind: i32,
-    /// State of the session.
+    /// The session's new state, or for a watch event the state that the server has sent.
     pub state: State,
     /// Path of the znode without the chroot; empty for the session.
     pub path: String,
@@ -89,9 +89,9 @@ impl Acl {
 /// An identity of the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Authentication scheme.
+    /// Authentication scheme, such as `ip`, `digest` or `sasl`.
     pub scheme: String,
-    /// Name of the user.
+    /// The identity within the scheme; for `digest` without the password hash.
     pub user: String,
 }
 
@@ -106,9 +106,9 @@ pub enum MultiOutcome {
     Set(Stat),
     /// The version matches.
     Checked,
-    /// Result of a getData.
+    /// Result of a getData. Null data is `None`.
     Data(Option<Vec<u8>>, Stat),
-    /// Result of a getChildren.
+    /// The names that a getChildren has found.
     Children(Vec<String>),
     /// This operation or another one has failed, see [`MultiResult::Error`].
     Error(ErrorCode),
@@ -117,7 +117,7 @@ pub enum MultiOutcome {
 /// A callback for log lines.
 type OnLog = Box<dyn FnMut(Level, &str) + Send>;
 
-/// Options of a [`ZooKeeper`].
+/// Configures and starts a [`ZooKeeper`].
 pub struct Builder {
     options: crate::StartOptions,
     on_event: Box<dyn FnMut(Event) + Send>,
@@ -135,6 +135,7 @@ impl Builder {
         if parsed.hosts.is_empty() {
             return Err(Error::Hosts(oxkeeper_client::HostError::NoHosts));
         }
+
         let seed = std::hash::BuildHasher::hash_one(
             &std::collections::hash_map::RandomState::new(),
             connect_string,
@@ -175,14 +176,14 @@ impl Builder {
         self
     }
 
-    /// Sets whether the client accepts read-only servers.
+    /// Sets whether the client may connect to a server that has no quorum and serves only reads.
     #[must_use]
     pub fn can_be_read_only(mut self, can_be_read_only: bool) -> Self {
         self.options.client.can_be_read_only = can_be_read_only;
         self
     }
 
-    /// Resumes a session.
+    /// Resumes an existing session instead of creating one. [`Handle::session`] has both values.
     #[must_use]
     pub fn session(mut self, session: SessionId, password: [u8; 16]) -> Self {
         self.options.client.session = session;
@@ -200,8 +201,12 @@ impl Builder {
             state: Mutex::new(State::NotConnected),
             changed: Condvar::new(),
         });
-        let sink =
-            Caller { shared: Arc::clone(&shared), on_event: self.on_event, on_log: self.on_log };
+        let sink = WaitingCallers {
+            shared: Arc::clone(&shared),
+            on_event: self.on_event,
+            on_log: self.on_log,
+        };
+
         let mut options = self.options;
         options.client.default_watcher = SESSION_WATCHER;
         let handle = Handle::start(options, Box::new(sink)).map_err(Error::Io)?;
@@ -213,8 +218,8 @@ impl Builder {
 const SESSION_WATCHER: WatcherId = WatcherId(0);
 const NODE_WATCHER: WatcherId = WatcherId(1);
 
-/// The end of a request: the body of the reply, or an error.
-type End = Result<Vec<u8>, ErrorCode>;
+/// The body of a request's reply, or its error.
+type Outcome = Result<Vec<u8>, ErrorCode>;
 
 struct Shared {
     /// Requests without a reply, by their tags.
@@ -226,41 +231,50 @@ struct Shared {
 /// The slot in which a caller waits for the result of its request.
 #[derive(Default)]
 struct Slot {
-    end: Mutex<Option<End>>,
-    ended: Condvar,
+    outcome: Mutex<Option<Outcome>>,
+    completed: Condvar,
+}
+
+impl Slot {
+    fn complete(&self, outcome: Outcome) {
+        *lock(&self.outcome) = Some(outcome);
+        self.completed.notify_all();
+    }
 }
 
 /// The sink that hands results to waiting callers.
-struct Caller {
+struct WaitingCallers {
     shared: Arc<Shared>,
     on_event: Box<dyn FnMut(Event) + Send>,
     on_log: Option<OnLog>,
 }
 
-impl Caller {
+impl WaitingCallers {
+    fn complete(&self, completion: Completion<'_>) {
+        // The request may have been abandoned, or submitted directly through the handle.
+        let Some(slot) = lock(&self.shared.slots).remove(&completion.tag) else { return };
+
+        // The reply to a failed multi has a body, which shows the operation that failed.
+        let has_multi_results = matches!(completion.op, OpCode::MULTI | OpCode::MULTI_READ)
+            && !completion.body.is_empty();
+        if completion.error == ErrorCode::OK || has_multi_results {
+            slot.complete(Ok(completion.body.to_vec()));
+        } else {
+            slot.complete(Err(completion.error));
+        }
+    }
+
     fn set_state(&self, state: State) {
         *lock(&self.shared.state) = state;
         self.shared.changed.notify_all();
     }
 }
 
-impl Sink for Caller {
+impl Sink for WaitingCallers {
     fn deliver(&mut self, batch: &mut Batch) {
         for delivery in batch.iter() {
             match delivery {
-                Delivery::Completed(completion) => {
-                    let slot = lock(&self.shared.slots).remove(&completion.tag);
-                    let Some(slot) = slot else { continue };
-                    let is_multi = matches!(completion.op, OpCode::MULTI | OpCode::MULTI_READ)
-                        && !completion.body.is_empty();
-                    let end = if completion.error == ErrorCode::OK || is_multi {
-                        Ok(completion.body.to_vec())
-                    } else {
-                        Err(completion.error)
-                    };
-                    *lock(&slot.end) = Some(end);
-                    slot.ended.notify_all();
-                }
+                Delivery::Completed(completion) => self.complete(completion),
                 Delivery::Watch(event) => {
                     let path = text_of_wire(event.path).into_owned();
                     (self.on_event)(Event {
@@ -301,11 +315,11 @@ impl Pending {
     /// # Errors
     /// The server has refused the request, or the connection was lost.
     pub fn wait(self) -> Result<Vec<u8>, Error> {
-        let mut end = lock(&self.0.end);
+        let mut outcome = lock(&self.0.outcome);
         loop {
-            match end.take() {
-                Some(end) => return end.map_err(Error::Code),
-                None => end = unpoisoned(self.0.ended.wait(end)),
+            match outcome.take() {
+                Some(outcome) => return outcome.map_err(Error::Code),
+                None => outcome = unpoisoned(self.0.completed.wait(outcome)),
             }
         }
     }
@@ -357,7 +371,7 @@ impl ZooKeeper {
 
     /// Submits a request and waits for the reply. Returns its body for [`oxkeeper_client::reply`].
     pub fn call(&self, operation: &Operation<'_>) -> Answer<Vec<u8>> {
-        self.waiting(|tag| self.handle.submit_now(tag, operation))
+        self.submit_and_wait(|tag| self.handle.submit_now(tag, operation))
     }
 
     fn start_request(
@@ -367,6 +381,7 @@ impl ZooKeeper {
         let tag = self.next_tag.fetch_add(1, Ordering::Relaxed);
         let slot = Arc::new(Slot::default());
         lock(&self.shared.slots).insert(tag, Arc::clone(&slot));
+
         match submit(tag) {
             Ok(()) => Ok(Pending(slot)),
             Err(error) => {
@@ -376,7 +391,10 @@ impl ZooKeeper {
         }
     }
 
-    fn waiting(&self, submit: impl FnOnce(u64) -> Result<(), SubmitError>) -> Answer<Vec<u8>> {
+    fn submit_and_wait(
+        &self,
+        submit: impl FnOnce(u64) -> Result<(), SubmitError>,
+    ) -> Answer<Vec<u8>> {
         if self.handle.is_own_thread() {
             // This thread has to receive the reply.
             return Err(Error::Code(ErrorCode::INVALID_CALLBACK));
@@ -466,40 +484,30 @@ impl ZooKeeper {
 
     /// Changes the data of a znode (setData). Version -1 matches any.
     pub fn set(&self, path: &str, data: Option<&[u8]>, version: i32) -> Answer<Stat> {
-        Ok(reply::stat(&self.call(&Operation::SetData {
-            path: &wire_text(path),
-            data,
-            version,
-        })?)?)
+        let body = self.call(&Operation::SetData { path: &wire_text(path), data, version })?;
+        Ok(reply::stat(&body)?)
     }
 
     /// Returns ACL and Stat of a znode (getACL).
     pub fn get_acl(&self, path: &str) -> Answer<(Vec<Acl>, Stat)> {
         let body = self.call(&Operation::GetAcl { path: &wire_text(path) })?;
         let (entries, stat) = reply::acl(&body)?;
-        let text = |bytes| text_of_wire(bytes).into_owned();
-        Ok((
-            entries
-                .iter()
-                .map(|entry| Acl {
-                    perms: entry.perms,
-                    scheme: text(entry.scheme),
-                    id: text(entry.id),
-                })
-                .collect(),
-            stat,
-        ))
+
+        let acl = entries.iter().map(|entry| Acl {
+            perms: entry.perms,
+            scheme: text_of_wire(entry.scheme).into_owned(),
+            id: text_of_wire(entry.id).into_owned(),
+        });
+        Ok((acl.collect(), stat))
     }
 
     /// Changes the ACL of a znode (setACL). Version -1 matches any.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Answer<Stat> {
         let acl = wire_acl(acl);
-        let acl = refs(&acl);
-        Ok(reply::stat(&self.call(&Operation::SetAcl {
-            path: &wire_text(path),
-            acl: Some(&acl),
-            version,
-        })?)?)
+        let acl = acl_refs(&acl);
+        let body =
+            self.call(&Operation::SetAcl { path: &wire_text(path), acl: Some(&acl), version })?;
+        Ok(reply::stat(&body)?)
     }
 
     /// Returns the names of the children, in the server's order, and the Stat of a znode
@@ -510,11 +518,10 @@ impl ZooKeeper {
             watch: watcher(watch),
             with_stat: true,
         })?;
+
         let (names, stat) = reply::strings(&body)?;
-        Ok((
-            names.map(|name| text_of_wire(name).into_owned()).collect(),
-            stat.ok_or(Error::BadReply(JuteError::EndOfInput))?,
-        ))
+        let names = names.map(|name| text_of_wire(name).into_owned()).collect();
+        Ok((names, stat.ok_or(Error::BadReply(JuteError::EndOfInput))?))
     }
 
     /// Waits until the server has applied all earlier writes of the ensemble (sync).
@@ -551,8 +558,10 @@ impl ZooKeeper {
         members: Option<&str>,
         from_config: i64,
     ) -> Answer<(Option<Vec<u8>>, Stat)> {
-        let [joining, leaving, members] =
-            [joining, leaving, members].map(|text| text.map(wire_text));
+        let joining = joining.map(wire_text);
+        let leaving = leaving.map(wire_text);
+        let members = members.map(wire_text);
+
         let operation = Operation::Reconfig {
             joining: joining.as_deref(),
             leaving: leaving.as_deref(),
@@ -580,7 +589,8 @@ impl ZooKeeper {
 
     /// Returns the number of all descendants of a znode (getAllChildrenNumber).
     pub fn all_children_number(&self, path: &str) -> Answer<i32> {
-        Ok(reply::number(&self.call(&Operation::GetAllChildrenNumber { path: &wire_text(path) })?)?)
+        let body = self.call(&Operation::GetAllChildrenNumber { path: &wire_text(path) })?;
+        Ok(reply::number(&body)?)
     }
 
     /// Adds a persistent watch (addWatch).
@@ -609,8 +619,9 @@ impl ZooKeeper {
                     | (WatchesToRemove::PersistentRecursive, TableKind::PersistentRecursive)
             )
         });
+
         let removed =
-            self.waiting(|tag| self.handle.remove_watches(tag, &path, which, None, false));
+            self.submit_and_wait(|tag| self.handle.remove_watches(tag, &path, which, None, false));
         match removed {
             Ok(_) => {}
             Err(_) if is_local && !tables.is_empty() => {
@@ -631,27 +642,27 @@ impl ZooKeeper {
 
     /// Adds credentials and waits for the answer.
     pub fn add_auth(&self, scheme: &str, credentials: &[u8]) -> Answer<()> {
-        self.waiting(|tag| self.handle.add_auth(tag, &wire_text(scheme), credentials)).map(drop)
+        self.submit_and_wait(|tag| self.handle.add_auth(tag, &wire_text(scheme), credentials))
+            .map(drop)
     }
 
     /// Makes all outstanding calls and [`Pending`] requests return this error. The session stays
     /// open, and the server may still execute them; their replies are discarded.
     pub fn abandon_requests(&self, error: ErrorCode) {
         for (_, slot) in lock(&self.shared.slots).drain() {
-            *lock(&slot.end) = Some(Err(error));
-            slot.ended.notify_all();
+            slot.complete(Err(error));
         }
     }
 
-    /// Closes the session after all requests in flight, and waits some seconds at most for the end.
+    /// Closes the session after all requests in flight, and waits up to 5 s for that.
     pub fn close(&self) {
         self.handle.close(PendingRequests::Await);
-        self.handle.join(CLOSE_WAIT);
+        self.handle.join(CLOSE_TIMEOUT);
     }
 }
 
-/// Longest wait for the end of a session.
-const CLOSE_WAIT: Duration = Duration::from_secs(5);
+/// How long [`ZooKeeper::close`] waits for the client's thread to exit.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn watcher(is_wanted: bool) -> Option<WatcherId> {
     is_wanted.then_some(NODE_WATCHER)
@@ -672,11 +683,12 @@ fn with_create<T>(
     with_stat: bool,
     submit: impl FnOnce(&Operation<'_>) -> T,
 ) -> T {
-    let (path, acl) = (wire_text(path), wire_acl(acl));
+    let path = wire_text(path);
+    let acl = wire_acl(acl);
     submit(&Operation::Create {
         path: &path,
         data,
-        acl: Some(&refs(&acl)),
+        acl: Some(&acl_refs(&acl)),
         mode,
         ttl_ms,
         with_stat,
@@ -690,6 +702,6 @@ fn wire_acl(acl: &[Acl]) -> WireAcl<'_> {
     acl.iter().map(|entry| (entry.perms, wire_text(&entry.scheme), wire_text(&entry.id))).collect()
 }
 
-fn refs<'a>(acl: &'a WireAcl<'_>) -> Vec<AclRef<'a>> {
+fn acl_refs<'a>(acl: &'a WireAcl<'_>) -> Vec<AclRef<'a>> {
     acl.iter().map(|(perms, scheme, id)| AclRef { perms: *perms, scheme, id }).collect()
 }

@@ -5,17 +5,27 @@ use crate::tls::TlsLayer;
 use oxkeeper_net::Stream;
 use std::io::{self, ErrorKind, Read, Write};
 
+const COMMAND: &[u8] = b"isro";
+const READ_WRITE_ANSWER: &[u8] = b"rw";
+/// The bytes of a read beyond this are ignored. No valid answer is as long.
+const MAX_ANSWER_BYTES: usize = 8;
+
 /// A second connection that asks whether a server is read-write.
 pub(super) struct Probe {
-    pub(super) stream: Stream,
-    pub(super) is_up: bool,
-    pub(super) tls: Option<Box<TlsLayer>>,
+    stream: Stream,
+    /// Whether the TCP connection is established.
+    is_up: bool,
+    tls: Option<Box<TlsLayer>>,
     pub(super) deadline_ms: u64,
-    pub(super) is_sent: bool,
-    pub(super) answer: Vec<u8>,
+    is_sent: bool,
+    answer: Vec<u8>,
 }
 
 impl Probe {
+    pub(super) fn new(stream: Stream, tls: Option<Box<TlsLayer>>, deadline_ms: u64) -> Self {
+        Self { stream, is_up: false, tls, deadline_ms, is_sent: false, answer: Vec::new() }
+    }
+
     /// Continues without blocking. Returns whether the server is read-write, as soon as that is
     /// known.
     pub(super) fn step(&mut self, buffer: &mut [u8]) -> Option<bool> {
@@ -25,24 +35,28 @@ impl Probe {
                 Err(_) => return Some(false),
             }
         }
+
         loop {
             if let Err(error) = self.ask() {
                 return (error.kind() != ErrorKind::WouldBlock).then_some(false);
             }
+
             match self.stream.read(buffer) {
                 // The server answers `rw`, `ro` or `null`, and closes the connection.
-                Ok(0) => return Some(self.answer == b"rw"),
+                Ok(0) => return Some(self.answer == READ_WRITE_ANSWER),
                 Ok(count) => {
                     match &mut self.tls {
-                        None => self.answer.extend_from_slice(&buffer[..count.min(8)]),
+                        None => {
+                            self.answer.extend_from_slice(&buffer[..count.min(MAX_ANSWER_BYTES)])
+                        }
                         Some(tls) => {
                             if tls.receive(&mut buffer[..count], &mut self.answer).is_err() {
                                 return Some(false);
                             }
                         }
                     }
-                    if self.answer.len() >= 2 {
-                        return Some(self.answer == b"rw");
+                    if self.answer.len() >= READ_WRITE_ANSWER.len() {
+                        return Some(self.answer == READ_WRITE_ANSWER);
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return None,
@@ -52,7 +66,7 @@ impl Probe {
         }
     }
 
-    /// Sends the question once that is possible.
+    /// Sends the command once, as soon as the TLS handshake is complete.
     fn ask(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
             tls.flush(&mut self.stream)?;
@@ -60,11 +74,12 @@ impl Probe {
         if self.is_sent || self.tls.as_ref().is_some_and(|tls| !tls.is_open()) {
             return Ok(());
         }
+
         let count = match &mut self.tls {
-            None => self.stream.write(b"isro")?,
-            Some(tls) => tls.write(&mut self.stream, b"isro")?,
+            None => self.stream.write(COMMAND)?,
+            Some(tls) => tls.write(&mut self.stream, COMMAND)?,
         };
-        self.is_sent = count == 4;
+        self.is_sent = count == COMMAND.len();
         if self.is_sent { Ok(()) } else { Err(ErrorKind::WriteZero.into()) }
     }
 }
