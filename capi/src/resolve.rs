@@ -62,7 +62,9 @@ pub fn resolve_host(host: &HostPort) -> Result<Vec<SocketAddr>, Failure> {
     }
     match status {
         Ok(mut addresses) => {
-            addresses.iter_mut().for_each(|address: &mut SocketAddr| address.set_port(host.port));
+            for address in &mut addresses {
+                address.set_port(host.port);
+            }
             Ok(addresses)
         }
         Err(code) => {

@@ -250,7 +250,9 @@ fn run_connection(shared: &Shared) {
             shared.release_buffers();
         }
         if !blocking_tasks.is_empty() {
-            blocking_tasks.into_iter().for_each(|task| shared.run_task(task, &mut lookup));
+            for task in blocking_tasks {
+                shared.run_task(task, &mut lookup);
+            }
             let wanted = shared.connection.lock().interest();
             // The tasks may have taken long. Received bytes are read before the client checks its
             // timeouts.

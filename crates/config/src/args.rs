@@ -133,7 +133,9 @@ impl Request {
 
     /// Adds a `-D` flag from the command line.
     pub fn add_definition(&mut self, word: &str) {
-        definition(word, COMMAND_LINE).into_iter().for_each(|it| self.add(it));
+        if let Some(definition) = definition(word, COMMAND_LINE) {
+            self.add(definition);
+        }
     }
 
     fn add(&mut self, definition: Definition) {

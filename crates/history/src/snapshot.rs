@@ -132,7 +132,9 @@ impl History<'_> {
                 .expect("a Stat has this length");
             // Members write their configuration there without a transaction, under its version.
             if path != path::CONFIG.as_bytes() {
-                [stat.czxid, stat.mzxid, stat.pzxid].into_iter().for_each(|zxid| note(Zxid(zxid)));
+                for zxid in [stat.czxid, stat.mzxid, stat.pzxid] {
+                    note(Zxid(zxid));
+                }
             }
             let kind = match stat.ephemeral_owner {
                 0 => Kind::Persistent,
@@ -257,14 +259,18 @@ impl Body<'_> {
 
     /// Reads bytes into a buffer, or skips them.
     fn bytes(&mut self, mut left: usize, mut buffer: Option<&mut Vec<u8>>) -> Result<(), Failure> {
-        buffer.iter_mut().for_each(|buffer| buffer.clear());
+        if let Some(buffer) = &mut buffer {
+            buffer.clear();
+        }
         while left > 0 {
             let ready = self.reader.fill_buf()?;
             let count = ready.len().min(left);
             if count == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
             }
-            buffer.iter_mut().for_each(|buffer| buffer.extend_from_slice(&ready[..count]));
+            if let Some(buffer) = &mut buffer {
+                buffer.extend_from_slice(&ready[..count]);
+            }
             self.reader.consume(count);
             self.history.charge_bytes(count)?;
             left -= count;

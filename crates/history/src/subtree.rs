@@ -267,7 +267,9 @@ impl<'a> Subtree<'a> {
                 }
             }
             Txn::Multi(parts) => {
-                parts.iter().for_each(|part| self.apply_part(header, part, report))
+                for part in parts {
+                    self.apply_part(header, part, report);
+                }
             }
             Txn::CreateSession(_) | Txn::Check(_) | Txn::Error(_) => {}
         }

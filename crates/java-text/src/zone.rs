@@ -261,7 +261,9 @@ mod tests {
             for count in [0, 0, 0, times.len(), kinds.len(), names.len()] {
                 bytes.extend((count as u32).to_be_bytes());
             }
-            times.iter().for_each(|time| bytes.extend(&time.to_be_bytes()[8 - time_size..]));
+            for time in times {
+                bytes.extend(&time.to_be_bytes()[8 - time_size..]);
+            }
             (0..times.len()).for_each(|_| bytes.push(1));
             for (offset, name) in kinds {
                 bytes.extend(offset.to_be_bytes());

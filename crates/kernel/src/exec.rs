@@ -44,7 +44,9 @@ pub fn execve(
         }
         Err(error) => error,
     };
-    kept.iter().for_each(|number| drop(set_flags(*number, libc::FD_CLOEXEC)));
+    for number in kept {
+        let _ = set_flags(*number, libc::FD_CLOEXEC);
+    }
     error
 }
 

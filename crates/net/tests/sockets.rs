@@ -415,7 +415,9 @@ fn concurrent_pushes_lose_no_wakeup() {
         queue.take(&mut taken);
         seen += taken.drain(..).count();
     }
-    producers.into_iter().for_each(|producer| producer.join().unwrap());
+    for producer in producers {
+        producer.join().unwrap();
+    }
     assert_eq!(seen, 3 * EACH);
 }
 

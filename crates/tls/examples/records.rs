@@ -84,7 +84,9 @@ fn time(mut peer: Session, mut answer: impl FnMut(&mut [u8], &mut Vec<u8>)) -> u
     let mut unsent = Vec::new();
     let round = |_| {
         let mut requests = vec![Vec::new(); READS];
-        requests.iter_mut().for_each(|request| peer.send(&REQUEST, request).expect("a session"));
+        for request in &mut requests {
+            peer.send(&REQUEST, request).expect("a session");
+        }
         let start = Instant::now();
         for request in &mut requests {
             unsent.clear();

@@ -126,7 +126,9 @@ impl Loader {
                 _ => {}
             }
         }
-        notices.into_iter().for_each(|message| self.warn(message));
+        for message in notices {
+            self.warn(message);
+        }
     }
 
     /// Describes the first security setting for TLS clients that cannot be enforced.

@@ -252,7 +252,9 @@ fn a_session_search_lists_connections_failed_writes_and_the_close() {
     ]
     .map(|(time_ms, activity)| SessionLogEntry { session, time_ms, activity });
     let mut file = Vec::new();
-    notes.iter().for_each(|note| note.encode(&mut file));
+    for note in &notes {
+        note.encode(&mut file);
+    }
     fs::write(server.path(names::SESSIONS), file).unwrap();
     let [create, refused, gone, end] = actions(CloseReason::Operator("digest:root".to_owned()));
     let [first, second, _] = notes.map(|note| Err(Box::new(Entry::SessionLogEntry(note))));

@@ -141,9 +141,9 @@ mod tests {
             ),
         ] {
             let mut established = LeaderDetector::default();
-            votes
-                .iter()
-                .for_each(|(from, notification)| established.record_vote(Sid(*from), notification));
+            for (from, notification) in votes {
+                established.record_vote(Sid(*from), notification);
+            }
             assert_eq!(
                 established.leader(epoch, version).map(|vote| vote.leader),
                 has_quorum.then_some(Sid(2)),

@@ -1188,9 +1188,9 @@ fn a_follower_stays_while_it_works_off_the_backlog_of_a_long_catch_up() {
             if server.sleep().iter().any(|line| line == "2> close") {
                 return false;
             }
-            links.iter().for_each(|link| {
-                drop(server.learner_sends_plain(*link, PacketKind::PING, z(3, 1)))
-            });
+            for link in links {
+                server.learner_sends_plain(*link, PacketKind::PING, z(3, 1));
+            }
         }
         true
     };
