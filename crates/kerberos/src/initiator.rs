@@ -110,14 +110,6 @@ impl Initiator {
         self.context_for(ServiceName::on_host(service, host))
     }
 
-    /// [`Self::context_for`] with [`ServiceName::principal`].
-    pub fn context_for_principal(
-        &self,
-        principal: &str,
-    ) -> Result<Box<dyn GssContext>, KerberosError> {
-        self.context_for(ServiceName::principal(principal))
-    }
-
     /// Checks that there is a valid ticket, or that the keytab yields one. May wait for the KDC.
     pub fn check_ticket(&self) -> Result<(), KerberosError> {
         self.acquire(&self.cache, true).map(drop).map_err(|error| error.cause)
