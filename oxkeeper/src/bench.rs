@@ -5,7 +5,7 @@
 //! process is killed.
 
 use hdrhistogram::Histogram;
-use oxkeeper_datadir::Failure;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::client::{AclRef, CreateMode, Operation};
 use oxkeeper_driver::{Acl, Error, ErrorCode, Pending, ZooKeeper};
 use std::collections::VecDeque;

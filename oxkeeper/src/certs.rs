@@ -6,7 +6,7 @@ mod ca;
 use ca::{CertificateAuthority, CertificateSubject, Role, SECONDS_PER_DAY};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use jiff::Timestamp;
-use oxkeeper_datadir::Failure;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_java_text::properties::escape_value;
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};

@@ -11,8 +11,8 @@ mod variables;
 
 use crate::locate::{self, StatusTarget};
 use crate::{four_letter, security, to_exit_code};
+use oxkeeper_base::failure::Failure;
 use oxkeeper_config::{PartialConfig, environment};
-use oxkeeper_datadir::Failure;
 use oxkeeper_datadir::initialize::{create_directories, sync_parent};
 use oxkeeper_driver::Properties;
 use std::collections::BTreeMap;

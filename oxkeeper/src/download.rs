@@ -5,9 +5,9 @@
 use crate::security;
 use crate::url::Url;
 use clap::ArgMatches;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::http::{self, Response};
 use oxkeeper_cli::progress::Progress;
-use oxkeeper_datadir::Failure;
 use oxkeeper_datadir::archive::{self, Archive, Saved};
 use oxkeeper_driver::{Connection, Security};
 use oxkeeper_java_text::os_error_text;

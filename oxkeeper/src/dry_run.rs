@@ -4,8 +4,8 @@
 //! `zkServer.sh preflight` passes exactly the arguments of its start, so both reject the same flags
 //! and read the same argument files.
 
+use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::args::{self, Invocation, Request, Source};
-use oxkeeper_datadir::{EXIT_UNEXPECTED_ERROR, Failure};
 
 /// The first argument that selects this check.
 pub const FLAG: &str = "--preflight";

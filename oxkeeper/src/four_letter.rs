@@ -2,7 +2,7 @@
 //! replacement for ZooKeeper's FourLetterWordMain. Also parses `host:port` arguments.
 
 use crate::security;
-use oxkeeper_datadir::Failure;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::client::ConnectString;
 use oxkeeper_driver::{Properties, Security};
 use std::io::ErrorKind;

@@ -1,7 +1,7 @@
 //! Forwards `oxkeeper bench compare` and similar commands to `oxkeeper-bench`, the developers'
 //! benchmark harness. It is a separate binary and is not shipped.
 
-use oxkeeper_datadir::Failure;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_java_text::os_error_text;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;

@@ -4,11 +4,9 @@
 use crate::calendar::LocalZone;
 use crate::{four_letter, output, to_exit_code};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
+use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_datadir::txnlog::{self, Recovery};
-use oxkeeper_datadir::{
-    EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, comparer, formatter, purge, snapshot,
-    summary,
-};
+use oxkeeper_datadir::{comparer, formatter, purge, snapshot, summary};
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use oxkeeper_java_text::jvm;
 use oxkeeper_monitor::version;

@@ -1,8 +1,8 @@
 //! `oxkeeper locate`: prints a server's directories and client port as shell assignments, so that
 //! scripts need not parse zoo.cfg.
 
+use oxkeeper_base::failure::Failure;
 use oxkeeper_config::{PartialConfig, PortSource};
-use oxkeeper_datadir::Failure;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;

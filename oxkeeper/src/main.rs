@@ -39,7 +39,7 @@ mod status;
 mod url;
 mod wait_voters;
 
-use oxkeeper_datadir::Failure;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::jvm;
 use std::io::Write as _;

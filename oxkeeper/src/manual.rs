@@ -4,9 +4,9 @@
 use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Inline, Roff, bold, italic, roman};
+use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::manual::{Entry, commands, options};
 use oxkeeper_config::table::{self, Scope, Status};
-use oxkeeper_datadir::Failure;
 use oxkeeper_monitor::version;
 use std::io;
 use std::path::Path;

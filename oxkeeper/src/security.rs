@@ -2,9 +2,9 @@
 //! ZooKeeper's Java client, from `-D` arguments, JVM flag variables and a client configuration
 //! file.
 
+use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::credentials::{self, CredentialsError};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
-use oxkeeper_datadir::Failure;
 use oxkeeper_driver::{Properties, Security};
 use std::path::Path;
 

@@ -7,8 +7,8 @@ mod split_brain;
 mod view;
 
 use crate::four_letter::{parse_address, send_command};
+use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::srvr::Srvr;
-use oxkeeper_datadir::Failure;
 use report::Report;
 use split_brain::Conflict;
 use std::time::Duration;

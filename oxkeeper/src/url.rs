@@ -1,7 +1,7 @@
 //! The address of an AdminServer or a metrics port on the command line.
 
 use crate::four_letter;
-use oxkeeper_datadir::Failure;
+use oxkeeper_base::failure::Failure;
 use std::fmt;
 
 /// `[http[s]://]host[:port][/path]`

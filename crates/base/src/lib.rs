@@ -4,6 +4,7 @@
 
 pub mod duration;
 pub mod escape;
+pub mod failure;
 pub mod log_limiter;
 
 use std::sync::{LockResult, PoisonError};

@@ -54,7 +54,8 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
         }
     }
     let log = log.unwrap_or(data);
-    check_no_log_writer(&Directories { data: data.into(), log: log.into() })?;
+    check_no_log_writer(&Directories { data: data.into(), log: log.into() })
+        .map_err(|error| Failure::unexpected(error.to_string()))?;
 
     for (path, _) in directories() {
         for name in ["myid", "version-2", INITIALIZE] {

@@ -22,58 +22,9 @@ pub mod summary;
 pub mod txn_text;
 pub mod txnlog;
 
-use oxkeeper_java_text::os_error_text;
-use std::io;
-use std::path::Path;
+pub use oxkeeper_base::failure::Failure;
 
-/// Java's exit code after an uncaught exception, and the default for errors.
-pub const EXIT_UNEXPECTED_ERROR: u8 = 1;
-/// Java's exit code for invalid arguments.
-pub const EXIT_INVALID_INVOCATION: u8 = 2;
-
-/// An error that ends a tool.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Failure {
-    /// Exit code of the process.
-    pub exit_code: u8,
-    /// Cause and remedy, for standard error.
-    pub message: String,
-}
-
-impl Failure {
-    /// Creates a failure with [`EXIT_UNEXPECTED_ERROR`].
-    pub fn unexpected(message: impl Into<String>) -> Self {
-        Self { exit_code: EXIT_UNEXPECTED_ERROR, message: message.into() }
-    }
-
-    /// Creates a failure with [`EXIT_INVALID_INVOCATION`].
-    pub fn usage(message: impl Into<String>) -> Self {
-        Self { exit_code: EXIT_INVALID_INVOCATION, message: message.into() }
-    }
-
-    /// Creates the failure for a file that cannot be read or written.
-    pub fn of_file(path: &Path, error: &io::Error) -> Self {
-        Self::unexpected(format!("{}: {}", path.display(), os_error_text(error)))
-    }
-}
-
-/// Converts an error of standard output. If its reader has finished, as in `| head`, the exit code
-/// is 0.
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Self {
-        if error.kind() == io::ErrorKind::BrokenPipe {
-            return Self { exit_code: 0, message: String::new() };
-        }
-        Self::unexpected(format!("Cannot write the output: {}", os_error_text(&error)))
-    }
-}
-
-impl From<oxkeeper_store::OpenError> for Failure {
-    fn from(error: oxkeeper_store::OpenError) -> Self {
-        Self::unexpected(error.to_string())
-    }
-}
+use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR};
 
 /// Receives the number of bytes that long work has just read or copied.
 pub type OnProgress<'a> = &'a dyn Fn(u64);

@@ -595,7 +595,8 @@ pub fn write(
 ) -> Result<PathBuf, Failure> {
     let disk: DiskRef = Arc::new(CopyDisk { readers: restored.readers, owner: Owner::Directory });
     check_target(&disk, to)?;
-    oxkeeper_store::store::check_no_log_writer(to)?;
+    oxkeeper_store::store::check_no_log_writer(to)
+        .map_err(|error| Failure::unexpected(error.to_string()))?;
     let mut locks = Vec::new();
     for directory in [to.snapshots(), to.logs()] {
         let create_error = |error: std::io::Error| Failure::of_file(&directory, &error);

@@ -6,9 +6,10 @@ use crate::calendar::LocalZone;
 use crate::{bench, download, four_letter, java, locate, manual, output, point_in_time, preflight};
 use clap::ArgMatches;
 use oxkeeper_base::escape::{Escaped, Notation};
+use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::txnlog::{self, Recovery};
-use oxkeeper_datadir::{Calendar as _, Failure, backup, comparer, initialize, restore, snapshot};
+use oxkeeper_datadir::{Calendar as _, backup, comparer, initialize, restore, snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
@@ -132,7 +133,7 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
         } else if matches.get_flag("chop") {
             let zxid = zxid("zxid", text(matches, "zxid").expect("required by --chop"))?;
             txnlog::chop(path, zxid, &mut out, &mut io::stderr())
-                .map(|done| if done { 0 } else { oxkeeper_datadir::EXIT_INVALID_INVOCATION })
+                .map(|done| if done { 0 } else { EXIT_INVALID_INVOCATION })
         } else if matches.get_flag("recover") {
             let recovery =
                 Recovery { yes: matches.get_flag("yes"), verbose: matches.get_flag("verbose") };

@@ -12,8 +12,8 @@ pub use actions::directories_of;
 
 use crate::{certs, harness, history, manual, preflight, security, to_exit_code, wait_voters};
 use clap::{ArgMatches, Command};
+use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_config::table;
-use oxkeeper_datadir::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_monitor::version;
 use std::path::Path;
 use std::process::ExitCode;

@@ -6,7 +6,7 @@
 use super::Variable;
 use super::variables::is_yes;
 use crate::{java, security};
-use oxkeeper_datadir::Failure;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::properties::escape_value;
 use std::path::Path;

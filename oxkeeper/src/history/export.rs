@@ -4,8 +4,8 @@ use super::{entry_of, json};
 use crate::calendar::LocalZone;
 use crate::output;
 use clap::ArgMatches;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::export;
-use oxkeeper_datadir::Failure;
 use oxkeeper_history::{Data, Export, Kind};
 use std::io::Write as _;
 

@@ -3,7 +3,8 @@
 
 use crate::commands::directories_of;
 use clap::ArgMatches;
-use oxkeeper_datadir::{Failure, earlier};
+use oxkeeper_base::failure::Failure;
+use oxkeeper_datadir::earlier;
 use oxkeeper_history::{Error, History, Source};
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_store::names::VERSION_DIRECTORY;

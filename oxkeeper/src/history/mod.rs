@@ -13,8 +13,8 @@ use crate::{output, point_in_time};
 use clap::ArgMatches;
 use downloads::Downloads;
 use location::Location;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::progress::Progress;
-use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Acl;
 use oxkeeper_history::{
     Bound, Budget, Cause, Detail, Entry, Error, Gap, History, Point, Query, Scope, TxnPosition,

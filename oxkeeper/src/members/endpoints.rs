@@ -2,8 +2,8 @@
 //! and TLS-only members, so the TLS settings belong to the port.
 
 use crate::four_letter;
+use oxkeeper_base::failure::Failure;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
-use oxkeeper_datadir::Failure;
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, HostPort, Member, Sid};
 use std::time::Duration;

@@ -3,8 +3,8 @@
 
 use super::Report;
 use super::release::{Build, Release};
+use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
-use oxkeeper_datadir::EXIT_UNEXPECTED_ERROR;
 use std::ops::Range;
 
 /// The oldest line that can do without `oxkeeper.compatibleWith`.

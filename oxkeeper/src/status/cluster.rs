@@ -3,8 +3,8 @@
 use super::Responses;
 use super::view::{self, Membership, ServerLine};
 use crate::four_letter::{format_address, parse_address};
+use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::srvr::Srvr;
-use oxkeeper_datadir::Failure;
 use std::net::IpAddr;
 use std::time::Duration;
 
