@@ -8,7 +8,12 @@ use hdrhistogram::Histogram;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_driver::client::{AclRef, CreateMode, Operation};
 use oxkeeper_driver::{Acl, Error, ErrorCode, Pending, ZooKeeper};
+use oxkeeper_java_text::os_error_text;
 use std::collections::VecDeque;
+use std::io::ErrorKind;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Time to open a session.
@@ -284,4 +289,30 @@ impl Outcome {
         self.last_error = Some(error);
         std::thread::sleep(PAUSE_AFTER_ERROR);
     }
+}
+
+/// Runs `bench load`, which belongs to the developers' benchmark binary. That replaces this
+/// process, so signals and the exit code need no forwarding. Returns only if that fails.
+pub fn exec_load(arguments: &[String]) -> Failure {
+    const BINARY: &str = "oxkeeper-bench";
+
+    // One beside this binary is preferred to one in `PATH`: it comes from the same build.
+    let sibling = std::env::current_exe().ok().map(|own| own.with_file_name(BINARY));
+    let binary = sibling.filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from(BINARY));
+    let error = Command::new(&binary).args(arguments).exec();
+
+    Failure::unexpected(if error.kind() == ErrorKind::NotFound {
+        format!(
+            "`oxkeeper bench load` needs {BINARY}, which was not found next to oxkeeper or in \
+             PATH. Install it from Oxkeeper's sources with `cargo install --path dev/bench`. \
+             `oxkeeper bench HOST:PORT` measures running servers without it."
+        )
+    } else {
+        format!(
+            "`oxkeeper bench load` cannot start {}: {}. Check its permissions and those of the \
+             directories in PATH, or install it with `cargo install --path dev/bench`.",
+            binary.display(),
+            os_error_text(&error)
+        )
+    })
 }

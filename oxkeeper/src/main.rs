@@ -25,7 +25,6 @@ mod container;
 mod download;
 mod dry_run;
 mod four_letter;
-mod harness;
 mod history;
 mod java;
 mod locate;

@@ -90,9 +90,9 @@ pub(super) fn bench(command: Command) -> Command {
         .after_help(
             "The benchmark saturates the servers, which slows down other clients. Its znodes are \
              ephemeral, are created under /oxkeeper-bench-PID, and are removed afterwards. The \
-             exit code is 1 if any request failed.\n\n`oxkeeper bench compare --help` lists the \
-             developer commands, such as `compare`, `ensemble` and `load`. They need the \
-             oxkeeper-bench binary; build it with `cargo install --path dev/bench`.",
+             exit code is 1 if any request failed.\n\n`oxkeeper bench load` is a load generator \
+             for developers. It needs the oxkeeper-bench binary; build it with `cargo install \
+             --path dev/bench`.",
         )
 }
 

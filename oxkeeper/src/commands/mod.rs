@@ -10,7 +10,7 @@ mod arguments;
 
 pub use actions::directories_of;
 
-use crate::{certs, harness, history, manual, preflight, security, to_exit_code, wait_voters};
+use crate::{certs, history, manual, preflight, security, to_exit_code, wait_voters};
 use clap::{ArgMatches, Command};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_config::table;
@@ -282,9 +282,10 @@ fn server(arguments: &[String]) -> ExitCode {
 }
 
 fn bench(arguments: &[String]) -> ExitCode {
-    if arguments.first().is_some_and(|first| harness::COMMANDS.contains(&first.as_str())) {
-        return to_exit_code(Err(harness::exec(arguments)));
+    if arguments.first().is_some_and(|first| first == "load") {
+        return to_exit_code(Err(crate::bench::exec_load(arguments)));
     }
+
     match security::extract_client_properties("bench", arguments) {
         Ok(rest) => parse_and_run(arguments::bench(Command::new("bench")), rest, actions::bench),
         Err(failure) => to_exit_code(Err(failure)),
