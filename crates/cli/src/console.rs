@@ -5,7 +5,8 @@
 //! in them. So a stream that leads to a terminal passes [`text::for_terminal`]. Files and pipes get
 //! the bytes unchanged, as from Java's client.
 
-use crate::{interrupt, text};
+use crate::interrupt;
+use crate::text;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::Event;
 use oxkeeper_java_text::os_error_text;

@@ -1,8 +1,11 @@
 //! The line editor of the interactive shell, which completes commands and paths.
 
+use crate::commands;
 use crate::console::{Console, EditedLine};
+use crate::files;
+use crate::interrupt;
+use crate::path;
 use crate::session::{Session, sort};
-use crate::{commands, files, interrupt, path};
 use oxkeeper_kernel::process::preserving_action;
 use rustix::termios::tcgetwinsize;
 use rustyline::completion::{Completer, Pair};

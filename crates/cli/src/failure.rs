@@ -1,9 +1,19 @@
 //! Errors with zkCli's messages and exit codes.
 
-use crate::interrupt::{self, ABANDONED, CANCELLED};
 use crate::path::PathError;
+use oxkeeper_base::failure::EXIT_INVALID_INVOCATION;
 use oxkeeper_java_text::commons_cli::ParseError;
 use oxkeeper_proto::ErrorCode;
+
+/// The error of an interrupted request that has changed nothing. No server uses this code.
+pub const CANCELLED: ErrorCode = ErrorCode(-1000);
+/// The error of an interrupted request that the server may still execute.
+pub const ABANDONED: ErrorCode = ErrorCode(-1001);
+/// The beginning of the message of an interrupted command.
+pub const INTERRUPTED_MESSAGE: &str = "Interrupted by a signal";
+
+/// The exit code of an interrupted command, as in a Unix shell.
+pub const EXIT_INTERRUPTED: u8 = 130;
 
 /// Data from this length on are near the default limit of a request.
 pub const LARGE_REQUEST_BYTES: usize = 1_000_000;
@@ -37,6 +47,11 @@ impl Failure {
     /// Creates a failure with exit code 1.
     pub fn refused(message: impl Into<String>) -> Self {
         Self::Refused { message: message.into(), exit_code: 1, error: None }
+    }
+
+    /// Creates the failure for an invalid client configuration, with zkCli's exit code.
+    pub fn invalid_invocation(message: String) -> Self {
+        Self::Refused { message, exit_code: EXIT_INVALID_INVOCATION, error: None }
     }
 
     /// Creates the failure for an invalid option of a command that zkCli does not have.
@@ -76,7 +91,7 @@ impl Failure {
     pub fn message(&self) -> String {
         match self {
             Self::Refused { message, .. } => message.clone(),
-            Self::Interrupted(summary) => format!("{}. {summary}.", interrupt::MESSAGE),
+            Self::Interrupted(summary) => format!("{INTERRUPTED_MESSAGE}. {summary}."),
             Self::Uncaught(exception) => format!("Exception in thread \"main\" {exception}"),
         }
     }
@@ -86,7 +101,7 @@ impl Failure {
         match self {
             Self::Refused { exit_code, .. } => *exit_code,
             Self::Uncaught(_) => 1,
-            Self::Interrupted(_) => interrupt::EXIT_CODE,
+            Self::Interrupted(_) => EXIT_INTERRUPTED,
         }
     }
 }
@@ -141,7 +156,7 @@ impl From<CallError> for Failure {
         let text = error.text();
         match error {
             CallError::Path(_) => Self::refused(text),
-            CallError::Keeper(CANCELLED | ABANDONED, _) => Self::refused(interrupt::MESSAGE),
+            CallError::Keeper(CANCELLED | ABANDONED, _) => Self::refused(INTERRUPTED_MESSAGE),
             CallError::Keeper(code, path) => {
                 let message = match (friendly(code), &path) {
                     (Some(Friendly::WithPath(text)), path) => {

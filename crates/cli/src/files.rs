@@ -1,6 +1,7 @@
 //! Files and standard input whose waits a signal can [interrupt]. Any file that a user names may be
 //! a pipe or a terminal.
 
+use crate::failure::INTERRUPTED_MESSAGE;
 use crate::interrupt::{self, POLL_INTERVAL};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fs::File;
@@ -26,7 +27,7 @@ pub fn has_input(timeout: Duration) -> bool {
 
 /// The standard library would retry after `ErrorKind::Interrupted`.
 fn interrupted() -> io::Error {
-    io::Error::other(interrupt::MESSAGE)
+    io::Error::other(INTERRUPTED_MESSAGE)
 }
 
 /// Opens a file, or standard input for `-`.

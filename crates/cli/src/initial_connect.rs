@@ -5,7 +5,8 @@
 //! down. Connection errors are reported only if all attempts fail.
 
 use crate::console::Console;
-use crate::{interrupt, query};
+use crate::interrupt;
+use crate::query;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::client::{Level, State, TLS_UNANSWERED};
 use std::collections::BTreeSet;

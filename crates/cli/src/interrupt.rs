@@ -6,12 +6,11 @@
 //! has done. An interactive shell survives SIGINT. Otherwise the process then dies of the signal,
 //! so that a calling script stops, too.
 
-use crate::failure::CallError;
+use crate::failure::{ABANDONED, CANCELLED, CallError};
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::ZooKeeper;
 use oxkeeper_kernel::exec::block_signals;
 use oxkeeper_kernel::process::ignores;
-use oxkeeper_proto::ErrorCode;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use signal_hook::{flag, low_level};
@@ -20,15 +19,6 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 use std::{io, process, thread};
-
-/// The error of an interrupted request that has changed nothing. No server uses this code.
-pub const CANCELLED: ErrorCode = ErrorCode(-1000);
-/// The error of an interrupted request that the server may still execute.
-pub const ABANDONED: ErrorCode = ErrorCode(-1001);
-/// The beginning of the message of an interrupted command.
-pub const MESSAGE: &str = "Interrupted by a signal";
-/// The result of an interrupted command, as in a Unix shell.
-pub const EXIT_CODE: u8 = 130;
 
 /// How often waits look for a signal.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -128,7 +128,9 @@ impl Invocation {
         let command = self.command.first().map(String::as_str);
         for option in &self.unknown_options {
             if commands::is_extension_option(option, command) {
-                return Err(invalid(format!("{option} must follow its command; nothing was run")));
+                return Err(Failure::invalid_invocation(format!(
+                    "{option} must follow its command; nothing was run"
+                )));
             }
         }
         Ok(())
@@ -159,7 +161,7 @@ impl Invocation {
     /// A file cannot be read, or something that is asked for cannot be honoured.
     pub fn security(&self) -> Result<Security, Failure> {
         Security::from_properties(&self.all_properties()?)
-            .map_err(|error| invalid(error.to_string()))
+            .map_err(|error| Failure::invalid_invocation(error.to_string()))
     }
 
     /// Returns the properties of the command line and of the file.
@@ -169,23 +171,12 @@ impl Invocation {
     pub fn all_properties(&self) -> Result<Properties, Failure> {
         let mut properties = self.properties.clone();
         if let Some(file) = &self.client_configuration {
-            properties.load_file(file).map_err(|error| invalid(error.to_string()))?;
+            properties
+                .load_file(file)
+                .map_err(|error| Failure::invalid_invocation(error.to_string()))?;
         }
         Ok(properties)
     }
-}
-
-/// Returns how AdminServers are reached over TLS, which they may take alone while clients connect
-/// without: it has TLS if the properties name a trust store.
-///
-/// # Errors
-/// As [`Invocation::security`].
-pub fn admin_server_security(mut properties: Properties) -> Result<Security, Failure> {
-    if properties.get("zookeeper.ssl.trustStore.location").is_some() {
-        properties.define("zookeeper.client.secure=true");
-    }
-    properties.define("zookeeper.sasl.client=false");
-    Security::from_properties(&properties).map_err(|error| invalid(error.to_string()))
 }
 
 /// Turns `--server` and `--server=value`, which people know from other programs, into Java's
@@ -204,21 +195,14 @@ fn with_one_hyphen(token: String) -> (String, Option<String>) {
 
 fn read_credentials(file: &str) -> Result<Credentials, Failure> {
     if file.is_empty() {
-        return Err(invalid("--auth-file needs a file".to_owned()));
+        return Err(Failure::invalid_invocation("--auth-file needs a file".to_owned()));
     }
     credentials::read(file.as_ref()).map(Credentials).map_err(|error| match error {
         CredentialsError::Io(error) => {
-            invalid(format!("Cannot read {file}: {}", os_error_text(&error)))
+            Failure::invalid_invocation(format!("Cannot read {file}: {}", os_error_text(&error)))
         }
-        CredentialsError::Invalid(message) => invalid(message),
+        CredentialsError::Invalid(message) => Failure::invalid_invocation(message),
     })
-}
-
-/// Exit code of zkCli for an invalid client configuration.
-const INVALID_INVOCATION: u8 = 2;
-
-fn invalid(message: String) -> Failure {
-    Failure::Refused { message, exit_code: INVALID_INVOCATION, error: None }
 }
 
 #[cfg(test)]

@@ -88,8 +88,18 @@ pub(crate) fn requested_help(tokens: &[String], wants_help: bool) -> Option<Stri
     Some(match command {
         Some(command) => Entry::of_command(command).help(),
         None if wants_help => overview(),
-        None => commands::full_usage(),
+        None => full_usage(),
     })
+}
+
+/// Returns the output of `help`, which includes the commands that Java's zkCli does not have.
+fn full_usage() -> String {
+    format!(
+        "{}\n\n{}\n\n{}",
+        commands::java_usage(),
+        commands::extension_usage(),
+        invocation::OPTIONS
+    )
 }
 
 /// Returns the output of `--help`, which describes each command.

@@ -7,9 +7,11 @@
 use crate::changes::Changes;
 use crate::console::Console;
 use crate::credentials::Credentials;
-use crate::failure::{CallError, Failure};
+use crate::failure::{ABANDONED, CANCELLED, CallError, Failure};
 use crate::initial_connect::InitialConnect;
-use crate::{interrupt, path, text};
+use crate::interrupt;
+use crate::path;
+use crate::text;
 use oxkeeper_base::unpoisoned;
 use oxkeeper_driver::client::{
     AddWatchMode, ConnectString, CreateMode, Operation, State, SubmitError, TableKind,
@@ -126,7 +128,7 @@ impl Session {
         if self.is_alive() && !self.is_closed.swap(true, Ordering::Relaxed) {
             let zk = self.zk.clone();
             let is_abandoned = interrupt::run(move || zk.close()).is_none();
-            let error = is_abandoned.then_some(CallError::Keeper(interrupt::ABANDONED, None));
+            let error = is_abandoned.then_some(CallError::Keeper(ABANDONED, None));
             self.note_change("close", "", error.as_ref());
             self.console.event(Event {
                 kind: text::SESSION_EVENT,
@@ -247,7 +249,7 @@ impl Session {
     pub fn sync(&self, path: &str) -> CallResult<ErrorCode> {
         match self.call(path, |zk| zk.sync(path)) {
             Ok(_) => Ok(ErrorCode::OK),
-            Err(CallError::Keeper(code, _)) if code != interrupt::CANCELLED => Ok(code),
+            Err(CallError::Keeper(code, _)) if code != CANCELLED => Ok(code),
             Err(error) => Err(error),
         }
     }

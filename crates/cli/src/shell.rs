@@ -5,9 +5,13 @@
 use crate::commands::{self, CommonOptions, Context};
 use crate::console::Console;
 use crate::editor::LineEditor;
-use crate::failure::Failure;
+use crate::failure::{EXIT_INTERRUPTED, Failure};
+use crate::interrupt;
+use crate::manual;
 use crate::session::{Session, Target};
-use crate::{interrupt, manual, text, tokens, top};
+use crate::text;
+use crate::tokens;
+use crate::top;
 use oxkeeper_java_text::Zone;
 use std::collections::BTreeMap;
 use std::io::{BufRead, IsTerminal};
@@ -122,7 +126,7 @@ impl Shell {
                 if self.line(line).is_break() {
                     return;
                 }
-                if self.exit_code == interrupt::EXIT_CODE {
+                if self.exit_code == EXIT_INTERRUPTED {
                     let Some(cleared) = editor.discard_input() else { return };
                     editor = cleared;
                     break;

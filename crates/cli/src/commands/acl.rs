@@ -3,7 +3,8 @@
 use super::{Arguments, Context, walk};
 use crate::export::acl_json;
 use crate::failure::{CallError, Failure};
-use crate::{interrupt, text};
+use crate::interrupt;
+use crate::text;
 use oxkeeper_driver::{Acl, ZooKeeper};
 use serde_json::json;
 

@@ -2,7 +2,9 @@
 
 use super::{Arguments, Context};
 use crate::failure::Failure;
-use crate::{files, membership, text};
+use crate::files;
+use crate::membership;
+use crate::text;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::path::CONFIG;
 use serde_json::json;

@@ -2,8 +2,10 @@
 
 use super::{Arguments, Context, walk};
 use crate::failure::{CallError, Failure};
+use crate::interrupt;
+use crate::path;
 use crate::session::{CallResult, Session};
-use crate::{interrupt, path, text};
+use crate::text;
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{MultiOp, Operation, wire_text};

@@ -356,14 +356,9 @@ pub fn java_usage() -> String {
     )
 }
 
-/// Returns the output of `help`, which includes the commands that Java's zkCli does not have.
-pub fn full_usage() -> String {
-    format!(
-        "{}\n\nOxkeeper extensions:{}\n\n{}",
-        java_usage(),
-        usage_lines(EXTENSION_COMMANDS, EXTENSION_FORMS),
-        crate::invocation::OPTIONS
-    )
+/// Returns the list of the commands that Java's zkCli does not have.
+pub fn extension_usage() -> String {
+    format!("Oxkeeper extensions:{}", usage_lines(EXTENSION_COMMANDS, EXTENSION_FORMS))
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@
 
 use super::{Arguments, Context, walk};
 use crate::failure::{CallError, Failure};
-use crate::{path, text};
+use crate::path;
+use crate::text;
 use oxkeeper_driver::Acl;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_proto::ErrorCode;

@@ -1,8 +1,9 @@
 //! Visits the znodes of subtrees in the orders of Java's client, with many requests in flight.
 
 use crate::failure::{CallError, Failure};
+use crate::interrupt;
+use crate::path;
 use crate::session::{CallResult, Session, sort};
-use crate::{interrupt, path};
 use oxkeeper_driver::Pending;
 use oxkeeper_proto::ErrorCode;
 use std::collections::VecDeque;

@@ -2,8 +2,9 @@
 
 use super::{Arguments, Context};
 use crate::failure::Failure;
+use crate::files;
 use crate::session::{CallResult, Session};
-use crate::{files, text};
+use crate::text;
 use oxkeeper_driver::Acl;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_java_text::os_error_text;

@@ -1,8 +1,8 @@
 //! The client table of `top`: resource usage per connection, sorted by the selected column.
 
-use super::frame::{abbreviate, latency};
 use super::polling::{Client, Server, Usage};
 use super::table::{Column, elide_middle};
+use super::units::{abbreviate, latency};
 
 /// What the clients are sorted by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

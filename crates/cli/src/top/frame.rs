@@ -4,6 +4,7 @@
 use super::clients::{Clients, SortOrder};
 use super::polling::{PathRates, Sample, Server};
 use super::table::{Column, Table, truncate, wrap};
+use super::units::{abbreviate, latency};
 use crate::health;
 use oxkeeper_base::escape::{Escaped, Notation};
 use std::collections::BTreeMap;
@@ -283,29 +284,6 @@ fn path_row(busy: &PathRates) -> Vec<String> {
     vec![busy.path.clone(), abbreviate(busy.reads), abbreviate(busy.writes)]
 }
 
-/// Formats milliseconds that a server has printed as Java does, such as `1.0E-4`. Long times get a
-/// unit of their own.
-pub fn latency(printed_ms: &str) -> String {
-    match printed_ms.parse::<f64>() {
-        Err(_) => "-".to_owned(),
-        Ok(ms) if ms > 0.0 && ms < 0.1 => "<0.1".to_owned(),
-        Ok(ms) if ms < 10_000.0 => abbreviate(ms),
-        Ok(ms) if ms < 120_000.0 => format!("{:.0} s", ms / 1000.0),
-        Ok(ms) => format!("{:.0} min", ms / 60_000.0),
-    }
-}
-
-/// Formats a number in about five characters: `1234`, `12.3k`, `4.5M`.
-pub fn abbreviate(number: f64) -> String {
-    match number {
-        n if n < 10.0 && n.fract() != 0.0 => format!("{n:.1}"),
-        n if n < 10_000.0 => format!("{n:.0}"),
-        n if n < 1e6 => format!("{:.1}k", n / 1e3),
-        n if n < 1e9 => format!("{:.1}M", n / 1e6),
-        n => format!("{:.1}G", n / 1e9),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::polling::{
@@ -393,21 +371,6 @@ mod tests {
     }
 
     #[test]
-    fn latencies_are_formatted_readably() {
-        for (printed, shown) in [
-            ("0.0", "0"),
-            ("1.0E-4", "<0.1"),
-            ("0.2567", "0.3"),
-            ("12.3456", "12"),
-            ("15200", "15 s"),
-            ("1.2E6", "20 min"),
-            ("", "-"),
-        ] {
-            assert_eq!(latency(printed), shown);
-        }
-    }
-
-    #[test]
     fn frame_is_rendered_in_batch_mode() {
         let servers = servers();
         let interval = Duration::from_secs(2);
@@ -485,21 +448,6 @@ mod tests {
                 .iter()
                 .fold(line.clone(), |line, style| line.replace(style, ""));
             assert!(text.chars().count() <= 40 && !text.chars().any(char::is_control), "{line:?}");
-        }
-    }
-
-    #[test]
-    fn large_numbers_are_abbreviated() {
-        for (number, text) in [
-            (0.0, "0"),
-            (0.5, "0.5"),
-            (12.0, "12"),
-            (9999.0, "9999"),
-            (12_345.0, "12.3k"),
-            (4.5e6, "4.5M"),
-            (2e9, "2.0G"),
-        ] {
-            assert_eq!(abbreviate(number), text);
         }
     }
 }

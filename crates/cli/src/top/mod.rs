@@ -8,14 +8,16 @@ mod clients;
 mod frame;
 mod polling;
 mod table;
+mod units;
 
 use crate::failure::Failure;
-use crate::invocation::admin_server_security;
+use crate::files;
+use crate::interrupt;
 use crate::query::{self, AdminPort};
-use crate::{files, interrupt, text};
+use crate::text;
 use clients::SortOrder;
 use frame::Frame;
-use oxkeeper_driver::Properties;
+use oxkeeper_driver::{Properties, Security};
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use polling::Server;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
@@ -95,6 +97,17 @@ pub fn run(
     } else {
         show(&mut servers, interval, count, sort)
     }
+}
+
+/// Returns the TLS settings for AdminServers. These may accept only HTTPS while clients connect in
+/// plaintext, so a trust store in the properties is enough to enable TLS.
+fn admin_server_security(mut properties: Properties) -> Result<Security, Failure> {
+    if properties.get("zookeeper.ssl.trustStore.location").is_some() {
+        properties.define("zookeeper.client.secure=true");
+    }
+    properties.define("zookeeper.sasl.client=false");
+    Security::from_properties(&properties)
+        .map_err(|error| Failure::invalid_invocation(error.to_string()))
 }
 
 fn print_frames(

@@ -4,8 +4,7 @@
 use crate::commands::Context;
 use crate::commands::sequences::LaggingCounter;
 use crate::export::Node;
-use crate::failure::{CallError, Failure};
-use crate::interrupt;
+use crate::failure::{CANCELLED, CallError, Failure};
 use serde_json::{Value, json};
 
 /// The number of znodes that a text names. JSON names all.
@@ -44,7 +43,7 @@ impl<'a> Report<'a> {
 
     pub fn fail(&mut self, path: &str, node: &Node, operation: &'static str, error: CallError) {
         // Such a znode counts as not attempted, unless its data have been replaced.
-        if error.is(interrupt::CANCELLED) && operation != "setACL" {
+        if error.is(CANCELLED) && operation != "setACL" {
             return;
         }
         let is_unknown = error.is_result_unknown();
