@@ -10,8 +10,10 @@ mod security_settings;
 mod variables;
 
 use crate::locate::{self, StatusTarget};
-use crate::{four_letter, security, to_exit_code};
+use crate::{java, security, to_exit_code};
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::address::Address;
+use oxkeeper_cli::query;
 use oxkeeper_config::{PartialConfig, environment};
 use oxkeeper_datadir::initialize::{create_directories, sync_parent};
 use oxkeeper_driver::Properties;
@@ -22,7 +24,6 @@ use std::os::unix::fs::{OpenOptionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::time::Duration;
 
 /// The user and group of the official image.
 const USER: u32 = 1000;
@@ -324,10 +325,8 @@ fn server(arguments: &[String], variable: Variable<'_>) -> ExitCode {
             eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
             to_exit_code(status(&file))
         }
-        Some("version") => {
-            crate::java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()])
-                .expect("a known class")
-        }
+        Some("version") => java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()])
+            .expect("a known class"),
         _ => {
             eprintln!("Usage: zkServer.sh {{start-foreground|status|version}} [zoo.cfg]");
             ExitCode::from(2)
@@ -406,13 +405,9 @@ fn status(file: &Path) -> Result<u8, Failure> {
     if is_secure {
         use_server_certificate(&partial_config)?;
     }
-    let response = four_letter::send_command(
-        &host,
-        port,
-        "srvr",
-        Duration::from_millis(four_letter::TIMEOUT_MS),
-    )
-    .unwrap_or_default();
+    let server = Address { host, port };
+    let response =
+        query::send_command(&server, "srvr", java::FOUR_LETTER_TIMEOUT).unwrap_or_default();
     match oxkeeper_cli::srvr::Srvr(&response).mode() {
         Some(mode) => {
             say!("Mode: {mode}");

@@ -131,7 +131,7 @@ impl Client<'_> {
         let probe = self.get(server, "is_read_only", None, PROBE_TIMEOUT.min(self.timeout));
         let probe = probe.map_err(|error| {
             let mut error = AttemptError::from(error);
-            if server.is_https && server.port == DEFAULT_PORT {
+            if server.is_https && server.address.port == DEFAULT_PORT {
                 error.reason += " (the default port is 8080 with HTTPS too; a proxy may need :443)";
             }
             error
@@ -181,7 +181,8 @@ impl Client<'_> {
         timeout: Duration,
     ) -> io::Result<Response<BufReader<Connection>>> {
         let security = if server.is_https { &self.tls } else { &Security::default() };
-        let connection = Connection::open_host(security, &server.host, server.port, timeout)?;
+        let connection =
+            Connection::open_host(security, &server.address.host, server.address.port, timeout)?;
         let commands = if server.path.is_empty() { "/commands" } else { &server.path };
         http::get(connection, server, &format!("{commands}/{command}"), authorization)
     }

@@ -2,18 +2,24 @@
 //! that scripts can run `oxkeeper` in place of `java`. JVM flags are ignored.
 
 use crate::calendar::LocalZone;
-use crate::{four_letter, output, to_exit_code};
+use crate::{output, security, to_exit_code};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
+use oxkeeper_cli::address::Address;
+use oxkeeper_cli::query;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{comparer, formatter, purge, snapshot, summary};
+use oxkeeper_driver::Properties;
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use oxkeeper_java_text::jvm;
 use oxkeeper_monitor::version;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// The timeout of ZooKeeper's FourLetterWordMain.
+pub const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Class = fn(&[String]) -> Result<u8, Failure>;
 
@@ -46,10 +52,7 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         return Some(oxkeeper_cli::main(words, &version::full()));
     }
     if class == "client.FourLetterWordMain" {
-        return Some(to_exit_code(four_letter::run_four_letter_word_main(
-            &arguments[..at],
-            &arguments[at + 1..],
-        )));
+        return Some(to_exit_code(four_letter_word_main(&arguments[..at], &arguments[at + 1..])));
     }
     if class == "server.auth.DigestAuthenticationProvider" {
         let property = "-Dzookeeper.DigestAuthenticationProvider.digestAlg=";
@@ -62,6 +65,31 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
     }
     let (_, main) = CLASSES.iter().find(|(name, _)| *name == class)?;
     Some(to_exit_code(main(&arguments[at + 1..])))
+}
+
+/// Runs FourLetterWordMain: `<host> <port> <command> [secure]`. Of the JVM `flags`, only `-D`
+/// options are used.
+fn four_letter_word_main(flags: &[String], arguments: &[String]) -> Result<u8, Failure> {
+    let ([host, port, command] | [host, port, command, _]) = arguments else {
+        say!("Usage: FourLetterWordMain <host> <port> <cmd> <secure(optional)>");
+        return Ok(0);
+    };
+
+    let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
+    for definition in flags.iter().filter_map(|flag| flag.strip_prefix("-D")) {
+        properties.define(definition);
+    }
+    let is_secure = arguments.get(3).is_some_and(|secure| secure.eq_ignore_ascii_case("true"));
+    properties.define(&format!("zookeeper.client.secure={is_secure}"));
+    security::apply_without_sasl(properties)?;
+
+    let port = port.parse().map_err(|_| Failure::unexpected(format!("Invalid port: {port}")))?;
+    let response = query::send_command(&Address::new(host, port), command, FOUR_LETTER_TIMEOUT)?;
+
+    // Java ends each line, and then the answer, with a newline.
+    let end = if response.is_empty() || response.ends_with('\n') { "" } else { "\n" };
+    say!("{response}{end}");
+    Ok(0)
 }
 
 fn digests(algorithm: &str, texts: &[String]) -> Result<u8, Failure> {

@@ -24,7 +24,6 @@ mod commands;
 mod container;
 mod download;
 mod dry_run;
-mod four_letter;
 mod history;
 mod java;
 mod locate;

@@ -12,6 +12,7 @@ use crate::security;
 use comparison::Difference;
 use endpoints::Endpoint;
 use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
+use oxkeeper_cli::address::Address;
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
@@ -138,7 +139,7 @@ pub fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
     }
     let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
     let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
-    let endpoint = Endpoint::new(&host, config.clients.client_port);
+    let endpoint = Endpoint::new(Address { host, port: config.clients.client_port });
     let srvr = endpoint.send("srvr", probe::TIMEOUT).ok()?;
     let conf = endpoint.try_send("conf", probe::TIMEOUT);
     Some(ServerReports {

@@ -8,11 +8,6 @@ use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::{Properties, Security};
 use std::path::Path;
 
-/// The options needed for a secure client port, for error messages.
-pub const TLS_HINT: &str = "-Dzookeeper.client.secure=true with \
-                        -Dzookeeper.ssl.trustStore.location=FILE and, for a client certificate, \
-                        -Dzookeeper.ssl.keyStore.location=FILE";
-
 /// Help for [`extract_client_properties`].
 pub const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such as \
                         -Dzookeeper.client.secure=true and \

@@ -6,8 +6,9 @@ mod report;
 mod split_brain;
 mod view;
 
-use crate::four_letter::{parse_address, send_command};
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::address::Address;
+use oxkeeper_cli::query::send_command;
 use oxkeeper_cli::srvr::Srvr;
 use report::Report;
 use split_brain::Conflict;
@@ -27,13 +28,12 @@ struct Responses {
 }
 
 impl Responses {
-    fn query(host: &str, port: u16, timeout: Duration) -> Self {
-        let srvr = send_command(host, port, "srvr", timeout);
+    fn query(server: &Address, timeout: Duration) -> Self {
+        let srvr = send_command(server, "srvr", timeout);
         // ZooKeeper does not know `hlth`. A server that does not serve does not tell its version.
         let may_be_oxkeeper =
             srvr.as_ref().is_ok_and(|text| Srvr(text).is_oxkeeper() || Srvr(text).is_not_serving());
-        let hlth =
-            may_be_oxkeeper.then(|| send_command(host, port, "hlth", timeout).ok()).flatten();
+        let hlth = may_be_oxkeeper.then(|| send_command(server, "hlth", timeout).ok()).flatten();
         Self { srvr, hlth }
     }
 }
@@ -67,15 +67,15 @@ fn query(arguments: &[String], timeout: Duration, is_json: bool) -> Result<Repor
     let servers = listed(arguments);
     let addresses = servers
         .iter()
-        .map(|server| Ok((*server, parse_address(server)?)))
+        .map(|server| Ok((*server, Address::parse(server)?)))
         .collect::<Result<Vec<_>, Failure>>()?;
     let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
     let mut report = Report::default();
     let mut serving = Vec::new();
-    for (server, (host, port)) in addresses {
-        let responses = Responses::query(&host, port, timeout);
+    for (server, address) in addresses {
+        let responses = Responses::query(&address, timeout);
         if let Ok(srvr) = &responses.srvr {
-            serving.extend(ServerView::new(&host, port, srvr, responses.hlth.as_deref()));
+            serving.extend(ServerView::new(&address, srvr, responses.hlth.as_deref()));
         }
         if !is_json {
             say!("{server:width$}  {}", responses.line());
@@ -95,9 +95,9 @@ fn persistent_conflicts(mut views: Vec<ServerView>, timeout: Duration) -> Vec<Co
             break;
         }
         std::thread::sleep(CONFIRMATION_PAUSE);
-        let query_again = |ServerView { host, port, .. }: &ServerView| {
-            let Responses { srvr, hlth } = Responses::query(host, *port, timeout);
-            ServerView::new(host, *port, &srvr.ok()?, hlth.as_deref())
+        let query_again = |ServerView { address, .. }: &ServerView| {
+            let Responses { srvr, hlth } = Responses::query(address, timeout);
+            ServerView::new(address, &srvr.ok()?, hlth.as_deref())
         };
         views = views.iter().filter_map(query_again).collect();
         let current = find_conflicts(&mut views, timeout);
@@ -125,10 +125,10 @@ mod tests {
     fn server_arguments_accept_addresses_and_connection_strings() {
         let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
         assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
-        let error = parse_address(listed(&["dns-srv://zk".to_owned()])[0]).unwrap_err();
+        let error = Address::parse(listed(&["dns-srv://zk".to_owned()])[0]).unwrap_err();
         assert!(error.message.contains("dns-srv:// is not supported"), "{}", error.message);
         assert!(
-            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| parse_address(server).is_err()),
+            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| Address::parse(server).is_err()),
             "a comma too many is told"
         );
     }

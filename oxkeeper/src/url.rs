@@ -1,15 +1,14 @@
 //! The address of an AdminServer or a metrics port on the command line.
 
-use crate::four_letter;
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::address::Address;
 use std::fmt;
 
 /// `[http[s]://]host[:port][/path]`
 #[derive(Debug, PartialEq, Eq)]
 pub struct Url {
     pub is_https: bool,
-    pub host: String,
-    pub port: u16,
+    pub address: Address,
     /// Has no trailing slash, so it may be empty.
     pub path: String,
 }
@@ -30,15 +29,15 @@ impl Url {
             )));
         }
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (host, port) = four_letter::parse_address_with_default_port(authority, default_port)?;
-        Ok(Self { is_https, host, port, path: path.trim_end_matches('/').to_owned() })
+        let address = Address::parse_with_default_port(authority, default_port)?;
+        Ok(Self { is_https, address, path: path.trim_end_matches('/').to_owned() })
     }
 }
 
 /// Shows host and port.
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&four_letter::format_address(&self.host, self.port))
+        write!(f, "{}", self.address)
     }
 }
 

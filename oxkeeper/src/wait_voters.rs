@@ -43,7 +43,8 @@ struct PollResult {
 impl PollResult {
     fn fetch(server: &Url, address: SocketAddr) -> Option<Self> {
         let connection =
-            Connection::open(&Security::default(), &server.host, address, REQUEST_TIMEOUT).ok()?;
+            Connection::open(&Security::default(), &server.address.host, address, REQUEST_TIMEOUT)
+                .ok()?;
         let response = http::get(connection, server, "/metrics", None).ok();
         let metrics = response.filter(|response| response.status == 200)?.text().ok()?;
         Some(Self::parse(address, &metrics))
@@ -135,7 +136,8 @@ fn poll(servers: &[Url]) -> Vec<PollResult> {
         let mut answers = Vec::new();
         let mut requests = Vec::new();
         for server in servers {
-            let Ok(addresses) = oxkeeper_net::look_up(&server.host, server.port) else {
+            let Ok(addresses) = oxkeeper_net::look_up(&server.address.host, server.address.port)
+            else {
                 answers.push(PollResult::default());
                 continue;
             };

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod address;
 mod changes;
 mod commands;
 mod console;
@@ -24,7 +25,7 @@ pub mod manual;
 mod membership;
 mod path;
 pub mod progress;
-mod query;
+pub mod query;
 mod session;
 mod shell;
 pub mod srvr;

@@ -1,41 +1,82 @@
 //! Queries a server without opening a session, through four-letter commands or its AdminServer.
+//! `status`, `top`, `4lw` and `preflight` all use this module.
 
+use crate::address::Address;
 use crate::health::Health;
 use crate::http;
 use crate::srvr::Srvr;
 use oxkeeper_admin_api::commands::Configuration;
-use oxkeeper_driver::{Connection, Security};
+use oxkeeper_base::failure::Failure;
+use oxkeeper_driver::{Connection, Security, ask_host};
 use oxkeeper_java_text::os_error_text;
 use serde::de::DeserializeOwned;
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::time::Duration;
 
 /// Port of an AdminServer if its configuration names no other.
-pub const ADMIN_PORT: u16 = 8080;
-/// Timeout to connect, and for each read.
+pub(crate) const ADMIN_PORT: u16 = 8080;
+/// The timeout of the queries for which the caller gives none.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Splits `host:port` or `[address]:port`.
-fn host_and_port(server: &str) -> io::Result<(&str, u16)> {
-    let invalid = |text| io::Error::new(io::ErrorKind::InvalidInput, text);
-    let (host, port) = server.rsplit_once(':').ok_or_else(|| invalid("invalid socket address"))?;
-    Ok((host.trim_matches(['[', ']']), port.parse().map_err(|_| invalid("invalid port value"))?))
-}
+/// The options needed for a secure client port, for error messages.
+const TLS_HINT: &str = "-Dzookeeper.client.secure=true with \
+                        -Dzookeeper.ssl.trustStore.location=FILE and, for a client certificate, \
+                        -Dzookeeper.ssl.keyStore.location=FILE";
 
-/// Sends a four-letter command to `host:port`, and returns the answer. Uses TLS if the process is
-/// configured for it.
+/// Sends a four-letter command and reads until the server closes the connection. Uses this
+/// process's TLS settings.
 ///
 /// # Errors
-/// The server cannot be reached, or does not answer in time.
-pub fn four_letter(server: &str, command: &str) -> io::Result<String> {
-    let (host, port) = host_and_port(server)?;
-    oxkeeper_driver::ask_host(&Security::of_process(), host, port, command, TIMEOUT)
+/// The server does not answer in time. The message has the remedy.
+pub fn send_command(server: &Address, command: &str, timeout: Duration) -> Result<String, Failure> {
+    send_command_with(&Security::of_process(), server, command, timeout)
 }
 
-/// Sends a request to `host:port`, and returns what comes until the server closes the connection.
-fn exchange(security: &Security, server: &str, request: &str) -> io::Result<String> {
-    let (host, port) = host_and_port(server)?;
-    let mut connection = Connection::open_host(security, host, port, TIMEOUT)?;
+/// Like [`send_command`], with other TLS settings.
+///
+/// # Errors
+/// As [`send_command`].
+pub fn send_command_with(
+    security: &Security,
+    server: &Address,
+    command: &str,
+    timeout: Duration,
+) -> Result<String, Failure> {
+    let reason = match ask_host(security, &server.host, server.port, command, timeout) {
+        // Java's TLS ports close plain connections without an answer.
+        Ok(response) if response.is_empty() && !security.has_tls() => format!(
+            "{server}: connection closed without a response. Either the server does not know the \
+             command {command}{}, or this is its secureClientPort, which needs {TLS_HINT}",
+            if command == "ftfl" { " (it needs oxkeeper.clickhouse.enabled=true)" } else { "" }
+        ),
+        Ok(response) => return Ok(response),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound => format!("{}: unknown host", server.host),
+            ErrorKind::ConnectionRefused => format!(
+                "{server}: connection refused. Check that the server is running, and that this is \
+                 its {}",
+                if security.has_tls() { "TLS port" } else { "clientPort" }
+            ),
+            ErrorKind::TimedOut => format!("{server}: timed out after {} ms", timeout.as_millis()),
+            _ => format!("{server}: {error}"),
+        },
+    };
+    Err(Failure::unexpected(reason))
+}
+
+/// Returns whether a response says that the command is not in `4lw.commands.whitelist`.
+pub fn is_not_whitelisted(command: &str, response: &str) -> bool {
+    response.starts_with(&format!("{command} is not executed because"))
+}
+
+/// Like [`send_command`], for callers that interpret the error or an empty response themselves.
+pub(crate) fn four_letter(server: &Address, command: &str) -> io::Result<String> {
+    ask_host(&Security::of_process(), &server.host, server.port, command, TIMEOUT)
+}
+
+/// Sends a request, and returns what comes until the server closes the connection.
+fn exchange(security: &Security, server: &Address, request: &str) -> io::Result<String> {
+    let mut connection = Connection::open_host(security, &server.host, server.port, TIMEOUT)?;
     connection.write_all(request.as_bytes())?;
     connection.flush()?;
     connection.read_answer()
@@ -43,7 +84,7 @@ fn exchange(security: &Security, server: &str, request: &str) -> io::Result<Stri
 
 /// The AdminServer port, and the TLS settings for servers that accept only HTTPS.
 #[derive(Clone, Debug)]
-pub struct AdminPort {
+pub(crate) struct AdminPort {
     /// Its number.
     pub port: u16,
     /// Without TLS: such AdminServers are not asked.
@@ -51,22 +92,20 @@ pub struct AdminPort {
 }
 
 /// The AdminServer of a server.
-pub struct AdminServer {
-    /// `host:port`
-    address: String,
+pub(crate) struct AdminServer {
+    address: Address,
     security: Security,
 }
 
 impl AdminServer {
-    /// Finds the AdminServer of the server `host:port`. Several servers on one machine have one
+    /// Finds the AdminServer of a server. Several servers on one machine have one
     /// each, so the client port in its configuration must be that of the server.
     ///
     /// # Errors
     /// Nothing answers on its port, or the AdminServer of another server.
-    pub fn find(server: &str, admin: &AdminPort) -> io::Result<Self> {
-        let (host, client_port) = server.rsplit_once(':').unwrap_or((server, "2181"));
-        let mut found =
-            Self { address: format!("{host}:{}", admin.port), security: Security::default() };
+    pub fn find(server: &Address, admin: &AdminPort) -> io::Result<Self> {
+        let address = Address::new(&server.host, admin.port);
+        let mut found = Self { address, security: Security::default() };
         let configuration: Configuration = match found.command("configuration") {
             Err(_) if admin.security.has_tls() => {
                 found.security = admin.security.clone();
@@ -80,7 +119,7 @@ impl AdminServer {
             [] => Err(io::Error::other(format!("port {} is not an AdminServer port", admin.port))),
             // Java's servers do not tell the port that takes TLS.
             [-1] if Security::of_process().has_tls() => Ok(found),
-            _ if ports.iter().any(|port| port.to_string() == client_port) => Ok(found),
+            _ if ports.contains(&i32::from(server.port)) => Ok(found),
             [port, ..] => Err(io::Error::other(format!(
                 "AdminServer port {} belongs to another server, with client port {port}",
                 admin.port
@@ -110,35 +149,33 @@ impl AdminServer {
     /// # Errors
     /// The AdminServer does not answer.
     pub fn get(&self, path: &str) -> io::Result<String> {
-        let (host, port) = host_and_port(&self.address)?;
-        let connection = Connection::open_host(&self.security, host, port, TIMEOUT)?;
+        let Address { host, port } = &self.address;
+        let connection = Connection::open_host(&self.security, host, *port, TIMEOUT)?;
         http::get(connection, &self.address, path, None)?.text()
     }
 }
 
 /// Sends `hlth`. ZooKeeper does not know the command and closes the connection.
-pub fn health(server: &str) -> Option<Health> {
+pub(crate) fn health(server: &Address) -> Option<Health> {
     Health::read(&four_letter(server, "hlth").ok()?)
 }
 
 /// Finds out why a server that accepts connections opens no session. The client protocol cannot
 /// tell the reason.
-pub fn diagnose_session_failure(server: &str) -> String {
-    let response = match four_letter(server, "srvr") {
+pub(crate) fn diagnose_session_failure(server: &str) -> String {
+    let unexplained = |reason: String| {
+        format!("{server} accepts connections, but no session could be established ({reason})")
+    };
+    let address = match Address::parse_connect_string_entry(server) {
+        Ok(address) => address,
+        Err(failure) => return unexplained(failure.message),
+    };
+
+    let response = match four_letter(&address, "srvr") {
         Ok(response) => response,
         // A web server waits for the rest of its request.
-        Err(_)
-            if exchange(&Security::default(), server, "GET / HTTP/1.0\r\n\r\n")
-                .is_ok_and(|response| response.starts_with("HTTP/")) =>
-        {
-            String::new()
-        }
-        Err(error) => {
-            return format!(
-                "{server} accepts connections, but no session could be established ({})",
-                os_error_text(&error)
-            );
-        }
+        Err(_) if is_web_server(&address) => String::new(),
+        Err(error) => return unexplained(os_error_text(&error)),
     };
     let is_serving = Srvr(&response).mode().is_some();
     if !is_serving
@@ -150,7 +187,7 @@ pub fn diagnose_session_failure(server: &str) -> String {
              -Dzookeeper.client.secure=true)"
         );
     }
-    match health(server) {
+    match health(&address) {
         Some(health) if !health.is_healthy => {
             let remedy = health
                 .findings
@@ -166,6 +203,11 @@ pub fn diagnose_session_failure(server: &str) -> String {
              progress"
         ),
     }
+}
+
+fn is_web_server(server: &Address) -> bool {
+    exchange(&Security::default(), server, "GET / HTTP/1.0\r\n\r\n")
+        .is_ok_and(|response| response.starts_with("HTTP/"))
 }
 
 #[cfg(test)]
@@ -252,9 +294,10 @@ mod tests {
             )
         }));
         let at = |port| AdminPort { port, security: Security::default() };
-        assert!(AdminServer::find("127.0.0.1:2181", &at(admin)).is_ok());
-        let other =
-            AdminServer::find("127.0.0.1:2182", &at(admin)).err().map(|error| error.to_string());
+        assert!(AdminServer::find(&Address::new("127.0.0.1", 2181), &at(admin)).is_ok());
+        let other = AdminServer::find(&Address::new("127.0.0.1", 2182), &at(admin))
+            .err()
+            .map(|error| error.to_string());
         assert_eq!(
             other,
             Some(format!(
@@ -262,8 +305,11 @@ mod tests {
             ))
         );
         assert!(
-            AdminServer::find("127.0.0.1:2181", &at(port_of(&serve(|_| "imok".to_owned()))))
-                .is_err()
+            AdminServer::find(
+                &Address::new("127.0.0.1", 2181),
+                &at(port_of(&serve(|_| "imok".to_owned())))
+            )
+            .is_err()
         );
     }
 }

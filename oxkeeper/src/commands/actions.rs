@@ -3,11 +3,13 @@
 
 use super::{SUBCOMMANDS, command_of, root_command};
 use crate::calendar::LocalZone;
-use crate::{bench, download, four_letter, java, locate, manual, output, point_in_time, preflight};
+use crate::{bench, download, java, locate, manual, output, point_in_time, preflight};
 use clap::ArgMatches;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
+use oxkeeper_cli::address::Address;
 use oxkeeper_cli::progress::Progress;
+use oxkeeper_cli::query;
 use oxkeeper_datadir::txnlog::{self, Recovery};
 use oxkeeper_datadir::{Calendar as _, backup, comparer, initialize, restore, snapshot};
 use oxkeeper_proto::Zxid;
@@ -84,22 +86,21 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
 }
 
 pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
-    let (host, port) =
-        four_letter::parse_address(text(matches, "server").expect("it has a default"))?;
+    let server = Address::parse(text(matches, "server").expect("it has a default"))?;
     let command = text(matches, "word").expect("required");
     if command.len() != 4 {
         return Err(Failure::usage(format!("{command} is not a four-letter command")));
     }
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
-    let response = four_letter::send_command(&host, port, command, wait(matches))?;
+    let response = query::send_command(&server, command, wait(matches))?;
     let response = Escaped::new(response, Notation::Placeholder('\u{fffd}'))
         .except(&['\n', '\t'])
         .controls_only(!io::stdout().is_terminal())
         .to_string();
     let end = if response.ends_with('\n') || response.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{response}{end}").as_bytes())?;
-    if response.starts_with(&format!("{command} is not executed because")) {
+    if query::is_not_whitelisted(command, &response) {
         return Err(Failure::unexpected(format!(
             "The server rejected {command}: add it to 4lw.commands.whitelist in its zoo.cfg"
         )));

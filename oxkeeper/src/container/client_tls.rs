@@ -1,6 +1,6 @@
 //! Lets the tools in a container connect to a secure client port with the server's own certificate.
 
-use crate::four_letter::format_address;
+use oxkeeper_cli::address::Address;
 use oxkeeper_config::{PartialConfig, PortSource};
 use oxkeeper_driver::Properties;
 use std::net::IpAddr;
@@ -51,7 +51,7 @@ pub fn options(
     // A line with a host is served only there.
     let host = secure.host.as_deref().filter(|_| secure.source != PortSource::SecureClientPort);
     let host = host.filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
-    let local = format_address(host.unwrap_or("localhost"), secure.port);
+    let local = Address::new(host.unwrap_or("localhost"), secure.port).to_string();
     let (server, mut options) = match (subcommand.as_str(), cli_server(rest)) {
         ("cli", Some(server)) => (server, vec![]),
         ("cli", None) if is_tls_only => (&*local, vec!["-server".to_owned(), local.clone()]),

@@ -1,8 +1,9 @@
 //! Finds the client ports on which `preflight` can query each member. An ensemble may mix plaintext
 //! and TLS-only members, so the TLS settings belong to the port.
 
-use crate::four_letter;
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::address::Address;
+use oxkeeper_cli::query;
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
 use oxkeeper_zab::{Config, HostPort, Member, Sid};
@@ -10,28 +11,22 @@ use std::time::Duration;
 
 /// A client port, and how to connect to it.
 pub struct Endpoint {
-    pub host: String,
-    pub port: u16,
+    pub address: Address,
     pub security: Security,
 }
 
 impl Endpoint {
     /// Returns an endpoint with the TLS settings of this process.
-    pub fn new(host: &str, port: u16) -> Self {
-        Self { host: host.to_owned(), port, security: Security::of_process() }
-    }
-
-    /// Returns `host:port`.
-    pub fn address(&self) -> String {
-        four_letter::format_address(&self.host, self.port)
+    pub fn new(address: Address) -> Self {
+        Self { address, security: Security::of_process() }
     }
 
     /// Sends a four-letter command.
     ///
     /// # Errors
-    /// As [`four_letter::send_command`].
+    /// As [`query::send_command`].
     pub fn send(&self, command: &str, timeout: Duration) -> Result<String, Failure> {
-        four_letter::send_command_with(&self.security, &self.host, self.port, command, timeout)
+        query::send_command_with(&self.security, &self.address, command, timeout)
     }
 
     /// Returns the answer, unless the server is unreachable or its whitelist refuses the command.
@@ -58,7 +53,8 @@ pub fn find(
     let Some(first) = member.addresses.first() else { return Vec::new() };
     let endpoint = |written: Option<&HostPort>, port: u16, security: Security| {
         let written = written.filter(|written| !written.is_wildcard());
-        Endpoint { host: written.map_or(&first.host, |it| &it.host).clone(), port, security }
+        let host = written.map_or(&first.host, |it| &it.host);
+        Endpoint { address: Address::new(host, port), security }
     };
     let guess = |own_port: u16| is_guessable(members, sid, ensemble.my_id).then_some(own_port);
 
@@ -119,7 +115,7 @@ mod tests {
         let ensemble = config.ensemble.as_ref().unwrap();
         let of_member = |sid: &Sid| {
             let endpoints = find(&config, ensemble, *sid, Some(&Security::default()));
-            endpoints.iter().map(Endpoint::address).collect::<Vec<_>>().join(" ")
+            endpoints.iter().map(|it| it.address.to_string()).collect::<Vec<_>>().join(" ")
         };
         ensemble.config.members.keys().map(of_member).collect()
     }

@@ -6,6 +6,7 @@
 
 use super::endpoints::Endpoint;
 use crate::preflight::release::Build;
+use oxkeeper_cli::address::Address;
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::Builder;
 use oxkeeper_zab::{Config, Member, MemberAddress};
@@ -57,7 +58,7 @@ pub(super) fn query_member(
         first_response(endpoints).map_err(|reason| probe_failure(own, &reason))?;
     let field = |name: &str| Srvr(&srvr).field(name).unwrap_or_default().to_owned();
     let mut info = ServerInfo {
-        address: endpoint.address(),
+        address: endpoint.address.to_string(),
         version: parse_version(&srvr).to_owned(),
         build: parse_build(&srvr),
         mode: field("Mode"),
@@ -114,11 +115,10 @@ pub fn parse_build(srvr: &str) -> Option<Build> {
 
 /// Returns the lines of a server's `conf`, and its members or why they are not known.
 pub fn fetch_configuration(
-    host: &str,
-    port: u16,
+    server: &Address,
     timeout: Duration,
 ) -> (BTreeMap<String, String>, Result<Config, String>) {
-    configuration_at(&Endpoint::new(host, port), timeout)
+    configuration_at(&Endpoint::new(server.clone()), timeout)
 }
 
 fn configuration_at(
@@ -156,7 +156,8 @@ fn read_config_znode(endpoint: &Endpoint, timeout: Duration) -> Result<Config, S
     let failed = |error: oxkeeper_driver::Error| {
         format!("conf is not in its whitelist, and /zookeeper/config cannot be read ({error})")
     };
-    let builder = Builder::new(&endpoint.address(), SESSION_TIMEOUT_MS).map_err(failed)?;
+    let builder =
+        Builder::new(&endpoint.address.to_string(), SESSION_TIMEOUT_MS).map_err(failed)?;
     let session = builder.security(endpoint.security.clone()).start().map_err(failed)?;
     if !session.wait_connected(timeout).is_connected() {
         return Err(format!("cannot open a session within {} ms", timeout.as_millis()));

@@ -2,8 +2,8 @@
 
 use super::Responses;
 use super::view::{self, Membership, ServerLine};
-use crate::four_letter::{format_address, parse_address};
 use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::address::Address;
 use oxkeeper_cli::srvr::Srvr;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,8 +15,6 @@ pub struct Cluster {
     pub problems: Vec<String>,
 }
 
-type Address = (String, u16);
-
 /// A client address, with the id of its member if that is known.
 type Found = (Option<i64>, Address);
 
@@ -26,7 +24,7 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
     let mut seen: Vec<Found> = Vec::new();
     let id_at = |address: &Address| membership(address, timeout)?.0;
     for server in named {
-        let queried = parse_address(server)?;
+        let queried = Address::parse(server)?;
         let found = match membership(&queried, timeout) {
             Some(listed) => {
                 addresses(queried, &listed, &view::resolve, &id_at, &mut cluster.problems)
@@ -40,7 +38,7 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
                 !is_other_member && may_be_same(known, &address, &view::resolve)
             };
             if !seen.iter().any(is_same) {
-                cluster.servers.push(format_address(&address.0, address.1));
+                cluster.servers.push(address.to_string());
                 seen.push((id, address));
             }
         }
@@ -51,21 +49,21 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
 }
 
 /// Asks a server for its id and its members; `None` if it is down or standalone.
-fn membership((host, port): &Address, timeout: Duration) -> Option<Membership> {
-    let Responses { srvr, hlth } = Responses::query(host, *port, timeout);
+fn membership(server: &Address, timeout: Duration) -> Option<Membership> {
+    let Responses { srvr, hlth } = Responses::query(server, timeout);
     srvr.ok().filter(|srvr| Srvr(srvr).mode() != Some("standalone"))?;
     Some(match hlth.and_then(|text| serde_json::from_str(&text).ok()) {
         Some(health) => view::members_in_health(&health),
-        None => view::query_members(host, *port, timeout),
+        None => view::query_members(server, timeout),
     })
 }
 
 fn may_be_same(one: &Address, other: &Address, resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> bool {
     let share_ip = || {
-        let ips = resolve(&one.0);
-        resolve(&other.0).iter().any(|ip| ips.contains(ip))
+        let ips = resolve(&one.host);
+        resolve(&other.host).iter().any(|ip| ips.contains(ip))
     };
-    one.1 == other.1 && (one.0 == other.0 || share_ip())
+    one.port == other.port && (one.host == other.host || share_ip())
 }
 
 /// Returns the client addresses of the members that the server at `queried` lists, by their ids.
@@ -78,17 +76,16 @@ fn addresses(
     problems: &mut Vec<String>,
 ) -> Vec<Found> {
     if members.is_empty() {
-        let server = format_address(&queried.0, queried.1);
         problems.push(format!(
-            "{server} does not report its ensemble members. List all servers explicitly"
+            "{queried} does not report its ensemble members. List all servers explicitly"
         ));
     }
     let is_wildcard = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
     let is_loopback = |host: &str| resolve(host).first().is_some_and(IpAddr::is_loopback);
     // Such hosts mean the machine of the server that lists them.
     let reachable = |host: &str| {
-        let is_relative = is_wildcard(host) || (is_loopback(host) && !is_loopback(&queried.0));
-        if is_relative { queried.0.clone() } else { host.to_owned() }
+        let is_relative = is_wildcard(host) || (is_loopback(host) && !is_loopback(&queried.host));
+        if is_relative { queried.host.clone() } else { host.to_owned() }
     };
     // Servers that do not tell their ids cannot be told apart on the addresses of one machine.
     let shares_host = |line: &ServerLine| {
@@ -115,13 +112,16 @@ fn addresses(
                 found.push((Some(id), queried.clone()));
                 continue;
             }
-            Some((host, port)) if is_wildcard(host) => (reachable(&line.host), *port),
-            Some((host, port)) if is_loopback(host) && !is_loopback(&line.host) => {
-                (reachable(&line.host), *port)
+            Some(Address { host, port })
+                if is_wildcard(host) || (is_loopback(host) && !is_loopback(&line.host)) =>
+            {
+                Address { host: reachable(&line.host), port: *port }
             }
-            Some((host, port)) => (reachable(host), *port),
+            Some(Address { host, port }) => Address { host: reachable(host), port: *port },
             // Members on machines of their own nearly always have the same client port.
-            None if !shares_host(line) => (reachable(&line.host), queried.1),
+            None if !shares_host(line) => {
+                Address { host: reachable(&line.host), port: queried.port }
+            }
             None => {
                 let kind = if line.needs_tls { " for this command's TLS setting" } else { "" };
                 not_found(format!(
@@ -132,11 +132,10 @@ fn addresses(
                 continue;
             }
         };
-        let name = format_address(&address.0, address.1);
         match id_at(&address) {
-            Some(other) if other != id => not_found(format!("{name} answers as server.{other}")),
+            Some(other) if other != id => not_found(format!("{address} answers as server.{other}")),
             None if found.iter().any(|(_, known)| may_be_same(known, &address, resolve)) => {
-                not_found(format!("{name} may be the address of another member"));
+                not_found(format!("{address} may be the address of another member"));
             }
             _ => found.push((Some(id), address)),
         }
@@ -158,7 +157,7 @@ mod tests {
             ServerLine {
                 host: host.into(),
                 quorum_port: 1,
-                client: parse_address(client).ok(),
+                client: Address::parse(client).ok(),
                 needs_tls: false,
                 is_up: true,
             }
@@ -166,16 +165,15 @@ mod tests {
         let membership = (own_id, (1..).zip(lines.split_whitespace().map(listed)).collect());
         let (resolve, mut problems) = (|host: &str| host.parse().into_iter().collect(), Vec::new());
         // A host such as `is2` answers with that id.
-        let id_at = |(host, _): &Address| host.strip_prefix("is")?.parse().ok();
+        let id_at = |address: &Address| address.host.strip_prefix("is")?.parse().ok();
         let all = addresses(
-            parse_address(queried).unwrap(),
+            Address::parse(queried).unwrap(),
             &membership,
             &resolve,
             &id_at,
             &mut problems,
         );
-        let all: Vec<String> =
-            all.iter().map(|(_, (host, port))| format_address(host, *port)).collect();
+        let all: Vec<String> = all.iter().map(|(_, address)| address.to_string()).collect();
         (all.join(" "), problems.len())
     }
 

@@ -127,8 +127,8 @@ impl<'a> Servers<'a> {
     fn new(views: &'a [ServerView], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Self {
         let lines = views.iter().flat_map(|view| view.members.values());
         let hosts: BTreeSet<&str> = lines
-            .flat_map(|line| line.client.iter().map(|(host, _)| host).chain([&line.host]))
-            .chain(views.iter().map(|view| &view.host))
+            .flat_map(|line| line.client.iter().map(|client| &client.host).chain([&line.host]))
+            .chain(views.iter().map(|view| &view.address.host))
             .map(String::as_str)
             .collect();
         Self { views, addresses: hosts.into_iter().map(|host| (host, resolve(host))).collect() }
@@ -172,7 +172,7 @@ impl<'a> Servers<'a> {
         server: &ServerView,
     ) -> bool {
         let is_on_host = self.is_on_host(lister, line, server);
-        let has_port = line.client.as_ref().map(|(_, port)| *port == server.port);
+        let has_port = line.client.as_ref().map(|client| client.port == server.address.port);
         if !server.members.is_empty() {
             // Ensembles that share machines differ in their quorum ports. With a wrong
             // configuration, the server may have another id than the line.
@@ -202,7 +202,7 @@ impl<'a> Servers<'a> {
             lister.members.values().filter(|it| self.is_on_host(lister, it, server));
         let is_alone = lines_on_host.count() == 1;
         // Members on machines of their own nearly always share one client port.
-        let has_default_port = is_alone && server.port == lister.port;
+        let has_default_port = is_alone && server.address.port == lister.address.port;
         if server.role != Role::Standalone {
             return has_default_port;
         }
@@ -215,15 +215,15 @@ impl<'a> Servers<'a> {
 
     /// Whether a line of `lister` names the machine on which `server` was asked.
     fn is_on_host(&self, lister: &ServerView, line: &ServerLine, server: &ServerView) -> bool {
-        let is_lister_local = self.of(&lister.host).iter().any(IpAddr::is_loopback);
+        let is_lister_local = self.of(&lister.address.host).iter().any(IpAddr::is_loopback);
         let is_at = |host: &str| {
             // A wildcard means the lister's own machine, and so does loopback on another machine.
             let is_relative =
                 |ip: &IpAddr| ip.is_unspecified() || (ip.is_loopback() && !is_lister_local);
             let is_own = self.of(host).first().is_some_and(is_relative);
-            self.overlap(if is_own { &lister.host } else { host }, &server.host)
+            self.overlap(if is_own { &lister.address.host } else { host }, &server.address.host)
         };
-        let client = line.client.as_ref().map(|(host, _)| host);
+        let client = line.client.as_ref().map(|client| &client.host);
         let client = client.filter(|host| !self.of(host).iter().any(IpAddr::is_unspecified));
         is_at(&line.host) || client.is_some_and(|host| is_at(host))
     }
@@ -246,6 +246,7 @@ impl<'a> Servers<'a> {
 mod tests {
     use super::Role::{Leader, Learner, Standalone};
     use super::*;
+    use oxkeeper_cli::address::Address;
 
     const THREE: &str = "1=a:2888 2=b:2888 3=c:2888";
     const OTHER_THREE: &str = "3=c:2888 4=d:2888 5=e:2888";
@@ -255,17 +256,17 @@ mod tests {
     fn view(address: &str, role: Role, id: Option<i64>, lines: &str) -> ServerView {
         let line = |text: &str| {
             let parts: Vec<&str> = text.split(['=', ':', ';']).collect();
-            let client = parts.get(3).map(|port| ("0.0.0.0".to_owned(), port.parse().unwrap()));
+            let client = parts.get(3).map(|port| Address::new("0.0.0.0", port.parse().unwrap()));
             let (host, quorum_port) = (parts[1].to_owned(), parts[2].parse().unwrap());
             (
                 parts[0].parse().unwrap(),
                 ServerLine { host, quorum_port, client, needs_tls: false, is_up: false },
             )
         };
-        let (host, port) = crate::four_letter::parse_address(address).unwrap();
+        let address = Address::parse(address).unwrap();
         let members = lines.split_whitespace().map(line).collect();
         let has_epoch = role != Standalone;
-        ServerView { host, port, role, has_epoch, has_member_files: false, id, members }
+        ServerView { address, role, has_epoch, has_member_files: false, id, members }
     }
 
     fn alone(address: &str) -> ServerView {

@@ -2,9 +2,9 @@
 //! Oxkeeper reports all of it in `hlth`. ZooKeeper needs extra queries for its id and members, and
 //! its followers never report their leader.
 
-use crate::four_letter;
 use crate::members::probe;
 use oxkeeper_admin_api::health::{self, Health};
+use oxkeeper_cli::address::Address;
 use oxkeeper_cli::srvr::Srvr;
 use oxkeeper_driver::Security;
 use oxkeeper_monitor::health::Kind;
@@ -28,7 +28,7 @@ pub struct ServerLine {
     pub host: String,
     pub quorum_port: u16,
     /// The line's plaintext address, or its TLS address if this process uses TLS.
-    pub client: Option<(String, u16)>,
+    pub client: Option<Address>,
     /// Whether the member has to be asked with TLS, so that adding a plaintext port is no remedy.
     pub needs_tls: bool,
     /// Whether the server that has this line is in contact with the member.
@@ -39,8 +39,7 @@ pub struct ServerLine {
 #[derive(Clone, Debug)]
 pub struct ServerView {
     /// Where it was asked.
-    pub host: String,
-    pub port: u16,
+    pub address: Address,
     pub role: Role,
     /// Whether its zxid has an epoch, as on a member's data or on a restored copy of them.
     pub has_epoch: bool,
@@ -55,7 +54,7 @@ pub struct ServerView {
 impl ServerView {
     /// Reads the answers to `srvr` and `hlth`. `None` if the server has no leader, since it then
     /// acknowledges no write.
-    pub fn new(host: &str, port: u16, srvr: &str, hlth: Option<&str>) -> Option<Self> {
+    pub fn new(address: &Address, srvr: &str, hlth: Option<&str>) -> Option<Self> {
         let health: Health = hlth.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
         let (id, members) = members_in_health(&health);
         let mut findings = health.findings.iter();
@@ -69,8 +68,7 @@ impl ServerView {
             _ => return None,
         };
         Some(Self {
-            host: host.to_owned(),
-            port,
+            address: address.clone(),
             role,
             has_epoch: Srvr(srvr).zxid().is_some_and(|zxid| zxid.epoch() > 0),
             has_member_files: findings.any(|finding| finding.kind == Kind::MemberFiles.name()),
@@ -84,12 +82,12 @@ impl ServerView {
         if self.role == Role::Standalone || !self.members.is_empty() {
             return;
         }
-        (self.id, self.members) = query_members(&self.host, self.port, timeout);
+        (self.id, self.members) = query_members(&self.address, timeout);
     }
 
     /// Returns the address for messages.
     pub fn name(&self) -> String {
-        four_letter::format_address(&self.host, self.port)
+        self.address.to_string()
     }
 }
 
@@ -104,8 +102,8 @@ pub fn members_in_health(health: &Health) -> Membership {
 }
 
 /// Asks a server that does not answer `hlth`.
-pub fn query_members(host: &str, port: u16, timeout: Duration) -> Membership {
-    let (conf, config) = probe::fetch_configuration(host, port, timeout);
+pub fn query_members(server: &Address, timeout: Duration) -> Membership {
+    let (conf, config) = probe::fetch_configuration(server, timeout);
     let members = config.iter().flat_map(|config| &config.members);
     (
         conf.get("serverId").and_then(|id| id.parse().ok()),
@@ -114,9 +112,9 @@ pub fn query_members(host: &str, port: u16, timeout: Duration) -> Membership {
 }
 
 fn listed_in_health(member: &health::Member) -> Option<(i64, ServerLine)> {
-    let (host, quorum_port) = four_letter::parse_address(&member.address).ok()?;
+    let Address { host, port: quorum_port } = Address::parse(&member.address).ok()?;
     let client = if is_plain() { &member.client } else { &member.secure_client };
-    let client = four_letter::parse_address(client).ok();
+    let client = Address::parse(client).ok();
     let needs_tls = !is_plain() || client.is_none() && !member.secure_client.is_empty();
     let is_up = member.state == "up";
     Some((member.sid, ServerLine { host, quorum_port, client, needs_tls, is_up }))
@@ -128,7 +126,7 @@ fn listed_in_config(member: &Member) -> Option<ServerLine> {
     Some(ServerLine {
         host: address.host.clone(),
         quorum_port: address.quorum_port,
-        client: client.map(|client| (client.host.clone(), client.port)),
+        client: client.map(|client| Address::new(&client.host, client.port)),
         needs_tls: !is_plain() || client.is_none() && member.secure_client.is_some(),
         is_up: false,
     })

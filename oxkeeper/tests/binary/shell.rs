@@ -265,3 +265,19 @@ fn status_prints_json_for_serving_and_unreachable_servers() {
         assert_eq!(report.pointer(pointer), Some(&expected), "{pointer}: {report}");
     }
 }
+
+#[test]
+fn status_top_and_4lw_accept_the_same_addresses() {
+    let fixture = Fixture::new();
+    let port = fixture.server.address.port();
+    for address in [format!("{port}"), format!(":{port}"), format!("127.0.0.1:{port}")] {
+        for line in [
+            format!("status {address}"),
+            format!("4lw srvr {address}"),
+            format!("cli -server {address} top -a {}", free_port().unwrap()),
+        ] {
+            let text = fixture.run(&line, 0);
+            assert!(text.contains("standalone"), "{line}: {text}");
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! Polls the servers for `top` with four-letter commands, falling back to the AdminServer for those
 //! that are not whitelisted. Rates are computed from consecutive polls.
 
+use crate::address::Address;
 use crate::health::{Finding, Health};
 use crate::query::{self, AdminPort, AdminServer, four_letter};
 use crate::srvr::Srvr;
@@ -144,16 +145,15 @@ pub struct Rates {
     pub clients: HashMap<String, f64>,
 }
 
-/// Splits a connect string into servers with ports, without the chroot.
+/// Splits a connect string into servers with ports, without the chroot. An invalid entry stays as
+/// it is, so that its row shows the error and the other servers are still polled.
 pub fn servers(list: &str) -> Vec<String> {
     let hosts = list.split('/').next().unwrap_or_default();
-    let with_port = |host: &str| {
-        let has_port = host
-            .rsplit_once(':')
-            .is_some_and(|(before, _)| !before.starts_with('[') || before.ends_with(']'));
-        if has_port { host.to_owned() } else { format!("{host}:2181") }
+    let name = |entry: &str| match Address::parse_connect_string_entry(entry) {
+        Ok(address) => address.to_string(),
+        Err(_) => entry.to_owned(),
     };
-    hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).map(with_port).collect()
+    hosts.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(name).collect()
 }
 
 impl Server {
@@ -192,8 +192,10 @@ pub fn poll_all(servers: &mut [Server]) {
 }
 
 fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io::Result<Sample> {
+    let server = &Address::parse(name).map_err(io::Error::other)?;
+
     let begin = Instant::now();
-    let srvr = four_letter(name, "srvr")?;
+    let srvr = four_letter(server, "srvr")?;
     let mut sample =
         Sample { at: Some(begin), response_time: begin.elapsed(), ..Sample::default() };
     sample.read_srvr(&srvr);
@@ -205,7 +207,7 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
         // A server that does not serve does not tell its version, so it may not know the command.
         sample.not_serving_reason = Some("not serving: it is up, but has no leader".to_owned());
         if !unanswered.contains(&"hlth") {
-            match four_letter(name, "hlth").map(|text| Health::read(&text)) {
+            match four_letter(server, "hlth").map(|text| Health::read(&text)) {
                 Ok(Some(health)) => {
                     (sample.not_serving_reason, sample.findings) =
                         (Some(health.summary), health.findings)
@@ -216,7 +218,7 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
         }
         return Ok(sample);
     }
-    if is_oxkeeper && let Some(health) = query::health(name) {
+    if is_oxkeeper && let Some(health) = query::health(server) {
         sample.findings = health.findings;
     }
     let commands = [
@@ -246,8 +248,8 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
             continue;
         }
         if !unanswered.contains(&four) {
-            match four_letter(name, four) {
-                Ok(text) if text.starts_with(&format!("{four} is not executed because")) => {}
+            match four_letter(server, four) {
+                Ok(text) if query::is_not_whitelisted(four, &text) => {}
                 // Oxkeeper 0.1.0 closes the connection.
                 Ok(text) if four == "clts" && text.is_empty() => {}
                 Err(error) if four == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
@@ -258,7 +260,7 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
             }
             unanswered.push(four);
         }
-        let admin = found.get_or_init(|| AdminServer::find(name, admin).ok()).as_ref();
+        let admin = found.get_or_init(|| AdminServer::find(server, admin).ok()).as_ref();
         if known.is_some() || admin.is_none_or(|admin| sample.read_admin(admin, four).is_err()) {
             sample.disallowed_commands.push(four);
         }
@@ -586,6 +588,24 @@ pub(super) mod tests {
     fn connect_string_is_split_into_servers() {
         assert_eq!(servers("a, b:5,[::1],[::1]:7,/x"), ["a:2181", "b:5", "[::1]:2181", "[::1]:7"]);
         assert!(servers("").is_empty());
+    }
+
+    #[test]
+    fn bare_number_in_a_connect_string_is_a_port() {
+        assert_eq!(
+            servers("2182,:2183,::1:2184"),
+            ["localhost:2182", "localhost:2183", "[::1]:2184"]
+        );
+    }
+
+    #[test]
+    fn invalid_entry_fails_only_its_own_row() {
+        let names = servers("a:x,b");
+        assert_eq!(names, ["a:x", "b:2181"]);
+
+        let admin = AdminPort { port: 1, security: oxkeeper_driver::Security::default() };
+        let error = poll(&names[0], &admin, &mut Vec::new()).unwrap_err();
+        assert_eq!(error.to_string(), "Invalid address a:x: expected host:port");
     }
 
     #[test]
