@@ -1,6 +1,7 @@
 //! The client table of `top`: resource usage per connection, sorted by the selected column.
 
-use super::polling::{Client, Server, Usage};
+use super::polling::Server;
+use super::sample::{Client, Usage};
 use super::table::{Column, elide_middle};
 use super::units::{abbreviate, latency};
 

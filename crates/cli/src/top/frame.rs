@@ -2,7 +2,8 @@
 //! clients, fitted to the terminal.
 
 use super::clients::{Clients, SortOrder};
-use super::polling::{PathRates, Sample, Server};
+use super::polling::Server;
+use super::sample::{PathRates, Rates, Sample};
 use super::table::{Column, Table, truncate, wrap};
 use super::units::{abbreviate, latency};
 use crate::health;
@@ -255,7 +256,7 @@ fn style_of(role: &str) -> &'static str {
 }
 
 fn server_row(server: &Server, sample: &Sample) -> Vec<String> {
-    let rate = |of: fn(&super::polling::Rates) -> f64| {
+    let rate = |of: fn(&Rates) -> f64| {
         server.rates.as_ref().map_or("-".to_owned(), |rates| abbreviate(of(rates)))
     };
     let optional =
@@ -286,10 +287,7 @@ fn path_row(busy: &PathRates) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::polling::{
-        Rates,
-        tests::{sample, sample_with_usage},
-    };
+    use super::super::sample::tests::{sample, sample_with_usage};
     use super::*;
     use crate::query::AdminPort;
 
@@ -313,9 +311,8 @@ mod tests {
     fn key_columns_are_shown_in_an_80_column_terminal() {
         let mut servers = servers();
         let reason = "not serving: no quorum: servers 1 and 2 are missing, and 3 of 5 are needed";
-        let mut not_serving_reason = Sample::default();
-        not_serving_reason.not_serving_reason = Some(reason.to_owned());
-        servers[1].sample = Ok(not_serving_reason);
+        servers[1].sample =
+            Ok(Sample { not_serving_reason: Some(reason.to_owned()), ..Sample::default() });
         for name in ["10.0.0.1:2181", "zk-0.zk-members.a-long-namespace.svc.cluster.local:2181"] {
             name.clone_into(&mut servers[0].name);
             let sample = servers[0].sample.as_mut().expect("an answer");

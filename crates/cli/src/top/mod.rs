@@ -1,12 +1,13 @@
 //! `top`: a live view of the ensemble with the role, latency and throughput of each server, and the
 //! busiest paths and clients.
 //!
-//! `polling` asks the servers, `frame` formats the answers with `clients` and `table`, and this
-//! module handles time, keys and the terminal. No session is needed.
+//! `polling` asks the servers, `sample` parses the responses, `frame` formats them, and this module
+//! handles time, keys and the terminal. No session is needed.
 
 mod clients;
 mod frame;
 mod polling;
+mod sample;
 mod table;
 mod units;
 

@@ -1,0 +1,167 @@
+//! `export`, which reads a subtree with many requests in flight and writes a line for each znode.
+
+use super::file_failure;
+use super::target::Target;
+use super::window::RequestWindow;
+use crate::commands::sequences::children_created;
+use crate::commands::{Arguments, Context, walk};
+use crate::export::{self, Kind, Node};
+use crate::failure::{CallError, Failure};
+use crate::files::{self, Interruptible};
+use crate::interrupt;
+use crate::path;
+use crate::progress::Progress;
+use crate::text;
+use oxkeeper_driver::client::{Operation, reply, wire_text};
+use oxkeeper_driver::{Acl, Pending};
+use oxkeeper_proto::ErrorCode;
+use serde_json::json;
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+
+pub fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
+    let root = arguments.operand(1);
+    path::validate(root, false).map_err(CallError::Path)?;
+    let file = arguments.parsed.operands.get(2);
+    let name = file.map_or("standard output", String::as_str);
+    let (mut out, target) = match file {
+        Some(file) => {
+            let (out, target) = Target::create(Path::new(file))
+                .map_err(|error| file_failure("write", name, &error))?;
+            (Box::new(BufWriter::new(Interruptible::new(out))) as Box<dyn Write>, Some(target))
+        }
+        None => (Box::new(Lines(context)) as Box<dyn Write>, None),
+    };
+    context.session.summarize_changes(match &target {
+        Some(target) if target.is_atomic() => format!("Nothing was written to {name}"),
+        _ => format!("The export to {name} is incomplete"),
+    });
+    let mut exporter = Exporter {
+        context,
+        root,
+        with_ephemerals: arguments.parsed.has("e"),
+        accepts_masked: arguments.parsed.has("m"),
+        in_flight: RequestWindow::for_reads(),
+        count: 0,
+        out: &mut *out,
+        name,
+    };
+    exporter.line(export::header(root))?;
+    let progress = if file.is_none() && context.console.prints_to_terminal {
+        Progress::hidden()
+    } else {
+        Progress::znodes("Exporting", None)
+    };
+    walk::visit(context.session, root, false, &mut |path| {
+        progress.add(1);
+        if export::is_system_znode(root, path) { Ok(()) } else { exporter.request_znode(path) }
+    })?;
+    while !exporter.in_flight.is_empty() {
+        exporter.take()?;
+    }
+    let count = exporter.count;
+    exporter.line(export::end(count))?;
+    out.flush()
+        .and_then(|()| target.map_or_else(files::sync_stdout, Target::keep))
+        .map_err(|error| file_failure("write", name, &error))?;
+    drop(progress);
+    context.session.summarize_changes(format!("The export to {name} is complete"));
+    if let Some(name) = file {
+        context.print_result(
+            || format!("Exported {count} znodes of {root} to {name}"),
+            || json!({"exported": count, "path": root, "file": name}),
+        );
+    }
+    Ok(())
+}
+
+/// Writes to the console.
+struct Lines<'a>(&'a Context<'a>);
+
+impl Write for Lines<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.console.bytes(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.console.flush();
+        Ok(())
+    }
+}
+
+struct Exporter<'a> {
+    context: &'a Context<'a>,
+    root: &'a str,
+    with_ephemerals: bool,
+    accepts_masked: bool,
+    in_flight: RequestWindow<(String, Pending, Pending)>,
+    count: u64,
+    out: &'a mut dyn Write,
+    name: &'a str,
+}
+
+impl Exporter<'_> {
+    fn request_znode(&mut self, path: &str) -> Result<(), Failure> {
+        while self.in_flight.is_full() {
+            self.take()?;
+        }
+        let wire = wire_text(path);
+        let data =
+            self.context.session.send(&Operation::GetData { path: &wire, watch: None }, path)?;
+        let acl = self.context.session.send(&Operation::GetAcl { path: &wire }, path)?;
+        self.in_flight.push((path.to_owned(), data, acl), 0);
+        Ok(())
+    }
+
+    fn take(&mut self) -> Result<(), Failure> {
+        let Some((path, data, acl)) = self.in_flight.pop() else { return Ok(()) };
+        let at = self.context.session.at(&path);
+        let (data, acl) = match (data.wait().map_err(&at), acl.wait().map_err(&at)) {
+            (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => return Ok(()),
+            (data, acl) => (data?, acl?),
+        };
+        self.in_flight.note_reply(data.len());
+        let broken = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone()));
+        let (data, stat) = reply::data(&data).map_err(broken)?;
+        let (entries, _) = reply::acl(&acl).map_err(broken)?;
+        let kind = Kind::of(stat.ephemeral_owner);
+        if matches!(kind, Kind::Ephemeral(_)) && !self.with_ephemerals {
+            return Ok(());
+        }
+        let entries: Vec<Acl> = entries
+            .iter()
+            .map(|entry| Acl {
+                perms: entry.perms,
+                scheme: text::data(entry.scheme).into_owned(),
+                id: text::data(entry.id).into_owned(),
+            })
+            .collect();
+        let next_sequence = u32::try_from(children_created(&stat)).unwrap_or(0);
+        let node = Node {
+            path: export::relative(self.root, &path).to_owned(),
+            data: data.map(<[u8]>::to_vec),
+            acl: entries,
+            kind,
+            next_sequence,
+        };
+        if let Some(id) = node.masked_id().filter(|_| !self.accepts_masked) {
+            return Err(Failure::refused(text::escape_controls(&format!(
+                "The ACL of {path} has digest:{id}. The server masks hashes for clients without \
+                 ADMIN permission, and importing this ACL would lock that user out. Authenticate \
+                 with `addauth` before `export`, or accept such ACLs with `export -m`"
+            ))));
+        }
+        self.count += 1;
+        self.line(node.line())
+    }
+
+    /// Writes a line with one call, so that no event comes in between on the console.
+    fn line(&mut self, mut line: String) -> Result<(), Failure> {
+        interrupt::check()?;
+        line.push('\n');
+        self.out
+            .write_all(line.as_bytes())
+            .map_err(|error| file_failure("write", self.name, &error))
+    }
+}

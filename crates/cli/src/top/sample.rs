@@ -1,0 +1,446 @@
+//! What one server has reported at one refresh of `top`, parsed from the responses to four-letter
+//! commands or from the AdminServer's JSON.
+
+use crate::health::Finding;
+use crate::query::AdminServer;
+use crate::srvr::Srvr;
+use oxkeeper_admin_api::clients::{self, Clients};
+use oxkeeper_admin_api::commands::{Connection, Connections, WatchSummary};
+use oxkeeper_admin_api::console::Overview;
+use oxkeeper_admin_api::routes::Route;
+use serde_json::Value;
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::time::{Duration, Instant};
+
+/// Marks the version of an Oxkeeper server.
+pub const OXKEEPER_VERSION_MARKER: &str = " ox";
+
+/// The combined answers to several commands. Optional values are missing if the server does not
+/// allow the command.
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    pub at: Option<Instant>,
+    /// Why the server does not serve. Its figures are then missing.
+    pub not_serving_reason: Option<String>,
+    /// `leader`, `follower`, `observer`, `standalone` or `read-only`
+    pub role: String,
+    /// Version up to the first hyphen.
+    pub version: String,
+    /// Last zxid as the server prints it.
+    pub zxid: String,
+    /// Minimum, average and maximum latency as the server prints them, ms.
+    pub latency: [String; 3],
+    /// Packets received since the start.
+    pub received: u64,
+    /// Packets sent since the start.
+    pub sent: u64,
+    /// Number of client connections.
+    pub connections: u64,
+    /// Number of requests in progress.
+    pub outstanding: u64,
+    /// Number of znodes.
+    pub znodes: u64,
+    /// Number of watches.
+    pub watches: Option<u64>,
+    /// Number of ephemeral znodes.
+    pub ephemerals: Option<u64>,
+    /// Size of all data.
+    pub data_bytes: Option<u64>,
+    /// Number of the followers that a leader should have, and of those in sync.
+    pub followers: Option<(u64, u64)>,
+    /// Time that `srvr` took.
+    pub response_time: Duration,
+    /// Client connections: all of them, or the heaviest if `has_usage`.
+    pub clients: Vec<Client>,
+    /// Whether the server has told what its clients use.
+    pub has_usage: bool,
+    /// The busiest paths, from Oxkeeper servers only.
+    pub paths: Vec<PathRates>,
+    /// What is wrong, from Oxkeeper servers only, worst first.
+    pub findings: Vec<Finding>,
+    /// Commands that the server does not allow, if its AdminServer does not answer in their place.
+    pub disallowed_commands: Vec<&'static str>,
+}
+
+/// A client connection.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Client {
+    /// `address:port`
+    pub address: String,
+    /// Id of the session as the server prints it.
+    pub session: String,
+    /// Number of requests in progress.
+    pub queued: u64,
+    /// Packets received since the connection began.
+    pub received: u64,
+    /// Kind of the last request.
+    pub last_operation: String,
+    /// Average latency, ms.
+    pub average_latency: String,
+    /// Maximum latency, ms.
+    pub maximum_latency: String,
+    /// From Oxkeeper servers only.
+    pub usage: Option<Usage>,
+}
+
+/// What a client uses. The server computes the rates.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Usage {
+    /// Percentage of one CPU.
+    pub cpu_percent: f64,
+    /// Packets from the client.
+    pub requests_per_s: f64,
+    /// Bytes from the client.
+    pub bytes_in_per_s: f64,
+    /// Bytes to the client.
+    pub bytes_out_per_s: f64,
+    /// Bytes that wait for the client.
+    pub unsent_bytes: f64,
+    /// Number of its watches.
+    pub watches: f64,
+    /// Number of its ephemeral znodes.
+    pub ephemerals: f64,
+    /// What it has logged in as, separated by commas.
+    pub identities: String,
+}
+
+/// Requests for a path per second.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PathRates {
+    /// The path.
+    pub path: String,
+    /// Reads on this server.
+    pub reads: f64,
+    /// Writes on all servers.
+    pub writes: f64,
+}
+
+/// Rates between two answers.
+#[derive(Clone, Debug, Default)]
+pub struct Rates {
+    /// Packets received per second.
+    pub received_rate: f64,
+    /// Packets sent per second.
+    pub sent_rate: f64,
+    /// Packets per second from each client, by address.
+    pub clients: HashMap<String, f64>,
+}
+
+impl Sample {
+    pub fn read_srvr(&mut self, text: &str) {
+        let srvr = Srvr(text);
+        let field = |name| srvr.field(name).unwrap_or_default();
+        let suffix = if srvr.is_oxkeeper() { OXKEEPER_VERSION_MARKER } else { "" };
+        self.version = format!("{}{suffix}", srvr.release().unwrap_or_default());
+        let mut latencies = field("Latency min/avg/max").split('/').map(str::to_owned);
+        self.latency = [(); 3].map(|()| latencies.next().unwrap_or_default());
+        self.received = number(field("Received"));
+        self.sent = number(field("Sent"));
+        self.connections = number(field("Connections"));
+        self.outstanding = number(field("Outstanding"));
+        self.znodes = number(field("Node count"));
+        self.zxid = field("Zxid").to_owned();
+        self.role = srvr.mode().unwrap_or_default().to_owned();
+    }
+
+    /// Reads what a four-letter command would have told from the AdminServer.
+    pub fn read_admin(&mut self, admin: &AdminServer, four: &str) -> io::Result<()> {
+        match four {
+            "mntr" => {
+                let figures: BTreeMap<String, Value> = admin.command("monitor")?;
+                let lines = figures.iter().map(|(key, value)| format!("zk_{key}\t{value}\n"));
+                self.read_mntr(&lines.collect::<String>());
+            }
+            "clts" => {
+                if !self.read_usage(&admin.json(Route::Clients.path())?) {
+                    return Err(io::Error::other(
+                        "the console is disabled, or requires authentication",
+                    ));
+                }
+            }
+            "cons" => {
+                let response: Connections = admin.command("connections")?;
+                let all = response.connections.into_iter().chain(response.secure_connections);
+                self.clients.extend(all.map(client_of_json));
+            }
+            "wchs" => {
+                let response: WatchSummary = admin.command("watch_summary")?;
+                self.watches = Some(response.num_total_watches);
+            }
+            _ => {
+                let response: Overview = admin.json(Route::Overview.path())?;
+                if response.version.is_empty() {
+                    return Err(io::Error::other("the console is disabled"));
+                }
+                let paths = response.busy_paths.into_iter();
+                self.paths.extend(paths.map(|it| PathRates {
+                    path: it.path,
+                    reads: it.reads,
+                    writes: it.writes,
+                }));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn read_mntr(&mut self, text: &str) {
+        let (mut voters, mut connected, mut synced) = (None, None, None);
+        for line in text.lines() {
+            let Some((key, value)) = line.split_once('\t') else { continue };
+            match key {
+                "zk_watch_count" => self.watches = Some(number(value)),
+                "zk_ephemerals_count" => self.ephemerals = Some(number(value)),
+                "zk_approximate_data_size" => self.data_bytes = Some(number(value)),
+                "zk_quorum_size" => voters = Some(number(value)),
+                "zk_learners" | "zk_followers" => connected = Some(number(value)),
+                "zk_synced_followers" => synced = Some(number(value)),
+                _ => {}
+            }
+        }
+        // A follower that is down is missing, too.
+        let expected = voters.filter(|voters| *voters > 0).map(|voters| voters - 1).or(connected);
+        self.followers = connected.and(expected).zip(synced);
+    }
+
+    pub fn read_cons(&mut self, text: &str) {
+        self.clients.extend(text.lines().filter_map(client));
+    }
+
+    pub fn read_clts(&mut self, text: &str) {
+        self.read_usage(&serde_json::from_str(text).unwrap_or_default());
+    }
+
+    /// Reads the answer to `clts` or `/api/clients`. Returns false if it is a refusal.
+    fn read_usage(&mut self, response: &Clients) -> bool {
+        if !response.sort.is_empty() {
+            (self.clients, self.has_usage) =
+                (response.clients.iter().map(client_with_usage).collect(), true);
+        }
+        self.has_usage
+    }
+
+    pub fn read_busy(&mut self, text: &str) {
+        self.paths.extend(text.lines().filter_map(busy));
+    }
+
+    pub fn read_wchs(&mut self, text: &str) {
+        for line in text.lines() {
+            if let Some(total) = line.strip_prefix("Total watches:") {
+                self.watches = Some(number(total));
+            }
+        }
+    }
+}
+
+/// Parses a line of `busy`: reads per second, writes per second, path.
+fn busy(line: &str) -> Option<PathRates> {
+    let mut fields = line.splitn(3, '\t');
+    let mut rate = || fields.next()?.parse::<f64>().ok();
+    let (reads, writes) = (rate()?, rate()?);
+    Some(PathRates {
+        path: fields.next().filter(|path| path.starts_with('/'))?.to_owned(),
+        reads,
+        writes,
+    })
+}
+
+/// Parses a line of `cons`: ` /127.0.0.1:53306[1](queued=0,recved=10,...)`.
+fn client(line: &str) -> Option<Client> {
+    let (address, rest) = line
+        .trim_start()
+        .strip_prefix('/')?
+        .rsplit_once('[')
+        .filter(|(_, rest)| rest.contains("]("))?;
+    let (_, fields) = rest.split_once("](")?;
+    let fields: HashMap<&str, &str> =
+        fields.trim_end_matches(')').split(',').filter_map(|field| field.split_once('=')).collect();
+    let text = |key: &str| fields.get(key).copied().unwrap_or("").to_owned();
+    Some(Client {
+        address: address.to_owned(),
+        session: text("sid"),
+        queued: number(&text("queued")),
+        received: number(&text("recved")),
+        last_operation: text("lop"),
+        average_latency: text("avglat"),
+        maximum_latency: text("maxlat"),
+        usage: None,
+    })
+}
+
+/// Reads a client in the AdminServer's answer to `connections`.
+fn client_of_json(connection: Connection) -> Client {
+    let session = connection.session.unwrap_or_default();
+    Client {
+        address: connection.remote_socket_address,
+        session: match session.session_id {
+            0 => String::new(),
+            id => format!("{id:#x}"),
+        },
+        queued: connection.outstanding_requests.unsigned_abs(),
+        received: connection.packets_received.unsigned_abs(),
+        last_operation: session.last_operation,
+        average_latency: session.avg_latency.to_string(),
+        maximum_latency: session.max_latency.to_string(),
+        usage: None,
+    }
+}
+
+fn client_with_usage(client: &clients::Usage) -> Client {
+    Client {
+        address: client.address.clone(),
+        session: client.session.0.to_string(),
+        queued: client.queued,
+        received: client.requests,
+        last_operation: client.last_operation.clone(),
+        average_latency: client.average_ms.to_string(),
+        maximum_latency: client.max_ms.to_string(),
+        usage: Some(Usage {
+            cpu_percent: client.cpu_percent,
+            requests_per_s: client.requests_per_s,
+            bytes_in_per_s: client.bytes_in_per_s,
+            bytes_out_per_s: client.bytes_out_per_s,
+            unsent_bytes: client.unsent_bytes as f64,
+            watches: client.watches as f64,
+            ephemerals: client.ephemerals as f64,
+            identities: client.identities.join(","),
+        }),
+    }
+}
+
+/// Reads a count. With the Prometheus provider, `mntr` prints all numbers as decimals.
+fn number(text: &str) -> u64 {
+    let text = text.trim();
+    text.parse().unwrap_or_else(|_| text.parse::<f64>().map_or(0, |number| number as u64))
+}
+
+pub fn rates(before: &Sample, after: &Sample) -> Option<Rates> {
+    let seconds = after.at?.duration_since(before.at?).as_secs_f64();
+    // If a counter has decreased, it was reset, or the server was restarted.
+    let rate = |before: u64, after: u64| after.saturating_sub(before) as f64 / seconds;
+    let known: HashMap<&str, u64> =
+        before.clients.iter().map(|client| (client.address.as_str(), client.received)).collect();
+    let clients = after.clients.iter().map(|client| {
+        let received = known.get(client.address.as_str()).copied().unwrap_or(0);
+        (client.address.clone(), rate(received, client.received))
+    });
+    (seconds > 0.0).then(|| Rates {
+        received_rate: rate(before.received, after.received),
+        sent_rate: rate(before.sent, after.sent),
+        clients: clients.collect(),
+    })
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(crate) const SRVR: &str = "Zookeeper version: 3.9.5-oxkeeper-0.1.0, built on 2026-11-23 \
+                                   00:00 UTC\nLatency min/avg/max: 0/0.5/12\nReceived: 100\nSent: \
+                                   90\nConnections: 2\nOutstanding: 1\nZxid: 0x100000003\nMode: \
+                                   leader\nNode count: 5\nProposal sizes last/min/max: 32/32/32\n";
+    const CONS: &str = " /127.0.0.1:5000[1](queued=2,recved=40,sent=40,sid=0x1000,lop=GETD,est=1,\
+                        to=30000,lcxid=0x1,lzxid=0x3,lresp=1,llat=0,minlat=0,avglat=1,maxlat=7)\n \
+                        /0:0:0:0:0:0:0:1:5001[0](queued=0,recved=1,sent=0)\n\nnonsense\n";
+
+    pub(crate) fn sample() -> Sample {
+        let mut sample = Sample::default();
+        sample.read_srvr(SRVR);
+        sample.read_mntr(
+            "zk_version\t3.9.5\nzk_followers\t2\nzk_synced_followers\t1\nzk_ephemerals_count\t7\n\
+             zk_approximate_data_size\t99\n",
+        );
+        sample.read_cons(CONS);
+        sample.read_wchs("3 connections watching 4 paths\nTotal watches:9\n");
+        sample.findings = vec![Finding {
+            kind: "member-missing".to_owned(),
+            severity: "warning".to_owned(),
+            what: "server 2 is missing".to_owned(),
+            remedy: "start it".to_owned(),
+            age: Duration::from_secs(240),
+        }];
+        sample.read_busy("12.5\t0.5\t/a b\tc\n1.0\t0.0\t/d\nnonsense\n");
+        sample
+    }
+
+    /// Client 0 is the heaviest by the first measure, client 1 by the second, and so on.
+    pub(crate) fn sample_with_usage() -> Sample {
+        let rates = ["cpu_percent", "requests_per_s", "bytes_in_per_s", "bytes_out_per_s"];
+        let keys = rates.into_iter().chain(["unsent_bytes", "watches", "ephemerals"]);
+        let clients = keys.zip(0..).map(|(key, number)| {
+            serde_json::json!({
+                "address": format!("192.168.100.200:5000{number}"),
+                "session": "0x100000a2b3c0001",
+                "identities": ["digest:alice"],
+                key: 75_000,
+            })
+        });
+        let mut sample = sample();
+        sample.read_clts(
+            &serde_json::json!({ "sort": "cpu", "clients": clients.collect::<Vec<_>>() })
+                .to_string(),
+        );
+        sample
+    }
+
+    #[test]
+    fn four_letter_responses_are_parsed() {
+        let sample = sample();
+        assert_eq!(
+            (sample.role.as_str(), sample.version.as_str(), sample.zxid.as_str()),
+            ("leader", "3.9.5 ox", "0x100000003")
+        );
+        assert_eq!(sample.latency, ["0", "0.5", "12"]);
+        assert_eq!(
+            (sample.received, sample.sent, sample.connections, sample.outstanding, sample.znodes),
+            (100, 90, 2, 1, 5)
+        );
+        assert_eq!((sample.watches, sample.ephemerals), (Some(9), Some(7)));
+        assert_eq!((sample.data_bytes, sample.followers), (Some(99), Some((2, 1))));
+        let mut decimals = Sample::default();
+        decimals.read_mntr(
+            "zk_quorum_size\t5.0\nzk_learners\t3.0\nzk_synced_followers\t3.0\n\
+             zk_approximate_data_size\t1.2E7\n",
+        );
+        assert_eq!((decimals.data_bytes, decimals.followers), (Some(12_000_000), Some((4, 3))));
+        let busiest = PathRates { path: "/a b\tc".into(), reads: 12.5, writes: 0.5 };
+        assert_eq!((sample.paths.len(), &sample.paths[0]), (2, &busiest));
+        assert_eq!(
+            sample.clients[0],
+            Client {
+                address: "127.0.0.1:5000".into(),
+                session: "0x1000".into(),
+                queued: 2,
+                received: 40,
+                last_operation: "GETD".into(),
+                average_latency: "1".into(),
+                maximum_latency: "7".into(),
+                usage: None,
+            }
+        );
+        assert_eq!(
+            (sample.clients.len(), sample.clients[1].address.as_str()),
+            (2, "0:0:0:0:0:0:0:1:5001")
+        );
+    }
+
+    #[test]
+    fn rates_are_computed_from_consecutive_polls() {
+        let at = Instant::now();
+        let before = Sample { at: Some(at), ..sample() };
+        let mut after =
+            Sample { at: Some(at + Duration::from_secs(2)), received: 300, sent: 10, ..sample() };
+        after.clients[0].received = 60;
+        after.clients.push(Client {
+            address: "10.0.0.1:9".into(),
+            received: 4,
+            ..Client::default()
+        });
+        let rates = rates(&before, &after).expect("time has passed");
+        assert!((rates.received_rate - 100.0).abs() < 1e-9 && rates.sent_rate == 0.0);
+        assert!(
+            (rates.clients["127.0.0.1:5000"] - 10.0).abs() < 1e-9
+                && (rates.clients["10.0.0.1:9"] - 2.0).abs() < 1e-9
+        );
+    }
+}
