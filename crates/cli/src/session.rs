@@ -24,6 +24,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// The version with which a write succeeds whatever version the znode has.
+pub const ANY_VERSION: i32 = -1;
+/// The TTL of a znode that does not expire.
+pub const NO_TTL: i64 = -1;
+
 /// The result of a call.
 pub type CallResult<T> = Result<T, CallError>;
 
@@ -190,7 +195,7 @@ impl Session {
         let lost = Error::Code(ErrorCode::CONNECTION_LOSS);
         let may_send = self.initial_connect.wait();
         interrupt::check()?;
-        if may_send { call(&self.zk) } else { Err(lost) }.map_err(self.at(path))
+        if may_send { call(&self.zk) } else { Err(lost) }.map_err(self.error_at(path))
     }
 
     /// Creates a znode, and returns its path. That of a sequential znode may end with a slash.
@@ -234,7 +239,7 @@ impl Session {
         self.write("setAcl", path, |zk| zk.set_acl(path, acl, version))
     }
 
-    /// Requests the names of children without waiting. [`Self::names`] decodes the reply.
+    /// Requests the names of children without waiting. [`Self::await_names`] decodes the reply.
     pub fn request_children(&self, path: &str, watch: bool) -> CallResult<Pending> {
         let watch = watch.then_some(Default::default());
         self.send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false }, path)
@@ -280,7 +285,7 @@ impl Session {
         GetEphemeralsRequest { prefix_path: Some(prefix.into()) }.write(&mut body);
         let pending = self
             .send(&Operation::Raw { op: OpCode::GET_EPHEMERALS, body: &body, watch: None }, "")?;
-        self.names(pending, "")
+        self.await_names(pending, "")
     }
 
     /// Removes watches, and reports the events that Java's client creates for them. With `is_local`
@@ -343,16 +348,16 @@ impl Session {
     ///
     /// # Errors
     /// The request has failed.
-    pub fn names(&self, pending: Pending, path: &str) -> CallResult<Vec<String>> {
+    pub fn await_names(&self, pending: Pending, path: &str) -> CallResult<Vec<String>> {
         interrupt::check()?;
-        let body = pending.wait().map_err(self.at(path))?;
+        let body = pending.wait().map_err(self.error_at(path))?;
         let (strings, _) = reply::strings(&body)
             .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned())))?;
         Ok(strings.map(|name| text::data(name).into_owned()).collect())
     }
 
-    /// Converts errors of calls with this path.
-    pub fn at<'a>(&'a self, path: &'a str) -> impl Fn(Error) -> CallError + 'a {
+    /// Returns a function that converts the driver's errors for a call with this path.
+    pub fn error_at<'a>(&'a self, path: &'a str) -> impl Fn(Error) -> CallError + 'a {
         move |error| {
             CallError::Keeper(
                 self.java_code(error.code()),

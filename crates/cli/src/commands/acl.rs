@@ -12,7 +12,9 @@ use serde_json::json;
 pub(super) fn parse(context: &Context<'_>, acl: &str) -> Vec<Acl> {
     let mut warnings = Vec::new();
     let acl = text::parse_acl(acl, &mut warnings);
-    warnings.iter().for_each(|complaint| context.console.error(complaint));
+    for warning in &warnings {
+        context.console.error(warning);
+    }
     acl
 }
 
@@ -24,6 +26,7 @@ pub(super) fn is_masked(entry: &Acl) -> bool {
 pub(super) fn get_acl(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let (acl, stat) = context.session.call(path, |zk| zk.get_acl(path))?;
+
     let stat = arguments.parsed.has("s").then_some(&stat);
     let text = || {
         let mut lines: Vec<String> = acl.iter().map(text::acl_entry).collect();
@@ -39,6 +42,7 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
     let path = arguments.operand(1);
     let acl = parse(context, arguments.operand(2));
     let version = text::version(arguments.parsed.value("v"))?;
+
     if arguments.parsed.has("R") {
         return walk::visit(context.session, path, false, &mut |path| {
             match context.session.set_acl(path, &acl, version) {
@@ -52,6 +56,7 @@ pub(super) fn set_acl(context: &Context<'_>, arguments: Arguments) -> Result<(),
             }
         });
     }
+
     let stat = context.session.set_acl(path, &acl, version)?;
     if context.console.is_json() {
         context.console.value(&context.object(json!({"path": path}), Some(&stat)));

@@ -2,7 +2,7 @@
 //! `disconnect` and `endsession`. Also has the table formatting that these commands share.
 
 use super::Context;
-use crate::failure::Failure;
+use crate::failure::{CallError, Failure};
 use oxkeeper_admin_api::client_admin::{ClientAdminRequest, Connection};
 use oxkeeper_admin_api::{ErrorResponse, MissingMember, OnMember, to_line};
 use oxkeeper_base::duration;
@@ -23,13 +23,38 @@ pub(super) fn send<T: DeserializeOwned>(
     if text.len() > MAX_BYTES {
         return Err(Failure::refused("The argument is too long."));
     }
+
     let body = [MAGIC, text.as_bytes()].concat();
     let operation = Operation::Raw { op: OpCode::WHO_AM_I, body: &body, watch: None };
-    let read = |text: &[u8]| match serde_json::from_slice(text) {
-        Ok(refusal) => Ok(Err(refusal)),
-        Err(_) => serde_json::from_slice(text).map(Ok),
+    let result = context.session.call_unchecked("", |zk| zk.call(&operation));
+    let reply = match result.inspect_err(|error| note_change(context, request, Some(error))) {
+        Ok(reply) => reply,
+        // ZooKeeper before 3.7.
+        Err(error) if error.is(ErrorCode::UNIMPLEMENTED) => return Ok(None),
+        Err(error) if error.is(ErrorCode::THROTTLED_OP) => {
+            return Err(Failure::refused(
+                "The server has too many pending admin requests: try again shortly.",
+            ));
+        }
+        Err(error) => return Err(error.into()),
     };
-    let note_change = |error| match request {
+
+    // A server without this extension answers the request as an ordinary whoAmI.
+    let Some(json) = reply.strip_prefix(MAGIC) else { return Ok(None) };
+    if let Ok(refusal) = serde_json::from_slice(json) {
+        return Ok(Some(Err(refusal)));
+    }
+    let response = serde_json::from_slice(json).map_err(|error| {
+        Failure::refused(format!("Invalid JSON response from the server: {error}"))
+    })?;
+
+    note_change(context, request, None);
+    Ok(Some(Ok(response)))
+}
+
+/// Records the result of a request that changes something, for the report after a signal.
+fn note_change(context: &Context<'_>, request: &ClientAdminRequest, error: Option<&CallError>) {
+    match request {
         ClientAdminRequest::Disconnect { target } => {
             context.session.note_change("disconnect", target, error)
         }
@@ -37,23 +62,7 @@ pub(super) fn send<T: DeserializeOwned>(
             context.session.note_change("endsession", target, error)
         }
         _ => {}
-    };
-    let result = context.session.call_unchecked("", |zk| zk.call(&operation));
-    let response = match result.as_ref().inspect_err(|error| note_change(Some(*error))) {
-        Ok(reply) => reply.strip_prefix(MAGIC).map(read).transpose().map_err(|error| {
-            Failure::refused(format!("Invalid JSON response from the server: {error}"))
-        }),
-        // ZooKeeper before 3.7.
-        Err(error) if error.is(ErrorCode::UNIMPLEMENTED) => Ok(None),
-        Err(error) if error.is(ErrorCode::THROTTLED_OP) => Err(Failure::refused(
-            "The server has too many pending admin requests: try again shortly.",
-        )),
-        Err(error) => Err(error.clone().into()),
-    };
-    if let Ok(Some(Ok(_))) = response {
-        note_change(None);
     }
-    response
 }
 
 /// Turns a refusal into a failure.
@@ -72,7 +81,7 @@ pub(super) fn format_optional(value: Option<impl Display>) -> String {
     value.map_or("-".to_owned(), format_cell)
 }
 
-pub(super) fn list(values: &[String]) -> String {
+pub(super) fn format_list(values: &[String]) -> String {
     format_optional((!values.is_empty()).then(|| values.join(",")))
 }
 
@@ -81,7 +90,7 @@ pub(super) fn client_cells(OnMember { item, member }: &OnMember<Connection>) -> 
     [
         format_optional(item.session.map(|session| session.0)),
         format_cell(&item.address),
-        list(&item.identities),
+        format_list(&item.identities),
         format_optional(*member),
         format_duration(item.connected_ms.try_into().ok()),
     ]
@@ -100,6 +109,7 @@ pub(super) fn table<const N: usize>(
     let rows: Vec<[String; N]> = [titles.map(str::to_owned)].into_iter().chain(rows).collect();
     let widths: [usize; N] =
         std::array::from_fn(|at| rows.iter().map(|row| row[at].width()).max().unwrap_or(0));
+
     let line = |row: &[String; N]| {
         let padded = row
             .iter()
@@ -113,7 +123,8 @@ pub(super) fn table<const N: usize>(
 /// Returns a sentence for each member that has not answered.
 pub(super) fn missing_members(missing: &[MissingMember]) -> impl Iterator<Item = String> {
     missing.iter().map(|missing| {
-        let (member, cause) = (missing.member, format_cell(&missing.cause));
+        let member = missing.member;
+        let cause = format_cell(&missing.cause);
         format!("Server {member} is not responding, so its clients are not listed: {cause}.")
     })
 }

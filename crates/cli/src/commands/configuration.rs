@@ -20,6 +20,7 @@ pub(super) fn config(context: &Context<'_>, arguments: Arguments) -> Result<(), 
     } else {
         data.into_owned()
     };
+
     let text = || match stat {
         Some(stat) => format!("{output}\n{}", context.stat_text(stat)),
         None => output.clone(),
@@ -30,17 +31,17 @@ pub(super) fn config(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 
 pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let options = &arguments.parsed;
-    let (is_bulk, is_incremental) = (
-        options.has("file") || options.has("members"),
-        options.has("add") || options.has("remove"),
-    );
+    let is_bulk = options.has("file") || options.has("members");
+    let is_incremental = options.has("add") || options.has("remove");
     if !is_bulk && !is_incremental {
         return Err(arguments.usage());
     }
+
     let from_config: i64 = options
         .value("v")
         .map_or(Ok(-1), |version| text::java_number(version, 16))
         .map_err(|_| Failure::refused("-v must be followed by a long (configuration version)"))?;
+
     if is_bulk && is_incremental {
         return Err(Failure::refused(
             "Can't use -file or -members together with -add or -remove (mixing incremental and \
@@ -52,6 +53,7 @@ pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<()
             "Can't use -file and -members together (conflicting non-incremental modes)",
         ));
     }
+
     let lower = |name| options.value(name).map(str::to_lowercase);
     let members = match options.value("file") {
         Some(file) => Some(read_members(file)?),
@@ -63,6 +65,7 @@ pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<()
         members.as_deref(),
         from_config,
     )?;
+
     let configuration = text::data(data.as_deref().unwrap_or_default());
     let stat = options.has("s").then_some(&stat);
     let text = || {

@@ -4,7 +4,7 @@ use super::{Arguments, Context, walk};
 use crate::failure::{CallError, Failure};
 use crate::interrupt;
 use crate::path;
-use crate::session::{CallResult, Session};
+use crate::session::{ANY_VERSION, CallResult, Session};
 use crate::text;
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::reply::{self, MultiResult};
@@ -14,9 +14,11 @@ use std::collections::VecDeque;
 
 /// Number of multis in flight.
 const BATCHES_IN_FLIGHT: usize = 10;
+/// Number of deletes in a multi, unless `-b` is given.
+const DEFAULT_BATCH_SIZE: i32 = 1000;
 
 pub(super) fn delete_all(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let batch_size: i32 = arguments.parsed.value("b").map_or(Ok(1000), |size| {
+    let batch_size: i32 = arguments.parsed.value("b").map_or(Ok(DEFAULT_BATCH_SIZE), |size| {
         text::java_number(size, 10)
             .map_err(|_| Failure::refused("-b argument must be an int value"))
     })?;
@@ -35,6 +37,7 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
     let count = paths.len();
     // Children are deleted before their parents.
     paths.reverse();
+
     let mut deletion = Deletion { session: context.session, deleted: 0, unknown: 0 };
     let result = if batch_size == 0 {
         paths.iter().try_for_each(|path| deletion.delete(path))
@@ -42,6 +45,7 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
         deletion.delete_in_batches(&paths, batch_size);
         Ok(())
     };
+
     let Deletion { deleted, unknown, .. } = deletion;
     context.session.summarize_changes(format!(
         "Of {count} znodes in {root}, {deleted} were deleted, {unknown} have an unknown result, \
@@ -50,6 +54,7 @@ fn delete_subtree(context: &Context<'_>, root: &str, batch_size: usize) -> Resul
     ));
     result?;
     interrupt::check()?;
+
     let is_complete = deleted == count;
     if !is_complete {
         context.console.error("Failed to delete some node(s) in the subtree!");
@@ -69,7 +74,7 @@ struct Deletion<'a> {
 
 impl Deletion<'_> {
     fn delete(&mut self, path: &str) -> CallResult<()> {
-        let result = self.session.delete(path, -1);
+        let result = self.session.delete(path, ANY_VERSION);
         self.deleted += usize::from(result.is_ok());
         self.unknown += usize::from(result.as_ref().is_err_and(CallError::is_result_unknown));
         result
@@ -85,14 +90,16 @@ impl Deletion<'_> {
             {
                 break;
             }
+
             let encoded: Vec<_> = batch.iter().map(|path| wire_text(path)).collect();
             let operations: Vec<MultiOp<'_>> =
-                encoded.iter().map(|path| MultiOp::Delete { path, version: -1 }).collect();
+                encoded.iter().map(|path| MultiOp::Delete { path, version: ANY_VERSION }).collect();
             match self.session.send(&Operation::Multi(&operations), &batch[0]) {
                 Ok(pending) => in_flight.push_back((pending, batch.len())),
                 Err(_) => break,
             }
         }
+
         for (pending, size) in in_flight {
             self.await_batch(pending, size);
         }
@@ -101,7 +108,7 @@ impl Deletion<'_> {
     /// Waits for a multi, and returns whether it has succeeded.
     fn await_batch(&mut self, pending: Pending, size: usize) -> bool {
         let is_error = |result: &MultiResult<'_>| matches!(result, MultiResult::Error(_));
-        match pending.wait().map_err(self.session.at("")) {
+        match pending.wait().map_err(self.session.error_at("")) {
             Ok(body) if reply::multi(&body).is_ok_and(|results| !results.iter().any(is_error)) => {
                 self.deleted += size;
                 return true;

@@ -10,10 +10,10 @@ use oxkeeper_admin_api::to_value;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
 
-/// Interval at which the server is asked whether the session has ended.
-const INTERVAL: Duration = Duration::from_millis(250);
-/// How much longer than announced the end may take, for instance through an election.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval at which the server is asked whether the session is closed.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How much longer than announced the closing may take, for instance because of an election.
+const EXTRA_WAIT: Duration = Duration::from_secs(30);
 
 fn send_request<T: DeserializeOwned>(
     context: &Context<'_>,
@@ -25,7 +25,7 @@ fn send_request<T: DeserializeOwned>(
 }
 
 /// Returns the lines that name the closed connections.
-fn closed(response: &ClosedConnections) -> Vec<String> {
+fn closed_lines(response: &ClosedConnections) -> Vec<String> {
     let mut lines = vec![format!("Connections closed: {}.", response.closed_count)];
     if !response.closed.is_empty() {
         let titles = ["SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED"];
@@ -40,38 +40,43 @@ pub(super) fn disconnect(context: &Context<'_>, arguments: Arguments) -> Result<
         context,
         &ClientAdminRequest::Disconnect { target: arguments.operand(1).to_owned() },
     )?;
-    context.print_result(|| closed(&response).join("\n"), || to_value(&response));
+    context.print_result(|| closed_lines(&response).join("\n"), || to_value(&response));
     Ok(())
 }
 
 pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (target, now) = (arguments.operand(1), arguments.parsed.has("f"));
+    let target = arguments.operand(1);
+    let now = arguments.parsed.has("f");
     let mut response: ClosedConnections =
         send_request(context, &ClientAdminRequest::End { target: target.to_owned(), now })?;
-    let mut lines = closed(&response);
+
+    let mut lines = closed_lines(&response);
     let ending =
         response.ending.as_mut().ok_or(Failure::refused("Incomplete response from the server."))?;
-    let (session, waits) = (ending.session.0, !ending.has_ended);
-    if waits {
+
+    let session = ending.session.0;
+    if !ending.has_ended {
         context
             .session
             .summarize_changes(format!("The server continues to close session {session}"));
         let within = format_duration(Some(ending.within_ms));
         lines.push(format!("Waiting up to {within} for the client to notice the disconnect."));
+        if !ending.is_told_first {
+            lines.push(
+                "If the client is connected to a server that is not responding, it is not \
+                 notified first."
+                    .to_owned(),
+            );
+        }
     }
-    if waits && !ending.is_told_first {
-        lines.push(
-            "If the client is connected to a server that is not responding, it is not notified \
-             first."
-                .to_owned(),
-        );
-    }
+
     if !context.console.is_json() {
         context.console.line(&lines.join("\n"));
         context.console.flush();
     }
+
     let within = Duration::from_millis(ending.within_ms);
-    let deadline = Instant::now() + within + TIMEOUT;
+    let deadline = Instant::now() + within + EXTRA_WAIT;
     while !ending.has_ended {
         if Instant::now() > deadline {
             return Err(Failure::refused(format!(
@@ -79,7 +84,8 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
                  received the request."
             )));
         }
-        interrupt::sleep(INTERVAL)?;
+        interrupt::sleep(POLL_INTERVAL)?;
+
         // The server continues to close the session while this client reconnects.
         match send_request(context, &ClientAdminRequest::HasEnded { target: target.to_owned() }) {
             Ok(HasEnded { has_ended }) => ending.has_ended = has_ended,
@@ -87,6 +93,7 @@ pub(super) fn end_session(context: &Context<'_>, arguments: Arguments) -> Result
             Err(_) => {}
         }
     }
+
     context.print_result(|| format!("Session {session} is closed."), || to_value(&response));
     Ok(())
 }

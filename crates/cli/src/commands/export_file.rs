@@ -20,19 +20,19 @@ const MAX_HEADER_BYTES: usize = 2 << 20;
 /// What is wrong with the line of a znode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
-    /// There is no member with this name and the right type.
+    /// There is no field with this name and the right type.
     #[error("missing or invalid field \"{0}\"")]
     Missing(&'static str),
     #[error(transparent)]
     Path(PathError),
     #[error("\"dataBase64\": {0}")]
     Base64(DecodeError),
-    /// The data are there twice, or are no text.
+    /// Both data fields are present, or one is not a string.
     #[error("expected a string in either \"data\" or \"dataBase64\", not both")]
     Data,
     #[error("invalid \"acl\": expected entries with \"scheme\", \"id\" and \"perms\"")]
     Acl,
-    /// The member with this name has no number of its range.
+    /// The field with this name is not a number in its range.
     #[error("invalid \"{0}\": {1}")]
     Number(&'static str, Value),
 }
@@ -44,39 +44,16 @@ impl Node {
         self.acl.iter().find(|entry| super::acl::is_masked(entry)).map(|entry| entry.id.as_str())
     }
 
-    /// Parses a line.
+    /// Parses the line of a znode.
     pub(super) fn parse(value: &Value) -> Result<Self, NodeError> {
         let path = value["path"].as_str().ok_or(NodeError::Missing("path"))?.to_owned();
         if !path.is_empty() {
             path::validate(&path, false).map_err(NodeError::Path)?;
         }
-        let data = match (&value["data"], &value["dataBase64"]) {
-            (Value::String(text), Value::Null) => Some(text.as_bytes().to_vec()),
-            (Value::Null, Value::String(encoded)) => {
-                Some(STANDARD.decode(encoded).map_err(NodeError::Base64)?)
-            }
-            (Value::Null, Value::Null) => None,
-            _ => return Err(NodeError::Data),
-        };
-        let entries = value["acl"].as_array().ok_or(NodeError::Missing("acl"))?;
-        let acl = entries
-            .iter()
-            .map(acl_entry)
-            .collect::<Option<Vec<Acl>>>()
-            .filter(|acl| !acl.is_empty());
-        let acl = acl.ok_or(NodeError::Acl)?;
-        let kind = match &value["ttlMs"] {
-            Value::Null if value["container"] == true => Kind::Container,
-            Value::Null if !value["ephemeral"].is_null() => {
-                let owner = value["ephemeral"].as_str().and_then(|owner| owner.parse().ok());
-                Kind::Ephemeral(owner.unwrap_or(oxkeeper_proto::SessionId::NONE).0)
-            }
-            Value::Null => Kind::Persistent,
-            ttl_ms => match ttl_ms.as_i64() {
-                Some(ttl_ms) if (1..=TTL_MASK).contains(&ttl_ms) => Kind::Ttl(ttl_ms),
-                _ => return Err(NodeError::Number("ttlMs", ttl_ms.clone())),
-            },
-        };
+
+        let data = parse_data(value)?;
+        let acl = parse_acl(value)?;
+        let kind = parse_kind(value)?;
         let next_sequence = match &value["nextSequence"] {
             Value::Null => 0,
             number => number
@@ -84,13 +61,49 @@ impl Node {
                 .and_then(|number| u32::try_from(number).ok())
                 .ok_or_else(|| NodeError::Number("nextSequence", number.clone()))?,
         };
+
         Ok(Self { path, data, acl, kind, next_sequence })
     }
 }
 
-fn acl_entry(value: &Value) -> Option<Acl> {
-    let (scheme, id, letters) =
-        (value["scheme"].as_str()?, value["id"].as_str()?, value["perms"].as_str()?);
+fn parse_data(node: &Value) -> Result<Option<Vec<u8>>, NodeError> {
+    match (&node["data"], &node["dataBase64"]) {
+        (Value::String(text), Value::Null) => Ok(Some(text.as_bytes().to_vec())),
+        (Value::Null, Value::String(encoded)) => {
+            STANDARD.decode(encoded).map(Some).map_err(NodeError::Base64)
+        }
+        (Value::Null, Value::Null) => Ok(None),
+        _ => Err(NodeError::Data),
+    }
+}
+
+fn parse_kind(node: &Value) -> Result<Kind, NodeError> {
+    match &node["ttlMs"] {
+        Value::Null if node["container"] == true => Ok(Kind::Container),
+        Value::Null if !node["ephemeral"].is_null() => {
+            let owner = node["ephemeral"].as_str().and_then(|owner| owner.parse().ok());
+            Ok(Kind::Ephemeral(owner.unwrap_or(oxkeeper_proto::SessionId::NONE).0))
+        }
+        Value::Null => Ok(Kind::Persistent),
+        ttl_ms => match ttl_ms.as_i64() {
+            Some(ttl_ms) if (1..=TTL_MASK).contains(&ttl_ms) => Ok(Kind::Ttl(ttl_ms)),
+            _ => Err(NodeError::Number("ttlMs", ttl_ms.clone())),
+        },
+    }
+}
+
+fn parse_acl(node: &Value) -> Result<Vec<Acl>, NodeError> {
+    let entries = node["acl"].as_array().ok_or(NodeError::Missing("acl"))?;
+    let acl: Option<Vec<Acl>> = entries.iter().map(parse_acl_entry).collect();
+    acl.filter(|acl| !acl.is_empty()).ok_or(NodeError::Acl)
+}
+
+fn parse_acl_entry(value: &Value) -> Option<Acl> {
+    let scheme = value["scheme"].as_str()?;
+    let id = value["id"].as_str()?;
+    let letters = value["perms"].as_str()?;
+
+    // Only the permissions are parsed, so any scheme and id will do.
     let mut warnings = Vec::new();
     let parsed = text::parse_acl(&format!("s:i:{letters}"), &mut warnings);
     let perms = parsed.first().filter(|_| warnings.is_empty())?.perms;
@@ -114,45 +127,44 @@ pub fn read_nodes(
             Failure::refused(format!("{name}, line {line}: {fault}"))
         }
     };
+
     let mut objects = Objects::new(source).map_err(unreadable)?;
     let (line, header) =
         objects.next(MAX_HEADER_BYTES).map_err(unreadable)?.unwrap_or((1, Value::Null));
     if header["format"] != FORMAT || header["version"] != FORMAT_VERSION {
-        return Err(Failure::refused(format!("{name}, line {line}: {}", no_export())));
+        return Err(Failure::refused(format!(
+            "{name}, line {line}: not a version {FORMAT_VERSION} export: expected the header \
+             {{\"format\":\"{FORMAT}\",...}}"
+        )));
     }
+
     let mut count = 0u64;
-    let mut is_whole = false;
+    let mut has_end_marker = false;
     while let Some((line, value)) = objects.next(MAX_OBJECT_BYTES).map_err(unreadable)? {
-        let wrong = |reason: String| Failure::refused(format!("{name}, line {line}: {reason}"));
-        if is_whole {
-            return Err(wrong("unexpected content after the end marker".to_owned()));
+        let invalid = |reason: String| Failure::refused(format!("{name}, line {line}: {reason}"));
+        if has_end_marker {
+            return Err(invalid("unexpected content after the end marker".to_owned()));
         } else if let Some(end) = value.get("end") {
             if *end != count {
-                return Err(wrong(format!(
+                return Err(invalid(format!(
                     "found {count} znodes, but the end marker says {end}. If you added or removed \
                      lines, update that number"
                 )));
             }
-            is_whole = true;
+            has_end_marker = true;
         } else {
-            let node = Node::parse(&value).map_err(|error| wrong(error.to_string()))?;
+            let node = Node::parse(&value).map_err(|error| invalid(error.to_string()))?;
             drop(value);
             each(node)?;
             count += 1;
         }
     }
-    if is_whole {
+
+    if has_end_marker {
         Ok(())
     } else {
         Err(Failure::refused(format!("{name} is truncated after {count} znodes: export it again")))
     }
-}
-
-fn no_export() -> String {
-    format!(
-        "not a version {FORMAT_VERSION} export: expected the header \
-         {{\"format\":\"{FORMAT}\",...}}"
-    )
 }
 
 #[cfg(test)]

@@ -10,13 +10,13 @@ use std::io::{self, BufReader, Bytes, Read};
 
 /// Length of the longest object. It holds a znode of 96 MiB in base64.
 pub const MAX_OBJECT_BYTES: usize = 128 << 20;
-/// The most bytes of an object that are outside of strings and no white space. Each of them can
-/// become hundreds of bytes in a [`Value`]. It is enough for an ACL of 70,000 entries.
+/// The limit for the bytes of an object other than strings and white space. Each of them can become
+/// hundreds of bytes in a [`Value`]. It is enough for an ACL of 70,000 entries.
 const MAX_STRUCTURE_BYTES: usize = 1 << 20;
 /// Length of the longest line between two objects.
 const MAX_OTHER_LINE_BYTES: usize = 64 << 10;
 
-/// Why a file is no sequence of objects.
+/// Why a file is not a sequence of objects.
 #[derive(Debug)]
 pub enum ReadError {
     /// The file cannot be read.
@@ -58,6 +58,7 @@ impl<'a> Objects<'a> {
             [0xef, 0xbb, 0xbf] => (3, None),
             _ => (0, None),
         };
+
         let source = io::Cursor::new(first.split_off(mark_bytes)).chain(source);
         let source: Box<dyn Read + 'a> = match unit {
             Some(unit) => Box::new(Utf16 { source, unit, decoded: VecDeque::new() }),
@@ -69,30 +70,33 @@ impl<'a> Objects<'a> {
     /// Returns the next object with the line on which it begins, or `None` at the end. An object
     /// that is truncated at the end of the file is left out.
     pub fn next(&mut self, max_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
-        while let Some(byte) = self.byte()? {
+        while let Some(byte) = self.next_byte()? {
             match byte {
-                b'{' => return self.object(max_bytes),
+                b'{' => return self.read_object(max_bytes),
                 _ if byte.is_ascii_whitespace() => {}
-                _ => self.skip_line_of_console(byte)?,
+                _ => self.skip_console_line(byte)?,
             }
         }
         Ok(None)
     }
 
-    fn byte(&mut self) -> Result<Option<u8>, ReadError> {
+    fn next_byte(&mut self) -> Result<Option<u8>, ReadError> {
         let byte = self.bytes.next().transpose().map_err(ReadError::Io)?;
         self.line += usize::from(byte == Some(b'\n'));
         Ok(byte)
     }
 
     /// Reads an object whose opening brace has been read.
-    fn object(&mut self, max_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
+    fn read_object(&mut self, max_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
         let line = self.line;
         let mut text = vec![b'{'];
-        let (mut depth, mut structure_bytes) = (1usize, 0);
-        let (mut is_in_string, mut is_escaped, mut is_too_long) = (false, false, false);
+        let mut depth = 1usize;
+        let mut structure_bytes = 0;
+        let mut is_in_string = false;
+        let mut is_escaped = false;
+        let mut is_too_long = false;
         while depth > 0 && !is_too_long {
-            let Some(byte) = self.byte()? else { break };
+            let Some(byte) = self.next_byte()? else { break };
             text.push(byte);
             match byte {
                 _ if is_escaped => is_escaped = false,
@@ -104,9 +108,11 @@ impl<'a> Objects<'a> {
                 b'}' if !is_in_string => depth -= 1,
                 _ => {}
             }
+
             structure_bytes += usize::from(!is_in_string && !byte.is_ascii_whitespace());
             is_too_long = text.len() >= max_bytes || structure_bytes > MAX_STRUCTURE_BYTES;
         }
+
         let fault = if depth > 0 {
             // A mistake such as a missing brace is the better explanation.
             match serde_json::from_slice::<Value>(&text) {
@@ -125,22 +131,24 @@ impl<'a> Objects<'a> {
     }
 
     /// Skips other output of the client, which may have been redirected into the same file.
-    fn skip_line_of_console(&mut self, first: u8) -> Result<(), ReadError> {
-        const BEGINNINGS: [&str; 5] = [
+    fn skip_console_line(&mut self, first: u8) -> Result<(), ReadError> {
+        const PREFIXES: [&str; 5] = [
             "Connecting to ",
             "WATCHER::",
             "WatchedEvent ",
             "Welcome to ZooKeeper!",
             "JLine support is ",
         ];
+
         let line = self.line;
         let mut text = vec![first];
         while text.len() < MAX_OTHER_LINE_BYTES
-            && let Some(byte) = self.byte()?.filter(|byte| *byte != b'\n')
+            && let Some(byte) = self.next_byte()?.filter(|byte| *byte != b'\n')
         {
             text.push(byte);
         }
-        if BEGINNINGS.iter().any(|beginning| text.starts_with(beginning.as_bytes())) {
+
+        if PREFIXES.iter().any(|prefix| text.starts_with(prefix.as_bytes())) {
             Ok(())
         } else {
             Err(ReadError::Invalid(line, ObjectError::NoObject))
@@ -148,7 +156,7 @@ impl<'a> Objects<'a> {
     }
 }
 
-/// Makes a unit of UTF-16 of two bytes in the file's order.
+/// Combines two bytes into a UTF-16 code unit, in the file's byte order.
 type Unit = fn([u8; 2]) -> u16;
 
 /// Converts UTF-16 to UTF-8, a piece at a time.
@@ -175,6 +183,7 @@ impl<R: Read> Read for Utf16<R> {
             if units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
                 units.extend(self.units(1)?);
             }
+
             let text = String::from_utf16(&units).map_err(|_| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
@@ -196,7 +205,9 @@ mod tests {
 
     impl Read for Endless {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-            into.iter_mut().zip(&mut self.0).for_each(|(place, byte)| *place = byte);
+            for (place, byte) in into.iter_mut().zip(&mut self.0) {
+                *place = byte;
+            }
             Ok(into.len())
         }
     }

@@ -28,7 +28,6 @@ use table::{EXTENSION_COMMANDS, ZKCLI_COMMANDS};
 
 /// The environment of a command.
 pub struct Context<'a> {
-    /// The session.
     pub session: &'a Session,
     /// Standard output and standard error.
     pub console: &'a Console,
@@ -36,7 +35,7 @@ pub struct Context<'a> {
     pub zone: &'a Zone,
     /// Output of the command `version`.
     pub version: &'a str,
-    /// Whether a user sits at a terminal.
+    /// Whether standard input and standard output are both a terminal.
     pub is_terminal: bool,
 }
 
@@ -110,12 +109,12 @@ impl Arguments {
 
     /// Returns whether an option with two hyphens was given.
     fn has_switch(&self, name: &str) -> bool {
-        self.switches.iter().any(|(options, _)| *options == name)
+        self.switches.iter().any(|(switch, _)| *switch == name)
     }
 
     /// Returns the value of an option with two hyphens.
     fn switch_value(&self, name: &str) -> Option<&str> {
-        self.switches.iter().find(|(options, _)| *options == name)?.1.as_deref()
+        self.switches.iter().find(|(switch, _)| *switch == name)?.1.as_deref()
     }
 
     /// Returns the failure for invalid arguments, which shows the usage.
@@ -169,7 +168,6 @@ type Run = fn(&Context<'_>, Arguments) -> Result<(), Failure>;
 
 /// A row of the table.
 pub struct Command {
-    /// Name of the command.
     pub name: &'static str,
     /// What it does, for the manual and completions.
     pub about: &'static str,
@@ -239,26 +237,32 @@ impl Command {
         mut tokens: Vec<String>,
     ) -> Result<(), Failure> {
         let Some(run) = self.run else { return Ok(()) };
+
         let is_auth_file = |token: &String| token.split('=').next() == Some("--auth-file");
         if tokens.iter().position(is_auth_file).is_some_and(|at| !self.expects_data(&tokens[..at]))
         {
             return Err(Failure::refused("--auth-file must precede the command"));
         }
+
         let switches = self.take_switches(&mut tokens)?;
-        let parsed = match self.arity {
-            Arity::Ignored => Parsed::default(),
-            _ if ZKCLI_COMMANDS.iter().any(|row| row.name == self.name) => {
-                self.options.parse(&tokens)?
-            }
-            _ => self
-                .options
-                .parse(&tokens)
-                .map_err(|error| Failure::invalid_option(self.name, &error))?,
-        };
+        let parsed = self.parse_options(&tokens)?;
         let arguments = Arguments { parsed, tokens, switches, command: self };
+
         // The file of `set` takes the place of its data.
         let count = arguments.parsed.operands.len() + usize::from(arguments.has_switch("file"));
         if self.arity.allows(count) { run(context, arguments) } else { Err(arguments.usage()) }
+    }
+
+    fn parse_options(&self, tokens: &[String]) -> Result<Parsed, Failure> {
+        if self.arity == Arity::Ignored {
+            return Ok(Parsed::default());
+        }
+
+        // Only zkCli's own commands report an error as Java's exception.
+        let is_zkcli_command = ZKCLI_COMMANDS.iter().any(|row| row.name == self.name);
+        self.options.parse(tokens).map_err(|error| {
+            if is_zkcli_command { error.into() } else { Failure::invalid_option(self.name, &error) }
+        })
     }
 }
 
@@ -279,6 +283,7 @@ impl CommonOptions {
             tokens.remove(0);
             options.is_json = true;
         }
+
         let Some(command) = tokens.first().and_then(|name| find(name)) else { return options };
         for token in std::mem::take(tokens) {
             match token.as_str() {

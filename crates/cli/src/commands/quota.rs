@@ -5,6 +5,7 @@
 use super::{Arguments, Context, walk};
 use crate::failure::{CallError, Failure};
 use crate::path;
+use crate::session::{ANY_VERSION, CallResult, NO_TTL, Session};
 use crate::text;
 use oxkeeper_driver::Acl;
 use oxkeeper_driver::client::CreateMode;
@@ -21,11 +22,14 @@ const BYTES: &str = "bytes";
 const HARD_COUNT: &str = "countHardLimit";
 const HARD_BYTES: &str = "byteHardLimit";
 
+/// The value of a limit that is not set.
+const UNSET: i64 = -1;
+
 /// Options of `setquota` and `delquota`, with the key of the limit that each concerns.
 const OPTIONS: [(&str, &str); 4] =
     [("n", COUNT), ("b", BYTES), ("N", HARD_COUNT), ("B", HARD_BYTES)];
 
-/// The content of a quota's znode: limits or usage. -1 stands for a missing number.
+/// The content of a quota's znode: limits or usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct QuotaValues(BTreeMap<String, i64>);
 
@@ -35,21 +39,17 @@ impl QuotaValues {
         let mut numbers = BTreeMap::new();
         for pair in text.split([',', ';']).filter(|pair| !pair.is_empty()) {
             let mut parts = pair.split('=');
-            let (key, number) = (
-                parts.next().unwrap_or_default(),
-                parts.next().filter(|number| !number.is_empty()),
-            );
+            let key = parts.next().unwrap_or_default();
+            let number = parts.next().filter(|number| !number.is_empty());
             let Some(number) = number else {
                 return Err(Failure::uncaught(
                     "ArrayIndexOutOfBoundsException",
                     "Index 1 out of bounds for length 1",
                 ));
             };
-            numbers.insert(
-                key.to_owned(),
-                text::java_number(number, 10)
-                    .map_err(|error| Failure::refused(error.to_string()))?,
-            );
+            let number = text::java_number(number, 10)
+                .map_err(|error| Failure::refused(error.to_string()))?;
+            numbers.insert(key.to_owned(), number);
         }
         Ok(Self(numbers))
     }
@@ -59,14 +59,14 @@ impl QuotaValues {
     }
 
     fn get(&self, key: &str) -> i64 {
-        self.0.get(key).copied().unwrap_or(-1)
+        self.0.get(key).copied().unwrap_or(UNSET)
     }
 
     fn set(&mut self, key: &str, number: i64) {
         self.0.insert(key.to_owned(), number);
     }
 
-    /// Formats the content for all versions: `count` and `bytes` come first, and the `=` behind
+    /// Formats the content for all versions: `count` and `bytes` come first, and the `=` after
     /// them keeps older versions from reading on.
     fn text(&self) -> String {
         let rest: Vec<String> = self
@@ -102,14 +102,15 @@ pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(
     if path.starts_with(QUOTA) {
         return invalid("cannot set a quota under the path: /zookeeper/quota");
     }
-    let mut limits = QuotaValues::of(OPTIONS.map(|(_, key)| (key, -1)));
+
+    let mut limits = QuotaValues::of(OPTIONS.map(|(_, key)| (key, UNSET)));
     for (option, key) in OPTIONS {
-        let Some(options) = arguments.parsed.value(option) else { continue };
+        let Some(argument) = arguments.parsed.value(option) else { continue };
         let is_count = option.eq_ignore_ascii_case("n");
         let parsed = if is_count {
-            text::java_number::<i32>(options, 10).map(i64::from)
+            text::java_number::<i32>(argument, 10).map(i64::from)
         } else {
-            text::java_number::<i64>(options, 10)
+            text::java_number::<i64>(argument, 10)
         };
         match parsed {
             Err(_) => {
@@ -124,6 +125,7 @@ pub(super) fn set_quota(context: &Context<'_>, arguments: Arguments) -> Result<(
             Ok(number) => limits.set(key, number),
         }
     }
+
     put_quota(context, path, &limits)
 }
 
@@ -134,29 +136,17 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &QuotaValues) -> Result<
     }
     refuse_quota_below(context, path)?;
     refuse_quota_above(context, path)?;
-    let create_if_missing =
-        |path: &str| match session.create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1) {
-            Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
-            _ => Ok(()),
-        };
-    if session.call(QUOTA, |zk| zk.exists(QUOTA, false))?.is_none() {
-        create_if_missing(SYSTEM)?;
-        create_if_missing(QUOTA)?;
-    }
-    let mut at = QUOTA.to_owned();
-    for name in text::java_split(path, '/').into_iter().skip(1) {
-        at = format!("{at}/{name}");
-        if session.call(&at, |zk| zk.exists(&at, false))?.is_none() {
-            create_if_missing(&at)?;
-        }
-    }
-    let (limits_path, statistics_path) = (format!("{at}/{LIMITS}"), format!("{at}/{STATISTICS}"));
+    let directory = create_quota_path(session, path)?;
+
+    let limits_path = format!("{directory}/{LIMITS}");
+    let statistics_path = format!("{directory}/{STATISTICS}");
     let read = |path: &str| {
         session
             .call(path, |zk| zk.get(path, false))
             .map_err(Failure::from)
             .and_then(|(data, _)| QuotaValues::parse(&data.unwrap_or_default()))
     };
+
     if session.call(&limits_path, |zk| zk.exists(&limits_path, false))?.is_none() {
         let create = |path: &str, numbers: &QuotaValues| {
             session.create(
@@ -164,37 +154,63 @@ fn put_quota(context: &Context<'_>, path: &str, wanted: &QuotaValues) -> Result<
                 Some(numbers.text().as_bytes()),
                 &Acl::open(),
                 CreateMode::PERSISTENT,
-                -1,
+                NO_TTL,
             )
         };
         create(&limits_path, wanted)?;
         create(&statistics_path, &QuotaValues::of([(COUNT, 0), (BYTES, 0)]))?;
-        warn(context, &read(&limits_path)?, &read(&statistics_path)?);
+        warn_if_exceeded(context, &read(&limits_path)?, &read(&statistics_path)?);
     } else {
         let mut limits = read(&limits_path)?;
         for (_, key) in OPTIONS {
-            if wanted.get(key) > -1 {
+            if wanted.get(key) > UNSET {
                 limits.set(key, wanted.get(key));
             }
         }
-        warn(context, &limits, &read(&statistics_path)?);
-        session.set(&limits_path, limits.text().as_bytes(), -1)?;
+        warn_if_exceeded(context, &limits, &read(&statistics_path)?);
+        session.set(&limits_path, limits.text().as_bytes(), ANY_VERSION)?;
     }
+
     if context.console.is_json() {
         context.console.value(&json!({"path": path, "quota": read(&limits_path)?.value()}));
     }
     Ok(())
 }
 
+/// Creates the znode that holds the quota of a path, with its ancestors, and returns its path.
+fn create_quota_path(session: &Session, path: &str) -> CallResult<String> {
+    let create_if_missing = |path: &str| {
+        let created = session.create(path, None, &Acl::open(), CreateMode::PERSISTENT, NO_TTL);
+        match created {
+            Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
+            _ => Ok(()),
+        }
+    };
+
+    if session.call(QUOTA, |zk| zk.exists(QUOTA, false))?.is_none() {
+        create_if_missing(SYSTEM)?;
+        create_if_missing(QUOTA)?;
+    }
+
+    let mut at = QUOTA.to_owned();
+    for name in text::java_split(path, '/').into_iter().skip(1) {
+        at = format!("{at}/{name}");
+        if session.call(&at, |zk| zk.exists(&at, false))?.is_none() {
+            create_if_missing(&at)?;
+        }
+    }
+    Ok(at)
+}
+
 /// Warns if the usage exceeds a new limit already.
-fn warn(context: &Context<'_>, limits: &QuotaValues, counted: &QuotaValues) {
-    for (soft, hard, name, counted) in [
-        (COUNT, HARD_COUNT, "count", counted.get(COUNT)),
-        (BYTES, HARD_BYTES, "bytes", counted.get(BYTES)),
+fn warn_if_exceeded(context: &Context<'_>, limits: &QuotaValues, usage: &QuotaValues) {
+    for (soft, hard, name, usage) in [
+        (COUNT, HARD_COUNT, "count", usage.get(COUNT)),
+        (BYTES, HARD_BYTES, "bytes", usage.get(BYTES)),
     ] {
-        if [soft, hard].iter().any(|key| limits.get(key) > -1 && limits.get(key) < counted) {
+        if [soft, hard].iter().any(|key| limits.get(key) > UNSET && limits.get(key) < usage) {
             let text = format!(
-                "[Warning]: the {name} quota you create is less than the existing {name}:{counted}"
+                "[Warning]: the {name} quota you create is less than the existing {name}:{usage}"
             );
             if context.console.is_json() {
                 context.console.error(&text)
@@ -206,16 +222,17 @@ fn warn(context: &Context<'_>, limits: &QuotaValues, counted: &QuotaValues) {
 }
 
 fn refuse_quota_below(context: &Context<'_>, path: &str) -> Result<(), Failure> {
-    let own = quota_path(path);
-    path::validate(&own, false).map_err(CallError::Path)?;
-    if context.session.call(&own, |zk| zk.exists(&own, false))?.is_none() {
+    let directory = quota_path(path);
+    path::validate(&directory, false).map_err(CallError::Path)?;
+    if context.session.call(&directory, |zk| zk.exists(&directory, false))?.is_none() {
         return Ok(());
     }
-    walk::visit(context.session, &own, false, &mut |quota| match context
+
+    walk::visit(context.session, &directory, false, &mut |quota| match context
         .session
         .call(quota, |zk| zk.children(quota, false))
     {
-        Ok((children, _)) if quota != own && children.iter().any(|child| child == LIMITS) => {
+        Ok((children, _)) if quota != directory && children.iter().any(|child| child == LIMITS) => {
             Err(Failure::refused(format!(
                 "{path} has a child {} which has a quota",
                 quota.strip_prefix(QUOTA).unwrap_or(quota)
@@ -251,6 +268,7 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
     let path = arguments.operand(1);
     let limits_path = format!("{}/{LIMITS}", quota_path(path));
     context.console.error(&format!("absolute path is {limits_path}"));
+
     let read = |path: &str| match context.session.call(path, |zk| zk.get(path, false)) {
         Ok((data, _)) => QuotaValues::parse(&data.unwrap_or_default()).map(Some),
         Err(error) if error.is(ErrorCode::NO_NODE) => Ok(None),
@@ -258,11 +276,12 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
     };
     let both = match read(&limits_path)? {
         Some(limits) => {
-            read(&format!("{}/{STATISTICS}", quota_path(path)))?.map(|counted| (limits, counted))
+            read(&format!("{}/{STATISTICS}", quota_path(path)))?.map(|usage| (limits, usage))
         }
         None => None,
     };
-    let Some((limits, counted)) = both else {
+
+    let Some((limits, usage)) = both else {
         context.console.error(&format!("quota for {path} does not exist."));
         return Ok(());
     };
@@ -271,10 +290,10 @@ pub(super) fn list_quota(context: &Context<'_>, arguments: Arguments) -> Result<
             format!(
                 "Output quota for {path} {}\nOutput stat for {path} {}",
                 limits.text(),
-                counted.text()
+                usage.text()
             )
         },
-        || json!({"path": path, "quota": limits.value(), "stat": counted.value()}),
+        || json!({"path": path, "quota": limits.value(), "stat": usage.value()}),
     );
     Ok(())
 }
@@ -292,12 +311,13 @@ pub(super) fn delete_quota(context: &Context<'_>, arguments: Arguments) -> Resul
 
 fn remove_quota(context: &Context<'_>, path: &str, arguments: &Arguments) -> Result<(), Failure> {
     let session = context.session;
-    let own = quota_path(path);
-    let limits_path = format!("{own}/{LIMITS}");
+    let directory = quota_path(path);
+    let limits_path = format!("{directory}/{LIMITS}");
     if session.call(&limits_path, |zk| zk.exists(&limits_path, false))?.is_none() {
         context.console.line(&format!("Quota does not exist for {path}"));
         return Ok(());
     }
+
     let (data, _) = session.call(&limits_path, |zk| zk.get(&limits_path, false))?;
     let mut limits = QuotaValues::parse(&data.unwrap_or_default())?;
     let chosen: Vec<&str> = OPTIONS
@@ -306,17 +326,21 @@ fn remove_quota(context: &Context<'_>, path: &str, arguments: &Arguments) -> Res
         .map(|(_, key)| *key)
         .collect();
     if !chosen.is_empty() {
-        chosen.iter().for_each(|key| limits.set(key, -1));
-        session.set(&limits_path, limits.text().as_bytes(), -1)?;
+        for key in chosen {
+            limits.set(key, UNSET);
+        }
+        session.set(&limits_path, limits.text().as_bytes(), ANY_VERSION)?;
         return Ok(());
     }
-    for child in session.call(&own, |zk| zk.children(&own, false))?.0 {
-        session.delete(&format!("{own}/{child}"), -1)?;
+
+    for child in session.call(&directory, |zk| zk.children(&directory, false))?.0 {
+        session.delete(&format!("{directory}/{child}"), ANY_VERSION)?;
     }
+
     // Delete parents that have become empty.
-    let mut at = own.as_str();
+    let mut at = directory.as_str();
     while at != QUOTA && session.call(at, |zk| zk.children(at, false))?.0.is_empty() {
-        session.delete(at, -1)?;
+        session.delete(at, ANY_VERSION)?;
         at = at.rsplit_once('/').map_or(QUOTA, |(parent, _)| parent);
     }
     Ok(())

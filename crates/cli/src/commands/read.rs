@@ -17,11 +17,14 @@ pub(super) fn ls(context: &Context<'_>, mut arguments: Arguments) -> Result<(), 
             .console
             .print(&format!("usage: ls [options] path\n{}", arguments.command.options.help()));
     }
+
     arguments.retain_old_watch_form(context, "ls [-w] path")?;
     if arguments.parsed.operands.len() < 2 {
         return Err(arguments.usage());
     }
-    let (path, watch) = (arguments.operand(1), arguments.parsed.has("w"));
+
+    let path = arguments.operand(1);
+    let watch = arguments.parsed.has("w");
     if arguments.parsed.has("R") {
         return walk::visit(context.session, path, watch, &mut |path| {
             context.print_result(|| path.to_owned(), || json!({"path": path}));
@@ -43,6 +46,7 @@ fn list_children(
 ) -> Result<(), Failure> {
     let (mut children, stat) = context.session.call(path, |zk| zk.children(path, watch))?;
     sort(&mut children);
+
     let stat = with_stat.then_some(&stat);
     let text = || {
         let mut text = text::list(&children);
@@ -66,20 +70,13 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
     {
         return Err(Failure::refused("--pretty cannot be combined with --value, -b or -x"));
     }
+
     let (data, stat) = context.session.call(path, |zk| zk.get(path, arguments.parsed.has("w")))?;
     if arguments.has_switch("value") {
-        let bytes = data.unwrap_or_default();
-        context.console.bytes(&if arguments.parsed.has("b") {
-            STANDARD.encode(bytes).into_bytes()
-        } else {
-            bytes
-        });
-        // The prompt of a shell must not stand behind the data.
-        if context.is_terminal {
-            context.console.line("");
-        }
+        print_raw(context, data.unwrap_or_default(), arguments.parsed.has("b"));
         return Ok(());
     }
+
     let stat = arguments.parsed.has("s").then_some(&stat);
     let view = data.as_deref().filter(|_| is_pretty).map(oxkeeper_value::decode);
     let text = || {
@@ -100,6 +97,7 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
         }
         text
     };
+
     let (key, value) = data_json_field(data.as_deref(), arguments.parsed.has("b"));
     context.print_result(text, || {
         let mut object = context.object(json!({"path": path, key: value}), stat);
@@ -109,10 +107,22 @@ pub(super) fn get(context: &Context<'_>, mut arguments: Arguments) -> Result<(),
         }
         object
     });
+
     if view.is_some_and(|view| view.is_truncated) {
         context.console.error("The view is truncated; `get --value` prints all data.");
     }
     Ok(())
+}
+
+/// Prints the output of `get --value`.
+fn print_raw(context: &Context<'_>, data: Vec<u8>, is_base64: bool) {
+    let bytes = if is_base64 { STANDARD.encode(data).into_bytes() } else { data };
+    context.console.bytes(&bytes);
+
+    // The prompt needs a line of its own.
+    if context.is_terminal {
+        context.console.line("");
+    }
 }
 
 pub(super) fn stat(context: &Context<'_>, mut arguments: Arguments) -> Result<(), Failure> {

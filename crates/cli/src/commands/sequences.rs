@@ -5,9 +5,11 @@
 //! thousand in one transaction.
 
 use super::Context;
+use crate::export::Kind;
 use crate::failure::{CallError, Failure};
 use crate::interrupt;
 use crate::progress::Progress;
+use crate::session::{ANY_VERSION, NO_TTL};
 use oxkeeper_driver::Pending;
 use oxkeeper_driver::client::reply::{self, MultiResult};
 use oxkeeper_driver::client::{AclRef, CreateMode, MultiOp, Operation, wire_text};
@@ -15,15 +17,16 @@ use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, perms};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Number of children to create for all parents together, unless the user asks for all. It takes
-/// some seconds and some 100 MB of log.
+/// Number of children to create for all parents together, unless the user asks for all. That takes
+/// several seconds and about 100 MB of transaction log.
 pub const MAX_CHILDREN: u64 = 1_000_000;
-/// Number of reads and of transactions in flight.
 const READS_IN_FLIGHT: usize = 256;
 const MULTIS_IN_FLIGHT: usize = 4;
-/// Number of children in a transaction, and its approximate length, which all servers accept.
-const CHILDREN_AT_ONCE: usize = 1000;
-const TRANSACTION_BYTES: usize = 250_000;
+const MAX_CHILDREN_PER_MULTI: usize = 1000;
+/// The approximate length of a multi, which all servers accept.
+const MULTI_BYTES: usize = 250_000;
+/// The approximate length of a create and a delete, without their paths.
+const PAIR_OVERHEAD_BYTES: usize = 100;
 /// Number of digits at the end of a sequential znode's name.
 const DIGITS: usize = 10;
 
@@ -47,6 +50,15 @@ pub struct LaggingCounter {
     pub error: Option<Failure>,
 }
 
+/// A counter that is lower than its target. Those that need the fewest children sort first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Deficit {
+    /// Number of children to create.
+    missing: u64,
+    path: String,
+    target: u32,
+}
+
 impl SequenceCounters {
     /// Notes an imported znode, and the number for its next child according to the export.
     pub fn note(&mut self, path: &str, next: u32) {
@@ -54,6 +66,7 @@ impl SequenceCounters {
             let target = self.targets.entry(path.to_owned()).or_default();
             *target = next.max(*target);
         }
+
         // The export may lack the parent's counter, or have an older one than this child.
         if let Some((parent, name)) = path.rsplit_once('/')
             && let Some(number) = sequence_number(name)
@@ -92,51 +105,19 @@ impl SequenceCounters {
         context: &Context<'_>,
         max_children: u64,
     ) -> Result<Vec<LaggingCounter>, Failure> {
-        let (mut lacking, mut lagging) = (Vec::new(), Vec::new());
-        let mut in_flight: VecDeque<(String, u32, Pending)> = VecDeque::new();
-        let mut target = self.targets().map(|(path, next)| (path.to_owned(), next));
-        loop {
-            interrupt::check()?;
-            if in_flight.len() < READS_IN_FLIGHT
-                && let Some((path, next)) = target.next()
-            {
-                let pending = context
-                    .session
-                    .send(&Operation::Exists { path: &wire_text(&path), watch: None }, &path)?;
-                in_flight.push_back((path, next, pending));
-                continue;
-            }
-            let Some((path, next, pending)) = in_flight.pop_front() else { break };
-            let body = match pending.wait() {
-                Err(error) if error.code() == ErrorCode::NO_NODE => continue,
-                Err(error) if error.code() == ErrorCode::NO_AUTH => {
-                    if self.may_lag(&path) {
-                        let error = Some(context.session.at(&path)(error).into());
-                        lagging.push(LaggingCounter { path, next: None, target: next, error });
-                    }
-                    continue;
-                }
-                body => body.map_err(context.session.at(&path))?,
-            };
-            let stat = reply::stat(&body)
-                .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone())))?;
-            let count = children_created(&stat);
-            // The server will delete an empty container, and its counter with it.
-            let is_reaped = stat.ephemeral_owner == i64::MIN && stat.num_children == 0;
-            if u64::from(next) > count && !is_reaped {
-                lacking.push((u64::from(next) - count, path, next));
-            }
-        }
-        lacking.sort();
+        let (mut deficits, mut lagging) = self.read_counters(context)?;
+        deficits.sort();
+
         let progress = Progress::znodes("Restoring sequence counters", None);
         let mut left = max_children;
-        for (missing, path, target) in lacking {
+        for Deficit { missing, path, target } in deficits {
             let error = if missing > left {
                 None
             } else {
                 raise(context, &path, missing, &progress).err().map(Failure::from)
             };
             interrupt::check()?;
+
             if missing > left || error.is_some() {
                 let next = Some(u64::from(target) - missing);
                 lagging.push(LaggingCounter { path, next, target, error });
@@ -145,6 +126,53 @@ impl SequenceCounters {
             }
         }
         Ok(lagging)
+    }
+
+    /// Returns the counters that are too low, and the unreadable ones that may be.
+    fn read_counters(
+        &self,
+        context: &Context<'_>,
+    ) -> Result<(Vec<Deficit>, Vec<LaggingCounter>), Failure> {
+        let session = context.session;
+        let mut deficits = Vec::new();
+        let mut unreadable = Vec::new();
+        let mut in_flight: VecDeque<(String, u32, Pending)> = VecDeque::new();
+        let mut targets = self.targets().map(|(path, target)| (path.to_owned(), target));
+        loop {
+            interrupt::check()?;
+            if in_flight.len() < READS_IN_FLIGHT
+                && let Some((path, target)) = targets.next()
+            {
+                let pending = session
+                    .send(&Operation::Exists { path: &wire_text(&path), watch: None }, &path)?;
+                in_flight.push_back((path, target, pending));
+                continue;
+            }
+
+            let Some((path, target, pending)) = in_flight.pop_front() else { break };
+            let body = match pending.wait() {
+                Err(error) if error.code() == ErrorCode::NO_NODE => continue,
+                Err(error) if error.code() == ErrorCode::NO_AUTH => {
+                    if self.may_lag(&path) {
+                        let error = Some(session.error_at(&path)(error).into());
+                        unreadable.push(LaggingCounter { path, next: None, target, error });
+                    }
+                    continue;
+                }
+                body => body.map_err(session.error_at(&path))?,
+            };
+            let stat = reply::stat(&body)
+                .map_err(|_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone())))?;
+
+            let count = children_created(&stat);
+            // The server will delete an empty container, and its counter with it.
+            let is_empty_container =
+                Kind::of(stat.ephemeral_owner) == Kind::Container && stat.num_children == 0;
+            if u64::from(target) > count && !is_empty_container {
+                deficits.push(Deficit { missing: u64::from(target) - count, path, target });
+            }
+        }
+        Ok((deficits, unreadable))
     }
 }
 
@@ -163,6 +191,7 @@ fn sequence_number(name: &str) -> Option<u32> {
 /// number, minus the present children.
 pub fn children_created(stat: &Stat) -> u64 {
     let twice = i64::from(stat.cversion) + i64::from(stat.num_children);
+    // `cversion` is an `i32`, which wraps around.
     let twice = if twice < 0 { twice + (1 << 32) } else { twice };
     twice as u64 / 2
 }
@@ -183,42 +212,44 @@ fn raise(
             data: None,
             acl: Some(&open),
             mode: CreateMode::PERSISTENT,
-            ttl_ms: -1,
+            ttl_ms: NO_TTL,
             with_stat: false,
         },
-        MultiOp::Delete { path: &path, version: -1 },
+        MultiOp::Delete { path: &path, version: ANY_VERSION },
     ];
-    let at_once = (TRANSACTION_BYTES / (2 * path.len() + 100)).clamp(1, CHILDREN_AT_ONCE);
-    let operations = pair.repeat(at_once);
+    let per_multi =
+        (MULTI_BYTES / (2 * path.len() + PAIR_OVERHEAD_BYTES)).clamp(1, MAX_CHILDREN_PER_MULTI);
+    let operations = pair.repeat(per_multi);
+
     let mut left = count;
     let mut sent: VecDeque<Pending> = VecDeque::new();
     loop {
         if left > 0 && sent.len() < MULTIS_IN_FLIGHT && !interrupt::is_pending() {
-            let now = left.min(at_once as u64);
-            left -= now;
-            progress.add(now);
-            sent.push_back(
-                context.session.send(&Operation::Multi(&operations[..2 * now as usize]), parent)?,
-            );
+            let children = left.min(per_multi as u64);
+            left -= children;
+            progress.add(children);
+            let multi = Operation::Multi(&operations[..2 * children as usize]);
+            sent.push_back(context.session.send(&multi, parent)?);
             continue;
         }
+
         let Some(pending) = sent.pop_front() else { return Ok(()) };
-        let body = pending.wait().map_err(context.session.at(parent))?;
-        let broken = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(parent.to_owned()));
-        let mut errors =
-            reply::multi(&body).map_err(broken)?.into_iter().filter_map(|result| match result {
-                // Only the operation that has failed has another error than these.
-                MultiResult::Error(code)
-                    if code != ErrorCode::OK && code != ErrorCode::RUNTIME_INCONSISTENCY =>
-                {
-                    Some(code)
-                }
-                _ => None,
-            });
-        if let Some(code) = errors.next_back() {
+        let body = pending.wait().map_err(context.session.error_at(parent))?;
+        if let Some(code) = multi_error(&body) {
             return Err(CallError::Keeper(code, Some(parent.to_owned())));
         }
     }
+}
+
+/// Returns why a multi has failed, if it has.
+fn multi_error(body: &[u8]) -> Option<ErrorCode> {
+    let Ok(results) = reply::multi(body) else { return Some(ErrorCode::MARSHALLING_ERROR) };
+    results.into_iter().rev().find_map(|result| match result {
+        // The operations before the failed one report OK, and those after it RuntimeInconsistency.
+        MultiResult::Error(ErrorCode::OK | ErrorCode::RUNTIME_INCONSISTENCY) => None,
+        MultiResult::Error(code) => Some(code),
+        _ => None,
+    })
 }
 
 #[cfg(test)]

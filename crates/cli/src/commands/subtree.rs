@@ -15,7 +15,8 @@ mod window;
 pub(super) use exporter::export;
 pub(super) use import::import;
 
-use super::{Arguments, Context, walk};
+use super::walk::{self, Branch};
+use super::{Arguments, Context};
 use crate::export::{Kind, Node};
 use crate::failure::Failure;
 use crate::text;
@@ -31,6 +32,7 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
         .value("d")
         .map_or(Ok(usize::MAX), |depth| text::java_number(depth, 10))
         .map_err(|_| Failure::refused("-d argument must be a number"))?;
+
     let mut count = 0u64;
     walk::depth_first(context.session, root, depth, &mut |branch| {
         count += 1;
@@ -39,33 +41,44 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
         } else {
             None
         };
-        let text = || {
-            let mut line = String::new();
-            if let Some((is_last, above)) = branch.is_last.split_last() {
-                above.iter().for_each(|is_last| line += if *is_last { "    " } else { "│   " });
-                line += if *is_last { "└── " } else { "├── " };
-            }
-            line += &text::escape_controls(&branch.name);
-            if let Some(stat) = &stat {
-                line += &format!(
-                    "  ({} bytes, version {}{})",
-                    stat.data_length,
-                    stat.version,
-                    owner_text(stat)
-                );
-            }
-            line
-        };
-        context.print_result(text, || {
-            context
-                .object(json!({"path": branch.path, "depth": branch.is_last.len()}), stat.as_ref())
-        });
+        context.print_result(
+            || branch_line(branch, stat.as_ref()),
+            || {
+                context.object(
+                    json!({"path": branch.path, "depth": branch.is_last.len()}),
+                    stat.as_ref(),
+                )
+            },
+        );
         Ok(())
     })?;
+
     if !context.console.is_json() {
         context.console.line(&format!("{count} znode{}", if count == 1 { "" } else { "s" }));
     }
     Ok(())
+}
+
+/// Formats a znode as a line of `tree`.
+fn branch_line(branch: &Branch, stat: Option<&Stat>) -> String {
+    let mut line = String::new();
+    if let Some((is_last, above)) = branch.is_last.split_last() {
+        for is_last in above {
+            line += if *is_last { "    " } else { "│   " };
+        }
+        line += if *is_last { "└── " } else { "├── " };
+    }
+
+    line += &text::escape_controls(&branch.name);
+    if let Some(stat) = stat {
+        line += &format!(
+            "  ({} bytes, version {}{})",
+            stat.data_length,
+            stat.version,
+            owner_text(stat)
+        );
+    }
+    line
 }
 
 fn owner_text(stat: &Stat) -> String {
@@ -81,8 +94,8 @@ fn file_failure(what: &str, file: &str, error: &io::Error) -> Failure {
     Failure::refused(format!("Cannot {what} {file}: {}", os_error_text(error)))
 }
 
-/// Returns the path that an exported znode gets.
-fn target(root: &str, node: &Node) -> String {
+/// Returns the path that an exported znode gets when it is imported into `root`.
+fn target_path(root: &str, node: &Node) -> String {
     match (root, node.path.as_str()) {
         (root, "") => root.to_owned(),
         ("/", below) => below.to_owned(),

@@ -43,9 +43,10 @@ impl ChildRequests {
                 }
             }
         }
+
         let (path, pending) = self.in_flight.pop_front()?;
-        let answer = session.names(pending, &path);
-        Some((path, answer))
+        let reply = session.await_names(pending, &path);
+        Some((path, reply))
     }
 }
 
@@ -63,10 +64,13 @@ pub fn visit(
 ) -> Result<(), Failure> {
     session.call(root, |zk| zk.get(root, watch))?;
     visit(root)?;
+
     let mut levels = vec![ChildRequests::new([root.to_owned()])];
     while let Some(level) = levels.last_mut() {
         match level.next(session, watch) {
-            None => drop(levels.pop()),
+            None => {
+                levels.pop();
+            }
             Some((_, Err(error))) if error.is(ErrorCode::NO_NODE) => {}
             Some((_, Err(error))) => return Err(error.into()),
             Some((parent, Ok(mut names))) => {
@@ -91,8 +95,8 @@ pub fn visit(
 pub fn breadth_first(session: &Session, root: &str) -> CallResult<Vec<String>> {
     let mut found = vec![root.to_owned()];
     let mut requests = ChildRequests::new([root.to_owned()]);
-    while let Some((parent, answer)) = requests.next(session, false) {
-        let children: Vec<String> = answer?.iter().map(|name| path::child(&parent, name)).collect();
+    while let Some((parent, reply)) = requests.next(session, false) {
+        let children: Vec<String> = reply?.iter().map(|name| path::child(&parent, name)).collect();
         found.extend_from_slice(&children);
         requests.waiting.extend(children);
     }
@@ -101,7 +105,6 @@ pub fn breadth_first(session: &Session, root: &str) -> CallResult<Vec<String>> {
 
 /// A znode in the output of `tree`.
 pub struct Branch {
-    /// Path of the znode.
     pub path: String,
     /// Last component of the path.
     pub name: String,
@@ -124,18 +127,21 @@ pub fn depth_first(
     let mut names = session.call(root, |zk| zk.children(root, false))?.0;
     sort(&mut names);
     visit(&top)?;
+
     let mut levels = vec![Level::new(&top, names)];
     while let Some(level) = levels.last_mut().filter(|level| level.is_last.len() < depth) {
-        let Some((path, answer)) = level.requests.next(session, false) else {
+        let Some((path, reply)) = level.requests.next(session, false) else {
             levels.pop();
             continue;
         };
+
         level.seen += 1;
         let mut is_last = level.is_last.clone();
         is_last.push(level.seen == level.count);
         let name = path.rsplit('/').next().unwrap_or_default().to_owned();
         let branch = Branch { path, name, is_last };
-        match answer {
+
+        match reply {
             Err(CallError::Keeper(ErrorCode::NO_NODE, _)) => continue,
             // The znode exists, but its children cannot be listed.
             Err(CallError::Keeper(ErrorCode::NO_AUTH, _)) => visit(&branch)?,
@@ -152,6 +158,7 @@ pub fn depth_first(
     Ok(())
 }
 
+/// The children of one znode in [`depth_first`], and how many of them were visited.
 struct Level {
     requests: ChildRequests,
     is_last: Vec<bool>,

@@ -4,14 +4,15 @@
 use super::{Arguments, Context};
 use crate::console::event_json;
 use crate::export::data_json_field;
-use crate::failure::Failure;
+use crate::failure::{CallError, Failure};
 use crate::files;
 use crate::interrupt;
+use crate::session::CallResult;
 use crate::text;
 use oxkeeper_driver::Event;
 use oxkeeper_driver::client::{AddWatchMode, WatchesToRemove};
 use oxkeeper_java_text::JavaDate;
-use oxkeeper_proto::ErrorCode;
+use oxkeeper_proto::{ErrorCode, EventType};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -21,11 +22,12 @@ pub(super) fn add_watch(context: &Context<'_>, arguments: Arguments) -> Result<(
         Some("PERSISTENT") => AddWatchMode::Persistent,
         Some(_) => return Err(arguments.usage()),
     };
+
     let path = arguments.operand(1);
     context.session.write("addWatch", path, |zk| zk.add_watch(path, mode)).map_err(|error| {
         match error {
             // zkCli does not catch this exception.
-            crate::failure::CallError::Path(error) => {
+            CallError::Path(error) => {
                 Failure::uncaught("IllegalArgumentException", &error.to_string())
             }
             error => error.into(),
@@ -49,7 +51,7 @@ pub(super) fn remove_watches(context: &Context<'_>, arguments: Arguments) -> Res
 }
 
 /// Prints all changes below a path until the user presses Enter, the requested number is reached,
-/// or the session ends.
+/// or the session is lost.
 pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let path = arguments.operand(1);
     let count: Option<u64> = arguments
@@ -63,24 +65,20 @@ pub(super) fn watch(context: &Context<'_>, arguments: Arguments) -> Result<(), F
     } else {
         AddWatchMode::PersistentRecursive
     };
+
     if context.is_terminal {
         // An addWatch that Ctrl-C abandons cannot be removed, and its events would disturb the
         // prompt later. So an unresponsive server is awaited with a read.
         let _ = context.session.call(path, |zk| zk.exists(path, false));
     }
+
     let was_watched = context.session.has_watch(path, mode);
     let (sender, events) = channel();
     context.console.redirect_events(Some(sender));
-    let outcome =
-        context.session.call(path, |zk| zk.add_watch(path, mode)).map_err(Failure::from).and_then(
-            |()| {
-                if context.is_terminal {
-                    context.console.error("Watching; press Enter to stop.");
-                }
-                let reporter = Reporter { context, path, has_data: arguments.parsed.has("d") };
-                reporter.run(&events, count)
-            },
-        );
+    let reporter = Reporter { context, path, prints_data: arguments.parsed.has("d") };
+    let added = context.session.call(path, |zk| zk.add_watch(path, mode));
+    let outcome = added.map_err(Failure::from).and_then(|()| reporter.run(&events, count));
+
     let which = if mode == AddWatchMode::Persistent {
         WatchesToRemove::Persistent
     } else {
@@ -101,11 +99,15 @@ fn is_line_typed() -> bool {
 struct Reporter<'a> {
     context: &'a Context<'a>,
     path: &'a str,
-    has_data: bool,
+    prints_data: bool,
 }
 
 impl Reporter<'_> {
     fn run(&self, events: &Receiver<Event>, count: Option<u64>) -> Result<(), Failure> {
+        if self.context.is_terminal {
+            self.context.console.error("Watching; press Enter to stop.");
+        }
+
         let mut seen = 0;
         while count.is_none_or(|count| seen < count) {
             interrupt::check()?;
@@ -117,6 +119,7 @@ impl Reporter<'_> {
                 Err(RecvTimeoutError::Timeout) => continue,
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
+
             if event.kind != text::SESSION_EVENT && !self.is_below(&event.path) {
                 continue;
             }
@@ -143,19 +146,8 @@ impl Reporter<'_> {
         let now_ms =
             SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64);
         let date = JavaDate { epoch_ms: now_ms, zone: self.context.zone };
-        // 1 is NodeCreated, 3 NodeDataChanged.
-        let data = match event.kind {
-            1 | 3 if self.has_data => {
-                match self.context.session.call(&event.path, |zk| zk.get(&event.path, false)) {
-                    Ok((data, _)) => Some(data),
-                    Err(error) if error.is(ErrorCode::NO_NODE) || error.is(ErrorCode::NO_AUTH) => {
-                        None
-                    }
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            _ => None,
-        };
+        let data = self.read_data(event)?;
+
         if console.is_json() {
             let mut value = event_json(event);
             value["timeMs"] = now_ms.into();
@@ -169,7 +161,8 @@ impl Reporter<'_> {
         } else {
             let zxid =
                 if event.zxid < 0 { String::new() } else { format!(" zxid {:#x}", event.zxid) };
-            let (kind, path) = (text::event_type(event.kind), text::escape_controls(&event.path));
+            let kind = text::event_type(event.kind);
+            let path = text::escape_controls(&event.path);
             console.line(&format!("{date} {kind} {path}{zxid}"));
             if let Some(data) = data {
                 console
@@ -178,5 +171,21 @@ impl Reporter<'_> {
         }
         console.flush();
         Ok(())
+    }
+
+    /// Reads the data of a znode that an event has changed. Returns `None` if there is nothing to
+    /// print, and `Some(None)` for null data.
+    fn read_data(&self, event: &Event) -> CallResult<Option<Option<Vec<u8>>>> {
+        let changes_data = event.kind == EventType::NodeCreated as i32
+            || event.kind == EventType::NodeDataChanged as i32;
+        if !self.prints_data || !changes_data {
+            return Ok(None);
+        }
+
+        match self.context.session.call(&event.path, |zk| zk.get(&event.path, false)) {
+            Ok((data, _)) => Ok(Some(data)),
+            Err(error) if error.is(ErrorCode::NO_NODE) || error.is(ErrorCode::NO_AUTH) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! back to ordinary reads, which reveal the owning sessions but not their connections.
 
 use super::admin_rpc::{
-    self, client_cells, format_cell, format_duration, format_optional, list, table,
+    self, client_cells, format_cell, format_duration, format_list, format_optional, table,
 };
 use super::{Arguments, Context};
 use crate::failure::{CallError, Failure};
@@ -19,16 +19,20 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const WINDOW: usize = 128;
 
 pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (session, path) = (context.session, arguments.operand(1));
+    let session = context.session;
+    let path = arguments.operand(1);
     let chroot = session.call(path, |zk| Ok(zk.handle().chroot().prefix().to_vec()))?;
     let chroot = crate::text::data(&chroot).into_owned();
-    // A member that lags would name an earlier holder. Without a leader this fails, and what the
-    // member knows is the best that there is.
+
+    // A member that lags would name an earlier holder. Without a leader the sync fails, and the
+    // member's own state is the best that is available.
     session.sync(path)?;
-    let whole =
+
+    let full_path =
         if path == "/" && !chroot.is_empty() { chroot.clone() } else { chroot.clone() + path };
     let refused = |code| Failure::from(CallError::Keeper(code, Some(path.to_owned())));
-    let mut response = match admin_rpc::send(context, &ClientAdminRequest::Who { path: whole })? {
+    let request = ClientAdminRequest::Who { path: full_path };
+    let mut response = match admin_rpc::send(context, &request)? {
         Some(Err(ErrorResponse { status: Some(404), .. })) => {
             return Err(refused(ErrorCode::NO_NODE));
         }
@@ -38,6 +42,7 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
         Some(response) => without_chroot(admin_rpc::into_result(response)?, &chroot),
         None => from_tree(context, path)?,
     };
+
     // The id of a session begins with the number of the member that has opened it.
     for row in &mut response.ephemerals {
         row.opened_on = row.session.map(|session| session.0.server_id());
@@ -46,7 +51,7 @@ pub(super) fn who(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
     Ok(())
 }
 
-/// Makes the paths of an answer those of the client. A watch above the chroot shows as one on `/`.
+/// Removes the chroot from the paths of a response. A watch above the chroot shows as one on `/`.
 fn without_chroot(mut response: Who, chroot: &str) -> Who {
     let owned = response.ephemerals.iter_mut().map(|row| &mut row.path);
     let watched = response.watchers.iter_mut().map(|row| &mut row.path);
@@ -57,47 +62,35 @@ fn without_chroot(mut response: Who, chroot: &str) -> Who {
     response
 }
 
-/// Finds with ordinary reads what they can tell: the owners, but not their connections.
+/// Builds the response from ordinary reads, which reveal the owners but not their connections.
 fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
-    let session = context.session;
-    let (names, stat) = session.call(path, |zk| zk.children(path, false))?;
-    let ticket = |name: &str| LockNodeName::of(name, &stat);
-    // A Stat is `None` if the ACL hides it.
-    let mut owned: Vec<(&str, Option<Stat>)> = vec![("", Some(stat))];
-    for names in names.chunks(WINDOW) {
-        let send = |name: &String| {
-            let child = path::child(path, name);
-            session.send(&Operation::Exists { path: &wire_text(&child), watch: None }, path)
-        };
-        let in_flight = names.iter().map(send).collect::<Result<Vec<_>, _>>()?;
-        for (name, pending) in names.iter().zip(in_flight) {
-            match pending.wait().map_err(session.at(path)) {
-                Ok(body) => owned.push((name, reply::stat(&body).ok())),
-                Err(error) if error.is(ErrorCode::NO_AUTH) => owned.push((name, None)),
-                Err(error) if error.is(ErrorCode::NO_NODE) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-    }
+    let (names, stat) = context.session.call(path, |zk| zk.children(path, false))?;
+    let mut owned = vec![("", Some(stat))];
+    owned.extend(child_stats(context, path, &names)?);
+
+    let lock_name = |name: &str| LockNodeName::of(name, &stat);
     let owner = |stat: &Option<Stat>| {
         stat.map(|stat| SessionId(stat.ephemeral_owner)).filter(|id| *id != SessionId::NONE)
     };
     let is_lock =
-        owned.iter().any(|(name, stat)| owner(stat).is_some() && ticket(name).is_contender());
+        owned.iter().any(|(name, stat)| owner(stat).is_some() && lock_name(name).is_contender());
     owned.retain(|(name, stat)| match stat {
         Some(stat) if stat.ephemeral_owner != 0 => true,
-        Some(_) => ticket(name).is_unambiguous() || (is_lock && ticket(name).is_contender()),
-        None => ticket(name).sequence.is_some(),
+        Some(_) => lock_name(name).is_unambiguous() || (is_lock && lock_name(name).is_contender()),
+        None => lock_name(name).sequence.is_some(),
     });
-    owned.sort_by_key(|(name, stat)| ticket(name).rank(stat.as_ref().map_or(0, |stat| stat.czxid)));
+    owned.sort_by_key(|(name, stat)| {
+        lock_name(name).rank(stat.as_ref().map_or(0, |stat| stat.czxid))
+    });
+
     let now_ms =
         SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let mut roles = LockRoles::default();
     let row = |(name, stat): &(&str, Option<Stat>)| Owner {
-        role: if name.is_empty() { "holder" } else { roles.next(ticket(name), owner(stat)) }
+        role: if name.is_empty() { "holder" } else { roles.next(lock_name(name), owner(stat)) }
             .to_owned(),
         path: if name.is_empty() { path.to_owned() } else { path::child(path, name) },
-        sequence: ticket(name).sequence,
+        sequence: lock_name(name).sequence,
         session: owner(stat).map(Session),
         age_ms: stat.map(|stat| (now_ms - stat.ctime).max(0)),
         ..Owner::default()
@@ -107,17 +100,48 @@ fn from_tree(context: &Context<'_>, path: &str) -> Result<Who, Failure> {
     Ok(Who { path: path.to_owned(), ephemerals, ephemeral_count, ..Who::default() })
 }
 
+/// Returns the children that still exist. A Stat is `None` if the ACL hides it.
+fn child_stats<'a>(
+    context: &Context<'_>,
+    path: &str,
+    names: &'a [String],
+) -> Result<Vec<(&'a str, Option<Stat>)>, CallError> {
+    let session = context.session;
+    let mut stats = Vec::new();
+    for names in names.chunks(WINDOW) {
+        let send = |name: &String| {
+            let child = path::child(path, name);
+            session.send(&Operation::Exists { path: &wire_text(&child), watch: None }, path)
+        };
+        let in_flight = names.iter().map(send).collect::<Result<Vec<_>, _>>()?;
+
+        for (name, pending) in names.iter().zip(in_flight) {
+            match pending.wait().map_err(session.error_at(path)) {
+                Ok(body) => stats.push((name.as_str(), reply::stat(&body).ok())),
+                Err(error) if error.is(ErrorCode::NO_AUTH) => stats.push((name.as_str(), None)),
+                Err(error) if error.is(ErrorCode::NO_NODE) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(stats)
+}
+
 fn count_ephemerals(rows: &[Owner]) -> usize {
     rows.iter().filter(|row| !row.is_persistent()).count()
 }
 
 fn lines(response: &Who) -> Vec<String> {
     let path = format_cell(&response.path);
-    let (ephemerals, watchers) = (&response.ephemerals[..], &response.watchers);
+    let ephemerals = &response.ephemerals[..];
+    let watchers = &response.watchers;
     let parent = format!("{}/", response.path.trim_end_matches('/'));
-    let name = |whole: &str| {
-        format_cell(whole.strip_prefix(&parent).filter(|name| !name.is_empty()).unwrap_or(whole))
+    let name = |full_path: &str| {
+        format_cell(
+            full_path.strip_prefix(&parent).filter(|name| !name.is_empty()).unwrap_or(full_path),
+        )
     };
+
     let owner = |row: &Owner| {
         let (member, address) = match (row.is_connected, row.opened_on) {
             (Some(false), _) => ("-".to_owned(), "disconnected".to_owned()),
@@ -125,7 +149,7 @@ fn lines(response: &Who) -> Vec<String> {
             _ => (format_optional(row.member), format_optional(row.address.as_ref())),
         };
         let session = format_optional(row.session.map(|session| session.0));
-        let identity = list(row.identities.as_deref().unwrap_or_default());
+        let identity = format_list(row.identities.as_deref().unwrap_or_default());
         let age = format_duration(row.age_ms.and_then(|ms| ms.try_into().ok()));
         [format_cell(&row.role), session, address, identity, member, age, name(&row.path)]
     };
@@ -133,6 +157,7 @@ fn lines(response: &Who) -> Vec<String> {
         let [session, address, identity, member, connected] = client_cells(&row.client);
         [format_cell(&row.kind), session, address, identity, member, connected, name(&row.path)]
     };
+
     let mut lines = match ephemerals {
         [] => vec![format!("Nobody holds {path}: neither it nor its children are ephemeral.")],
         _ => table(
@@ -143,11 +168,20 @@ fn lines(response: &Who) -> Vec<String> {
     if let more @ 1.. = response.ephemeral_count.saturating_sub(count_ephemerals(ephemerals)) {
         lines.push(format!("Ephemeral znodes not listed: {more}."));
     }
+
     if !watchers.is_empty() {
         lines.push(String::new());
         let titles = ["WATCH", "SESSION", "ADDRESS", "IDENTITY", "MEMBER", "CONNECTED", "ZNODE"];
         lines.extend(table(titles, watchers.iter().map(watcher)));
     }
+    lines.extend(omissions(response));
+    lines
+}
+
+/// Returns a line for each thing that the tables do not show.
+fn omissions(response: &Who) -> Vec<String> {
+    let Who { ephemerals, watchers, .. } = response;
+    let mut lines = Vec::new();
     match response.watch_count.map(|count| count.saturating_sub(watchers.len())) {
         None => lines.push(
             "This server runs ZooKeeper or Oxkeeper 0.1.0, which does not report addresses or \
@@ -159,6 +193,7 @@ fn lines(response: &Who) -> Vec<String> {
         Some(0) => {}
         Some(more) => lines.push(format!("Watches not listed: {more}.")),
     }
+
     if response.may_see_all == Some(false) {
         lines.push(
             "Addresses, identities and watchers require ADMIN permission on these znodes: \
@@ -166,6 +201,7 @@ fn lines(response: &Who) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     lines.extend(admin_rpc::missing_members(&response.missing));
     if ephemerals.iter().any(|row| row.is_connected.is_none() && row.opened_on.is_some()) {
         lines.push(

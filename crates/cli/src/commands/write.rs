@@ -3,10 +3,11 @@
 use super::{Arguments, Context};
 use crate::failure::Failure;
 use crate::files;
-use crate::session::{CallResult, Session};
+use crate::session::{CallResult, NO_TTL, Session};
 use crate::text;
 use oxkeeper_driver::Acl;
 use oxkeeper_driver::client::CreateMode;
+use oxkeeper_java_text::commons_cli::Parsed;
 use oxkeeper_java_text::os_error_text;
 use oxkeeper_proto::ErrorCode;
 use serde_json::json;
@@ -19,13 +20,47 @@ const MAX_FILE_BYTES: u64 = 128 << 20;
 
 pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let options = &arguments.parsed;
-    let (is_ephemeral, is_sequential, is_container) =
-        (options.has("e"), options.has("s"), options.has("c"));
+    let (mode, ttl_ms) = create_mode(options)?;
+    let data = options.operands.get(2).map(String::as_bytes);
+    let acl = match options.operands.get(3) {
+        Some(acl) => super::acl::parse(context, acl),
+        None => Acl::open(),
+    };
+
+    let path = arguments.operand(1);
+    let create = || context.session.create(path, data, &acl, mode, ttl_ms.unwrap_or(NO_TTL));
+    let mut result = create();
+    if options.has("p") && result.as_ref().is_err_and(|error| error.is(ErrorCode::NO_NODE)) {
+        let explicit_acl = options.operands.get(3).map(|_| acl.as_slice());
+        result = create_parents(context.session, path, explicit_acl).and_then(|()| create());
+    }
+    let created = result.inspect_err(|error| {
+        if error.is(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) {
+            context.console.error("Unable to create ephemeral node on a local session");
+        } else if error.is(ErrorCode::INVALID_ACL) {
+            context.console.error(&error.text());
+        }
+    })?;
+
+    if context.console.is_json() {
+        context.console.value(&json!({"created": created}));
+    } else {
+        context.console.error(&format!("Created {created}"));
+    }
+    Ok(())
+}
+
+/// Returns the mode and the TTL that the options of `create` select.
+fn create_mode(options: &Parsed) -> Result<(CreateMode, Option<i64>), Failure> {
+    let is_ephemeral = options.has("e");
+    let is_sequential = options.has("s");
+    let is_container = options.has("c");
     if is_container && (is_ephemeral || is_sequential) {
         return Err(Failure::refused(
             "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.",
         ));
     }
+
     let ttl_ms: Option<i64> = options
         .value("t")
         .map(|ttl| text::java_number(ttl, 10))
@@ -42,6 +77,7 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
             "ttl must be positive and cannot be larger than: {MAX_TTL_MS}"
         )));
     }
+
     let mode = match (is_ephemeral, is_sequential, is_container, ttl_ms.is_some()) {
         (true, true, _, _) => CreateMode::EPHEMERAL_SEQUENTIAL,
         (true, false, _, _) => CreateMode::EPHEMERAL,
@@ -51,31 +87,7 @@ pub(super) fn create(context: &Context<'_>, arguments: Arguments) -> Result<(), 
         (false, false, false, true) => CreateMode::PERSISTENT_WITH_TTL,
         (false, false, false, false) => CreateMode::PERSISTENT,
     };
-    let data = options.operands.get(2).map(String::as_bytes);
-    let acl = match options.operands.get(3) {
-        Some(acl) => super::acl::parse(context, acl),
-        None => Acl::open(),
-    };
-    let path = arguments.operand(1);
-    let create = || context.session.create(path, data, &acl, mode, ttl_ms.unwrap_or(-1));
-    let mut result = create();
-    if options.has("p") && result.as_ref().is_err_and(|error| error.is(ErrorCode::NO_NODE)) {
-        let explicit_acl = options.operands.get(3).map(|_| acl.as_slice());
-        result = create_parents(context.session, path, explicit_acl).and_then(|()| create());
-    }
-    let created = result.inspect_err(|error| {
-        if error.is(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION) {
-            context.console.error("Unable to create ephemeral node on a local session");
-        } else if error.is(ErrorCode::INVALID_ACL) {
-            context.console.error(&error.text());
-        }
-    })?;
-    if context.console.is_json() {
-        context.console.value(&json!({"created": created}));
-    } else {
-        context.console.error(&format!("Created {created}"));
-    }
-    Ok(())
+    Ok((mode, ttl_ms))
 }
 
 /// Creates the missing ancestors of a path. With an explicit ACL they inherit that of the nearest
@@ -113,10 +125,11 @@ fn nearest_acl(session: &Session, path: &str) -> CallResult<Option<Vec<Acl>>> {
 /// Searches from the bottom, because creating an ancestor that exists may fail with `NoAuth`
 /// instead of `NodeExists`.
 fn create_parents_with(session: &Session, path: &str, acl: &[Acl]) -> CallResult<()> {
-    let create = |parent| match session.create(parent, None, acl, CreateMode::PERSISTENT, -1) {
+    let create = |parent| match session.create(parent, None, acl, CreateMode::PERSISTENT, NO_TTL) {
         Err(error) if !error.is(ErrorCode::NODE_EXISTS) => Err(error),
         _ => Ok(()),
     };
+
     let mut missing = Vec::new();
     for (end, _) in path.rmatch_indices('/').filter(|(end, _)| *end > 0) {
         match create(&path[..end]) {
@@ -129,13 +142,14 @@ fn create_parents_with(session: &Session, path: &str, acl: &[Acl]) -> CallResult
 }
 
 pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (path, is_base64) = (arguments.operand(1), arguments.parsed.has("b"));
+    let path = arguments.operand(1);
+    let is_base64 = arguments.parsed.has("b");
     let file = arguments.switch_value("file");
     let data = match file {
         Some(_) if arguments.parsed.operands.len() > 2 => {
             return Err(Failure::refused("set takes data or --file, not both"));
         }
-        // Programs break base64 into lines.
+        // Tools such as `base64` wrap their output into lines.
         Some(file) if is_base64 => {
             decode_base64(&text::data(&read_data(file)?).split_whitespace().collect::<String>())?
         }
@@ -144,9 +158,11 @@ pub(super) fn set(context: &Context<'_>, arguments: Arguments) -> Result<(), Fai
         None => arguments.operand(2).as_bytes().to_vec(),
     };
     let version = text::version(arguments.parsed.value("v"))?;
+
     // Without --file the message stays zkCli's.
     let explained = |error| Failure::from(error).with_size_hint(file.map_or(0, |_| data.len()));
     let stat = context.session.set(path, &data, version).map_err(explained)?;
+
     if context.console.is_json() {
         context.console.value(&context.object(json!({"path": path}), Some(&stat)));
     } else if arguments.parsed.has("s") {
@@ -174,14 +190,19 @@ fn read_data(name: &str) -> Result<Vec<u8>, Failure> {
 
 /// Decodes base64 as Java's basic decoder does, without requiring padding, and with its messages.
 fn decode_base64(text: &str) -> Result<Vec<u8>, Failure> {
-    let invalid = |message: String| Err(Failure::uncaught("IllegalArgumentException", &message));
     const ENDING: &str = "Input byte array has wrong 4-byte ending unit";
+    let invalid = |message: String| Err(Failure::uncaught("IllegalArgumentException", &message));
+
     // Java encodes the text in Latin-1, with question marks for other characters.
     let source: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap_or(b'?')).collect();
     if source.len() == 1 {
         return invalid("Input byte[] should at least have 2 bytes for base64 bytes".to_owned());
     }
-    let (mut decoded, mut bits, mut count) = (Vec::with_capacity(source.len() * 3 / 4), 0u32, 0);
+
+    let mut decoded = Vec::with_capacity(source.len() * 3 / 4);
+    let mut bits = 0u32;
+    // The digits of the current group of four, which `bits` holds.
+    let mut count = 0;
     let mut at = 0;
     while at < source.len() {
         let byte = source[at];
@@ -202,13 +223,16 @@ fn decode_base64(text: &str) -> Result<Vec<u8>, Failure> {
             }
             _ => return invalid(format!("Illegal base64 character {}", signed_hex(byte))),
         };
+
         bits = bits << 6 | u32::from(digit);
         count += 1;
         if count == 4 {
             decoded.extend_from_slice(&bits.to_be_bytes()[1..]);
-            (bits, count) = (0, 0);
+            bits = 0;
+            count = 0;
         }
     }
+
     match count {
         1 => return invalid("Last unit does not have enough valid bits".to_owned()),
         2 => decoded.push((bits >> 4) as u8),
@@ -233,6 +257,7 @@ pub(super) fn delete(context: &Context<'_>, arguments: Arguments) -> Result<(), 
                       version] path' instead.";
         context.console.error(advice);
     }
+
     let version = text::version(arguments.parsed.value("v"))?;
     let path = arguments.operand(1);
     context.session.delete(path, version)?;

@@ -1,7 +1,7 @@
 //! Warns about or skips `/keeper` during an import. An export from ClickHouse Keeper has znodes
 //! there that make ClickHouse mistake any server for Keeper, and hang.
 
-use super::target;
+use super::target_path;
 use crate::commands::Context;
 use crate::export::Node;
 use crate::failure::Failure;
@@ -35,12 +35,13 @@ impl<'a> KeeperFilter<'a> {
     /// Returns whether a znode is to be imported.
     pub fn includes(&self, node: &Node) -> bool {
         let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
-        !self.skips || !target(&self.server_root, node).strip_prefix(ROOT).is_some_and(is_below)
+        !self.skips
+            || !target_path(&self.server_root, node).strip_prefix(ROOT).is_some_and(is_below)
     }
 
     /// Counts a znode that is left out, and warns of one that makes ClickHouse hang.
     pub fn note(&mut self, node: &Node, progress: &Progress) {
-        let path = target(&self.server_root, node);
+        let path = target_path(&self.server_root, node);
         if !self.includes(node) {
             self.skipped += 1;
         } else if MARKER_PATHS.contains(&path.as_str()) {

@@ -22,6 +22,7 @@ use std::path::Path;
 pub fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(1);
     path::validate(root, false).map_err(CallError::Path)?;
+
     let file = arguments.parsed.operands.get(2);
     let name = file.map_or("standard output", String::as_str);
     let (mut out, target) = match file {
@@ -30,12 +31,13 @@ pub fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
                 .map_err(|error| file_failure("write", name, &error))?;
             (Box::new(BufWriter::new(Interruptible::new(out))) as Box<dyn Write>, Some(target))
         }
-        None => (Box::new(Lines(context)) as Box<dyn Write>, None),
+        None => (Box::new(ConsoleWriter(context)) as Box<dyn Write>, None),
     };
     context.session.summarize_changes(match &target {
         Some(target) if target.is_atomic() => format!("Nothing was written to {name}"),
         _ => format!("The export to {name} is incomplete"),
     });
+
     let mut exporter = Exporter {
         context,
         root,
@@ -46,7 +48,8 @@ pub fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
         out: &mut *out,
         name,
     };
-    exporter.line(export::header(root))?;
+    exporter.write_line(export::header(root))?;
+
     let progress = if file.is_none() && context.console.prints_to_terminal {
         Progress::hidden()
     } else {
@@ -57,14 +60,16 @@ pub fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
         if export::is_system_znode(root, path) { Ok(()) } else { exporter.request_znode(path) }
     })?;
     while !exporter.in_flight.is_empty() {
-        exporter.take()?;
+        exporter.await_oldest()?;
     }
+
     let count = exporter.count;
-    exporter.line(export::end(count))?;
+    exporter.write_line(export::end(count))?;
     out.flush()
         .and_then(|()| target.map_or_else(files::sync_stdout, Target::keep))
         .map_err(|error| file_failure("write", name, &error))?;
     drop(progress);
+
     context.session.summarize_changes(format!("The export to {name} is complete"));
     if let Some(name) = file {
         context.print_result(
@@ -75,10 +80,9 @@ pub fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     Ok(())
 }
 
-/// Writes to the console.
-struct Lines<'a>(&'a Context<'a>);
+struct ConsoleWriter<'a>(&'a Context<'a>);
 
-impl Write for Lines<'_> {
+impl Write for ConsoleWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.console.bytes(bytes);
         Ok(bytes.len())
@@ -95,17 +99,20 @@ struct Exporter<'a> {
     root: &'a str,
     with_ephemerals: bool,
     accepts_masked: bool,
+    /// Each znode's path, and its getData and getACL requests.
     in_flight: RequestWindow<(String, Pending, Pending)>,
     count: u64,
     out: &'a mut dyn Write,
+    /// The name of the output, for messages.
     name: &'a str,
 }
 
 impl Exporter<'_> {
     fn request_znode(&mut self, path: &str) -> Result<(), Failure> {
         while self.in_flight.is_full() {
-            self.take()?;
+            self.await_oldest()?;
         }
+
         let wire = wire_text(path);
         let data =
             self.context.session.send(&Operation::GetData { path: &wire, watch: None }, path)?;
@@ -114,21 +121,25 @@ impl Exporter<'_> {
         Ok(())
     }
 
-    fn take(&mut self) -> Result<(), Failure> {
+    /// Waits for the oldest znode in flight, and writes it.
+    fn await_oldest(&mut self) -> Result<(), Failure> {
         let Some((path, data, acl)) = self.in_flight.pop() else { return Ok(()) };
-        let at = self.context.session.at(&path);
-        let (data, acl) = match (data.wait().map_err(&at), acl.wait().map_err(&at)) {
+        let error_at = self.context.session.error_at(&path);
+        let (data, acl) = match (data.wait().map_err(&error_at), acl.wait().map_err(&error_at)) {
+            // The znode was deleted meanwhile.
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => return Ok(()),
             (data, acl) => (data?, acl?),
         };
         self.in_flight.note_reply(data.len());
-        let broken = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone()));
-        let (data, stat) = reply::data(&data).map_err(broken)?;
-        let (entries, _) = reply::acl(&acl).map_err(broken)?;
+
+        let malformed = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.clone()));
+        let (data, stat) = reply::data(&data).map_err(malformed)?;
+        let (entries, _) = reply::acl(&acl).map_err(malformed)?;
         let kind = Kind::of(stat.ephemeral_owner);
         if matches!(kind, Kind::Ephemeral(_)) && !self.with_ephemerals {
             return Ok(());
         }
+
         let entries: Vec<Acl> = entries
             .iter()
             .map(|entry| Acl {
@@ -145,6 +156,7 @@ impl Exporter<'_> {
             kind,
             next_sequence,
         };
+
         if let Some(id) = node.masked_id().filter(|_| !self.accepts_masked) {
             return Err(Failure::refused(text::escape_controls(&format!(
                 "The ACL of {path} has digest:{id}. The server masks hashes for clients without \
@@ -152,12 +164,13 @@ impl Exporter<'_> {
                  with `addauth` before `export`, or accept such ACLs with `export -m`"
             ))));
         }
+
         self.count += 1;
-        self.line(node.line())
+        self.write_line(node.line())
     }
 
     /// Writes a line with one call, so that no event comes in between on the console.
-    fn line(&mut self, mut line: String) -> Result<(), Failure> {
+    fn write_line(&mut self, mut line: String) -> Result<(), Failure> {
         interrupt::check()?;
         line.push('\n');
         self.out

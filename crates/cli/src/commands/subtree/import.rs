@@ -6,7 +6,7 @@ use super::clickhouse::KeeperFilter;
 use super::plan::{AclMatch, OnExisting, Plan, State};
 use super::report::{MAX_LISTED_ZNODES, Report};
 use super::window::RequestWindow;
-use super::{file_failure, target};
+use super::{file_failure, target_path};
 use crate::commands::sequences::{self, LaggingCounter, SequenceCounters};
 use crate::commands::{Arguments, Context, export_file};
 use crate::export::{Kind, Node};
@@ -15,6 +15,7 @@ use crate::files;
 use crate::interrupt;
 use crate::path;
 use crate::progress::Progress;
+use crate::session::{ANY_VERSION, NO_TTL};
 use crate::text;
 use oxkeeper_driver::client::CreateMode;
 use oxkeeper_driver::{Acl, Pending};
@@ -27,7 +28,7 @@ const EXIT_COUNTERS_BEHIND: u8 = 3;
 type Visitor<'a> = &'a mut dyn FnMut(Node) -> Result<(), Failure>;
 
 pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
-    let (name, root) = (arguments.operand(1), arguments.operand(2));
+    let root = arguments.operand(2);
     path::validate(root, false).map_err(CallError::Path)?;
     let on_existing = match (arguments.parsed.has("f"), arguments.has_switch("skip-existing")) {
         (true, true) => return Err(Failure::refused("Use -f or --skip-existing, not both")),
@@ -49,6 +50,7 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     source.read(&mut |node| plan.add(node).map(|()| progress.add(1)))?;
     plan.await_all()?;
     drop(progress);
+
     source.filter.report();
     plan.warn();
     if is_dry_run {
@@ -56,22 +58,14 @@ pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure
     }
     let (states, sequences) = plan.approve()?;
 
-    let report = Report::new(root, states.len() as u64, source.count - states.len() as u64);
+    let total = states.len() as u64;
+    let report = Report::new(root, total, source.count - total);
     let in_flight = RequestWindow::for_writes();
     let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
-    let (progress, mut states) = (Progress::znodes("Importing", Some(source.count)), states.iter());
-    let read = source.read(&mut |node| {
-        progress.add(1);
-        if !matches!(node.kind, Kind::Ephemeral(_)) {
-            let changed = || Failure::refused(format!("{name} has changed during the import"));
-            importer.add(node, *states.next().ok_or_else(changed)?);
-        }
-        importer.report.failure().map_or(Ok(()), |failure| Err(failure.clone()))
-    });
-    importer.await_all();
-    drop(progress);
+    let result = importer.import_all(&source, &states);
+
     let report = importer.report;
-    match report.failure().cloned().or(read.and_then(|()| Ok(interrupt::check()?)).err()) {
+    match report.failure().cloned().or(result.and_then(|()| Ok(interrupt::check()?)).err()) {
         Some(failure) => Err(report.print_incomplete(context, failure)),
         None => restore_counters(context, &report, sequences, max_children),
     }
@@ -93,7 +87,7 @@ fn restore_counters(
 struct Source<'a> {
     name: &'a str,
     /// The znodes of standard input or a pipe. A file is read again instead.
-    held: Option<Vec<Node>>,
+    buffered: Option<Vec<Node>>,
     filter: KeeperFilter<'a>,
     opens_acls: bool,
     /// The number of znodes that [`Self::read`] passes on.
@@ -102,11 +96,14 @@ struct Source<'a> {
 
 impl<'a> Source<'a> {
     fn validate(context: &'a Context<'a>, arguments: &'a Arguments) -> Result<Self, Failure> {
-        let (name, opens_acls) = (arguments.operand(1), arguments.parsed.has("n"));
+        let name = arguments.operand(1);
+        let opens_acls = arguments.parsed.has("n");
         let skips_keeper = arguments.has_switch("skip-keeper");
         let mut filter = KeeperFilter::new(context, arguments.operand(2), skips_keeper)?;
+
         let is_file = name != "-" && fs::metadata(name).is_ok_and(|metadata| metadata.is_file());
-        let (mut held, mut count) = ((!is_file).then(Vec::new), 0);
+        let mut buffered = (!is_file).then(Vec::new);
+        let mut count = 0;
         // Standard input may be the terminal.
         let progress = if is_file { Progress::znodes("Reading", None) } else { Progress::hidden() };
         read_nodes(name, &mut |node| {
@@ -117,13 +114,13 @@ impl<'a> Source<'a> {
                     refuse_masked(name, &node)?;
                 }
                 count += 1;
-                if let Some(held) = &mut held {
-                    held.push(node);
+                if let Some(buffered) = &mut buffered {
+                    buffered.push(node);
                 }
             }
             Ok(())
         })?;
-        Ok(Self { name, held, filter, opens_acls, count })
+        Ok(Self { name, buffered, filter, opens_acls, count })
     }
 
     /// Passes on the znodes in order, with the ACLs that they are to get.
@@ -135,7 +132,7 @@ impl<'a> Source<'a> {
             }
             if self.filter.includes(&node) { each(node) } else { Ok(()) }
         };
-        match &self.held {
+        match &self.buffered {
             Some(nodes) => nodes.iter().cloned().try_for_each(admit),
             None => read_nodes(self.name, &mut admit),
         }
@@ -176,6 +173,7 @@ fn lagging_counters_failure(lagging: &[LaggingCounter]) -> Failure {
         message +=
             &format!("\n  {path}: next sequence number is {next}, expected {target}{reason}");
     }
+
     if lagging.len() > MAX_LISTED_ZNODES {
         message += &format!("\n  and {} more", lagging.len() - MAX_LISTED_ZNODES);
     }
@@ -195,18 +193,39 @@ struct Importer<'a> {
 }
 
 impl Importer<'_> {
+    /// Reads the export once more and writes it. `states` has the plan for each znode that is not
+    /// ephemeral.
+    fn import_all(&mut self, source: &Source<'_>, states: &[State]) -> Result<(), Failure> {
+        let name = source.name;
+        let progress = Progress::znodes("Importing", Some(source.count));
+        let mut states = states.iter();
+        let result = source.read(&mut |node| {
+            progress.add(1);
+            if !matches!(node.kind, Kind::Ephemeral(_)) {
+                let changed = || Failure::refused(format!("{name} has changed during the import"));
+                self.add(node, *states.next().ok_or_else(changed)?);
+            }
+            self.report.failure().map_or(Ok(()), |failure| Err(failure.clone()))
+        });
+
+        // Also after a failure, so that the report accounts for every request.
+        self.await_all();
+        result
+    }
+
     /// Imports a znode, unless an earlier one turns out to have failed.
     fn add(&mut self, node: Node, state: State) {
         // A server closes the connection at a request that is too long for it, and all requests in
         // flight then fail alike. So a large znode is sent alone.
         let is_large = node.data.as_ref().is_some_and(|data| data.len() >= LARGE_REQUEST_BYTES);
         while self.in_flight.is_full() || (is_large && !self.in_flight.is_empty()) {
-            self.take();
+            self.await_oldest();
         }
         if self.report.failure().is_some() {
             return;
         }
-        let path = target(self.root, &node);
+
+        let path = target_path(self.root, &node);
         match state {
             State::Missing => self.create(path, node),
             State::Exists(acl) => self.keep_or_replace(&path, &node, acl),
@@ -216,14 +235,15 @@ impl Importer<'_> {
         }
     }
 
-    /// Requests the creation of a znode. The requests of a session are carried out in order, so
+    /// Requests the creation of a znode. The requests of a session are executed in order, so
     /// that parents exist before their children.
     fn create(&mut self, path: String, node: Node) {
         let (mode, ttl_ms) = match node.kind {
-            Kind::Container => (CreateMode::CONTAINER, -1),
+            Kind::Container => (CreateMode::CONTAINER, NO_TTL),
             Kind::Ttl(ttl_ms) => (CreateMode::PERSISTENT_WITH_TTL, ttl_ms),
-            Kind::Persistent | Kind::Ephemeral(_) => (CreateMode::PERSISTENT, -1),
+            Kind::Persistent | Kind::Ephemeral(_) => (CreateMode::PERSISTENT, NO_TTL),
         };
+
         let sent = self.context.session.call_unchecked(&path, |zk| {
             zk.send_create(&path, node.data.as_deref(), &node.acl, mode, ttl_ms)
         });
@@ -236,13 +256,13 @@ impl Importer<'_> {
 
     fn await_all(&mut self) {
         while !self.in_flight.is_empty() {
-            self.take();
+            self.await_oldest();
         }
     }
 
-    fn take(&mut self) {
+    fn await_oldest(&mut self) {
         let Some((path, node, pending)) = self.in_flight.pop() else { return };
-        match pending.wait().map_err(self.context.session.at(&path)) {
+        match pending.wait().map_err(self.context.session.error_at(&path)) {
             Ok(_) => self.report.created += 1,
             // Another client has created it since the check.
             Err(error)
@@ -259,16 +279,19 @@ impl Importer<'_> {
         if self.on_existing != OnExisting::Replace {
             return self.report.keep(path);
         }
-        let (session, data) = (self.context.session, node.data.as_deref().unwrap_or_default());
-        if let Err(error) = session.set(path, data, -1) {
+
+        let session = self.context.session;
+        let data = node.data.as_deref().unwrap_or_default();
+        if let Err(error) = session.set(path, data, ANY_VERSION) {
             return self.report.fail(path, node, "setData", error);
         }
         self.report.replaced += 1;
+
         if self.keeps_acls || acl == AclMatch::Same {
             return;
         }
         // A masked hash may also be what an earlier `import -m` has stored, which this repairs.
-        if let Err(error) = session.set_acl(path, &node.acl, -1)
+        if let Err(error) = session.set_acl(path, &node.acl, ANY_VERSION)
             && !(acl == AclMatch::Masked && error.is(ErrorCode::NO_AUTH))
         {
             self.report.fail(path, node, "setACL", error);

@@ -2,7 +2,7 @@
 //! only reads, so it cannot tell whether the server would permit the writes.
 
 use super::report::MAX_LISTED_ZNODES;
-use super::target;
+use super::target_path;
 use super::window::RequestWindow;
 use crate::commands::Context;
 use crate::commands::sequences::{SequenceCounters, children_created};
@@ -22,8 +22,8 @@ const REMEDY: &str = "`import --skip-existing` keeps them and creates only the m
 /// What an import does about a znode that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnExisting {
-    /// One that differs from the export is a conflict. Equal ones are none, so that an import can
-    /// be run again.
+    /// A znode that differs from the export is a conflict. An equal one is not, so that an import
+    /// can be run again.
     KeepIfSame,
     Keep,
     Replace,
@@ -71,6 +71,7 @@ pub struct Plan<'a> {
     on_existing: OnExisting,
     keeps_acls: bool,
     is_dry_run: bool,
+    /// Each znode's path on the server, and its getData and getACL requests.
     in_flight: RequestWindow<(String, Node, Pending, Pending)>,
     /// One for each znode that is not ephemeral, in the order of the file.
     states: Vec<State>,
@@ -83,7 +84,7 @@ pub struct Plan<'a> {
     ephemerals: HashSet<String>,
     /// The first parent in which a missing znode cannot be created.
     bad_parent: Option<(String, BadParent)>,
-    /// The existing znodes that are no conflict, although the server may delete them by itself.
+    /// The existing znodes that are not a conflict, although the server may delete them.
     transient: Vec<(String, Kind)>,
     /// The number of ACLs that are [`AclMatch::Masked`].
     masked: u64,
@@ -136,22 +137,27 @@ impl<'a> Plan<'a> {
             return Ok(());
         }
         while self.in_flight.is_full() {
-            self.take()?;
+            self.await_oldest()?;
         }
-        let path = target(self.root, &node);
+
+        let path = target_path(self.root, &node);
         self.sequences.note(&path, node.next_sequence);
-        let (session, wire) = (self.context.session, wire_text(&path));
+        let session = self.context.session;
+        let wire = wire_text(&path);
+
         // A getData of the missing /keeper/feature_flags would enable ClickHouse's extensions, and
         // the server would close this connection when the import creates that znode. A chroot may
         // hide the start of the path.
         if path.ends_with("/feature_flags") {
             self.await_all()?;
             let acl = session.send(&Operation::GetAcl { path: &wire }, &path)?.wait();
-            if acl.map_err(session.at(&path)).is_err_and(|error| error.is(ErrorCode::NO_NODE)) {
+            if acl.map_err(session.error_at(&path)).is_err_and(|error| error.is(ErrorCode::NO_NODE))
+            {
                 self.known.insert(path.clone());
                 return self.note_missing(&path, &node);
             }
         }
+
         let data = session.send(&Operation::GetData { path: &wire, watch: None }, &path)?;
         let acl = session.send(&Operation::GetAcl { path: &wire }, &path)?;
         let bytes = node.data.as_ref().map_or(0, Vec::len);
@@ -162,18 +168,19 @@ impl<'a> Plan<'a> {
     /// Completes the comparison.
     pub fn await_all(&mut self) -> Result<(), Failure> {
         while !self.in_flight.is_empty() {
-            self.take()?;
+            self.await_oldest()?;
         }
         Ok(())
     }
 
-    fn take(&mut self) -> Result<(), Failure> {
+    fn await_oldest(&mut self) -> Result<(), Failure> {
         let Some((path, node, data, acl)) = self.in_flight.pop() else { return Ok(()) };
         self.known.insert(path.clone());
-        let at = self.context.session.at(&path);
-        let data = data.wait().map_err(&at);
+
+        let error_at = self.context.session.error_at(&path);
+        let data = data.wait().map_err(&error_at);
         self.in_flight.note_reply(data.as_ref().map_or(0, |data| data.len()));
-        let (differences, acl) = match (data, acl.wait().map_err(&at)) {
+        let (differences, acl) = match (data, acl.wait().map_err(&error_at)) {
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => {
                 return self.note_missing(&path, &node);
             }
@@ -183,24 +190,31 @@ impl<'a> Plan<'a> {
             }
             (data, acl) => self.compare(&path, &node, &data?, &acl?)?,
         };
+        self.note_existing(&path, &differences, acl);
+        Ok(())
+    }
+
+    /// Decides what the import does with an existing znode, which differs in these parts.
+    fn note_existing(&mut self, path: &str, differences: &[&'static str], acl: AclMatch) {
         self.states.push(State::Exists(acl));
         // The root always exists, and stays as it is without `-f`.
         let is_root = path == "/";
         if !is_root {
-            self.first_existing.get_or_insert_with(|| path.clone());
+            self.first_existing.get_or_insert_with(|| path.to_owned());
         }
+
         let action = match self.on_existing {
             OnExisting::Replace if !differences.is_empty() => {
                 self.replaced += 1;
-                self.sequences.note_change(&path, 0);
+                self.sequences.note_change(path, 0);
                 "replace"
             }
             _ if differences.is_empty() || is_root => {
                 self.unchanged += 1;
-                return Ok(());
+                return;
             }
             OnExisting::KeepIfSame => {
-                self.conflicts.push((path.clone(), differences.clone()));
+                self.conflicts.push((path.to_owned(), differences.to_vec()));
                 "exists"
             }
             OnExisting::Keep | OnExisting::Replace => {
@@ -208,13 +222,13 @@ impl<'a> Plan<'a> {
                 "keep"
             }
         };
+
         if self.is_dry_run {
             self.context.print_result(
-                || line(action, &path, &differences),
+                || line(action, path, differences),
                 || json!({"would": action, "path": path, "differences": differences}),
             );
         }
-        Ok(())
     }
 
     fn note_missing(&mut self, path: &str, node: &Node) -> Result<(), Failure> {
@@ -231,11 +245,13 @@ impl<'a> Plan<'a> {
         if self.ephemerals.contains(parent) {
             self.note_bad_parent(parent, BadParent::Ephemeral);
         }
+
         self.sequences.note_change(path, 0);
         self.sequences.note_change(parent, 1);
         self.states.push(State::Missing);
         self.created += 1;
         *self.counters.entry(parent.to_owned()).or_default() += 1;
+
         if self.is_dry_run {
             let bytes = node.data.as_ref().map_or(0, Vec::len);
             self.context.print_result(
@@ -268,11 +284,12 @@ impl<'a> Plan<'a> {
         data: &[u8],
         acl: &[u8],
     ) -> Result<(Vec<&'static str>, AclMatch), CallError> {
-        let broken = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned()));
-        let (data, stat) = reply::data(data).map_err(broken)?;
-        let (entries, _) = reply::acl(acl).map_err(broken)?;
+        let malformed = |_| CallError::Keeper(ErrorCode::MARSHALLING_ERROR, Some(path.to_owned()));
+        let (data, stat) = reply::data(data).map_err(malformed)?;
+        let (entries, _) = reply::acl(acl).map_err(malformed)?;
         self.note_stat(path, &stat);
-        let matches = entries.iter().zip(&node.acl).map(|(entry, wanted)| {
+
+        let acl_matches = entries.iter().zip(&node.acl).map(|(entry, wanted)| {
             let id = text::data(entry.id);
             let user = wanted.id.split(':').next();
             if entry.perms != wanted.perms || text::data(entry.scheme) != wanted.scheme {
@@ -285,19 +302,21 @@ impl<'a> Plan<'a> {
                 AclMatch::Other
             }
         });
-        let acl = match matches.max() {
+        let acl = match acl_matches.max() {
             _ if self.keeps_acls => AclMatch::Same,
             Some(worst) if entries.len() == node.acl.len() => worst,
             _ => AclMatch::Other,
         };
         self.masked += u64::from(acl == AclMatch::Masked);
         let is_same_data = data.unwrap_or_default() == node.data.as_deref().unwrap_or_default();
+
         // The server may delete a znode of any kind but persistent, and no request changes a kind.
         let kind = Kind::of(stat.ephemeral_owner);
         let is_transient = kind != Kind::Persistent && kind != node.kind;
         if is_transient && self.on_existing != OnExisting::KeepIfSame {
             self.transient.push((path.to_owned(), kind));
         }
+
         let parts = [
             ("data", !is_same_data),
             ("ACL", acl == AclMatch::Other),
@@ -317,12 +336,14 @@ impl<'a> Plan<'a> {
             };
             warn(format!("{path} stays {kind}, unlike in the export, so the server may delete it"));
         }
+
         if self.transient.len() > MAX_LISTED_ZNODES {
             warn(format!(
                 "{} more znodes keep a type that differs from the export",
                 self.transient.len() - MAX_LISTED_ZNODES
             ));
         }
+
         if self.masked > 0 {
             warn(format!(
                 "the digest hashes of {} existing znodes are masked. Without ADMIN permission \
@@ -345,10 +366,12 @@ impl<'a> Plan<'a> {
             );
             return Err(CallError::Keeper(code, Some(parent)).into());
         }
+
         let count = self.conflicts.len();
         if count == 0 {
             return Ok((self.states, self.sequences));
         }
+
         let text = || {
             let named = self.conflicts.iter().take(MAX_LISTED_ZNODES);
             let lines: Vec<String> =
@@ -362,27 +385,18 @@ impl<'a> Plan<'a> {
             let paths: Vec<&String> = self.conflicts.iter().map(|(path, _)| path).collect();
             json!({"path": self.root, "created": 0, "conflicts": paths})
         });
+
         // Scripts know this error, which a create of the first existing znode gets.
         Err(CallError::Keeper(ErrorCode::NODE_EXISTS, self.first_existing).into())
     }
 
-    /// Prints the counters and the sum of a dry run. Fails if the import would.
+    /// Prints the counters and the summary of a dry run. Fails if the import would.
     pub fn print(self, max_children: u64) -> Result<(), Failure> {
-        let (mut raised, mut children) = (0, 0);
-        for (path, wanted) in self.sequences.targets() {
-            let next = self.counters.get(path).copied().unwrap_or(0);
-            let is_exempt = self.unreadable.contains(path) && !self.sequences.may_lag(path);
-            if u64::from(wanted) > next && !is_exempt {
-                raised += 1;
-                children += u64::from(wanted) - next;
-                self.context.print_result(
-                    || format!("counter  {path}  (from {next} to {wanted})"),
-                    || json!({"would": "raise", "path": path, "from": next, "to": wanted}),
-                );
-            }
-        }
+        let (raised, children) = self.print_counters();
+
         let Self { root, created, replaced, unchanged, skipped, .. } = self;
-        let (needs_all, conflicts) = (children > max_children, self.conflicts.len());
+        let needs_all = children > max_children;
+        let conflicts = self.conflicts.len();
         let rewritten = if self.on_existing == OnExisting::Replace { unchanged } else { 0 };
         self.context.print_result(
             || {
@@ -410,6 +424,7 @@ impl<'a> Plan<'a> {
                 })
             },
         );
+
         let obstacle = match self.bad_parent {
             Some((parent, cause)) => cause.text(&parent),
             None if conflicts > 0 => {
@@ -418,6 +433,26 @@ impl<'a> Plan<'a> {
             None => return Ok(()),
         };
         Err(Failure::refused(format!("The import would fail: {obstacle}")))
+    }
+
+    /// Prints the counters that the import would raise. Returns their number, and the number of
+    /// children that this needs.
+    fn print_counters(&self) -> (u64, u64) {
+        let mut raised = 0;
+        let mut children = 0;
+        for (path, wanted) in self.sequences.targets() {
+            let next = self.counters.get(path).copied().unwrap_or(0);
+            let is_exempt = self.unreadable.contains(path) && !self.sequences.may_lag(path);
+            if u64::from(wanted) > next && !is_exempt {
+                raised += 1;
+                children += u64::from(wanted) - next;
+                self.context.print_result(
+                    || format!("counter  {path}  (from {next} to {wanted})"),
+                    || json!({"would": "raise", "path": path, "from": next, "to": wanted}),
+                );
+            }
+        }
+        (raised, children)
     }
 }
 

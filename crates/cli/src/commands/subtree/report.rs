@@ -7,7 +7,7 @@ use crate::export::Node;
 use crate::failure::{CANCELLED, CallError, Failure};
 use serde_json::{Value, json};
 
-/// The number of znodes that a text names. JSON names all.
+/// The number of znodes that text output lists. JSON lists all.
 pub const MAX_LISTED_ZNODES: usize = 20;
 
 /// The results of the znodes that an import has reached, which are the first ones of its file.
@@ -19,14 +19,13 @@ pub struct Report<'a> {
     pub created: u64,
     pub replaced: u64,
     kept: u64,
-    failed: Vec<Failed>,
+    failed: Vec<FailedRequest>,
 }
 
-/// A request that has not succeeded.
-struct Failed {
+struct FailedRequest {
     path: String,
     operation: &'static str,
-    /// Whether it got no reply, so that the server may have carried it out.
+    /// Whether it got no reply, so that the server may have executed it.
     is_unknown: bool,
     failure: Failure,
 }
@@ -46,10 +45,11 @@ impl<'a> Report<'a> {
         if error.is(CANCELLED) && operation != "setACL" {
             return;
         }
+
         let is_unknown = error.is_result_unknown();
         let bytes = node.data.as_ref().map_or(0, Vec::len);
         let failure = Failure::from(error).with_size_hint(bytes);
-        self.failed.push(Failed { path: path.to_owned(), operation, is_unknown, failure });
+        self.failed.push(FailedRequest { path: path.to_owned(), operation, is_unknown, failure });
     }
 
     /// Returns the first failure.
@@ -70,11 +70,13 @@ impl<'a> Report<'a> {
         // A znode whose setACL has failed has its new data, and counts as replaced already.
         let unwritten = self.failed.iter().filter(|failed| failed.operation != "setACL").count();
         let reached = self.created + self.replaced + self.kept + unwritten as u64;
-        let (total, not_attempted) = (self.total, self.total - reached);
+        let total = self.total;
+        let not_attempted = total - reached;
         let unknown = self.failed.iter().filter(|failed| failed.is_unknown).count();
+
         let text = || {
             let mut lines: Vec<String> =
-                self.failed.iter().take(MAX_LISTED_ZNODES).map(Failed::line).collect();
+                self.failed.iter().take(MAX_LISTED_ZNODES).map(FailedRequest::line).collect();
             if self.failed.len() > MAX_LISTED_ZNODES {
                 lines.push(format!("and {} more", self.failed.len() - MAX_LISTED_ZNODES));
             }
@@ -92,10 +94,11 @@ impl<'a> Report<'a> {
             summary["notAttempted"] = not_attempted.into();
             for (key, is_unknown) in [("failed", false), ("unknown", true)] {
                 let listed = self.failed.iter().filter(|failed| failed.is_unknown == is_unknown);
-                summary[key] = listed.map(Failed::value).collect();
+                summary[key] = listed.map(FailedRequest::value).collect();
             }
             summary
         });
+
         let state = format!(
             "The import is incomplete: {} of {total} znodes were created and {} replaced",
             self.created, self.replaced
@@ -127,7 +130,7 @@ impl<'a> Report<'a> {
     }
 }
 
-impl Failed {
+impl FailedRequest {
     fn line(&self) -> String {
         let Self { path, operation, is_unknown, failure } = self;
         let result = if *is_unknown { "unknown" } else { "failed" };

@@ -12,7 +12,7 @@ const FIRST_REPLY_BYTES: usize = 1 << 20;
 pub struct RequestWindow<T> {
     entries: VecDeque<(T, usize)>,
     bytes: usize,
-    /// The length of a reply is unknown when its request is sent, so recent ones stand for it.
+    /// The length of a reply is unknown when its request is sent, so recent ones are the estimate.
     reply_bytes: usize,
 }
 
@@ -59,7 +59,9 @@ mod tests {
     fn large_znodes_reduce_the_requests_in_flight() {
         for (bytes, reply_bytes, expected) in [(10, 100, 256), (1 << 20, 100, 8), (0, 2 << 20, 8)] {
             let mut window = RequestWindow::for_reads();
-            (0..20).for_each(|_| window.note_reply(reply_bytes));
+            for _ in 0..20 {
+                window.note_reply(reply_bytes);
+            }
             for _ in 0..2 {
                 while !window.is_full() {
                     window.push((), bytes);
