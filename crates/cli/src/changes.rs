@@ -44,6 +44,7 @@ impl Changes {
         if let Some(summary) = self.own_summary {
             return summary;
         }
+
         let done = self.done.text().map(|done| format!("Done: {done}"));
         let unknown = self.unknown.text().map(|unknown| {
             format!("Result unknown: {unknown} got no reply, and may still take effect")

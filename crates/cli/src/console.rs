@@ -24,7 +24,7 @@ const CHUNK_BYTES: usize = 4096;
 /// Standard output and standard error.
 pub struct Console {
     streams: Mutex<Streams>,
-    /// Whether to print events.
+    /// Whether to print watch events, as set by `printwatches`.
     pub prints_watches: AtomicBool,
     is_json: AtomicBool,
     /// Whether standard output is a terminal.
@@ -62,11 +62,11 @@ impl Console {
         self.is_json.store(is_json, Ordering::Relaxed);
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Streams) -> T) -> T {
+    fn with_streams<T>(&self, work: impl FnOnce(&mut Streams) -> T) -> T {
         work(&mut unpoisoned(self.streams.lock()))
     }
 
-    /// Returns bytes as they may go to standard output.
+    /// Escapes control characters if standard output is a terminal.
     fn escape<'a>(&self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         if self.prints_to_terminal {
             text::for_terminal(&String::from_utf8_lossy(bytes)).into_bytes().into()
@@ -81,6 +81,7 @@ impl Console {
         if !self.prints_to_terminal || interrupt::is_pending() {
             return ok_or_exit(streams.out.write_all(&self.escape(bytes)));
         }
+
         for chunk in self.escape(bytes).chunks(CHUNK_BYTES) {
             ok_or_exit(streams.out.write_all(chunk));
             if interrupt::is_pending() {
@@ -96,12 +97,12 @@ impl Console {
 
     /// Prints bytes that need not be text.
     pub fn bytes(&self, bytes: &[u8]) {
-        self.with(|streams| self.write(streams, bytes));
+        self.with_streams(|streams| self.write(streams, bytes));
     }
 
     /// Prints a line.
     pub fn line(&self, text: &str) {
-        self.with(|streams| {
+        self.with_streams(|streams| {
             self.write(streams, text.as_bytes());
             ok_or_exit(streams.out.write_all(b"\n"));
         });
@@ -119,7 +120,8 @@ impl Console {
             (false, true) => Cow::Owned(text::escape_controls(text)),
             (false, false) => Cow::Borrowed(text),
         };
-        self.with(|streams| {
+
+        self.with_streams(|streams| {
             ok_or_exit(streams.out.flush());
             // Without standard error there is no way to report anything.
             let _ = writeln!(std::io::stderr(), "{text}");
@@ -128,42 +130,46 @@ impl Console {
 
     /// Writes buffered output.
     pub fn flush(&self) {
-        self.with(|streams| ok_or_exit(streams.out.flush()));
+        self.with_streams(|streams| ok_or_exit(streams.out.flush()));
     }
 
     /// Sets or removes the line that the user is editing.
     pub fn edit(&self, editing: Option<EditedLine>) {
-        self.with(|streams| streams.editing = editing);
+        self.with_streams(|streams| streams.editing = editing);
     }
 
     /// Redirects events to a channel, or prints them again with `None`.
     pub fn redirect_events(&self, events: Option<Sender<Event>>) {
-        self.with(|streams| streams.events = events);
+        self.with_streams(|streams| streams.events = events);
     }
 
     /// Prints or redirects an event. The client's thread calls this.
     pub fn event(&self, event: Event) {
-        self.with(|streams| {
+        self.with_streams(|streams| {
             if let Some(receiver) = &streams.events {
                 let _ = receiver.send(event);
                 return;
             }
+
             // In JSON output, only changes of watched znodes appear.
             if !self.prints_watches.load(Ordering::Relaxed)
                 || (self.is_json() && event.kind == text::SESSION_EVENT)
             {
                 return;
             }
+
             let text = if self.is_json() {
                 text::escape_controls(&format!("{}\n", event_json(&event)))
             } else {
                 format!("\nWATCHER::\n\n{}\n", text::event(&event))
             };
+
             let (before, after) =
                 streams.editing.as_ref().map_or_else(Default::default, EditedLine::around);
-            ok_or_exit(streams.out.write_all(
-                &[before.as_bytes(), &self.escape(text.as_bytes()), after.as_bytes()].concat(),
-            ));
+            let text = self.escape(text.as_bytes());
+            ok_or_exit(
+                streams.out.write_all(&[before.as_bytes(), &text, after.as_bytes()].concat()),
+            );
             ok_or_exit(streams.out.flush());
         });
     }
@@ -200,7 +206,12 @@ pub fn event_json(event: &Event) -> Value {
     let path =
         if event.kind == text::SESSION_EVENT { Value::Null } else { event.path.clone().into() };
     let zxid = if event.zxid < 0 { Value::Null } else { format!("{:#x}", event.zxid).into() };
-    json!({"event": text::event_type(event.kind), "state": text::event_state(event.state), "path": path, "zxid": zxid})
+    json!({
+        "event": text::event_type(event.kind),
+        "state": text::event_state(event.state),
+        "path": path,
+        "zxid": zxid,
+    })
 }
 
 /// Exits if the output cannot be written. The exit code is 0 if its reader has finished (`oxkeeper

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// A longer file, which may be endless, was named by mistake.
+/// A longer file was named by mistake. It may be endless, as `/dev/zero` is.
 const MAX_BYTES: usize = 64 << 10;
 
 /// `USER:PASSWORD`, which debug output hides.
@@ -36,6 +36,7 @@ pub fn read(file: &Path) -> Result<String, CredentialsError> {
     File::open(file)
         .and_then(|source| source.take(MAX_BYTES as u64).read_to_end(&mut bytes))
         .map_err(CredentialsError::Io)?;
+
     let text = encoding::decode(&bytes);
     let text = text.trim();
     let has_both =
@@ -43,6 +44,7 @@ pub fn read(file: &Path) -> Result<String, CredentialsError> {
     if has_both && bytes.len() < MAX_BYTES && text.chars().all(|c| c.is_ascii_graphic()) {
         return Ok(text.to_owned());
     }
+
     Err(CredentialsError::Invalid(format!(
         "Invalid credentials file {}: expected one line USER:PASSWORD, in ASCII without spaces",
         file.display()

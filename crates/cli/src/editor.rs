@@ -57,9 +57,11 @@ impl LineEditor {
             prompt: prompt.to_owned(),
             columns: tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_col)),
         };
+
         console.flush();
         helper.line_changed("", 0);
         self.0.set_helper(Some(helper));
+
         let read = self.0.readline(prompt);
         console.edit(None);
         match read {
@@ -115,13 +117,11 @@ impl Completer for PathHelper {
         if !token.starts_with('/') {
             let names =
                 commands::names().into_iter().filter(|name| start == 0 && name.starts_with(token));
-            return Ok((
-                start,
-                names
-                    .map(|name| Pair { display: name.to_owned(), replacement: format!("{name} ") })
-                    .collect(),
-            ));
+            let candidate =
+                |name: &str| Pair { display: name.to_owned(), replacement: format!("{name} ") };
+            return Ok((start, names.map(candidate).collect()));
         }
+
         let (parent, prefix) = token.rsplit_once('/').unwrap_or(("", token));
         let parent = if parent.is_empty() { "/" } else { parent };
         Ok((start, self.children(parent, prefix)))
@@ -138,13 +138,14 @@ impl PathHelper {
         }));
     }
 
-    /// Returns the children whose names begin with `prefix`. None without a connection, since the
-    /// completion must not wait.
+    /// Returns the children whose names begin with `prefix`. The list is empty without a
+    /// connection, since the completion must not wait for one.
     fn children(&self, parent: &str, prefix: &str) -> Vec<Pair> {
         let session = self.session.clone();
         if !session.state().is_connected() {
             return Vec::new();
         }
+
         interrupt::reset();
         let path = parent.to_owned();
         let list = move || session.call(&path, |zk| zk.children(&path, false));
@@ -154,6 +155,7 @@ impl PathHelper {
         let Some(Ok((mut names, _))) = interrupt::run_until(list, is_cancelled) else {
             return Vec::new();
         };
+
         // The editor prints them itself. Servers refuse control characters in paths.
         names.retain(|name| name.starts_with(prefix) && !name.contains(char::is_control));
         sort(&mut names);

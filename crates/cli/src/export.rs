@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_driver::Acl;
 use oxkeeper_proto::path::SYSTEM;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// Name and version of the format in the first line.
 pub(crate) const FORMAT: &str = "oxkeeper-export";
@@ -26,11 +26,11 @@ pub(crate) const TTL_MASK: i64 = 0xff_ffff_ffff;
 pub enum Kind {
     /// It stays until a client deletes it.
     Persistent,
-    /// It goes after its last child.
+    /// The server deletes it after its last child.
     Container,
     /// It has this time to live, in milliseconds.
     Ttl(i64),
-    /// It goes with this session.
+    /// It is deleted with this session.
     Ephemeral(i64),
 }
 
@@ -52,9 +52,7 @@ pub struct Node {
     pub path: String,
     /// Its data; `None` for null.
     pub data: Option<Vec<u8>>,
-    /// Its ACL.
     pub acl: Vec<Acl>,
-    /// Its kind.
     pub kind: Kind,
     /// Number for the next sequential child; 0 if it is unknown.
     pub next_sequence: u32,
@@ -64,23 +62,21 @@ impl Node {
     /// Formats the line, without a newline.
     pub fn line(&self) -> String {
         let (key, data) = data_json_field(self.data.as_deref(), false);
-        let mut object = Map::from_iter([
-            ("path".to_owned(), self.path.as_str().into()),
-            (key.to_owned(), data),
-        ]);
-        object.insert("acl".to_owned(), acl_json(&self.acl));
+        let mut object = json!({"path": self.path});
+        object[key] = data;
+        object["acl"] = acl_json(&self.acl);
+
         match self.kind {
             Kind::Persistent => {}
-            Kind::Container => drop(object.insert("container".to_owned(), true.into())),
-            Kind::Ttl(ttl_ms) => drop(object.insert("ttlMs".to_owned(), ttl_ms.into())),
-            Kind::Ephemeral(session) => {
-                drop(object.insert("ephemeral".to_owned(), format!("{session:#x}").into()))
-            }
+            Kind::Container => object["container"] = true.into(),
+            Kind::Ttl(ttl_ms) => object["ttlMs"] = ttl_ms.into(),
+            Kind::Ephemeral(session) => object["ephemeral"] = format!("{session:#x}").into(),
         }
         if self.next_sequence > 0 {
-            object.insert("nextSequence".to_owned(), self.next_sequence.into());
+            object["nextSequence"] = self.next_sequence.into();
         }
-        text::escape_controls(&Value::Object(object).to_string())
+
+        text::escape_controls(&object.to_string())
     }
 }
 
@@ -99,14 +95,14 @@ pub fn relative<'a>(root: &str, path: &'a str) -> &'a str {
     if root == "/" { path.trim_end_matches('/') } else { &path[root.len()..] }
 }
 
-/// Returns whether a znode is the server's own, which does not belong into another ensemble.
+/// Returns whether a znode is the server's own, which does not belong in another ensemble.
 pub fn is_system_znode(root: &str, path: &str) -> bool {
     let below =
         path.strip_prefix(SYSTEM).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     below && !root.starts_with(SYSTEM)
 }
 
-/// Returns data as a member of a JSON object: as text if it is UTF-8, otherwise in base64.
+/// Returns data as a field of a JSON object: as text if it is UTF-8, otherwise in base64.
 pub fn data_json_field(data: Option<&[u8]>, is_base64: bool) -> (&'static str, Value) {
     match data.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => ("data", Value::Null),

@@ -15,7 +15,7 @@ pub const INTERRUPTED_MESSAGE: &str = "Interrupted by a signal";
 /// The exit code of an interrupted command, as in a Unix shell.
 pub const EXIT_INTERRUPTED: u8 = 130;
 
-/// Data from this length on are near the default limit of a request.
+/// Data of this length or more are near the default `jute.maxbuffer`.
 pub const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
 /// An error of a command.
@@ -30,7 +30,7 @@ pub enum Failure {
         /// Code and path of a failed request.
         error: Option<(ErrorCode, Option<String>)>,
     },
-    /// An exception that Java's client does not catch, with its name and message. The process ends
+    /// An exception that Java's client does not catch, with its name and message. The process exits
     /// with 1, except on a terminal.
     Uncaught(String),
     /// A signal has stopped the command. The text says what was done and what is unknown.
@@ -158,11 +158,11 @@ impl From<CallError> for Failure {
             CallError::Path(_) => Self::refused(text),
             CallError::Keeper(CANCELLED | ABANDONED, _) => Self::refused(INTERRUPTED_MESSAGE),
             CallError::Keeper(code, path) => {
-                let message = match (friendly(code), &path) {
-                    (Some(Friendly::WithPath(text)), path) => {
+                let message = match (zkcli_message(code), &path) {
+                    (Some(ZkCliMessage::WithPath(text)), path) => {
                         format!("{text}: {}", path.as_deref().unwrap_or("null"))
                     }
-                    (Some(Friendly::Alone(text)), _) => text.to_owned(),
+                    (Some(ZkCliMessage::Alone(text)), _) => text.to_owned(),
                     (None, _) => text,
                 };
                 Self::Refused { message, exit_code: 1, error: Some((code, path)) }
@@ -172,30 +172,30 @@ impl From<CallError> for Failure {
 }
 
 /// A message of zkCli, with or without the path.
-enum Friendly {
+enum ZkCliMessage {
     WithPath(&'static str),
     Alone(&'static str),
 }
 
 /// Returns zkCli's own message for an error, if there is one.
-fn friendly(code: ErrorCode) -> Option<Friendly> {
+fn zkcli_message(code: ErrorCode) -> Option<ZkCliMessage> {
     Some(match code {
-        ErrorCode::NO_NODE => Friendly::WithPath("Node does not exist"),
+        ErrorCode::NO_NODE => ZkCliMessage::WithPath("Node does not exist"),
         ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => {
-            Friendly::WithPath("Ephemerals cannot have children")
+            ZkCliMessage::WithPath("Ephemerals cannot have children")
         }
-        ErrorCode::NODE_EXISTS => Friendly::WithPath("Node already exists"),
-        ErrorCode::NOT_EMPTY => Friendly::WithPath("Node not empty"),
-        ErrorCode::NOT_READ_ONLY => Friendly::WithPath("Not a read-only call"),
-        ErrorCode::INVALID_ACL => Friendly::WithPath("Acl is not valid "),
-        ErrorCode::NO_AUTH => Friendly::WithPath("Insufficient permission "),
-        ErrorCode::BAD_ARGUMENTS => Friendly::WithPath("Arguments are not valid "),
-        ErrorCode::BAD_VERSION => Friendly::WithPath("version No is not valid "),
-        ErrorCode::QUOTA_EXCEEDED => Friendly::WithPath("Quota has exceeded "),
-        ErrorCode::RECONFIG_IN_PROGRESS => Friendly::Alone(
+        ErrorCode::NODE_EXISTS => ZkCliMessage::WithPath("Node already exists"),
+        ErrorCode::NOT_EMPTY => ZkCliMessage::WithPath("Node not empty"),
+        ErrorCode::NOT_READ_ONLY => ZkCliMessage::WithPath("Not a read-only call"),
+        ErrorCode::INVALID_ACL => ZkCliMessage::WithPath("Acl is not valid "),
+        ErrorCode::NO_AUTH => ZkCliMessage::WithPath("Insufficient permission "),
+        ErrorCode::BAD_ARGUMENTS => ZkCliMessage::WithPath("Arguments are not valid "),
+        ErrorCode::BAD_VERSION => ZkCliMessage::WithPath("version No is not valid "),
+        ErrorCode::QUOTA_EXCEEDED => ZkCliMessage::WithPath("Quota has exceeded "),
+        ErrorCode::RECONFIG_IN_PROGRESS => ZkCliMessage::Alone(
             "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)",
         ),
-        ErrorCode::NEW_CONFIG_NO_QUORUM => Friendly::Alone(
+        ErrorCode::NEW_CONFIG_NO_QUORUM => ZkCliMessage::Alone(
             "No quorum of new config is connected and up-to-date with the leader of last \
              commmitted config - try invoking reconfiguration after new servers are connected and \
              synced",

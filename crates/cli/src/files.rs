@@ -25,7 +25,8 @@ pub fn has_input(timeout: Duration) -> bool {
     is_ready(io::stdin(), PollFlags::IN, timeout)
 }
 
-/// The standard library would retry after `ErrorKind::Interrupted`.
+/// Returns the error of an interrupted wait. Its kind is not `Interrupted`, after which the
+/// standard library would retry.
 fn interrupted() -> io::Error {
     io::Error::other(INTERRUPTED_MESSAGE)
 }
@@ -113,6 +114,7 @@ impl Read for PipedInput {
         if has_input(Duration::ZERO) {
             return io::stdin().read(buffer);
         }
+
         let mut bytes = vec![0; buffer.len().min(64 << 10)];
         let read = move || io::stdin().read(&mut bytes).map(|length| (bytes, length));
         let (bytes, length) = interrupt::run(read).ok_or_else(interrupted)??;

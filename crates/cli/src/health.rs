@@ -6,18 +6,18 @@ use oxkeeper_base::duration;
 use oxkeeper_base::escape::is_unsafe;
 use std::time::Duration;
 
-/// What a server says.
+/// A server's response to `hlth`, without control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// Whether nothing is wrong.
     pub is_healthy: bool,
     /// Whether clients can read and write.
     pub is_read_write: bool,
-    /// All in one line.
+    /// The state in one line.
     pub summary: String,
     /// What is wrong, the worst first.
     pub findings: Vec<Finding>,
-    /// How the ports are protected, in one line. Empty if the server does not say.
+    /// The TLS and authentication settings of the ports, in one line. Empty if not reported.
     pub ports: String,
 }
 
@@ -32,40 +32,41 @@ pub struct Finding {
     pub what: String,
     /// What to do.
     pub remedy: String,
-    /// How long it has been so.
+    /// How long the check has been failing.
     pub age: Duration,
 }
 
 impl Health {
-    /// Reads the answer. `None`: the server does not know the command, or does not allow it.
+    /// Returns `None` if the server does not know the command, or does not allow it.
     #[must_use]
     pub fn read(answer: &str) -> Option<Self> {
         let response = api::Health::read(answer)?;
         let finding = |finding: &api::Finding| Finding {
-            kind: text(&finding.kind),
-            severity: text(&finding.severity),
-            what: text(&finding.what),
-            remedy: text(&finding.remedy),
+            kind: printable(&finding.kind),
+            severity: printable(&finding.severity),
+            what: printable(&finding.what),
+            remedy: printable(&finding.remedy),
             age: Duration::from_millis(
                 response.now_ms.saturating_sub(finding.since_ms).max(0) as u64
             ),
         };
         let port = |port: &api::Port| {
             let number = port.port.map_or(String::new(), |number| format!(" {number}"));
-            format!("{}{number}: {}", text(&port.purpose), text(&port.protection))
+            format!("{}{number}: {}", printable(&port.purpose), printable(&port.protection))
         };
+
         Some(Self {
             ports: response.ports.iter().map(port).collect::<Vec<_>>().join("; "),
             is_healthy: response.verdict == "well",
             is_read_write: response.serving == "all",
-            summary: text(&response.summary),
+            summary: printable(&response.summary),
             findings: response.findings.iter().map(finding).collect(),
         })
     }
 }
 
-/// Returns a text without what a terminal would take for commands.
-fn text(text: &str) -> String {
+/// Removes the characters that a terminal would interpret.
+fn printable(text: &str) -> String {
     text.replace(is_unsafe, "")
 }
 
@@ -81,24 +82,17 @@ pub fn lines<'a>(
             None => quoted.push((finding, vec![server])),
         }
     }
+
     let line = |(finding, servers): (&'a Finding, Vec<&str>)| {
-        (
-            finding,
-            format!(
-                "{}, for {} ({}): {} [{}]",
-                finding.what,
-                duration::coarse(finding.age.as_millis() as u64),
-                servers.join(", "),
-                finding.remedy,
-                finding.kind
-            ),
-        )
+        let Finding { what, remedy, kind, .. } = finding;
+        let age = duration::coarse(finding.age.as_millis() as u64);
+        (finding, format!("{what}, for {age} ({}): {remedy} [{kind}]", servers.join(", ")))
     };
     quoted.into_iter().map(line).collect()
 }
 
 /// Formats the latencies of `srvr`, `MIN/AVG/MAX` in milliseconds, whose average is written as by
-/// Java: `0/1.0E-4/12` becomes `0/0.0/12`. What is no number stays as it is.
+/// Java: `0/1.0E-4/12` becomes `0/0.0/12`. Anything but a number is unchanged.
 #[must_use]
 pub fn latencies(min_avg_max: &str) -> String {
     let format_ms = |number: &str| match number.parse::<f64>() {

@@ -51,6 +51,7 @@ impl<R: BufRead> Response<R> {
                 return Err(not_http());
             }
         }
+
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut parsed = httparse::Response::new(&mut headers);
         parsed.parse(&head).map_err(|_| not_http())?;
@@ -58,6 +59,7 @@ impl<R: BufRead> Response<R> {
             let found = parsed.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
             std::str::from_utf8(found.value).ok()
         };
+
         let is_chunked =
             header("Transfer-Encoding").is_some_and(|it| it.eq_ignore_ascii_case("chunked"));
         let length =
@@ -88,6 +90,7 @@ impl<R: BufRead> Response<R> {
             line.clear();
             limited.read_until(b'\n', &mut line)?;
         }
+
         match httparse::parse_chunk_size(&line) {
             Ok(httparse::Status::Complete((_, size))) => Ok(size),
             Ok(httparse::Status::Partial) => Err(truncated()),
@@ -100,8 +103,10 @@ impl<R: BufRead> Read for Response<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.has_more_chunks && self.remaining == Some(0) {
             let size = self.read_chunk_size()?;
-            (self.remaining, self.has_more_chunks) = (Some(size), size > 0);
+            self.remaining = Some(size);
+            self.has_more_chunks = size > 0;
         }
+
         let Some(remaining) = &mut self.remaining else { return self.stream.read(buffer) };
         let count = (&mut self.stream).take(*remaining).read(buffer)?;
         if count == 0 && *remaining > 0 && !buffer.is_empty() {
@@ -129,7 +134,9 @@ mod tests {
             let whole = format!("HTTP/1.1 200 OK\r\n{rest}");
             let body = |length| Response::read_head(&whole.as_bytes()[..length])?.text();
             assert_eq!(body(whole.len()).unwrap(), "hello");
-            (0..whole.len()).for_each(|length| assert!(body(length).is_err(), "{length}"));
+            for length in 0..whole.len() {
+                assert!(body(length).is_err(), "{length}");
+            }
         }
     }
 }

@@ -28,7 +28,7 @@ pub struct InitialConnect {
 #[derive(Default)]
 struct Progress {
     has_connected: bool,
-    /// Whether the session is over.
+    /// Whether the session has expired, was closed or has failed to authenticate.
     has_ended: bool,
     /// Whether each address has failed.
     have_all_failed: bool,
@@ -78,18 +78,21 @@ impl InitialConnect {
         if level > Level::Warn || progress.has_connected {
             return;
         }
+
         let is_round_over = line.starts_with(ALL_HAVE_FAILED);
         if !is_round_over {
             progress.unreported.push(line.to_owned());
         } else if progress.end_round() {
             return;
         }
+
         if is_round_over || (progress.is_first_round_over && line.contains(TIMED_OUT)) {
             self.report(&mut progress);
             progress.have_all_failed = true;
             self.changed.notify_all();
             return;
         }
+
         // Other lines are TLS or authentication errors, which trying another server will not fix.
         if !line.starts_with("Socket ") && !line.starts_with("could not resolve ") {
             self.report(&mut progress);

@@ -56,10 +56,12 @@ impl State {
         if !is_pending() {
             return false;
         }
+
         let elapsed = self.since.get_or_insert_with(Instant::now).elapsed();
         if !self.is_command_running || is_repeated || elapsed >= EXIT_TIMEOUT {
             self.exit_if_fatal();
         }
+
         if let Some(client) = self.client.upgrade() {
             client.handle().fail_waiting(CANCELLED);
             if elapsed >= REPLY_TIMEOUT {
@@ -96,6 +98,7 @@ pub fn install() -> io::Result<()> {
     }
     let mut signals = Signals::new(handled)?;
     block_signals(&[SIGINT, SIGTERM], false);
+
     let supervise = move || {
         while signals.forever().next().is_some() {
             while state().stop_command(signals.pending().count() > 0) {

@@ -106,6 +106,7 @@ impl Invocation {
                 }
             }
         }
+
         let common = CommonOptions::take(&mut invocation.command);
         invocation.is_json |= common.is_json;
         invocation.wants_help |= common.wants_help;
@@ -139,7 +140,7 @@ impl Invocation {
     /// Returns how to connect.
     ///
     /// # Errors
-    /// The timeout is no number, or the client's properties are unreadable or unsupported.
+    /// The timeout is not a number, or the client's properties are unreadable or unsupported.
     pub fn target(&self) -> Result<Target, Failure> {
         let security = self.security()?;
         let timeout_ms = text::java_number(&self.timeout, 10).map_err(text::uncaught)?;
@@ -154,11 +155,10 @@ impl Invocation {
         })
     }
 
-    /// Returns TLS and SASL for all connections. As in Java, the file counts more than the command
-    /// line.
+    /// Returns the TLS and SASL settings. As in Java, the file overrides the command line.
     ///
     /// # Errors
-    /// A file cannot be read, or something that is asked for cannot be honoured.
+    /// A file cannot be read, or a setting is invalid or unsupported.
     pub fn security(&self) -> Result<Security, Failure> {
         Security::from_properties(&self.all_properties()?)
             .map_err(|error| Failure::invalid_invocation(error.to_string()))

@@ -38,8 +38,9 @@ pub use files::sync_stdout;
 pub use text::{escape_controls, for_terminal, permissions};
 
 use console::Console;
+use failure::Failure;
 use invocation::Invocation;
-use session::Session;
+use session::{Session, Target};
 use shell::Shell;
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -61,42 +62,35 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
     let mut invocation =
         Invocation::parse(arguments).with_environment(|name| std::env::var(name).ok());
     let console = Arc::new(Console::new(invocation.is_json));
+
     if let Some(help) = manual::requested_help(&invocation.command, invocation.wants_help) {
         console.line(&help);
         console.flush();
         return 0;
     }
+
     if let Err(failure) = invocation.reject_misplaced_options() {
         return fail(&console, &failure);
     }
     if let Some(usage_error) = &invocation.usage_error {
         console.error(usage_error);
     }
+
     let is_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let command = std::mem::take(&mut invocation.command);
     if command.first().is_some_and(|name| name == "top") {
         let result = run_top(&invocation, &command[1..], is_terminal);
         return result.map_or_else(|failure| fail(&console, &failure), |()| 0);
     }
+
     let has_raw_output = commands::has_raw_output(&command);
     console.prints_watches.store(!has_raw_output, Ordering::Relaxed);
     if !invocation.is_json && !has_raw_output {
         console.line(&format!("Connecting to {}", invocation.servers));
         console.flush();
     }
-    let opened = invocation.target().and_then(|target| {
-        target
-            .security
-            .remarks()
-            .iter()
-            .for_each(|remark| console.error(&format!("oxkeeper cli: {remark}")));
-        // The shell has commands that ask servers without this session.
-        target.security.clone().set_for_process();
-        target.properties.apply_address_preference();
-        handle_signals()?;
-        Ok((Session::open(&target, &console)?, target))
-    });
-    let (session, target) = match opened {
+
+    let (session, target) = match connect(&invocation, &console) {
         Ok(opened) => opened,
         Err(failure) => return fail(&console, &failure),
     };
@@ -104,16 +98,26 @@ fn run(arguments: impl IntoIterator<Item = String>, version: &str) -> u8 {
     if command.is_empty() { shell.run_lines() } else { shell.run_single(command) }
 }
 
+fn connect(invocation: &Invocation, console: &Arc<Console>) -> Result<(Session, Target), Failure> {
+    let target = invocation.target()?;
+    for remark in target.security.remarks() {
+        console.error(&format!("oxkeeper cli: {remark}"));
+    }
+
+    // The shell has commands that ask servers without this session.
+    target.security.clone().set_for_process();
+    target.properties.apply_address_preference();
+    handle_signals()?;
+    Ok((Session::open(&target, console)?, target))
+}
+
 /// Runs `top`, which needs no session.
-fn run_top(
-    invocation: &Invocation,
-    tokens: &[String],
-    is_terminal: bool,
-) -> Result<(), failure::Failure> {
+fn run_top(invocation: &Invocation, tokens: &[String], is_terminal: bool) -> Result<(), Failure> {
     invocation.security()?.set_for_process();
     let properties = invocation.all_properties()?;
     properties.apply_address_preference();
     session::reject_dns_srv(&invocation.servers)?;
+
     handle_signals()?;
     // The terminal is restored before a signal takes effect.
     interrupt::begin_command();
@@ -124,13 +128,12 @@ fn run_top(
 
 /// Call after loading the security settings: Kerberos is configured through the environment, which
 /// cannot change once the signal thread runs.
-fn handle_signals() -> Result<(), failure::Failure> {
-    interrupt::install().map_err(|error| {
-        failure::Failure::refused(format!("oxkeeper cli: cannot handle signals: {error}"))
-    })
+fn handle_signals() -> Result<(), Failure> {
+    interrupt::install()
+        .map_err(|error| Failure::refused(format!("oxkeeper cli: cannot handle signals: {error}")))
 }
 
-fn fail(console: &Console, failure: &failure::Failure) -> u8 {
+fn fail(console: &Console, failure: &Failure) -> u8 {
     console.error(&failure.message());
     failure.exit_code()
 }

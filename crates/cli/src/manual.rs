@@ -12,7 +12,6 @@ pub struct Entry {
     pub name: String,
     /// Arguments, as in usage texts.
     pub arguments: String,
-    /// What it does.
     pub about: String,
     /// The options of a command.
     pub options: Vec<Entry>,
@@ -40,6 +39,7 @@ impl Entry {
             let help = command.option_help.iter().find(|(name, _)| *name == row.name);
             Self::new(&name, value, help.map_or(row.description, |(_, help)| help))
         };
+
         let short = command.options.rows.iter().map(|row| option("-", row));
         Self {
             options: short.chain(command.switches.iter().map(|row| option("--", row))).collect(),

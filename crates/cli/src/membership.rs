@@ -31,7 +31,7 @@ pub enum MembersError {
          server.{sid}"
     )]
     SamePorts { sid: i64 },
-    /// A port is no number.
+    /// A port is not a number.
     #[error("Address unresolved: {host}:{port}")]
     Port { host: String, port: String },
     #[error("Unrecognised peertype: {0}")]
@@ -58,38 +58,43 @@ struct Member {
 
 impl Member {
     /// Parses the value of a `server.N` line.
-    fn parse(number: i64, value: &str) -> Result<Self, MembersError> {
-        let wrong = || MembersError::Form(value.to_owned());
+    fn parse(sid: i64, value: &str) -> Result<Self, MembersError> {
+        let malformed = || MembersError::Form(value.to_owned());
         let parts = text::java_split(value, ';');
-        let Some(server) = parts.first() else { return Err(wrong()) };
+        let Some(server) = parts.first() else { return Err(malformed()) };
+
         let client_at = |index: usize| {
             let text = parts.get(index).filter(|text| !text.is_empty());
-            text.map(|text| parse_client(text, wrong)).transpose()
+            text.map(|text| parse_client(text, malformed)).transpose()
         };
         let client = client_at(1)?;
         let secure_client = client_at(2)?;
+
         if server.contains('|') {
-            return Err(MembersError::SeveralAddresses { sid: number });
+            return Err(MembersError::SeveralAddresses { sid });
         }
         let fields = host_and_rest(server)?;
         if parts.len() > 3 || !(3..=4).contains(&fields.len()) {
-            return Err(wrong());
+            return Err(malformed());
         }
+
         let port = |text: &str| {
             text::java_number(text, 10)
                 .map_err(|_| MembersError::Port { host: fields[0].clone(), port: text.to_owned() })
         };
-        let (quorum_port, election_port) = (port(&fields[1])?, port(&fields[2])?);
+        let quorum_port = port(&fields[1])?;
+        let election_port = port(&fields[2])?;
         if quorum_port == election_port {
-            return Err(MembersError::SamePorts { sid: number });
+            return Err(MembersError::SamePorts { sid });
         }
+
         let is_observer = match fields.get(3).map(|role| trim(role).to_lowercase()).as_deref() {
             None | Some("participant") => false,
             Some("observer") => true,
             Some(_) => return Err(MembersError::UnknownRole(fields[3].clone())),
         };
         Ok(Self {
-            host: shown_host(&fields[0]),
+            host: java_host(&fields[0]),
             quorum_port,
             election_port,
             is_observer,
@@ -101,16 +106,17 @@ impl Member {
     /// Formats the value as servers do.
     fn text(&self) -> String {
         let role = if self.is_observer { "observer" } else { "participant" };
-        let address = |(host, port): &(String, i32)| format!("{}:{port}", delimited(host));
+        let address = |(host, port): &(String, i32)| format!("{}:{port}", bracketed_if_ipv6(host));
         let plain = self.client.as_ref().map(address);
         let client = match (plain, self.secure_client.as_ref().map(address)) {
             (None, None) => String::new(),
             (Some(plain), None) => format!(";{plain}"),
             (plain, Some(secure)) => format!(";{};{secure}", plain.unwrap_or_default()),
         };
+
         format!(
             "{}:{}:{}:{role}{client}",
-            delimited(&self.host),
+            bracketed_if_ipv6(&self.host),
             self.quorum_port,
             self.election_port
         )
@@ -119,18 +125,18 @@ impl Member {
 
 fn parse_client(
     text: &str,
-    wrong: impl Fn() -> MembersError,
+    malformed: impl Fn() -> MembersError,
 ) -> Result<(String, i32), MembersError> {
     let fields = host_and_rest(text)?;
     let (host, port) = match &fields[..] {
         [port] => ("0.0.0.0", port),
         [host, port] => (host.as_str(), port),
-        _ => return Err(wrong()),
+        _ => return Err(malformed()),
     };
     // Java prints another variable here, which is still null.
     let port = text::java_number(port, 10)
         .map_err(|_| MembersError::Port { host: "null".to_owned(), port: port.clone() })?;
-    Ok((shown_host(host), port))
+    Ok((java_host(host), port))
 }
 
 /// Splits a text at its colons. The host may be in brackets.
@@ -141,6 +147,7 @@ fn host_and_rest(text: &str) -> Result<Vec<String>, MembersError> {
     let Some((host, rest)) = bracketed.split_once(']') else {
         return Err(MembersError::UnclosedBracket(text.to_owned()));
     };
+
     let mut fields = vec![host.to_owned()];
     match rest.char_indices().nth(1) {
         Some((at, _)) => {
@@ -153,44 +160,49 @@ fn host_and_rest(text: &str) -> Result<Vec<String>, MembersError> {
 }
 
 /// Formats a host as Java does: IPv6 addresses with all groups.
-fn shown_host(host: &str) -> String {
+fn java_host(host: &str) -> String {
     match host.parse::<Ipv6Addr>() {
         Ok(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
         Err(_) => host.to_owned(),
     }
 }
 
-fn delimited(host: &str) -> String {
+fn bracketed_if_ipv6(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
 /// Returns the version and the client addresses of a configuration:
 /// `<version> host:port,host:port`. As in ZooKeeper 3.10, TLS ports are not listed.
 pub fn client_addresses(configuration: &str) -> String {
+    let entries = entries(configuration.as_bytes()).unwrap_or_default();
+    let buckets = java_bucket_count(entries.len());
+
     let mut version = String::new();
     let mut servers = Vec::new();
-    let entries = entries(configuration.as_bytes()).unwrap_or_default();
-    // The order is that of Java's hash table: 16 buckets, which double when three quarters are
-    // used.
-    let mut buckets = 16;
-    while entries.len() * 4 >= buckets * 3 {
-        buckets *= 2;
-    }
     for (key, value) in entries {
         if key == "version" {
             version = value;
         } else if key.starts_with("server.")
             && let Ok(member) = Member::parse(-1, &value)
         {
-            servers.push((
-                key,
-                member.client.map(|(host, port)| format!("{host}:{port}")).unwrap_or_default(),
-            ));
+            let address = member.client.map(|(host, port)| format!("{host}:{port}"));
+            servers.push((key, address.unwrap_or_default()));
         }
     }
+
+    // zkCli lists the servers in the order of its hash table.
     servers.sort_by_key(|(key, _)| java_hash(key) & (buckets - 1));
     let addresses: Vec<String> = servers.into_iter().map(|(_, address)| address).collect();
     format!("{version} {}", addresses.join(","))
+}
+
+/// Returns the size of Java's hash table: 16 buckets, which double when three quarters are used.
+fn java_bucket_count(entries: usize) -> usize {
+    let mut buckets = 16;
+    while entries * 4 >= buckets * 3 {
+        buckets *= 2;
+    }
+    buckets
 }
 
 /// Computes the hash of a string in Java's hash table.
@@ -209,7 +221,9 @@ fn java_hash(key: &str) -> usize {
 pub fn from_file(file: &[u8]) -> Result<String, MembersError> {
     let entries = entries(file)?;
     let mut version = 0;
-    let (mut members, mut groups, mut weights) = (Vec::new(), Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut groups = Vec::new();
+    let mut weights = Vec::new();
     let number = |key: &str| {
         text::java_number::<i64>(key.split_once('.').map_or("", |(_, number)| number), 10)
     };
@@ -227,6 +241,7 @@ pub fn from_file(file: &[u8]) -> Result<String, MembersError> {
             return Err(MembersError::UnknownKey(key));
         }
     }
+
     let observers = members.iter().filter(|(_, member)| member.is_observer).count();
     match members.len() - observers {
         0 if observers > 0 => {
@@ -237,6 +252,7 @@ pub fn from_file(file: &[u8]) -> Result<String, MembersError> {
         }
         _ => {}
     }
+
     members.sort_by_key(|(sid, _)| *sid);
     groups.sort();
     weights.sort_unstable();
@@ -252,7 +268,8 @@ pub fn from_file(file: &[u8]) -> Result<String, MembersError> {
 fn entries(text: &[u8]) -> Result<Vec<(String, String)>, MembersError> {
     let mut entries: Vec<(String, String)> = Vec::new();
     for entry in properties::parse(text).map_err(|_| MembersError::MalformedEscape)? {
-        let (key, value) = (trim(&entry.key).to_owned(), trim(&entry.value).to_owned());
+        let key = trim(&entry.key).to_owned();
+        let value = trim(&entry.value).to_owned();
         match entries.iter_mut().find(|(known, _)| *known == key) {
             Some((_, last)) => *last = value,
             None => entries.push((key, value)),

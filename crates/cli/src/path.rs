@@ -29,6 +29,7 @@ pub fn validate(path: &str, is_sequential: bool) -> Result<(), PathError> {
     } else {
         path
     };
+
     if path.is_empty() {
         return Err(PathError::Empty);
     }
@@ -41,14 +42,14 @@ pub fn validate(path: &str, is_sequential: bool) -> Result<(), PathError> {
     if path.ends_with('/') {
         return Err(PathError::TrailingSlash);
     }
-    match fault(path) {
+    match first_invalid(path) {
         Some((at, reason)) => Err(PathError::Invalid { path: path.to_owned(), at, reason }),
         None => Ok(()),
     }
 }
 
 /// Finds the first invalid component or character, and its position.
-fn fault(path: &str) -> Option<(usize, &'static str)> {
+fn first_invalid(path: &str) -> Option<(usize, &'static str)> {
     let units: Vec<u16> = path.encode_utf16().collect();
     let slash = u16::from(b'/');
     let dot = u16::from(b'.');

@@ -50,9 +50,11 @@ impl Progress {
         if is_piped || !io::stderr().is_terminal() {
             return Self::hidden();
         }
+
         let style = ProgressStyle::with_template(&format!("{label}: {amount}, {{elapsed}}"));
         let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::hidden())
             .with_style(style.expect("a valid template").progress_chars("=> "));
+
         let (stop, stopped) = mpsc::channel();
         let shown = bar.clone();
         let paint = move || {
@@ -88,7 +90,7 @@ impl Progress {
 
     /// Returns standard output, wrapped so that its lines appear above the progress.
     pub fn stdout(&self) -> impl Write {
-        Above(self)
+        AboveProgress(self)
     }
 }
 
@@ -102,9 +104,9 @@ impl Drop for Progress {
     }
 }
 
-struct Above<'a>(&'a Progress);
+struct AboveProgress<'a>(&'a Progress);
 
-impl Write for Above<'_> {
+impl Write for AboveProgress<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // Standard output keeps an incomplete last line in its buffer, so no redraw erases it.
         self.0.suspend(|| io::stdout().write_all(bytes)).map(|()| bytes.len())

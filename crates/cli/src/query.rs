@@ -85,13 +85,11 @@ fn exchange(security: &Security, server: &Address, request: &str) -> io::Result<
 /// The AdminServer port, and the TLS settings for servers that accept only HTTPS.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminPort {
-    /// Its number.
     pub port: u16,
-    /// Without TLS: such AdminServers are not asked.
+    /// If this has no TLS, AdminServers that accept only HTTPS cannot be queried.
     pub security: Security,
 }
 
-/// The AdminServer of a server.
 pub(crate) struct AdminServer {
     address: Address,
     security: Security,
@@ -113,11 +111,12 @@ impl AdminServer {
             }
             response => response?,
         };
+
         let ports: Vec<i32> =
             configuration.client_port.into_iter().chain(configuration.secure_client_port).collect();
         match ports[..] {
             [] => Err(io::Error::other(format!("port {} is not an AdminServer port", admin.port))),
-            // Java's servers do not tell the port that takes TLS.
+            // ZooKeeper reports -1 if it has only a TLS port, and does not report that port.
             [-1] if Security::of_process().has_tls() => Ok(found),
             _ if ports.contains(&i32::from(server.port)) => Ok(found),
             [port, ..] => Err(io::Error::other(format!(
@@ -177,6 +176,7 @@ pub(crate) fn diagnose_session_failure(server: &str) -> String {
         Err(_) if is_web_server(&address) => String::new(),
         Err(error) => return unexplained(os_error_text(&error)),
     };
+
     let is_serving = Srvr(&response).mode().is_some();
     if !is_serving
         && !Srvr(&response).is_not_serving()
@@ -187,6 +187,7 @@ pub(crate) fn diagnose_session_failure(server: &str) -> String {
              -Dzookeeper.client.secure=true)"
         );
     }
+
     match health(&address) {
         Some(health) if !health.is_healthy => {
             let remedy = health

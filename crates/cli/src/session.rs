@@ -45,13 +45,12 @@ pub struct Target {
     pub waits_for_connection: bool,
     /// TLS and SASL.
     pub security: Security,
-    /// The properties that say so.
+    /// The client properties from which `security` was made.
     pub properties: Properties,
     /// Digest credentials for every session.
     pub credentials: Option<Credentials>,
 }
 
-/// A session.
 pub struct Session {
     zk: Arc<ZooKeeper>,
     changes: Mutex<Changes>,
@@ -68,6 +67,7 @@ impl Session {
     pub fn open(target: &Target, console: &Arc<Console>) -> Result<Self, Failure> {
         reject_dns_srv(&target.servers)?;
         check_servers(&target.servers)?;
+
         // Hadoop distributions give every user a JAAS file for the ticket cache, and Java's client
         // continues without a ticket. Each `connect` looks again, since `kinit` may have run.
         let mut security = target.security.clone();
@@ -77,23 +77,12 @@ impl Session {
                  authenticate ({reason})"
             ));
         }
+
         let initial_connect = Arc::new(InitialConnect::new(console.clone()));
-        let (listener, states, log) =
-            (console.clone(), initial_connect.clone(), initial_connect.clone());
-        let zk = Builder::new(&target.servers, target.timeout_ms)
-            .map_err(|error| Failure::uncaught("IllegalArgumentException", &error.to_string()))?
-            .can_be_read_only(target.can_be_read_only)
-            .security(security)
-            .on_event(move |event| {
-                let state = event.state;
-                listener.event(event);
-                states.note_state(state);
-            })
-            .on_log(move |level, line| log.note_log(level, line))
-            .start()
-            .map_err(|error| Failure::refused(format!("cannot connect: {error}")))?;
+        let zk = start_client(target, security, console, &initial_connect)?;
         let zk = Arc::new(zk);
         interrupt::set_client(&zk);
+
         let session = Self {
             zk,
             changes: Mutex::default(),
@@ -104,6 +93,7 @@ impl Session {
         if let Some(Credentials(credentials)) = &target.credentials {
             session.add_auth("digest", credentials.as_bytes());
         }
+
         let wait = Duration::from_millis(u64::try_from(target.timeout_ms).unwrap_or(0));
         // The event is printed before this returns.
         if target.waits_for_connection
@@ -135,6 +125,7 @@ impl Session {
             let is_abandoned = interrupt::run(move || zk.close()).is_none();
             let error = is_abandoned.then_some(CallError::Keeper(ABANDONED, None));
             self.note_change("close", "", error.as_ref());
+
             self.console.event(Event {
                 kind: text::SESSION_EVENT,
                 state: State::Closed,
@@ -153,7 +144,7 @@ impl Session {
         path: &str,
         call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
     ) -> CallResult<T> {
-        check(path)?;
+        check_path(path)?;
         let result = self.call_unchecked(path, call);
         interrupt::check().and(result)
     }
@@ -165,7 +156,7 @@ impl Session {
         path: &str,
         call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
     ) -> CallResult<T> {
-        check(path)?;
+        check_path(path)?;
         let result = self.call_unchecked(path, call);
         self.note_change(operation, path, result.as_ref().err());
         result
@@ -192,10 +183,11 @@ impl Session {
         path: &str,
         call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
     ) -> CallResult<T> {
-        let lost = Error::Code(ErrorCode::CONNECTION_LOSS);
         let may_send = self.initial_connect.wait();
         interrupt::check()?;
-        if may_send { call(&self.zk) } else { Err(lost) }.map_err(self.error_at(path))
+        let result =
+            if may_send { call(&self.zk) } else { Err(Error::Code(ErrorCode::CONNECTION_LOSS)) };
+        result.map_err(self.error_at(path))
     }
 
     /// Creates a znode, and returns its path. That of a sequential znode may end with a slash.
@@ -224,6 +216,7 @@ impl Session {
         if path != "/" {
             return self.write("delete", path, |zk| zk.delete(path, version));
         }
+
         // As in Java this means the server's root, without the chroot. The server refuses to delete
         // it.
         let mut body = Vec::new();
@@ -234,7 +227,7 @@ impl Session {
 
     /// Sets the ACL of a znode.
     pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> CallResult<Stat> {
-        check(path)?;
+        check_path(path)?;
         check_acl(acl)?;
         self.write("setAcl", path, |zk| zk.set_acl(path, acl, version))
     }
@@ -280,7 +273,7 @@ impl Session {
     /// Returns the session's ephemeral znodes whose path begins with `prefix`. As in Java's client,
     /// prefix and paths include the chroot.
     pub fn ephemerals(&self, prefix: &str) -> CallResult<Vec<String>> {
-        check(prefix)?;
+        check_path(prefix)?;
         let mut body = Vec::new();
         GetEphemeralsRequest { prefix_path: Some(prefix.into()) }.write(&mut body);
         let pending = self
@@ -301,6 +294,7 @@ impl Session {
         if tables.is_empty() {
             return Err(CallError::Keeper(ErrorCode::NO_WATCHER, Some(path.to_owned())));
         }
+
         let mut kinds: Vec<i32> = tables
             .iter()
             .map(|table| match table {
@@ -312,6 +306,7 @@ impl Session {
             })
             .collect();
         kinds.dedup();
+
         let state = self.state();
         for kind in kinds {
             self.console.event(Event { kind, state, path: path.to_owned(), zxid: -1 });
@@ -372,6 +367,30 @@ impl Session {
     }
 }
 
+fn start_client(
+    target: &Target,
+    security: Security,
+    console: &Arc<Console>,
+    initial_connect: &Arc<InitialConnect>,
+) -> Result<ZooKeeper, Failure> {
+    let console = console.clone();
+    let for_events = initial_connect.clone();
+    let for_log = initial_connect.clone();
+
+    Builder::new(&target.servers, target.timeout_ms)
+        .map_err(|error| Failure::uncaught("IllegalArgumentException", &error.to_string()))?
+        .can_be_read_only(target.can_be_read_only)
+        .security(security)
+        .on_event(move |event| {
+            let state = event.state;
+            console.event(event);
+            for_events.note_state(state);
+        })
+        .on_log(move |level, line| for_log.note_log(level, line))
+        .start()
+        .map_err(|error| Failure::refused(format!("cannot connect: {error}")))
+}
+
 fn java_code(code: ErrorCode, has_connected: bool, state: State) -> ErrorCode {
     match code {
         SubmitError::TLS | ErrorCode::OPERATION_TIMEOUT => ErrorCode::CONNECTION_LOSS,
@@ -395,7 +414,7 @@ pub fn sort(names: &mut [String]) {
     }
 }
 
-fn check(path: &str) -> CallResult<()> {
+fn check_path(path: &str) -> CallResult<()> {
     Ok(path::validate(path, false)?)
 }
 
@@ -422,6 +441,7 @@ fn check_servers(servers: &str) -> Result<(), Failure> {
     {
         return refuse(&error.to_string());
     }
+
     let mut is_empty = true;
     for entry in hosts.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         is_empty = false;
@@ -435,7 +455,7 @@ fn check_servers(servers: &str) -> Result<(), Failure> {
         match text::java_number::<i32>(port, 10) {
             Ok(number) if u16::try_from(number).is_ok() => {}
             Ok(number) => return refuse(&format!("port out of range:{number}")),
-            Err(error) => return Err(crate::text::uncaught(error)),
+            Err(error) => return Err(text::uncaught(error)),
         }
     }
     if is_empty { refuse("A HostProvider may not be empty!") } else { Ok(()) }

@@ -13,6 +13,7 @@ use crate::text;
 use crate::tokens;
 use crate::top;
 use oxkeeper_java_text::Zone;
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::{BufRead, IsTerminal};
 use std::ops::ControlFlow;
@@ -32,7 +33,7 @@ pub struct Shell {
     /// Tokens of the last line that was not empty.
     last_tokens: Option<Vec<String>>,
     exit_code: u8,
-    /// Whether a user sits at a terminal.
+    /// Whether standard input and standard output are both a terminal.
     is_terminal: bool,
 }
 
@@ -81,6 +82,7 @@ impl Shell {
             });
             self.console.flush();
         }
+
         if self.is_terminal {
             self.edit_lines()
         } else {
@@ -96,16 +98,16 @@ impl Shell {
             line.clear();
             // The lock is not kept: `import -` and `set --file -` read the rest of the input.
             let read = std::io::stdin().lock().read_until(b'\n', &mut line);
-            match read {
-                Ok(0) | Err(_) => return,
-                Ok(_) => {}
+            if matches!(read, Ok(0) | Err(_)) {
+                return;
             }
+
             let end = line
                 .iter()
                 .rposition(|byte| !matches!(byte, b'\n' | b'\r'))
                 .map_or(0, |last| last + 1);
             let text = text::data(&line[..end]).into_owned();
-            if self.line(&text).is_break() {
+            if self.run_line(&text).is_break() {
                 return;
             }
         }
@@ -114,6 +116,7 @@ impl Shell {
     fn edit_lines(&mut self) {
         let Some(mut editor) = LineEditor::new() else { return self.read_lines() };
         interrupt::set_interactive();
+
         loop {
             let prompt = format!(
                 "[zk: {}({}) {}] ",
@@ -122,10 +125,12 @@ impl Shell {
                 self.command_count
             );
             let Some(text) = editor.read(&prompt, &self.session, &self.console) else { return };
+
             for line in tokens::split_commands(&text) {
-                if self.line(line).is_break() {
+                if self.run_line(line).is_break() {
                     return;
                 }
+                // Ctrl-C also cancels the commands that were pasted or typed ahead.
                 if self.exit_code == EXIT_INTERRUPTED {
                     let Some(cleared) = editor.discard_input() else { return };
                     editor = cleared;
@@ -136,10 +141,11 @@ impl Shell {
     }
 
     /// Runs a line, and returns whether to continue.
-    fn line(&mut self, line: &str) -> ControlFlow<()> {
+    fn run_line(&mut self, line: &str) -> ControlFlow<()> {
         if line.is_empty() {
             return ControlFlow::Continue(());
         }
+
         self.history.insert(self.command_count, line.to_owned());
         let flow = match self.tokenize(line) {
             Ok(tokens) => self.run(tokens),
@@ -170,6 +176,7 @@ impl Shell {
             self.exit_code = 0;
             return ControlFlow::Continue(());
         }
+
         let was_json = self.console.is_json();
         self.console.set_json(was_json || options.is_json);
         let flow = self.run_interruptibly(tokens);
@@ -182,6 +189,7 @@ impl Shell {
         let result = interrupt::check().map_err(Failure::from).and_then(|()| self.dispatch(tokens));
         self.console.flush();
         let changes = self.session.take_changes();
+
         let flow = match result {
             result if interrupt::is_pending() => {
                 if std::io::stderr().is_terminal() {
@@ -203,26 +211,27 @@ impl Shell {
             }
             Err(failure) => self.report(&failure),
         };
+
         interrupt::reset();
         flow
     }
 
     fn report(&mut self, failure: &Failure) -> ControlFlow<()> {
         self.exit_code = failure.exit_code();
-        if let (true, Failure::Refused { error: Some((code, path)), .. }) =
-            (self.console.is_json(), failure)
-        {
-            let value = serde_json::json!({"error": code.name(), "code": code.0, "path": path, "message": failure.message()});
-            self.console.error(&value.to_string());
-        } else if self.console.is_json() {
-            self.console.error(
-                &serde_json::json!({"error": null, "message": failure.message()}).to_string(),
-            );
-        } else {
-            self.console.error(&failure.message());
-        }
+
+        let message = failure.message();
+        let text = match failure {
+            _ if !self.console.is_json() => message,
+            Failure::Refused { error: Some((code, path)), .. } => {
+                json!({"error": code.name(), "code": code.0, "path": path, "message": message})
+                    .to_string()
+            }
+            _ => json!({"error": null, "message": message}).to_string(),
+        };
+        self.console.error(&text);
+
         match failure {
-            // Java's client ends with the exception. On a terminal the user can try again.
+            // Java's client exits with the exception. On a terminal the user can try again.
             Failure::Uncaught(_) if !self.is_terminal => ControlFlow::Break(()),
             _ => ControlFlow::Continue(()),
         }
@@ -250,16 +259,19 @@ impl Shell {
             }
             _ => {}
         }
-        if let Some(flow) = self.built_in(name, &tokens)?
+
+        if let Some(flow) = self.run_built_in(name, &tokens)?
             && flow.is_break()
         {
             return Ok(flow);
         }
+
         // zkCli checks this after built-in commands, too.
         if !self.session.is_alive() {
             self.console.line("Not connected");
             return Ok(ControlFlow::Continue(()));
         }
+
         if let Some(command) = commands::find(name) {
             let context = Context {
                 session: &self.session,
@@ -274,7 +286,7 @@ impl Shell {
     }
 
     /// Runs a built-in command. `None` if it is another one.
-    fn built_in(
+    fn run_built_in(
         &mut self,
         name: &str,
         tokens: &[String],
@@ -319,6 +331,7 @@ impl Shell {
         if tokens.first().is_some_and(|name| name == "redo") {
             return Err(Failure::refused("No redoing redos"));
         }
+
         self.history.insert(self.command_count, line);
         Ok(self.run(tokens))
     }

@@ -7,7 +7,6 @@ use oxkeeper_java_text::number::{self, NumberError};
 use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::perms;
 use oxkeeper_proto::records::Stat;
-use std::fmt::Write as _;
 
 pub use number::parse as java_number;
 
@@ -60,6 +59,7 @@ pub fn parse_acl(text: &str, warnings: &mut Vec<String>) -> Vec<Acl> {
             warnings.push(format!("{entry} does not have the form scheme:id:perm"));
             continue;
         };
+
         let mut bits = 0;
         for letter in letters.chars() {
             match PERMISSIONS.iter().find(|(known, _)| *known == letter) {
@@ -139,25 +139,19 @@ pub fn hex_dump(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return String::new();
     }
+
     let rule = format!("+--------+{}+----------------+", "-".repeat(49));
     let digits: String = (0..16).map(|digit| format!("  {digit:x}")).collect();
     let mut out = format!("{:9}+{}+\n{:9}|{digits} |\n{rule}", "", "-".repeat(49), "");
+
     for (row, chunk) in bytes.chunks(16).enumerate() {
-        write!(out, "\n|{:08x}|", row * 16).expect("writing to a string cannot fail");
-        for byte in chunk {
-            write!(out, " {byte:02x}").expect("writing to a string cannot fail");
-        }
-        write!(out, "{} |", "   ".repeat(16 - chunk.len()))
-            .expect("writing to a string cannot fail");
-        out.extend(
-            chunk
-                .iter()
-                .map(|byte| if (0x20..0x7f).contains(byte) { char::from(*byte) } else { '.' }),
-        );
-        write!(out, "{}|", " ".repeat(16 - chunk.len())).expect("writing to a string cannot fail");
+        let hex: String = chunk.iter().map(|byte| format!(" {byte:02x}")).collect();
+        let printable =
+            |byte: &u8| if (0x20..0x7f).contains(byte) { char::from(*byte) } else { '.' };
+        let ascii: String = chunk.iter().map(printable).collect();
+        out += &format!("\n|{:08x}|{hex:48} |{ascii:16}|", row * 16);
     }
-    write!(out, "\n{rule}").expect("writing to a string cannot fail");
-    out
+    out + "\n" + &rule
 }
 
 /// Formats names or paths as a Java list.

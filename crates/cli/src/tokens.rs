@@ -30,6 +30,7 @@ pub fn split(line: &str) -> Vec<String> {
             Some(_) => (first..bare_end(first), bare_end(first)),
             None => (first - 1..first, first),
         };
+
         tokens.push(characters[token].iter().collect());
         at = end + characters[end..].iter().take_while(|c| is_blank(**c)).count();
     }
@@ -54,6 +55,7 @@ pub fn split_commands(text: &str) -> Vec<&str> {
             _ => {}
         }
     }
+
     commands.push(&text[start..]);
     commands.retain(|command| !command.chars().all(is_blank));
     commands

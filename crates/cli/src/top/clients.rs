@@ -46,19 +46,18 @@ const COLUMNS: [Column; 15] = [
     ("SESSION", 0),
     ("SERVER", 4),
 ];
-/// The columns that show a [`Usage`]. They are left out if no server tells it.
+/// The columns that show a [`Usage`]. They are left out if no server reports it.
 const USAGE_COLUMNS: std::ops::Range<usize> = 2..9;
 
 impl SortOrder {
     /// Finds an order by its name, its key, or the title of its column.
     pub fn find(text: &str) -> Option<Self> {
-        let is_it = |(_, name, title): &&(SortOrder, &str, &str)| {
+        let is_match = |(_, name, title): &&(SortOrder, &str, &str)| {
             [name, &name[..1], title].iter().any(|known| known.eq_ignore_ascii_case(text))
         };
-        SORTS.iter().find(is_it).map(|(sort, ..)| *sort)
+        SORTS.iter().find(is_match).map(|(sort, ..)| *sort)
     }
 
-    /// Returns its name.
     pub fn name(self) -> &'static str {
         SORTS[self as usize].1
     }
@@ -93,6 +92,7 @@ impl<'a> Clients<'a> {
                 rows.push(Row { client, server: &server.name, rate });
             }
         }
+
         rows.sort_by(|a, b| {
             let by = |sort| b.figure(sort).total_cmp(&a.figure(sort));
             by(sort)
@@ -100,16 +100,16 @@ impl<'a> Clients<'a> {
                 .then(b.client.received.cmp(&a.client.received))
                 .then(a.client.address.cmp(&b.client.address))
         });
+
         let has_usage = rows.iter().any(|row| row.client.usage.is_some());
         Self { rows, sort, has_usage }
     }
 
-    /// Returns their number.
     pub fn count(&self) -> usize {
         self.rows.len()
     }
 
-    /// Returns the columns. That of the order is shown in any window.
+    /// Returns the columns. The one that the table is sorted by is shown at any width.
     pub fn columns(&self) -> Vec<Column> {
         let sorted = SORTS[self.sort as usize].2;
         self.visible(COLUMNS.map(|(title, rank)| (title, if title == sorted { 0 } else { rank })))
@@ -144,10 +144,12 @@ impl Row<'_> {
     }
 
     fn cells(&self, width: usize) -> [String; COLUMNS.len()] {
-        let (client, missing) = (self.client, || "-".to_owned());
+        let client = self.client;
+        let missing = || "-".to_owned();
         let usage = client.usage.as_ref();
         let figure = |sort| usage.map_or_else(missing, |_| abbreviate(self.figure(sort)));
         let identities = usage.map(|usage| &usage.identities).filter(|text| !text.is_empty());
+
         [
             client.address.clone(),
             self.rate.map_or_else(missing, abbreviate),

@@ -56,6 +56,12 @@ const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
 
 /// Lines that the further columns of servers leave for paths and clients.
 const MIN_LINES_BELOW: usize = 8;
+/// The height of batch output, which has no limit.
+pub const BATCH_HEIGHT: usize = usize::MAX;
+/// Number of paths and of clients in batch output.
+const BATCH_ROWS: usize = 20;
+/// The empty line and the titles above the rows of a table.
+const TABLE_HEAD_LINES: usize = 2;
 
 impl Frame<'_> {
     /// Returns the lines to display.
@@ -63,30 +69,40 @@ impl Frame<'_> {
         let mut lines = self.paragraph(BOLD, &self.headline());
         let mut parts = self.server_parts().into_iter();
         lines.extend(parts.next().unwrap_or_default());
+
         let advice = self.advice().into_iter().map(|line| self.styled(YELLOW, &line)).collect();
         let texts: Vec<String> = [self.findings(), advice]
             .into_iter()
             .filter(|text: &Vec<String>| !text.is_empty())
             .flat_map(|text| std::iter::once(String::new()).chain(text))
             .collect();
+        // The further columns of the servers appear only if there is room for them.
         for part in parts {
             if lines.len() + part.len() + texts.len() + MIN_LINES_BELOW <= self.height {
                 lines.extend(part);
             }
         }
         lines.extend(texts);
-        // Without a terminal, the twenty busiest are printed.
-        let is_batch = self.height == usize::MAX;
+
+        let is_batch = self.height == BATCH_HEIGHT;
         let clients = Clients::collect(self.servers, self.sort);
         let paths = self.busiest_paths();
         if !paths.is_empty() {
             // Paths get half of the remaining lines, or more if there are few clients.
-            let left = self.height.saturating_sub(lines.len() + 4);
-            let room =
-                if is_batch { 20 } else { (left / 2).max(left.saturating_sub(clients.count())) };
+            let left = self.height.saturating_sub(lines.len() + 2 * TABLE_HEAD_LINES);
+            let room = if is_batch {
+                BATCH_ROWS
+            } else {
+                (left / 2).max(left.saturating_sub(clients.count()))
+            };
             lines.extend(self.table(PATH_COLUMNS, paths.iter().take(room).map(path_row)));
         }
-        let room = if is_batch { 20 } else { self.height.saturating_sub(lines.len() + 2) };
+
+        let room = if is_batch {
+            BATCH_ROWS
+        } else {
+            self.height.saturating_sub(lines.len() + TABLE_HEAD_LINES)
+        };
         lines.extend(self.table(&clients.columns(), clients.rows(self.width).take(room)));
         lines.truncate(self.height);
         lines
@@ -102,6 +118,7 @@ impl Frame<'_> {
             .filter_map(|server| Some(server.rates.as_ref()?.received_rate))
             .fold(0.0, |sum, rate| sum + rate);
         let clients: u64 = samples.iter().map(|sample| sample.connections).sum();
+
         let idle = match samples.iter().filter(|sample| sample.not_serving_reason.is_some()).count()
         {
             0 => String::new(),
@@ -116,6 +133,7 @@ impl Frame<'_> {
             true => format!(", clients by {} (keys c r i o u w e), q quits", self.sort.name()),
             false => String::new(),
         };
+
         format!(
             "{} of {} servers answer{idle}{leader}, {clients} clients, {} requests/s, every {:.1} \
              s{quit}",
@@ -134,6 +152,7 @@ impl Frame<'_> {
             _ => vec![server.name.clone()],
         });
         let table = Table { columns: SERVER_COLUMNS, rows: rows.collect() };
+
         let mut parts = Vec::new();
         for part in table.parts(self.width) {
             let mut lines = vec![String::new(), self.styled(BOLD, &part[0])];
@@ -164,6 +183,7 @@ impl Frame<'_> {
                 .flat_map(|sample| &sample.findings)
                 .map(|finding| (server.name.as_str(), finding))
         });
+
         let lines = health::lines(reported).into_iter().flat_map(|(finding, text)| {
             let style = match finding.severity.as_str() {
                 "critical" => RED,
@@ -177,15 +197,19 @@ impl Frame<'_> {
 
     /// Lists the servers that refuse some commands, and how to allow them.
     fn advice(&self) -> Vec<String> {
-        let mut silent: BTreeMap<&[&str], Vec<&str>> = BTreeMap::new();
+        let mut servers_by_commands: BTreeMap<&[&str], Vec<&str>> = BTreeMap::new();
         for server in self.servers {
             if let Some(sample) =
                 server.sample.as_ref().ok().filter(|sample| !sample.disallowed_commands.is_empty())
             {
-                silent.entry(&sample.disallowed_commands).or_default().push(&server.name);
+                servers_by_commands
+                    .entry(&sample.disallowed_commands)
+                    .or_default()
+                    .push(&server.name);
             }
         }
-        let texts = silent.into_iter().map(|(commands, servers)| {
+
+        let texts = servers_by_commands.into_iter().map(|(commands, servers)| {
             format!(
                 "No output of {} from {}: neither four-letter commands nor an AdminServer \
                  provide it. Add {} to the existing 4lw.commands.whitelist in zoo.cfg, or pass \
@@ -211,16 +235,13 @@ impl Frame<'_> {
     /// servers are added. Each write is counted by all servers, so the highest count is taken.
     fn busiest_paths(&self) -> Vec<PathRates> {
         let mut paths: BTreeMap<&str, (f64, f64)> = BTreeMap::new();
-        for busy in self
-            .servers
-            .iter()
-            .filter_map(|server| server.sample.as_ref().ok())
-            .flat_map(|sample| &sample.paths)
-        {
+        let samples = self.servers.iter().filter_map(|server| server.sample.as_ref().ok());
+        for busy in samples.flat_map(|sample| &sample.paths) {
             let (reads, writes) = paths.entry(&busy.path).or_default();
             *reads += busy.reads;
             *writes = writes.max(busy.writes);
         }
+
         let mut paths: Vec<PathRates> = paths
             .into_iter()
             .map(|(path, (reads, writes))| PathRates { path: path.to_owned(), reads, writes })
@@ -261,6 +282,7 @@ fn server_row(server: &Server, sample: &Sample) -> Vec<String> {
     };
     let optional =
         |number: Option<u64>| number.map_or("-".to_owned(), |number| abbreviate(number as f64));
+
     vec![
         server.name.clone(),
         sample.role.clone(),

@@ -17,7 +17,7 @@ use crate::interrupt;
 use crate::query::{self, AdminPort};
 use crate::text;
 use clients::SortOrder;
-use frame::Frame;
+use frame::{BATCH_HEIGHT, Frame};
 use oxkeeper_driver::{Properties, Security};
 use oxkeeper_java_text::commons_cli::{CliOption, OptionTable};
 use polling::Server;
@@ -44,6 +44,22 @@ pub const OPTIONS: OptionTable = OptionTable::non_exclusive(&[
     CliOption::flag("b", "Batch mode: append each refresh, for a file or pipe"),
 ]);
 
+const DEFAULT_INTERVAL_SECONDS: f64 = 2.0;
+/// The size of a terminal that does not report one.
+const DEFAULT_WIDTH: usize = 80;
+const DEFAULT_HEIGHT: usize = 24;
+
+const CTRL_C: u8 = 3;
+const ESCAPE: u8 = 27;
+
+const CURSOR_HOME: &str = "\x1b[H";
+const CLEAR_TO_END_OF_LINE: &str = "\x1b[K";
+const CLEAR_TO_END_OF_SCREEN: &str = "\x1b[J";
+/// Switches to the alternate screen, hides the cursor and clears the screen.
+const ENTER_SCREEN: &str = "\x1b[?1049h\x1b[?25l\x1b[2J";
+/// Shows the cursor and switches back to the normal screen.
+const LEAVE_SCREEN: &str = "\x1b[?25h\x1b[?1049l";
+
 /// Runs the live view until the user quits. Without a terminal, prints once or `-n` times.
 /// `properties` has the TLS settings for AdminServers.
 ///
@@ -61,11 +77,14 @@ pub fn run(
     if !options.operands.is_empty() {
         return Err(usage());
     }
-    let interval: f64 = options.value("i").map_or(Ok(2.0), str::parse).map_err(|_| usage())?;
+
+    let interval: f64 =
+        options.value("i").map_or(Ok(DEFAULT_INTERVAL_SECONDS), str::parse).map_err(|_| usage())?;
     if !(0.1..=86_400.0).contains(&interval) {
         return Err(usage());
     }
     let interval = Duration::from_secs_f64(interval);
+
     let sort =
         options.value("s").map_or(Some(SortOrder::default()), SortOrder::find).ok_or_else(usage)?;
     let is_batch = options.has("b") || !is_terminal;
@@ -79,8 +98,9 @@ pub fn run(
         .value("a")
         .map_or(Ok(vec![query::ADMIN_PORT]), |ports| ports.split(',').map(str::parse).collect());
     let ports: Vec<u16> = ports.map_err(|_| usage())?;
-    // The last port counts for all further servers.
+
     let security = admin_server_security(properties.clone())?;
+    // The last port applies to all further servers.
     let admin = |at: usize| AdminPort {
         port: ports.get(at).or(ports.last()).copied().unwrap_or(query::ADMIN_PORT),
         security: security.clone(),
@@ -93,10 +113,11 @@ pub fn run(
     if servers.is_empty() {
         return Err(Failure::refused("top: no server specified"));
     }
+
     if is_batch {
         print_frames(&mut servers, interval, count, sort)
     } else {
-        show(&mut servers, interval, count, sort)
+        run_live_view(&mut servers, interval, count, sort)
     }
 }
 
@@ -128,27 +149,24 @@ fn print_frames(
         if let Some(reason) = no_server_responds(servers) {
             return Err(Failure::refused(reason));
         }
+
         let frame = Frame {
             servers,
             width: printed_width(),
-            height: usize::MAX,
+            height: BATCH_HEIGHT,
             interval,
             has_colours: false,
             sort,
         };
         let mut out = std::io::stdout().lock();
-        if frame
-            .lines()
-            .iter()
-            .try_for_each(|line| writeln!(out, "{line}"))
-            .and_then(|()| out.flush())
-            .is_err()
-        {
+        let written = frame.lines().iter().try_for_each(|line| writeln!(out, "{line}"));
+        if written.and_then(|()| out.flush()).is_err() {
             // The reader of the output has finished.
             return Ok(());
         }
         printed += 1;
     }
+
     let serves = |server: &Server| {
         server.sample.as_ref().is_ok_and(|sample| sample.not_serving_reason.is_none())
     };
@@ -164,7 +182,7 @@ fn print_frames(
 fn printed_width() -> usize {
     let of_terminal = tcgetwinsize(std::io::stdout()).ok().map(|size| usize::from(size.ws_col));
     let of_variable = || std::env::var("COLUMNS").ok()?.parse().ok().filter(|width| *width > 0);
-    let default = if of_terminal.is_some() { 80 } else { usize::MAX };
+    let default = if of_terminal.is_some() { DEFAULT_WIDTH } else { usize::MAX };
     of_terminal.filter(|width| *width > 0).or_else(of_variable).unwrap_or(default)
 }
 
@@ -179,7 +197,7 @@ fn no_server_responds(servers: &[Server]) -> Option<String> {
     Some(format!("top: no server is responding ({})", reasons.join("; ")))
 }
 
-fn show(
+fn run_live_view(
     servers: &mut Vec<Server>,
     interval: Duration,
     count: Option<u64>,
@@ -187,6 +205,7 @@ fn show(
 ) -> Result<(), Failure> {
     let _screen = Screen::enter()
         .map_err(|error| Failure::refused(format!("top: cannot set up the terminal: {error}")))?;
+
     let mut shown = 0;
     while count.is_none_or(|count| shown < count) {
         let next = Instant::now() + interval;
@@ -200,6 +219,7 @@ fn show(
         }
         draw(servers, interval, sort);
         shown += 1;
+
         while let Some(left) = next.checked_duration_since(Instant::now()) {
             interrupt::check()?;
             match wait_for_key(left.min(interrupt::POLL_INTERVAL)) {
@@ -227,7 +247,7 @@ fn refresh(servers: &mut Vec<Server>, quits: impl FnMut() -> bool) -> bool {
 
 /// Changes the sort order, or quits on `q`, Ctrl-C and Escape.
 fn handle_key(key: u8, sort: &mut SortOrder) -> ControlFlow<()> {
-    if matches!(key, b'q' | b'Q' | 3 | 27) {
+    if matches!(key, b'q' | b'Q' | CTRL_C | ESCAPE) {
         return ControlFlow::Break(());
     }
     *sort = SortOrder::find(&char::from(key).to_string()).unwrap_or(*sort);
@@ -235,37 +255,41 @@ fn handle_key(key: u8, sort: &mut SortOrder) -> ControlFlow<()> {
 }
 
 fn draw(servers: &[Server], interval: Duration, sort: SortOrder) {
-    let size = tcgetwinsize(std::io::stdout())
-        .map_or((80, 24), |size| (usize::from(size.ws_col), usize::from(size.ws_row)));
-    let (width, height) =
-        (if size.0 == 0 { 80 } else { size.0 }, if size.1 == 0 { 24 } else { size.1 });
+    let size = tcgetwinsize(std::io::stdout()).ok();
+    let known = |length: u16| (length > 0).then_some(usize::from(length));
+    let width = size.and_then(|size| known(size.ws_col)).unwrap_or(DEFAULT_WIDTH);
+    let height = size.and_then(|size| known(size.ws_row)).unwrap_or(DEFAULT_HEIGHT);
     let lines = Frame { servers, width, height, interval, has_colours: true, sort }.lines();
-    let mut text = String::from("\x1b[H");
+
+    let mut text = String::from(CURSOR_HOME);
     for line in lines.iter().take(height) {
         text += line;
-        text += "\x1b[K\r\n";
+        text += CLEAR_TO_END_OF_LINE;
+        text += "\r\n";
     }
     // A newline after the last line would scroll the screen.
     text.truncate(text.len() - 2);
-    text += "\x1b[J";
+    text += CLEAR_TO_END_OF_SCREEN;
+
     let mut out = std::io::stdout().lock();
-    // If the terminal is closed, its signal ends the process.
+    // If the terminal is closed, its SIGHUP kills the process.
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
 /// Waits for a key. The end of the input counts as `q`.
 fn wait_for_key(timeout: Duration) -> Option<u8> {
-    let input = std::io::stdin();
-    let is_ready = files::has_input(timeout);
+    if !files::has_input(timeout) {
+        return None;
+    }
+
     let mut keys = [0; 64];
-    let length = if is_ready { input.lock().read(&mut keys).unwrap_or(0) } else { return None };
-    // Arrow keys and the like send an escape and further bytes.
-    if keys.contains(&3) {
-        Some(3)
-    } else if length > 1 && keys[0] == 27 {
-        Some(b'.')
-    } else {
-        Some(if length == 0 { b'q' } else { keys[0] })
+    let length = std::io::stdin().lock().read(&mut keys).unwrap_or(0);
+    match &keys[..length] {
+        [] => Some(b'q'),
+        typed if typed.contains(&CTRL_C) => Some(CTRL_C),
+        // Arrow keys and the like send an escape and further bytes. They count as an unbound key.
+        [ESCAPE, _, ..] => Some(b'.'),
+        [key, ..] => Some(*key),
     }
 }
 
@@ -280,7 +304,8 @@ impl Screen {
         let mut raw = before.clone();
         raw.make_raw();
         tcsetattr(std::io::stdin(), OptionalActions::Flush, &raw)?;
-        print!("\x1b[?1049h\x1b[?25l\x1b[2J");
+
+        print!("{ENTER_SCREEN}");
         let _ = std::io::stdout().flush();
         Ok(Self { before })
     }
@@ -288,7 +313,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        print!("\x1b[?25h\x1b[?1049l");
+        print!("{LEAVE_SCREEN}");
         let _ = std::io::stdout().flush();
         let _ = tcsetattr(std::io::stdin(), OptionalActions::Flush, &self.before);
     }

@@ -1,7 +1,7 @@
 //! Polls the servers for `top` with four-letter commands, falling back to the AdminServer for those
 //! that are not whitelisted. Rates are computed from consecutive polls.
 
-use super::sample::{OXKEEPER_VERSION_MARKER, Rates, Sample, rates};
+use super::sample::{Rates, Sample, rates};
 use crate::address::Address;
 use crate::health::Health;
 use crate::query::{self, AdminPort, AdminServer, four_letter};
@@ -48,26 +48,28 @@ impl Server {
             unanswered: Vec::new(),
         }
     }
+
+    /// Takes a new sample, and computes the rates since the previous one.
+    fn update(&mut self) {
+        let sample = poll(&self.name, &self.admin, &mut self.unanswered)
+            .map_err(|error| os_error_text(&error));
+        if sample.is_err() {
+            self.unanswered.clear();
+        }
+
+        self.rates = match (&self.sample, &sample) {
+            (Ok(before), Ok(after)) if before.not_serving_reason.is_none() => rates(before, after),
+            _ => None,
+        };
+        self.sample = sample;
+    }
 }
 
 /// Asks all servers at once.
 pub fn poll_all(servers: &mut [Server]) {
     std::thread::scope(|scope| {
         for server in servers {
-            scope.spawn(|| {
-                let sample = poll(&server.name, &server.admin, &mut server.unanswered)
-                    .map_err(|error| os_error_text(&error));
-                if sample.is_err() {
-                    server.unanswered.clear();
-                }
-                server.rates = match (&server.sample, &sample) {
-                    (Ok(before), Ok(after)) if before.not_serving_reason.is_none() => {
-                        rates(before, after)
-                    }
-                    _ => None,
-                };
-                server.sample = sample;
-            });
+            scope.spawn(|| server.update());
         }
     });
 }
@@ -80,28 +82,49 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
     let mut sample =
         Sample { at: Some(begin), response_time: begin.elapsed(), ..Sample::default() };
     sample.read_srvr(&srvr);
-    let is_oxkeeper = sample.version.ends_with(OXKEEPER_VERSION_MARKER);
+
     if sample.role.is_empty() {
         if !Srvr(&srvr).is_not_serving() {
             return Err(io::Error::other("does not speak ZooKeeper"));
         }
-        // A server that does not serve does not tell its version, so it may not know the command.
-        sample.not_serving_reason = Some("not serving: it is up, but has no leader".to_owned());
-        if !unanswered.contains(&"hlth") {
-            match four_letter(server, "hlth").map(|text| Health::read(&text)) {
-                Ok(Some(health)) => {
-                    (sample.not_serving_reason, sample.findings) =
-                        (Some(health.summary), health.findings)
-                }
-                Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
-                Ok(None) | Err(_) => unanswered.push("hlth"),
-            }
-        }
+        explain_not_serving(server, &mut sample, unanswered);
         return Ok(sample);
     }
-    if is_oxkeeper && let Some(health) = query::health(server) {
+
+    if sample.is_oxkeeper()
+        && let Some(health) = query::health(server)
+    {
         sample.findings = health.findings;
     }
+    poll_details(server, admin, &mut sample, unanswered)?;
+    Ok(sample)
+}
+
+/// Adds the reason why a server is not serving.
+fn explain_not_serving(server: &Address, sample: &mut Sample, unanswered: &mut Vec<&'static str>) {
+    sample.not_serving_reason = Some("not serving: it is up, but has no leader".to_owned());
+    if unanswered.contains(&"hlth") {
+        return;
+    }
+
+    // A server that is not serving does not report its version, so it may not know the command.
+    match four_letter(server, "hlth").map(|text| Health::read(&text)) {
+        Ok(Some(health)) => {
+            sample.not_serving_reason = Some(health.summary);
+            sample.findings = health.findings;
+        }
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => {}
+        Ok(None) | Err(_) => unanswered.push("hlth"),
+    }
+}
+
+/// Adds what `srvr` does not report, from further commands or else from the AdminServer.
+fn poll_details(
+    server: &Address,
+    admin: &AdminPort,
+    sample: &mut Sample,
+    unanswered: &mut Vec<&'static str>,
+) -> io::Result<()> {
     let commands = [
         ("mntr", Sample::read_mntr as fn(&mut Sample, &str)),
         ("clts", Sample::read_clts),
@@ -111,42 +134,46 @@ fn poll(name: &str, admin: &AdminPort, unanswered: &mut Vec<&'static str>) -> io
     ];
     // Java's servers do not know `busy` and `clts`, and take them for the length of a message.
     // `cons` adds nothing to `clts`, and `wchs` nothing to `mntr`.
-    let is_needed = |four: &str, sample: &Sample| match four {
-        "busy" | "clts" => is_oxkeeper,
+    let is_needed = |command: &str, sample: &Sample| match command {
+        "busy" | "clts" => sample.is_oxkeeper(),
         "cons" => !sample.has_usage,
         "wchs" => sample.watches.is_none(),
         _ => true,
     };
+
     // The AdminServer is looked for at the first refusal. Once it is known it is asked first, since
     // the whitelist probably lacks the further commands, too.
     let found: OnceCell<Option<AdminServer>> = OnceCell::new();
-    for (four, read) in commands {
-        if !is_needed(four, &sample) {
+    for (command, read) in commands {
+        if !is_needed(command, sample) {
             continue;
         }
+
         let known = found.get().and_then(Option::as_ref);
-        if known.is_some_and(|admin| sample.read_admin(admin, four).is_ok()) {
+        if known.is_some_and(|admin| sample.read_admin(admin, command).is_ok()) {
             continue;
         }
-        if !unanswered.contains(&four) {
-            match four_letter(server, four) {
-                Ok(text) if query::is_not_whitelisted(four, &text) => {}
+
+        if !unanswered.contains(&command) {
+            match four_letter(server, command) {
+                Ok(text) if query::is_not_whitelisted(command, &text) => {}
                 // Oxkeeper 0.1.0 closes the connection.
-                Ok(text) if four == "clts" && text.is_empty() => {}
-                Err(error) if four == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
+                Ok(text) if command == "clts" && text.is_empty() => {}
+                Err(error) if command == "clts" && error.kind() != io::ErrorKind::TimedOut => {}
                 text => {
-                    read(&mut sample, &text?);
+                    read(sample, &text?);
                     continue;
                 }
             }
-            unanswered.push(four);
+            unanswered.push(command);
         }
+
         let admin = found.get_or_init(|| AdminServer::find(server, admin).ok()).as_ref();
-        if known.is_some() || admin.is_none_or(|admin| sample.read_admin(admin, four).is_err()) {
-            sample.disallowed_commands.push(four);
+        if known.is_some() || admin.is_none_or(|admin| sample.read_admin(admin, command).is_err()) {
+            sample.disallowed_commands.push(command);
         }
     }
-    Ok(sample)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -14,12 +14,13 @@ use std::io;
 use std::time::{Duration, Instant};
 
 /// Marks the version of an Oxkeeper server.
-pub const OXKEEPER_VERSION_MARKER: &str = " ox";
+const OXKEEPER_VERSION_MARKER: &str = " ox";
 
 /// The combined answers to several commands. Optional values are missing if the server does not
 /// allow the command.
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
+    /// When the poll began.
     pub at: Option<Instant>,
     /// Why the server does not serve. Its figures are then missing.
     pub not_serving_reason: Option<String>,
@@ -39,11 +40,8 @@ pub struct Sample {
     pub connections: u64,
     /// Number of requests in progress.
     pub outstanding: u64,
-    /// Number of znodes.
     pub znodes: u64,
-    /// Number of watches.
     pub watches: Option<u64>,
-    /// Number of ephemeral znodes.
     pub ephemerals: Option<u64>,
     /// Size of all data.
     pub data_bytes: Option<u64>,
@@ -53,7 +51,7 @@ pub struct Sample {
     pub response_time: Duration,
     /// Client connections: all of them, or the heaviest if `has_usage`.
     pub clients: Vec<Client>,
-    /// Whether the server has told what its clients use.
+    /// Whether the server has reported the [`Usage`] of its clients.
     pub has_usage: bool,
     /// The busiest paths, from Oxkeeper servers only.
     pub paths: Vec<PathRates>,
@@ -101,14 +99,13 @@ pub struct Usage {
     pub watches: f64,
     /// Number of its ephemeral znodes.
     pub ephemerals: f64,
-    /// What it has logged in as, separated by commas.
+    /// Its authenticated identities, separated by commas.
     pub identities: String,
 }
 
 /// Requests for a path per second.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PathRates {
-    /// The path.
     pub path: String,
     /// Reads on this server.
     pub reads: f64,
@@ -128,11 +125,16 @@ pub struct Rates {
 }
 
 impl Sample {
+    pub fn is_oxkeeper(&self) -> bool {
+        self.version.ends_with(OXKEEPER_VERSION_MARKER)
+    }
+
     pub fn read_srvr(&mut self, text: &str) {
         let srvr = Srvr(text);
         let field = |name| srvr.field(name).unwrap_or_default();
         let suffix = if srvr.is_oxkeeper() { OXKEEPER_VERSION_MARKER } else { "" };
         self.version = format!("{}{suffix}", srvr.release().unwrap_or_default());
+
         let mut latencies = field("Latency min/avg/max").split('/').map(str::to_owned);
         self.latency = [(); 3].map(|()| latencies.next().unwrap_or_default());
         self.received = number(field("Received"));
@@ -144,9 +146,9 @@ impl Sample {
         self.role = srvr.mode().unwrap_or_default().to_owned();
     }
 
-    /// Reads what a four-letter command would have told from the AdminServer.
-    pub fn read_admin(&mut self, admin: &AdminServer, four: &str) -> io::Result<()> {
-        match four {
+    /// Fetches the equivalent of a four-letter command from the AdminServer.
+    pub fn read_admin(&mut self, admin: &AdminServer, command: &str) -> io::Result<()> {
+        match command {
             "mntr" => {
                 let figures: BTreeMap<String, Value> = admin.command("monitor")?;
                 let lines = figures.iter().map(|(key, value)| format!("zk_{key}\t{value}\n"));
@@ -185,7 +187,9 @@ impl Sample {
     }
 
     pub fn read_mntr(&mut self, text: &str) {
-        let (mut voters, mut connected, mut synced) = (None, None, None);
+        let mut voters = None;
+        let mut connected = None;
+        let mut synced = None;
         for line in text.lines() {
             let Some((key, value)) = line.split_once('\t') else { continue };
             match key {
@@ -198,13 +202,14 @@ impl Sample {
                 _ => {}
             }
         }
-        // A follower that is down is missing, too.
+
+        // A follower that is down is expected too, so the quorum size is preferred.
         let expected = voters.filter(|voters| *voters > 0).map(|voters| voters - 1).or(connected);
         self.followers = connected.and(expected).zip(synced);
     }
 
     pub fn read_cons(&mut self, text: &str) {
-        self.clients.extend(text.lines().filter_map(client));
+        self.clients.extend(text.lines().filter_map(parse_cons_line));
     }
 
     pub fn read_clts(&mut self, text: &str) {
@@ -214,14 +219,14 @@ impl Sample {
     /// Reads the answer to `clts` or `/api/clients`. Returns false if it is a refusal.
     fn read_usage(&mut self, response: &Clients) -> bool {
         if !response.sort.is_empty() {
-            (self.clients, self.has_usage) =
-                (response.clients.iter().map(client_with_usage).collect(), true);
+            self.clients = response.clients.iter().map(client_with_usage).collect();
+            self.has_usage = true;
         }
         self.has_usage
     }
 
     pub fn read_busy(&mut self, text: &str) {
-        self.paths.extend(text.lines().filter_map(busy));
+        self.paths.extend(text.lines().filter_map(parse_busy_line));
     }
 
     pub fn read_wchs(&mut self, text: &str) {
@@ -234,10 +239,11 @@ impl Sample {
 }
 
 /// Parses a line of `busy`: reads per second, writes per second, path.
-fn busy(line: &str) -> Option<PathRates> {
+fn parse_busy_line(line: &str) -> Option<PathRates> {
     let mut fields = line.splitn(3, '\t');
     let mut rate = || fields.next()?.parse::<f64>().ok();
-    let (reads, writes) = (rate()?, rate()?);
+    let reads = rate()?;
+    let writes = rate()?;
     Some(PathRates {
         path: fields.next().filter(|path| path.starts_with('/'))?.to_owned(),
         reads,
@@ -246,7 +252,7 @@ fn busy(line: &str) -> Option<PathRates> {
 }
 
 /// Parses a line of `cons`: ` /127.0.0.1:53306[1](queued=0,recved=10,...)`.
-fn client(line: &str) -> Option<Client> {
+fn parse_cons_line(line: &str) -> Option<Client> {
     let (address, rest) = line
         .trim_start()
         .strip_prefix('/')?
@@ -255,6 +261,7 @@ fn client(line: &str) -> Option<Client> {
     let (_, fields) = rest.split_once("](")?;
     let fields: HashMap<&str, &str> =
         fields.trim_end_matches(')').split(',').filter_map(|field| field.split_once('=')).collect();
+
     let text = |key: &str| fields.get(key).copied().unwrap_or("").to_owned();
     Some(Client {
         address: address.to_owned(),
@@ -316,6 +323,7 @@ fn number(text: &str) -> u64 {
 
 pub fn rates(before: &Sample, after: &Sample) -> Option<Rates> {
     let seconds = after.at?.duration_since(before.at?).as_secs_f64();
+
     // If a counter has decreased, it was reset, or the server was restarted.
     let rate = |before: u64, after: u64| after.saturating_sub(before) as f64 / seconds;
     let known: HashMap<&str, u64> =
@@ -324,6 +332,7 @@ pub fn rates(before: &Sample, after: &Sample) -> Option<Rates> {
         let received = known.get(client.address.as_str()).copied().unwrap_or(0);
         (client.address.clone(), rate(received, client.received))
     });
+
     (seconds > 0.0).then(|| Rates {
         received_rate: rate(before.received, after.received),
         sent_rate: rate(before.sent, after.sent),

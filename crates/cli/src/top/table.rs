@@ -13,7 +13,6 @@ const GAP: usize = 2;
 pub struct Table<'a> {
     /// The columns, from left to right.
     pub columns: &'a [Column],
-    /// The rows.
     pub rows: Vec<Vec<String>>,
 }
 
@@ -28,18 +27,20 @@ impl Table<'_> {
             .map(|at| GAP + widths[at])
             .sum();
         widths[0] = widths[0].min(width.saturating_sub(needed).max(width / 4));
-        let mut waiting: Vec<usize> = (1..widths.len()).collect();
-        waiting.sort_by_key(|at| self.columns[*at].1);
+
+        let mut remaining: Vec<usize> = (1..widths.len()).collect();
+        remaining.sort_by_key(|at| self.columns[*at].1);
         let mut parts = Vec::new();
-        while !waiting.is_empty() {
+        while !remaining.is_empty() {
             let mut used = widths[0];
             let fit = |at: &&usize| {
                 used += GAP + widths[**at];
                 used <= width
             };
-            let count = waiting.iter().take_while(fit).count().max(1);
-            let mut shown: Vec<usize> = waiting.drain(..count).collect();
+            let count = remaining.iter().take_while(fit).count().max(1);
+            let mut shown: Vec<usize> = remaining.drain(..count).collect();
             shown.sort_unstable();
+
             let titles = self.columns.iter().map(|(title, _)| (*title).to_owned()).collect();
             let rows = std::iter::once(&titles).chain(&self.rows);
             parts.push(rows.map(|row| line(row, &shown, &widths)).collect());
