@@ -3,6 +3,7 @@
 
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::{PartialConfig, PortSource};
+use oxkeeper_store::Directories;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
@@ -13,6 +14,18 @@ use std::path::Path;
 /// The file cannot be read or parsed.
 pub fn read_partial_config(file: &Path) -> Result<PartialConfig, Failure> {
     PartialConfig::read(file).map_err(|error| Failure::usage(error.message))
+}
+
+/// Returns the directories in a configuration. The rest of it may be incomplete or from a later
+/// version.
+pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
+    // An unreadable file is not a usage error, so it has a different exit code.
+    std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
+    let partial_config = read_partial_config(file)?;
+    let Some(data) = partial_config.data_dir else {
+        return Err(Failure::usage(format!("Unable to determine dataDir from {}", file.display())));
+    };
+    Ok(Directories { log: partial_config.data_log_dir.unwrap_or_else(|| data.clone()), data })
 }
 
 /// The address that `zkServer.sh status` queries.

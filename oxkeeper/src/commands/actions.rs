@@ -3,24 +3,23 @@
 
 use super::{SUBCOMMANDS, command_of, root_command};
 use crate::calendar::LocalZone;
-use crate::{bench, download, java, locate, manual, output, point_in_time, preflight};
+use crate::locate::directories_of;
+use crate::{bench, java, locate, manual, output, point_in_time, preflight};
 use clap::ArgMatches;
 use oxkeeper_base::escape::{Escaped, Notation};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::address::Address;
-use oxkeeper_cli::progress::Progress;
 use oxkeeper_cli::query;
 use oxkeeper_datadir::txnlog::{self, Recovery};
-use oxkeeper_datadir::{Calendar as _, backup, comparer, initialize, restore, snapshot};
+use oxkeeper_datadir::{comparer, initialize, snapshot};
 use oxkeeper_proto::Zxid;
 use oxkeeper_server::{Outcome, request_reload};
 use oxkeeper_store::Directories;
 use std::io::{self, IsTerminal as _, Write};
-use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
+pub(super) fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     matches.get_one::<String>(name).map(String::as_str)
 }
 
@@ -28,7 +27,7 @@ fn texts(matches: &ArgMatches, name: &str) -> Vec<String> {
     matches.get_many::<String>(name).into_iter().flatten().cloned().collect()
 }
 
-fn path<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a Path> {
+pub(super) fn path<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a Path> {
     matches.get_one::<PathBuf>(name).map(PathBuf::as_path)
 }
 
@@ -36,12 +35,12 @@ fn wait(matches: &ArgMatches) -> Duration {
     Duration::from_millis(*matches.get_one::<u64>("timeout").expect("it has a default"))
 }
 
-fn directories(data: Option<&Path>, log: Option<&Path>) -> Directories {
+pub(super) fn directories(data: Option<&Path>, log: Option<&Path>) -> Directories {
     let data = data.expect("required").to_owned();
     Directories { log: log.map_or_else(|| data.clone(), Path::to_owned), data }
 }
 
-fn zxid(option: &str, text: &str) -> Result<Zxid, Failure> {
+pub(super) fn zxid(option: &str, text: &str) -> Result<Zxid, Failure> {
     point_in_time::parse_zxid(text)
         .map_err(|error| Failure::usage(format!("--{option} {text}: {error}")))
 }
@@ -189,166 +188,6 @@ pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
         }
     }
     Ok(code)
-}
-
-/// How long a running backup waits for the repair of removed files.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
-
-pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
-    if matches.contains_id("server") {
-        return download::run(matches);
-    }
-    let source = server_directories(matches, "from")?.expect("one of them is required");
-    let target = path(matches, "to").expect("required");
-    let mut shipping = backup::Backup::open(source, target)?;
-    let is_once = matches.get_flag("once");
-    let interval =
-        Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
-    let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
-    let mut failing_since = None;
-    loop {
-        let progress = Progress::bytes("Backing up");
-        let pass = shipping.pass_with_progress(retain, &|bytes| progress.add(bytes));
-        drop(progress);
-        let pass = match pass {
-            Err(failure) if !is_once && shipping.is_source_missing_files() => {
-                let since = failing_since.get_or_insert_with(|| {
-                    eprintln!("Waiting for the server to repair its files: {}", failure.message);
-                    Instant::now()
-                });
-                if since.elapsed() > REPAIR_TIMEOUT {
-                    return Err(failure);
-                }
-                std::thread::sleep(interval);
-                continue;
-            }
-            pass => pass?,
-        };
-        failing_since = None;
-        for note in &pass.notes {
-            eprintln!("{note}");
-        }
-
-        // A backup that fails the check keeps its older states.
-        if is_once {
-            let progress = Progress::bytes("Verifying");
-            let notes = shipping.verify(&LocalZone::new(), &|bytes| progress.add(bytes))?;
-            drop(progress);
-            for note in notes {
-                eprintln!("{note}");
-            }
-        }
-        if let Some(retain) = retain.filter(|_| !pass.snapshots.is_empty()) {
-            shipping.retain(retain, &LocalZone::new())?;
-        }
-        if is_once || !pass.snapshots.is_empty() || pass.transactions > 0 {
-            let through = pass
-                .through
-                .map_or("nothing yet".to_owned(), |zxid| format!("through zxid {zxid}"));
-            say!(
-                "{through}: {} transactions and {} snapshots copied",
-                pass.transactions,
-                pass.snapshots.len()
-            );
-            io::stdout().flush()?;
-        }
-        if is_once {
-            return Ok(0);
-        }
-        std::thread::sleep(interval);
-    }
-}
-
-pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
-    let target = server_directories(matches, "to")?;
-    if let Some(to) = target.as_ref().filter(|_| matches.get_flag("if-empty"))
-        && restore::has_data(to)?
-    {
-        say!("Restore skipped: {} already contains data", to.data.display());
-        return Ok(0);
-    }
-    let local = LocalZone::new();
-    let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
-    let point = match (text(matches, "to-zxid"), text(matches, "to-time")) {
-        (Some(text), _) => restore::Point::Zxid(zxid("to-zxid", text)?),
-        (_, Some(text)) => restore::Point::Time(
-            point_in_time::parse_time_ms(text, &local, point_in_time::now_ms())
-                .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?,
-        ),
-        _ => restore::Point::End,
-    };
-    let (progress, ignores_digests) =
-        (Progress::bytes("Restoring"), matches.get_flag("ignore-digests"));
-    let add = |bytes| progress.add(bytes);
-    let mut restored = restore::build_with_progress(&from, point, ignores_digests, &local, &add)?;
-    drop(progress);
-    for note in &restored.notes {
-        eprintln!("{note}");
-    }
-    if let Err(failure) = restored.check_complete() {
-        if matches.get_flag("check") {
-            return Err(failure);
-        }
-        eprintln!("{failure}");
-    }
-
-    let at =
-        restored.time_ms.map_or(String::new(), |time_ms| format!(" of {}", local.date(time_ms)));
-    say!(
-        "zxid {}{at}: {} nodes, {} sessions, digest {:#x}; from {} and {} transactions, {} \
-         digests verified",
-        restored.zxid,
-        restored.tree.node_count() - 1,
-        restored.tree.session_count(),
-        restored.tree.digest(),
-        restored.snapshot,
-        restored.transactions,
-        restored.digests_matched
-    );
-    if let Some(to) = target {
-        if matches.get_flag("expire-sessions") {
-            restored.expire_sessions();
-        }
-        if let Some(epochs) = matches.get_one("bump-epoch").copied().and_then(NonZeroU32::new) {
-            restored.bump_epoch(epochs)?;
-        }
-        let is_member = matches.get_flag("member")
-            || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
-        let may_hold =
-            restore::AllowedContent { epochs: is_member, state: matches.get_flag("move-aside") };
-        restored.notes.clear();
-        let progress = Progress::step("Writing and verifying the snapshot");
-        let written = restore::write(&mut restored, &to, may_hold)?;
-        drop(progress);
-        restored.notes.iter().for_each(|note| eprintln!("{note}"));
-        say!("Restored and verified: {}", written.display());
-    }
-    Ok(0)
-}
-
-/// Returns a server's directories: those in `--config`, or the one in `name` and `--log-dir`.
-fn server_directories(matches: &ArgMatches, name: &str) -> Result<Option<Directories>, Failure> {
-    match (path(matches, "config"), path(matches, name)) {
-        (Some(config), _) => directories_of(config).map(Some),
-        (None, data) => Ok(data.map(|data| directories(Some(data), path(matches, "log-dir")))),
-    }
-}
-
-/// Whether a configuration belongs to a member of an ensemble.
-fn names_an_ensemble(file: &Path) -> Result<bool, Failure> {
-    Ok(locate::read_partial_config(file)?.is_member)
-}
-
-/// Returns the directories in a configuration. The rest of it may be incomplete or from a later
-/// version.
-pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
-    // An unreadable file is not a usage error, so it has a different exit code.
-    std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
-    let partial_config = locate::read_partial_config(file)?;
-    let Some(data) = partial_config.data_dir else {
-        return Err(Failure::usage(format!("Unable to determine dataDir from {}", file.display())));
-    };
-    Ok(Directories { log: partial_config.data_log_dir.unwrap_or_else(|| data.clone()), data })
 }
 
 pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {

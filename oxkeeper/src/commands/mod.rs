@@ -1,14 +1,13 @@
 //! The table of subcommands, from which arguments, help, completions and manual pages are made.
-//! [`arguments`] declares what each one takes, and [`actions`] calls the libraries that do the
-//! work.
+//! [`arguments`] declares what each one takes, and [`actions`] and [`backup`] call the libraries
+//! that do the work.
 //!
 //! A server whose configuration file has the name of a subcommand is started with
 //! `oxkeeper server <name>` or `./<name>`.
 
 mod actions;
 mod arguments;
-
-pub use actions::directories_of;
+mod backup;
 
 use crate::{certs, history, manual, preflight, security, to_exit_code, wait_voters};
 use clap::{ArgMatches, Command};
@@ -89,13 +88,13 @@ const SUBCOMMANDS: &[Subcommand] = &[
         name: "backup",
         about: "Back up a server continuously, or download a snapshot over the network",
         arguments: arguments::backup,
-        run: Run::Parsed(actions::back_up),
+        run: Run::Parsed(backup::back_up),
     },
     Subcommand {
         name: "restore",
         about: "Restore a backup, optionally to a point in time",
         arguments: arguments::restore,
-        run: Run::Parsed(actions::restore_backup),
+        run: Run::Parsed(backup::restore_backup),
     },
     Subcommand {
         name: "cleanup",

@@ -1,7 +1,7 @@
 //! Locates the logs and snapshots for `oxkeeper history` from its options. Also suggests other
 //! sources: logs that a restore or a sync with the leader has set aside.
 
-use crate::commands::directories_of;
+use crate::locate::directories_of;
 use clap::ArgMatches;
 use oxkeeper_base::failure::Failure;
 use oxkeeper_datadir::earlier;

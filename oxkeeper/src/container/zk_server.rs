@@ -1,0 +1,97 @@
+//! `zkServer.sh`: the commands that make sense in a container.
+
+use super::{Variable, client_tls, named_file, security_settings, server_auth_options, settings};
+use crate::locate::{self, StatusTarget};
+use crate::{java, security, to_exit_code};
+use oxkeeper_base::failure::Failure;
+use oxkeeper_cli::address::Address;
+use oxkeeper_cli::query;
+use oxkeeper_config::PartialConfig;
+use oxkeeper_driver::Properties;
+use std::path::Path;
+use std::process::ExitCode;
+
+pub fn run(arguments: &[String], variable: Variable<'_>) -> ExitCode {
+    let file = named_file(arguments, variable);
+    match arguments.first().map(String::as_str) {
+        Some("start-foreground") => {
+            eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
+            start(&file, variable).unwrap_or_else(|failure| to_exit_code(Err(failure)))
+        }
+        Some("status") => {
+            eprintln!("ZooKeeper JMX enabled by default\nUsing config: {}", file.display());
+            to_exit_code(status(&file))
+        }
+        Some("version") => java::run(&["org.apache.zookeeper.version.VersionInfoMain".to_owned()])
+            .expect("a known class"),
+        _ => {
+            eprintln!("Usage: zkServer.sh {{start-foreground|status|version}} [zoo.cfg]");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
+    let set = settings(zoo_cfg, variable)?;
+    let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
+    let mut arguments = log_options(&variable);
+    arguments.extend(server_auth_options(&variable));
+    arguments.extend(security_settings::super_digest_option(zoo_cfg, &variable)?);
+    arguments.push(zoo_cfg.display().to_string());
+    Ok(oxkeeper_server::main_with(arguments, variable))
+}
+
+/// Returns the options for the log from the variables of the scripts. Those in `JVMFLAGS` come
+/// later and win.
+fn log_options(variable: Variable<'_>) -> Vec<String> {
+    let Some(logger) = variable("ZOO_LOG4J_PROP").or_else(|| variable("ZOO_LOG_LEVEL")) else {
+        return Vec::new();
+    };
+    let directory = variable("ZOO_LOG_DIR").unwrap_or_else(|| "/logs".to_owned());
+    // The log of a container is read from its console, even if there is a file.
+    let mut options = vec![
+        format!("-Dzookeeper.root.logger={logger},CONSOLE"),
+        format!("-Dzookeeper.log.dir={directory}"),
+    ];
+    options.extend(variable("ZOO_LOG_FILE").map(|file| format!("-Dzookeeper.log.file={file}")));
+    options
+}
+
+/// Enables TLS for four-letter commands. Settings missing from `CLIENT_JVMFLAGS` are taken from the
+/// server, since one CA usually signs both server and client certificates.
+fn use_server_certificate(partial_config: &PartialConfig) -> Result<(), Failure> {
+    let mut own = Properties::default();
+    client_tls::store_properties(partial_config)
+        .iter()
+        .for_each(|definition| own.define(definition));
+    let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
+    all.define("zookeeper.client.secure=true");
+    security::apply_without_sasl(all)
+}
+
+fn status(file: &Path) -> Result<u8, Failure> {
+    // A probe fails with 1 whatever the reason is: Docker reserves the exit code 2.
+    let partial_config = locate::read_partial_config(file)
+        .map_err(|failure| Failure::unexpected(failure.message))?;
+    say!("{}", locate::port_search_report(Some(&partial_config)));
+    let Some(StatusTarget { host, port, is_secure }) = StatusTarget::from_config(&partial_config)
+    else {
+        return Ok(1);
+    };
+    if is_secure {
+        use_server_certificate(&partial_config)?;
+    }
+    let server = Address { host, port };
+    let response =
+        query::send_command(&server, "srvr", java::FOUR_LETTER_TIMEOUT).unwrap_or_default();
+    match oxkeeper_cli::srvr::Srvr(&response).mode() {
+        Some(mode) => {
+            say!("Mode: {mode}");
+            Ok(0)
+        }
+        None => {
+            say!("Error contacting service. It is probably not running.");
+            Ok(1)
+        }
+    }
+}

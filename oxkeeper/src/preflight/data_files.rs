@@ -1,0 +1,186 @@
+//! Checks the data directories, and the snapshots and transaction logs in them.
+
+use super::Report;
+use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
+use oxkeeper_config::EXIT_UNABLE_TO_ACCESS_DATADIR;
+use oxkeeper_datadir::{snapshot, txnlog};
+use oxkeeper_kernel::process::Process;
+use oxkeeper_proto::Zxid;
+use oxkeeper_store::disk::Lock;
+use oxkeeper_store::store::{INITIALIZE, check_no_log_writer};
+use oxkeeper_store::txn_log::directory::{LogDirectory, Mismatch};
+use oxkeeper_store::{Directories, Disk as _, RealDisk, names};
+use std::fs;
+use std::path::Path;
+
+/// Returns whether both directories are there and can be read.
+pub fn check_directories(
+    report: &mut Report,
+    data_dirs: &Directories,
+    replaced: Option<&Process>,
+) -> bool {
+    let unusable = u8::try_from(EXIT_UNABLE_TO_ACCESS_DATADIR).unwrap_or(EXIT_UNEXPECTED_ERROR);
+    let (snapshots, logs) = (data_dirs.snapshots(), data_dirs.logs());
+    let mut directories = vec![&snapshots];
+    if logs != snapshots {
+        directories.push(&logs);
+    }
+    let mut all_exist = true;
+    for directory in directories {
+        match fs::metadata(directory) {
+            Err(_) => {
+                all_exist = false;
+                let result =
+                    if snapshots.exists() { "" } else { " and start with an empty database" };
+                report.warn(&format!(
+                    "{} does not exist: the server will create it{result}",
+                    directory.display()
+                ));
+                continue;
+            }
+            Ok(metadata) if !metadata.is_dir() => {
+                all_exist = false;
+                report.fail(unusable, &format!("{} is not a directory", directory.display()));
+                continue;
+            }
+            Ok(_) => {}
+        }
+        let lock = directory.join(names::LOCK);
+        match RealDisk.list(directory) {
+            Err(error) => {
+                all_exist = false;
+                report.fail(
+                    unusable,
+                    &format!(
+                        "{} cannot be read ({error}): run this as the server's user",
+                        directory.display()
+                    ),
+                );
+            }
+            Ok(_) => match lock.exists().then(|| RealDisk.lock(&lock)) {
+                Some(Ok(None)) => {
+                    let text = format!("{} is in use by a running server", directory.display());
+                    match replaced.filter(|process| process.has_open(&lock)) {
+                        Some(_) => report.ok(&format!("{text}: the one to be replaced")),
+                        None => report.warn(&text),
+                    }
+                }
+                Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.warn(&warning),
+                _ => report.ok(&format!("{} can be read", directory.display())),
+            },
+        }
+    }
+    all_exist
+}
+
+/// Checks that the logs are those that belong to the data directory.
+pub fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_member: bool) {
+    // What cannot be read is reported by the other checks.
+    let Ok(Some(mismatch)) = LogDirectory::new(&RealDisk::shared(), data_dirs).check() else {
+        return;
+    };
+    if data_dirs.log.join(INITIALIZE).exists() {
+        return report.warn(&format!(
+            "{mismatch} The server will start anyway, because the file `initialize` exists."
+        ));
+    }
+    let mut text = mismatch.to_startup_error().to_string();
+    if is_member && !matches!(mismatch, Mismatch::Old { .. }) {
+        text += " That file is not needed while the rest of the ensemble is serving: this server \
+                 starts without voting and syncs all data from the leader.";
+    }
+    report.fail(EXIT_UNEXPECTED_ERROR, &text);
+}
+
+/// Checks that transaction logs have a snapshot. `trusts_logs` is `snapshot.trust.empty`.
+pub fn check_first_snapshot(report: &mut Report, data_dirs: &Directories, trusts_logs: bool) {
+    let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
+    let has_logs = list(&data_dirs.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
+    let has_snapshots = list(&data_dirs.snapshots())
+        .iter()
+        .any(|file| names::is_standard_snapshot_name(&file.name));
+    if has_logs && !has_snapshots && !trusts_logs {
+        report.fail(
+            EXIT_UNEXPECTED_ERROR,
+            "set snapshot.trust.empty=true if this directory is from ZooKeeper 3.4: it has \
+             transaction logs but no snapshot. If it is from a later version, a snapshot was \
+             lost: restore it",
+        );
+    }
+}
+
+/// Returns whether a server has the files open. Its process may be invisible to this one.
+pub fn is_in_use(data_dirs: &Directories) -> bool {
+    let lock = data_dirs.snapshots().join(names::LOCK);
+    let is_locked = lock.exists() && matches!(RealDisk.lock(&lock), Ok(None));
+    is_locked || check_no_log_writer(data_dirs).is_err()
+}
+
+pub fn check_files(
+    report: &mut Report,
+    data_dirs: &Directories,
+    is_running: bool,
+) -> Result<(), Failure> {
+    let base = check_snapshots(report, data_dirs, is_running)?;
+    let logs = data_dirs.logs();
+    let entries = RealDisk.list(&logs).unwrap_or_default();
+    let firsts = entries.iter().filter_map(|entry| names::log_zxid(&entry.name));
+    let first_needed = base.and_then(|base| firsts.filter(|first| *first <= base.next()).max());
+    for entry in entries {
+        if names::is_standard_log_name(&entry.name) {
+            let verdict = txnlog::verify(&logs.join(&entry.name))?;
+            match (verdict.problem, verdict.note) {
+                (Some(problem), _) if names::log_zxid(&entry.name) < first_needed => {
+                    report.warn(&format!("{}: {problem}; not needed for recovery", entry.name))
+                }
+                (Some(problem), _) => {
+                    report.fail(EXIT_UNEXPECTED_ERROR, &format!("{}: {problem}", entry.name))
+                }
+                (None, Some(note)) => report.warn(&format!("{}: {note}", entry.name)),
+                (None, None) => {
+                    report.ok(&format!("{}: {} transactions", entry.name, verdict.records))
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the newest complete snapshot, which a start would load, and returns its zxid.
+fn check_snapshots(
+    report: &mut Report,
+    data_dirs: &Directories,
+    is_running: bool,
+) -> Result<Option<Zxid>, Failure> {
+    // A second tree could exceed the memory limit that this process shares with the server.
+    let verify = if is_running { snapshot::verify_streaming } else { snapshot::verify };
+
+    let directory = data_dirs.snapshots();
+    let mut found: Vec<_> = RealDisk
+        .list(&directory)
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|entry| names::is_standard_snapshot_name(&entry.name))
+        .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
+        .collect();
+    found.sort();
+    let count = found.len();
+    for (zxid, name) in found.into_iter().rev() {
+        let verdict = verify(&directory.join(&name))?;
+        match verdict.problem {
+            Some(problem) => report.warn(&format!("{name} cannot be used: {problem}")),
+            None => {
+                let note = verdict.note.map(|note| format!("; {note}")).unwrap_or_default();
+                report.ok(&format!(
+                    "{name}: {} nodes, {} sessions{note}",
+                    verdict.nodes, verdict.sessions
+                ));
+                return Ok(Some(zxid));
+            }
+        }
+    }
+    if count > 0 {
+        report.fail(EXIT_UNEXPECTED_ERROR, "no valid snapshot: restore one from a backup");
+    }
+    Ok(None)
+}

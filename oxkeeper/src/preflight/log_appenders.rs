@@ -1,0 +1,78 @@
+//! Warns about appenders in ZooKeeper's logging configuration, which Oxkeeper does not read.
+
+use super::Report;
+use oxkeeper_config::args::Request;
+use std::fs;
+use std::path::Path;
+
+pub fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
+    for name in ["logback.xml", "log4j.properties"] {
+        let file = zoo_cfg.with_file_name(name);
+        let mut appenders = fs::read(&file)
+            .map(|text| custom_appenders(&String::from_utf8_lossy(&text)))
+            .unwrap_or_default();
+        // zkServer.sh passes this one on.
+        appenders.retain(|name| !request.root_logger().is_some_and(|root| root.contains(name)));
+        if !appenders.is_empty() {
+            report.warn(&format!(
+                "{} logs to {}, but Oxkeeper does not read it: export \
+                 ZOO_LOG4J_PROP=INFO,ROLLINGFILE, or pass -Dzookeeper.root.logger with that value, \
+                 to log to a rolling file in ZOO_LOG_DIR",
+                file.display(),
+                appenders.join(", ")
+            ));
+        }
+    }
+}
+
+/// Returns the outputs beside the console in a configuration of Java's log.
+fn custom_appenders(text: &str) -> Vec<String> {
+    let mut appenders: Vec<String> = Vec::new();
+    // XML: references outside of comments.
+    let mut rest = text;
+    while !rest.is_empty() {
+        let (live, comment) = rest.split_once("<!--").unwrap_or((rest, ""));
+        let named =
+            live.split("<appender-ref").skip(1).filter_map(|tag| tag.split(['"', '\'']).nth(1));
+        appenders.extend(named.map(str::to_owned));
+        rest = comment.split_once("-->").map_or("", |(_, remainder)| remainder);
+    }
+    // Properties: a level, then appenders. A variable stands for zookeeper.root.logger, which has
+    // an effect here, too.
+    let loggers = text
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("log4j.rootLogger")?.split_once('='));
+    appenders.extend(
+        loggers.flat_map(|(_, value)| value.split(',').skip(1)).map(|name| name.trim().to_owned()),
+    );
+    appenders.retain(|name| {
+        !name.is_empty() && !name.eq_ignore_ascii_case("CONSOLE") && !name.starts_with("${")
+    });
+    appenders.dedup();
+    appenders
+}
+
+#[cfg(test)]
+mod tests {
+    use super::custom_appenders;
+
+    #[test]
+    fn non_console_log_appenders_are_detected() {
+        for (text, expected) in [
+            (
+                "<root level=\"INFO\">\n<appender-ref ref=\"CONSOLE\" />\n<!-- <appender-ref \
+                 ref=\"ROLLINGFILE\"/> -->\n</root>",
+                &[][..],
+            ),
+            (
+                "<!-- a --><appender-ref ref='FILE'/><!-- b --><appender-ref ref=\"Syslog\"/>",
+                &["FILE", "Syslog"],
+            ),
+            ("log4j.rootLogger=${zookeeper.root.logger}\n#log4j.rootLogger=INFO, X\n", &[]),
+            ("log4j.rootLogger = INFO, CONSOLE, ROLLINGFILE\n", &["ROLLINGFILE"]),
+            ("<!-- never closed <appender-ref ref=\"X\"/>", &[]),
+        ] {
+            assert_eq!(custom_appenders(text), expected, "{text}");
+        }
+    }
+}

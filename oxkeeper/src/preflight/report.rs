@@ -1,0 +1,44 @@
+//! Prints a line for each check of `preflight`, and keeps the exit code.
+
+use oxkeeper_base::escape::{Escaped, Notation};
+use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
+use oxkeeper_server::preflight::Finding;
+
+/// The results of all checks.
+#[derive(Default)]
+pub struct Report {
+    /// The exit code of the first problem that keeps a server from starting.
+    pub(super) code: u8,
+}
+
+impl Report {
+    pub fn ok(&self, message: &str) {
+        say!("ok       {message}");
+    }
+
+    pub fn warn(&self, message: &str) {
+        // It may quote the command line of another user's process.
+        say!("warning  {}", Escaped::new(message, Notation::Rust));
+    }
+
+    pub fn fail(&mut self, code: u8, message: &str) {
+        say!("PROBLEM  {message}");
+        if self.code == 0 {
+            self.code = code;
+        }
+    }
+
+    pub fn add(&mut self, findings: Vec<Finding>) {
+        for finding in findings {
+            match finding {
+                Finding::Passed(message) => self.ok(&message),
+                Finding::Warning(message) => self.warn(&message),
+                Finding::Failed(failure) => self.fail(code_of(failure.exit_code), &failure.message),
+            }
+        }
+    }
+}
+
+pub fn code_of(exit_code: i32) -> u8 {
+    u8::try_from(exit_code).unwrap_or(EXIT_UNEXPECTED_ERROR)
+}
