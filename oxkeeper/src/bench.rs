@@ -21,8 +21,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Pause after an error, so that a server without a leader is not asked in a tight loop.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(20);
-/// Znodes that are created or deleted before the first answer is awaited.
+/// Znodes that are created or deleted before the first reply is awaited.
 const BATCH: usize = 500;
+/// A prime, so that consecutive requests use distant znodes.
+const PATH_STRIDE: usize = 7919;
 
 /// The load to run.
 pub struct Workload {
@@ -41,7 +43,7 @@ pub struct Workload {
 }
 
 /// Kinds of requests, in the order of the report.
-const KINDS: &[(&str, Send)] =
+const KINDS: &[(&str, SendRequest)] =
     &[
         ("read", |target, _, number| target.read(number)),
         ("write", |target, _, number| target.write(number)),
@@ -51,12 +53,12 @@ const KINDS: &[(&str, Send)] =
         ("create, delete", |target, session, number| target.create_or_delete(session, number)),
     ];
 
-type Answer = Result<Pending, Error>;
+type Submitted = Result<Pending, Error>;
 
-/// Sends the request with this number on the session with that one.
-type Send = fn(&Target, usize, usize) -> Answer;
+/// Sends a request, given the index of the session and the number of the request.
+type SendRequest = fn(&Target, usize, usize) -> Submitted;
 
-/// A session and what it asks for.
+/// A session, and the znodes and data for its requests.
 struct Target<'a> {
     session: &'a ZooKeeper,
     paths: &'a [String],
@@ -65,16 +67,15 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// Returns the path of a request. Neighbouring numbers have distant znodes.
     fn path(&self, number: usize) -> &[u8] {
-        self.paths[number.wrapping_mul(7919) % self.paths.len()].as_bytes()
+        self.paths[number.wrapping_mul(PATH_STRIDE) % self.paths.len()].as_bytes()
     }
 
-    fn read(&self, number: usize) -> Answer {
+    fn read(&self, number: usize) -> Submitted {
         self.session.send(&Operation::GetData { path: self.path(number), watch: None })
     }
 
-    fn write(&self, number: usize) -> Answer {
+    fn write(&self, number: usize) -> Submitted {
         self.session.send(&Operation::SetData {
             path: self.path(number),
             data: Some(self.data),
@@ -82,7 +83,7 @@ impl Target<'_> {
         })
     }
 
-    fn create_or_delete(&self, session: usize, number: usize) -> Answer {
+    fn create_or_delete(&self, session: usize, number: usize) -> Submitted {
         let path = format!("{}/s{session}-{}", self.parent, number / 2);
         if number.is_multiple_of(2) {
             create(self.session, &path, self.data)
@@ -92,7 +93,7 @@ impl Target<'_> {
     }
 }
 
-fn create(session: &ZooKeeper, path: &str, data: &[u8]) -> Answer {
+fn create(session: &ZooKeeper, path: &str, data: &[u8]) -> Submitted {
     session.send(&Operation::Create {
         path: path.as_bytes(),
         data: Some(data),
@@ -103,7 +104,7 @@ fn create(session: &ZooKeeper, path: &str, data: &[u8]) -> Answer {
     })
 }
 
-fn delete(session: &ZooKeeper, path: &str) -> Answer {
+fn delete(session: &ZooKeeper, path: &str) -> Submitted {
     session.send(&Operation::Delete { path: path.as_bytes(), version: -1 })
 }
 
@@ -126,6 +127,7 @@ pub fn run(load: &Workload) -> Result<u8, Failure> {
     let parent = format!("/oxkeeper-bench-{}", std::process::id());
     let failed =
         |what: &'static str| move |error: Error| Failure::unexpected(format!("{what}: {error}"));
+
     // Servers before 3.5.3 have no containers.
     let created = owner.create(&parent, None, &Acl::open(), CreateMode::CONTAINER, -1);
     let created = match created {
@@ -137,15 +139,18 @@ pub fn run(load: &Workload) -> Result<u8, Failure> {
     created.map_err(failed(
         "cannot create the benchmark's parent znode (use HOST:PORT/PATH with a writable path)",
     ))?;
+
     let data = vec![b'x'; load.data_bytes];
     let paths: Vec<String> = (0..load.znodes).map(|number| format!("{parent}/n{number}")).collect();
-    let measured = each(&paths, |path| create(&owner, path, &data))
+    let measured = send_all(&paths, |path| create(&owner, path, &data))
         .map_err(failed("cannot create the benchmark znodes"))
         .and_then(|()| measure(load, &parent, &paths, &data));
+
     // Whatever is left belongs to sessions that are closed now.
     let removed =
-        each(&paths, |path| delete(&owner, path)).and_then(|()| owner.delete(&parent, -1));
+        send_all(&paths, |path| delete(&owner, path)).and_then(|()| owner.delete(&parent, -1));
     owner.close();
+
     let errors = measured?;
     match removed {
         Ok(()) => say!("All benchmark znodes were removed."),
@@ -173,8 +178,8 @@ fn open(servers: &str) -> Result<ZooKeeper, Failure> {
     }
 }
 
-/// Sends a request for each path, some at a time, and waits for all answers.
-fn each(paths: &[String], send: impl Fn(&str) -> Answer) -> Result<(), Error> {
+/// Sends a request for each path, in batches, and waits for all replies.
+fn send_all(paths: &[String], send: impl Fn(&str) -> Submitted) -> Result<(), Error> {
     for group in paths.chunks(BATCH) {
         let sent: Vec<Pending> = group.iter().map(|path| send(path)).collect::<Result<_, _>>()?;
         sent.into_iter().try_for_each(|pending| pending.wait().map(drop))?;
@@ -186,6 +191,7 @@ fn each(paths: &[String], send: impl Fn(&str) -> Answer) -> Result<(), Error> {
 fn measure(load: &Workload, parent: &str, paths: &[String], data: &[u8]) -> Result<u64, Failure> {
     let sessions: Vec<ZooKeeper> =
         (0..load.sessions).map(|_| open(&load.servers)).collect::<Result<_, _>>()?;
+
     say!(
         "{} sessions with {} requests in flight each, {} znodes of {} bytes, {:.1} s per \
          workload; latency in ms",
@@ -205,6 +211,7 @@ fn measure(load: &Workload, parent: &str, paths: &[String], data: &[u8]) -> Resu
         "max",
         "ERRORS"
     );
+
     let mut errors = 0;
     for (title, send) in KINDS {
         let started = Instant::now();
@@ -221,30 +228,40 @@ fn measure(load: &Workload, parent: &str, paths: &[String], data: &[u8]) -> Resu
                 .map(|thread| thread.join().expect("a load does not panic"))
                 .collect()
         });
-        let seconds = started.elapsed().as_secs_f64();
-        let mut latency = histogram();
-        outcomes.iter().for_each(|outcome| latency += &outcome.latency);
-        let longest = outcomes.iter().map(|outcome| outcome.longest).max().unwrap_or(0);
-        let failed: u64 = outcomes.iter().map(|outcome| outcome.errors).sum();
-        let ms = |nanoseconds: u64| nanoseconds as f64 / 1e6;
-        let [p50, p99, p999] =
-            [0.5, 0.99, 0.999].map(|fraction| ms(latency.value_at_quantile(fraction).min(longest)));
-        let rate = latency.len() as f64 / seconds;
-        say!(
-            "{title:<18}{rate:>12.0}{p50:>10.2}{p99:>10.2}{p999:>10.2}{:>10.2}{failed:>8}",
-            ms(longest)
-        );
-        if let Some(error) = outcomes.iter().find_map(|outcome| outcome.last_error.as_ref()) {
-            say!("  last error: {error}");
-        }
-        errors += failed;
+        errors += print_row(title, &outcomes, started.elapsed());
     }
-    sessions.iter().for_each(ZooKeeper::close);
+
+    for session in &sessions {
+        session.close();
+    }
     Ok(errors)
 }
 
-/// Keeps as many requests in flight as the load says, until the end.
-fn drive(load: &Workload, end: Instant, send: impl Fn(usize) -> Answer) -> Outcome {
+/// Prints the results of all sessions for one kind of request, and returns the number of errors.
+fn print_row(title: &str, outcomes: &[Outcome], elapsed: Duration) -> u64 {
+    let mut latency = histogram();
+    for outcome in outcomes {
+        latency += &outcome.latency;
+    }
+    let longest = outcomes.iter().map(|outcome| outcome.longest).max().unwrap_or(0);
+    let failed: u64 = outcomes.iter().map(|outcome| outcome.errors).sum();
+
+    let ms = |nanoseconds: u64| nanoseconds as f64 / 1e6;
+    let [p50, p99, p999] =
+        [0.5, 0.99, 0.999].map(|fraction| ms(latency.value_at_quantile(fraction).min(longest)));
+    let rate = latency.len() as f64 / elapsed.as_secs_f64();
+    say!(
+        "{title:<18}{rate:>12.0}{p50:>10.2}{p99:>10.2}{p999:>10.2}{:>10.2}{failed:>8}",
+        ms(longest)
+    );
+    if let Some(error) = outcomes.iter().find_map(|outcome| outcome.last_error.as_ref()) {
+        say!("  last error: {error}");
+    }
+    failed
+}
+
+/// Keeps `load.outstanding` requests in flight until `end`.
+fn drive(load: &Workload, end: Instant, send: impl Fn(usize) -> Submitted) -> Outcome {
     let mut outcome = Outcome { latency: histogram(), longest: 0, errors: 0, last_error: None };
     let mut in_flight: VecDeque<(Instant, Pending)> = VecDeque::new();
     let mut number = 0;
@@ -259,6 +276,7 @@ fn drive(load: &Workload, end: Instant, send: impl Fn(usize) -> Answer) -> Outco
             }
             number += 1;
         }
+
         let Some((sent, pending)) = in_flight.pop_front() else {
             if is_over {
                 return outcome;

@@ -28,12 +28,14 @@ impl LocalZone {
         let offset_seconds = self.0.offset_seconds(seconds);
         let CivilDateTime { year, month, day, hour, minute, second, .. } =
             CivilDateTime::from_epoch_seconds(seconds + i64::from(offset_seconds));
+
         let minutes = offset_seconds.unsigned_abs() / 60;
         let offset = match offset_seconds {
             0 => "Z".to_owned(),
             ..0 => format!("-{:02}:{:02}", minutes / 60, minutes % 60),
             _ => format!("+{:02}:{:02}", minutes / 60, minutes % 60),
         };
+
         let ms = epoch_ms.rem_euclid(1000);
         format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}{offset}")
     }
@@ -45,7 +47,7 @@ impl LocalZone {
     }
 }
 
-/// `3:45:32 AM`.
+/// Formats the time of day as in `3:45:32 AM`.
 fn twelve_hours(civil: &CivilDateTime) -> String {
     let half = if civil.hour < 12 { "AM" } else { "PM" };
     format!("{}:{:02}:{:02} {half}", (civil.hour + 11) % 12 + 1, civil.minute, civil.second)

@@ -35,6 +35,7 @@ pub fn arguments(command: Command) -> Command {
             .value_parser(value_parser!(PathBuf))
             .value_hint(ValueHint::DirPath)
     };
+
     command
         .arg(
             option(
@@ -90,27 +91,34 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let now = Timestamp::now().as_second();
     let ca = open_ca(directory, now)?;
     let not_after = ca.not_after.min(now + days * SECONDS_PER_DAY);
+
     for subject in &subjects {
-        let (store, settings) = file_names(subject);
+        let (store_name, settings_name) = file_names(subject);
+        let store = directory.join(&store_name);
+        let settings = directory.join(settings_name);
+
         let pem = ca.issue(subject, now, not_after).map_err(|e| Failure::usage(e.to_string()))?;
-        let (store, settings, lines) = (
-            directory.join(&store),
-            directory.join(settings),
-            lines(subject.role, &installed.join(store), &installed.join(CA_FILE), port),
+        let lines = settings_lines(
+            subject.role,
+            &installed.join(store_name),
+            &installed.join(CA_FILE),
+            port,
         );
         replace(&store, &pem, PRIVATE_MODE)?;
         replace(&settings, &lines, PUBLIC_MODE)?;
+
         say!(
             "{}: key and certificate for {}, valid until {}",
             store.display(),
             subject.name,
-            day(not_after)
+            format_date(not_after)
         );
         match subject.role {
             Role::Member => say!("{}: add these lines to the server's zoo.cfg", settings.display()),
             Role::Client => say!("{}: use it with -client-configuration", settings.display()),
         }
     }
+
     say!(
         "Each server and client needs its own .pem file and {CA_FILE} in {}, readable by \
          its user.",
@@ -127,17 +135,20 @@ fn subject(role: Role, text: &str) -> Result<CertificateSubject, String> {
     });
     let name = names.next().unwrap_or_default();
     let alt_names: Vec<String> = names.collect();
-    let is_plain = |name: &str, signs: &str| {
+
+    let is_plain = |name: &str, punctuation: &str| {
         (1..=MAX_NAME_BYTES).contains(&name.len())
-            && name.chars().all(|sign| sign.is_ascii_alphanumeric() || signs.contains(sign))
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
     };
     let is_host = |name: &str| {
         name.parse::<IpAddr>().is_ok() || is_plain(name.strip_prefix("*.").unwrap_or(name), ".-_")
     };
     let is_uri = |name: &str| name.contains("://") && name.bytes().all(|b| b.is_ascii_graphic());
-    let no_host = |name| format!("invalid hostname or address {name:?}; do not include a port");
+    let invalid_host =
+        |name| format!("invalid hostname or address {name:?}; do not include a port");
+
     match role {
-        Role::Member if !is_host(&name) => return Err(no_host(&name)),
+        Role::Member if !is_host(&name) => return Err(invalid_host(&name)),
         Role::Client if !is_plain(&name, ".-_@") => {
             return Err(
                 "invalid client name: use only ASCII letters, digits and . - _ @".to_owned()
@@ -145,10 +156,11 @@ fn subject(role: Role, text: &str) -> Result<CertificateSubject, String> {
         }
         Role::Member | Role::Client => {}
     }
+
     for other in alt_names.iter().filter(|other| !is_uri(other)) {
         match role {
             Role::Member if is_host(other) => {}
-            Role::Member => return Err(no_host(other)),
+            Role::Member => return Err(invalid_host(other)),
             Role::Client => {
                 return Err(format!("invalid URI {other:?}; repeat --client for each client"));
             }
@@ -166,6 +178,7 @@ fn subjects(matches: &ArgMatches) -> Result<Vec<CertificateSubject>, Failure> {
         let defaults = [(Role::Member, "localhost,127.0.0.1,::1"), (Role::Client, "client")];
         subjects.extend(defaults.map(|(role, text)| subject(role, text).expect("valid names")));
     }
+
     let mut files = BTreeSet::new();
     match subjects.iter().find(|subject| !files.insert(file_names(subject))) {
         Some(twice) => Err(Failure::usage(format!("{} is given twice", twice.name))),
@@ -173,7 +186,7 @@ fn subjects(matches: &ArgMatches) -> Result<Vec<CertificateSubject>, Failure> {
     }
 }
 
-/// Returns the names of a holder's key store and of the file with its settings.
+/// Returns the names of a subject's key store and of the file with its settings.
 fn file_names(subject: &CertificateSubject) -> (String, String) {
     let name = subject.name.replace([':', '*'], "_");
     match subject.role {
@@ -184,7 +197,8 @@ fn file_names(subject: &CertificateSubject) -> (String, String) {
 
 /// Loads the directory's CA, or creates one.
 fn open_ca(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> {
-    let (file, key_file) = (directory.join(CA_FILE), directory.join(CA_KEY_FILE));
+    let file = directory.join(CA_FILE);
+    let key_file = directory.join(CA_KEY_FILE);
     let read = |path: &Path| match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -198,6 +212,7 @@ fn open_ca(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> 
             key_file.display()
         ))
     };
+
     let ca = match (read(&file)?, read(&key_file)?) {
         (Some(pem), Some(key)) => {
             CertificateAuthority::read(pem, &key).map_err(|error| refusal(&error))?
@@ -207,20 +222,25 @@ fn open_ca(directory: &Path, now: i64) -> Result<CertificateAuthority, Failure> 
                 .map_err(|error| Failure::unexpected(error.to_string()))?;
             replace(&key_file, &ca.key_pem(), PRIVATE_MODE)?;
             replace(&file, &ca.pem, PUBLIC_MODE)?;
-            say!("{}: new CA certificate, valid until {}", file.display(), day(ca.not_after));
+            say!(
+                "{}: new CA certificate, valid until {}",
+                file.display(),
+                format_date(ca.not_after)
+            );
             say!("{}: CA private key; keep it secret and off the servers", key_file.display());
             ca
         }
         _ => return Err(refusal(&"one of them is missing")),
     };
+
     if ca.not_after <= now {
-        return Err(refusal(&format!("the CA expired on {}", day(ca.not_after))));
+        return Err(refusal(&format!("the CA expired on {}", format_date(ca.not_after))));
     }
     Ok(ca)
 }
 
-/// Returns the settings of a holder. They work for Apache ZooKeeper too, which needs Netty for TLS.
-fn lines(role: Role, store: &Path, trusted: &Path, port: u16) -> String {
+/// Returns the settings of a subject. They work for ZooKeeper too, which needs Netty for TLS.
+fn settings_lines(role: Role, store: &Path, trusted: &Path, port: u16) -> String {
     let [store, trusted] = [store, trusted].map(|path| escape_value(&path.to_string_lossy()));
     match role {
         Role::Member => format!(
@@ -270,6 +290,6 @@ fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     })
 }
 
-fn day(epoch_seconds: i64) -> String {
+fn format_date(epoch_seconds: i64) -> String {
     Timestamp::from_second(epoch_seconds).unwrap_or(Timestamp::MAX).strftime("%F").to_string()
 }

@@ -29,11 +29,10 @@ const FILE_SUFFIX: &str = "_FILE";
 /// Returns an environment variable, or the content of the file named by `<name>_FILE`.
 fn variable_or_file(name: &str) -> Option<String> {
     let of_process = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let Some(file) =
-        name.starts_with("ZOO_").then(|| of_process(&format!("{name}{FILE_SUFFIX}"))).flatten()
-    else {
-        return of_process(name);
-    };
+    let file =
+        if name.starts_with("ZOO_") { of_process(&format!("{name}{FILE_SUFFIX}")) } else { None };
+    let Some(file) = file else { return of_process(name) };
+
     match fs::read_to_string(&file) {
         Ok(value) => {
             Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
@@ -53,13 +52,14 @@ pub fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
         // As the official image does. Testcontainers waits for log lines there.
         oxkeeper_monitor::logging::use_stdout();
     }
+
     Some(match name {
         "docker-entrypoint.sh" => to_exit_code(entrypoint::run(arguments, &variable)),
         "zkServer.sh" => zk_server::run(arguments, &variable),
         "zkCli.sh" => {
-            let mut words = [&["cli".to_owned()], arguments].concat();
-            insert_credentials(&mut words, &variable);
-            crate::commands::run(&words).unwrap_or_else(|| {
+            let mut arguments = [&["cli".to_owned()], arguments].concat();
+            insert_credentials(&mut arguments, &variable);
+            crate::commands::run(&arguments).unwrap_or_else(|| {
                 eprintln!("zkCli.sh: this build has no command line client");
                 ExitCode::FAILURE
             })
@@ -86,26 +86,28 @@ fn insert_auth_options(arguments: &mut Vec<String>, variable: Variable<'_>) {
 
 fn insert_credentials(arguments: &mut Vec<String>, variable: Variable<'_>) {
     let zoo_cfg = configuration_file(variable);
-    let is_own_file = |word: &String| {
-        let files = [Path::new(word), &zoo_cfg].map(fs::canonicalize);
+    let is_own_file = |argument: &String| {
+        let files = [Path::new(argument), &zoo_cfg].map(fs::canonicalize);
         matches!(files, [Ok(named), Ok(own)] if named == own)
     };
+
     let mut options = match arguments.first().map(String::as_str) {
         Some("cli") => Vec::from_iter(jaas_option("Client {", variable)),
         Some("preflight") if arguments.iter().any(is_own_file) => server_auth_options(variable),
         Some("status" | "4lw") => Vec::new(),
         _ => return,
     };
-    if arguments.iter().any(|word| word.starts_with(JAAS_OPTION)) {
+    if arguments.iter().any(|argument| argument.starts_with(JAAS_OPTION)) {
         options.clear();
     }
+
     let environment = Properties::of_environment(variable);
     options.extend(client_tls::options(arguments, &zoo_cfg, &environment).unwrap_or_default());
     arguments.splice(1..1, options);
 }
 
 fn server_auth_options(variable: Variable<'_>) -> Vec<String> {
-    // A zoo.cfg that was not made from the variables lacks these lines.
+    // A zoo.cfg that was not generated from the variables lacks these lines.
     let lines = security_settings::client_sasl_lines(variable).into_iter();
     let lines = lines.map(|line| format!("-Dzookeeper.{line}"));
     jaas_option("Server {", variable).into_iter().chain(lines).collect()
@@ -161,7 +163,10 @@ fn named_file(arguments: &[String], variable: Variable<'_>) -> PathBuf {
 }
 
 /// Returns the variables in the files beside zoo.cfg that zkEnv.sh sources.
-fn settings(zoo_cfg: &Path, variable: Variable<'_>) -> Result<BTreeMap<String, String>, Failure> {
+fn sourced_variables(
+    zoo_cfg: &Path,
+    variable: Variable<'_>,
+) -> Result<BTreeMap<String, String>, Failure> {
     let mut set = BTreeMap::new();
     for name in ["zookeeper-env.sh", "java.env"] {
         let file = zoo_cfg.with_file_name(name);

@@ -9,7 +9,7 @@ use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::http::{self, Response};
 use oxkeeper_cli::progress::Progress;
 use oxkeeper_datadir::archive::{self, Archive, Saved};
-use oxkeeper_driver::{Connection, Security};
+use oxkeeper_driver::{Connection, Properties, Security};
 use oxkeeper_java_text::os_error_text;
 use serde_json::Value;
 use std::io::{self, BufReader};
@@ -32,6 +32,7 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let path = |name| matches.get_one::<PathBuf>(name).map(PathBuf::as_path);
     let servers = texts("server").map(|text| Url::parse(text, DEFAULT_PORT));
     let servers = servers.collect::<Result<Vec<_>, _>>()?;
+
     let has_https = servers.iter().any(|server| server.is_https);
     let has_tls_flags = texts("define").any(|definition| !definition.starts_with("java.net."))
         || path("client-configuration").is_some();
@@ -41,21 +42,8 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 
     let properties = security::client_properties(texts("define"), path("client-configuration"))?;
     properties.apply_address_preference();
-    let client = Client {
-        tls: match has_https {
-            true => security::for_https(properties)?,
-            false => Security::default(),
-        },
-        authorization: match path("auth-file") {
-            Some(file) => format!("digest {}", security::read_credentials(file)?),
-            None if matches.get_flag("x509") => "x509".to_owned(),
-            // The header is mandatory, even if the ACL of `/` is open.
-            None => "ip".to_owned(),
-        },
-        timeout: Duration::from_millis(*matches.get_one("timeout").expect("it has a default")),
-        allows_fuzzy: matches.get_flag("allow-fuzzy"),
-        directory: path("to").expect("required"),
-    };
+    let client = Client::new(matches, properties, has_https)?;
+
     let mut archive = Archive::open(client.directory)?;
     if let Some(warning) = archive.warning() {
         eprintln!("{warning}");
@@ -70,6 +58,7 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
         );
         return Err(Failure { exit_code: EXIT_ZXID_FELL, message });
     }
+
     if let Some(count) = matches.get_one::<i32>("retain") {
         archive.retain(count.unsigned_abs() as usize, &saved.entry)?;
     }
@@ -102,7 +91,27 @@ struct Client<'a> {
     directory: &'a Path,
 }
 
-impl Client<'_> {
+impl<'a> Client<'a> {
+    fn new(
+        matches: &'a ArgMatches,
+        properties: Properties,
+        has_https: bool,
+    ) -> Result<Self, Failure> {
+        let path = |name| matches.get_one::<PathBuf>(name).map(PathBuf::as_path);
+        Ok(Self {
+            tls: if has_https { security::for_https(properties)? } else { Security::default() },
+            authorization: match path("auth-file") {
+                Some(file) => format!("digest {}", security::read_credentials(file)?),
+                None if matches.get_flag("x509") => "x509".to_owned(),
+                // The header is mandatory, even if the ACL of `/` is open.
+                None => "ip".to_owned(),
+            },
+            timeout: Duration::from_millis(*matches.get_one("timeout").expect("it has a default")),
+            allows_fuzzy: matches.get_flag("allow-fuzzy"),
+            directory: path("to").expect("required"),
+        })
+    }
+
     fn save_from_any(
         &self,
         mut servers: Vec<Url>,
@@ -141,6 +150,7 @@ impl Client<'_> {
                 Failure::unexpected("the server is read-only, so its data may be stale").into()
             );
         }
+
         let progress = Progress::step("Downloading and verifying the snapshot");
         let mut response = self.get(server, COMMAND, Some(&self.authorization), self.timeout)?;
         if response.status != 200 || response.is_json {
@@ -149,6 +159,7 @@ impl Client<'_> {
         }
         let download = archive.receive(&mut response)?;
         drop(progress);
+
         if let Some(evidence) = &download.snapshot.inconsistency {
             let reason = format!("the snapshot is fuzzy ({evidence})");
             if !self.allows_fuzzy {
@@ -160,10 +171,13 @@ impl Client<'_> {
             }
             eprintln!("{server}: {reason}; restoring it needs --ignore-digests");
         }
+
         let now = || jiff::Timestamp::now().strftime(archive::TIME_FORMAT).to_string();
         let saved = download.commit(now)?;
         let state = &download.snapshot.state;
-        state.notes.iter().for_each(|note| eprintln!("{note}"));
+        for note in &state.notes {
+            eprintln!("{note}");
+        }
         say!(
             "Saved {}: zxid {}, {} nodes, from {server}",
             self.directory.join(saved.entry.name()).display(),

@@ -17,6 +17,7 @@ pub const FLAG: &str = "--preflight";
 pub fn run(arguments: &[String]) -> Result<u8, Failure> {
     let queries_members = arguments.first().is_some_and(|first| first == "--members");
     let arguments = &arguments[usize::from(queries_members)..];
+
     // The checks read the environment themselves.
     match args::parse(arguments.iter().cloned(), |_| None) {
         Ok(Invocation::Serve(Request {
@@ -25,6 +26,7 @@ pub fn run(arguments: &[String]) -> Result<u8, Failure> {
             for notice in notices.iter().filter(|notice| notice.level <= log::Level::Warn) {
                 say!("warning  {}", notice.message);
             }
+
             let definitions: Vec<String> =
                 definitions.iter().map(|one| format!("{}={}", one.key, one.value)).collect();
             crate::preflight::run(&file, &definitions, queries_members)

@@ -2,7 +2,7 @@
 //! that scripts can run `oxkeeper` in place of `java`. JVM flags are ignored.
 
 use crate::calendar::LocalZone;
-use crate::{output, security, to_exit_code};
+use crate::{output, point_in_time, security, to_exit_code};
 use oxkeeper_auth::{DigestAlgorithm, UnknownAlgorithm};
 use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_cli::address::Address;
@@ -16,7 +16,7 @@ use oxkeeper_monitor::version;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// The timeout of ZooKeeper's FourLetterWordMain.
 pub const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,26 +45,22 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         return Some(ExitCode::from(EXIT_INVALID_INVOCATION));
     }
 
-    if class == "ZooKeeperMain" {
-        // The client's properties come before the class.
-        let properties = arguments[..at].iter().filter(|flag| flag.starts_with("-D"));
-        let words = properties.chain(&arguments[at + 1..]).cloned();
-        return Some(oxkeeper_cli::main(words, &version::full()));
-    }
-    if class == "client.FourLetterWordMain" {
-        return Some(to_exit_code(four_letter_word_main(&arguments[..at], &arguments[at + 1..])));
-    }
-    if class == "server.auth.DigestAuthenticationProvider" {
-        let property = "-Dzookeeper.DigestAuthenticationProvider.digestAlg=";
-        let [tool, launcher, overriding] = jvm::VARIABLES
-            .map(|name| jvm::variable_arguments(&std::env::var(name).unwrap_or_default()));
-        let flags = [&tool, &launcher, &arguments[..at], &overriding].concat();
-        let algorithm =
-            flags.iter().rev().find_map(|flag| flag.strip_prefix(property)).unwrap_or("SHA1");
-        return Some(to_exit_code(digests(algorithm, &arguments[at + 1..])));
-    }
-    let (_, main) = CLASSES.iter().find(|(name, _)| *name == class)?;
-    Some(to_exit_code(main(&arguments[at + 1..])))
+    let flags = &arguments[..at];
+    let rest = &arguments[at + 1..];
+    let result = match class {
+        "ZooKeeperMain" => {
+            // The client's properties come before the class.
+            let properties = flags.iter().filter(|flag| flag.starts_with("-D"));
+            return Some(oxkeeper_cli::main(properties.chain(rest).cloned(), &version::full()));
+        }
+        "client.FourLetterWordMain" => four_letter_word_main(flags, rest),
+        "server.auth.DigestAuthenticationProvider" => digest_authentication_provider(flags, rest),
+        _ => {
+            let (_, main) = CLASSES.iter().find(|(name, _)| *name == class)?;
+            main(rest)
+        }
+    };
+    Some(to_exit_code(result))
 }
 
 /// Runs FourLetterWordMain: `<host> <port> <command> [secure]`. Of the JVM `flags`, only `-D`
@@ -92,7 +88,15 @@ fn four_letter_word_main(flags: &[String], arguments: &[String]) -> Result<u8, F
     Ok(0)
 }
 
-fn digests(algorithm: &str, texts: &[String]) -> Result<u8, Failure> {
+fn digest_authentication_provider(flags: &[String], texts: &[String]) -> Result<u8, Failure> {
+    // The last definition wins, in the order in which the JVM reads them.
+    let property = "-Dzookeeper.DigestAuthenticationProvider.digestAlg=";
+    let [tool, launcher, overriding] = jvm::VARIABLES
+        .map(|name| jvm::variable_arguments(&std::env::var(name).unwrap_or_default()));
+    let flags = [&tool, &launcher, flags, &overriding].concat();
+    let algorithm =
+        flags.iter().rev().find_map(|flag| flag.strip_prefix(property)).unwrap_or("SHA1");
+
     for text in texts {
         say!("{text}->{}", digest(algorithm, text)?);
     }
@@ -140,11 +144,14 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
         help();
         return Ok(EXIT_UNEXPECTED_ERROR);
     };
+
     let path = Path::new(file);
     let calendar = LocalZone::new();
     let mut out = output::buffered_stdout();
-    if let (true, Some(text)) = (parsed.has("c"), parsed.value("z")) {
-        let zxid = crate::point_in_time::parse_zxid(text)
+    if parsed.has("c")
+        && let Some(text) = parsed.value("z")
+    {
+        let zxid = point_in_time::parse_zxid(text)
             .map_err(|error| Failure::unexpected(format!("-z {text}: {error}")))?;
         // Java reports the error and exits with 0.
         txnlog::chop(path, zxid, &mut out, &mut io::stderr())?;
@@ -163,7 +170,10 @@ fn txn_log_toolkit(arguments: &[String]) -> Result<u8, Failure> {
 }
 
 fn snapshot_formatter(arguments: &[String]) -> Result<u8, Failure> {
-    let (mut data, mut json, mut file, mut rest) = (false, false, None, arguments.iter());
+    let mut data = false;
+    let mut json = false;
+    let mut file = None;
+    let mut rest = arguments.iter();
     for argument in rest.by_ref() {
         match argument.as_str() {
             "-d" => data = true,
@@ -180,6 +190,7 @@ fn snapshot_formatter(arguments: &[String]) -> Result<u8, Failure> {
              znode\n       -json dump znode info in json format",
         ));
     };
+
     snapshot::require_file(file)?;
     if data && json {
         return Err(Failure::usage(
@@ -195,14 +206,12 @@ pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> 
     let loaded = snapshot::load(Path::new(file))?;
     let mut out = output::buffered_stdout();
     if json {
-        let now_ms = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since| since.as_millis() as i64);
-        formatter::json(&loaded, now_ms, &mut out)?;
+        formatter::json(&loaded, point_in_time::now_ms(), &mut out)?;
     } else {
         formatter::text(&loaded, data, &LocalZone::new(), &mut out)?;
     }
     out.flush()?;
+
     if let Err(reason) = loaded.end {
         writeln!(
             output::stderr(),
@@ -249,6 +258,7 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
             return Ok(EXIT_INVALID_INVOCATION);
         }
     };
+
     let number = |option| {
         let text = parsed.value(option).unwrap_or_default();
         text.parse::<i32>()
@@ -260,6 +270,7 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
         debug: parsed.has("d"),
         interactive: parsed.has("i"),
     };
+
     say!("Successfully parsed options!");
     compare_snapshots(
         [parsed.value("l").unwrap_or_default(), parsed.value("r").unwrap_or_default()],
@@ -268,7 +279,7 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Compares two files.
+/// Prints the subtrees in which two snapshots differ.
 pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result<(), Failure> {
     let mut out = output::buffered_stdout();
     let mut prepared = Vec::new();
@@ -279,6 +290,7 @@ pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         prepared.push(comparer::prepare(&loaded, &name, started.elapsed(), &mut out)?);
     }
+
     let done =
         comparer::compare(&prepared[0], &prepared[1], options, &mut io::stdin().lock(), &mut out);
     out.flush()?;
@@ -302,7 +314,7 @@ fn snapshot_recursive_summary(arguments: &[String]) -> Result<u8, Failure> {
     Ok(0)
 }
 
-/// Sums up one file.
+/// Prints the znode counts and data sizes below `start`, down to `depth` levels.
 pub fn summarise_snapshot(file: &str, start: &str, depth: i32) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
     let mut out = output::buffered_stdout();
@@ -325,6 +337,7 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
         );
         Ok(EXIT_UNEXPECTED_ERROR)
     };
+
     let (log, snap, option, count) = match arguments {
         [log, option, count] => (log, log, option, count),
         [log, snap, option, count] => (log, snap, option, count),
@@ -345,11 +358,12 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
     if option != "-n" {
         return usage("");
     }
+
     purge_old_files(Path::new(log), Path::new(snap), number)?;
     Ok(0)
 }
 
-/// Deletes old files.
+/// Deletes all but the newest `retain` snapshots and the logs that they need.
 pub fn purge_old_files(log: &Path, snap: &Path, retain: i32) -> Result<(), Failure> {
     let retain = usize::try_from(retain).unwrap_or(usize::MAX);
     purge::purge(log, snap, retain, &LocalZone::new(), &mut io::stdout(), &mut io::stderr())

@@ -32,7 +32,6 @@ pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
 pub struct StatusTarget {
     /// The name or address of the host.
     pub host: String,
-    /// The client port.
     pub port: u16,
     /// Whether the port requires TLS.
     pub is_secure: bool,
@@ -59,6 +58,7 @@ pub fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
     const NOT_DYNAMIC: &str = "Client port not found in the server configs";
     const NOT_PLAIN: &str =
         "Client port not found. Looking for secureClientPort in the static config.";
+
     let source = partial_config
         .and_then(|partial_config| partial_config.client_port.as_ref())
         .map(|port| port.source);
@@ -71,6 +71,7 @@ pub fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
         }
         Some(PortSource::SecureClientPort) | None => vec![NO_ID, NOT_PLAIN],
     };
+
     let result = match partial_config.and_then(StatusTarget::from_config) {
         Some(StatusTarget { host, port, is_secure }) => {
             format!("Client port found: {port}. Client address: {host}. Client SSL: {is_secure}.")
@@ -90,33 +91,29 @@ pub fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
 pub fn run(file: &Path) -> Result<u8, Failure> {
     let read = read_partial_config(file);
     let partial_config = read.as_ref().ok();
-    let directory =
-        |path: Option<&Path>| path.map_or(Vec::new(), |path| path.as_os_str().as_bytes().to_vec());
-    let destination = partial_config.and_then(StatusTarget::from_config);
-    let part = |of: fn(&StatusTarget) -> String| {
-        destination.as_ref().map(of).unwrap_or_default().into_bytes()
+    let directory = |path_of: fn(&PartialConfig) -> Option<&Path>| {
+        partial_config
+            .and_then(path_of)
+            .map_or(Vec::new(), |path| path.as_os_str().as_bytes().to_vec())
     };
+    let target = partial_config.and_then(StatusTarget::from_config);
+    let part =
+        |of: fn(&StatusTarget) -> String| target.as_ref().map(of).unwrap_or_default().into_bytes();
+
     let mut text = Vec::new();
     for (name, value) in [
-        (
-            "dataDir",
-            directory(partial_config.and_then(|partial_config| partial_config.data_dir.as_deref())),
-        ),
-        (
-            "dataLogDir",
-            directory(
-                partial_config.and_then(|partial_config| partial_config.data_log_dir.as_deref()),
-            ),
-        ),
+        ("dataDir", directory(|config| config.data_dir.as_deref())),
+        ("dataLogDir", directory(|config| config.data_log_dir.as_deref())),
         ("formerPidDir", legacy_pid_directory(&std::fs::read(file).unwrap_or_default())),
-        ("clientPortAddress", part(|destination| destination.host.clone())),
-        ("clientPort", part(|destination| destination.port.to_string())),
-        ("isSSL", part(|destination| destination.is_secure.to_string())),
+        ("clientPortAddress", part(|target| target.host.clone())),
+        ("clientPort", part(|target| target.port.to_string())),
+        ("isSSL", part(|target| target.is_secure.to_string())),
         ("clientPortReport", port_search_report(partial_config).into_bytes()),
     ] {
         text.extend([name.as_bytes(), b"=", &quoted(&value), b"\n"].concat());
     }
     crate::output::stdout().write_all(&text)?;
+
     match read?.data_dir {
         Some(_) => Ok(0),
         None => Err(Failure::usage(format!(

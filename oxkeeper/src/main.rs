@@ -37,38 +37,41 @@ mod status;
 mod url;
 mod wait_voters;
 
-use oxkeeper_base::failure::Failure;
+use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_driver::Properties;
 use oxkeeper_java_text::jvm;
+use std::ffi::OsString;
 use std::io::Write as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let mut arguments = Vec::new();
     let mut os_arguments = std::env::args_os();
     let invoked_as = os_arguments.next().unwrap_or_default().to_string_lossy().into_owned();
-    for argument in os_arguments {
-        match argument.into_string() {
-            Ok(argument) => arguments.push(argument),
-            Err(invalid) => {
-                eprintln!(
-                    "oxkeeper: argument {} is not UTF-8; if it is a file, rename it",
-                    invalid.display()
-                );
-                return ExitCode::from(2);
-            }
+    let arguments: Result<Vec<_>, _> = os_arguments.map(OsString::into_string).collect();
+    let mut arguments = match arguments {
+        Ok(arguments) => arguments,
+        Err(invalid) => {
+            eprintln!(
+                "oxkeeper: argument {} is not UTF-8; if it is a file, rename it",
+                invalid.display()
+            );
+            return ExitCode::from(EXIT_INVALID_INVOCATION);
         }
-    }
+    };
+
     // Before a reload, the new binary is run with this flag and the original arguments. It must be
     // dispatched like the real start; the server reads the flag from the process arguments.
     if arguments.first().is_some_and(|first| first == oxkeeper_server::CHECK_FLAG) {
         arguments.remove(0);
     }
+
     // The server, and the tools that accept properties as arguments, override this.
     Properties::of_environment(|name| std::env::var(name).ok()).apply_address_preference();
     if let Some(code) = container::run(&invoked_as, &arguments) {
         return code;
     }
+
+    // `--json` may also precede the subcommand.
     if let [flag, subcommand, ..] = &arguments[..]
         && flag == "--json"
         && matches!(subcommand.as_str(), "cli" | "history" | "status")
@@ -82,6 +85,7 @@ fn main() -> ExitCode {
     if arguments.first().is_some_and(|first| first == dry_run::FLAG) {
         return to_exit_code(dry_run::run(&arguments[1..]));
     }
+
     // An argument file may contain the main class. If it cannot be read, a tool must not run
     // without its properties: the server's parser reports the error.
     let Ok(arguments) = jvm::expand_argument_files(arguments.clone()) else {
@@ -90,12 +94,13 @@ fn main() -> ExitCode {
     if let Some(code) = java::run(&arguments) {
         return code;
     }
+
     if let Some(suggestion) = commands::suggestion(&arguments) {
         eprintln!(
             "oxkeeper: {} is neither a command nor a file; did you mean `oxkeeper {suggestion}`?",
             arguments[0]
         );
-        return ExitCode::from(2);
+        return ExitCode::from(EXIT_INVALID_INVOCATION);
     }
     oxkeeper_server::main(arguments)
 }

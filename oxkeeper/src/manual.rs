@@ -1,12 +1,12 @@
-//! Manual pages and the description of `oxkeeper cli`, made from the tables of the programs:
-//! `oxkeeper.1`, a page for each subcommand, and `zoo.cfg.5` with all options of a server.
+//! Generates the man pages (`oxkeeper.1`, one for each subcommand, and `zoo.cfg.5`) from the tables
+//! of commands and options, and describes `oxkeeper cli` to clap.
 
 use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Inline, Roff, bold, italic, roman};
 use oxkeeper_base::failure::Failure;
 use oxkeeper_cli::manual::{Entry, commands, options};
-use oxkeeper_config::table::{self, Scope, Status};
+use oxkeeper_config::table::{self, OptionRow, Scope, Status};
 use oxkeeper_monitor::version;
 use std::io;
 use std::path::Path;
@@ -16,14 +16,15 @@ use std::path::Path;
 pub fn cli_arguments(command: Command) -> Command {
     let command = options()
         .into_iter()
-        .filter_map(|option| option_of(&option, "--"))
+        .filter_map(|option| option_of(&option, true))
         .fold(command, Command::arg);
+
     let subcommands = commands().into_iter().map(|entry| {
         let described = Command::new(entry.name)
             .about(entry.about)
             .disable_help_flag(true)
             .disable_version_flag(true);
-        let options = entry.options.iter().filter_map(|option| option_of(option, "-"));
+        let options = entry.options.iter().filter_map(|option| option_of(option, false));
         options
             .fold(described, Command::arg)
             .arg(Arg::new("arguments").num_args(0..).value_name(entry.arguments))
@@ -31,22 +32,23 @@ pub fn cli_arguments(command: Command) -> Command {
     command.disable_help_flag(true).disable_help_subcommand(true).subcommands(subcommands)
 }
 
-/// Returns an option that clap can express: a letter, or a word with two hyphens. `words` tells how
-/// many hyphens words may have.
-fn option_of(option: &Entry, words: &str) -> Option<Arg> {
+/// Converts an option for clap, if clap can express it. A long option with one hyphen is converted
+/// only if it `accepts_two_hyphens` as well.
+fn option_of(option: &Entry, accepts_two_hyphens: bool) -> Option<Arg> {
     let name = option.name.trim_start_matches('-');
     let arg = Arg::new(name.to_owned()).help(option.about.clone());
+    let has_long_form = accepts_two_hyphens || option.name.starts_with("--");
     let mut letters = name.chars();
     let arg = match (letters.next()?, letters.next()) {
         (letter, None) => arg.short(letter),
-        _ if name.contains('=') || (words == "-" && !option.name.starts_with("--")) => return None,
+        _ if name.contains('=') || !has_long_form => return None,
         _ => arg.long(name.to_owned()),
     };
-    let action = if option.arguments.is_empty() { ArgAction::SetTrue } else { ArgAction::Set };
+
     Some(if option.arguments.is_empty() {
-        arg.action(action)
+        arg.action(ArgAction::SetTrue)
     } else {
-        arg.action(action).value_name(option.arguments.clone())
+        arg.action(ArgAction::Set).value_name(option.arguments.clone())
     })
 }
 
@@ -60,6 +62,7 @@ pub fn write(
     std::fs::create_dir_all(directory).map_err(failed)?;
     let put =
         |name: &str, page: Vec<u8>| std::fs::write(directory.join(name), page).map_err(failed);
+
     put("oxkeeper.1", page_of(root_command, "oxkeeper").map_err(failed)?)?;
     for subcommand in subcommands {
         let name = format!("oxkeeper-{}", subcommand.get_name());
@@ -78,6 +81,7 @@ fn page_of(command: Command, name: &str) -> io::Result<Vec<u8>> {
         .source("oxkeeper")
         .manual("ZooKeeper");
     man.render(&mut text)?;
+
     if name == "oxkeeper-server" || name == "oxkeeper" {
         let mut end = Roff::new();
         end.control("SH", ["SEE ALSO"]).text([bold("zoo.cfg"), roman("(5)")]);
@@ -99,7 +103,7 @@ fn describe(page: &mut Roff, title: Vec<Inline>, about: &str) {
     page.control("TP", []).text(title).text([roman(about)]);
 }
 
-/// The client's page, since its options have one hyphen, which clap does not know.
+/// Returns the client's page. clap cannot generate it, since its long options have one hyphen.
 fn cli_page() -> io::Result<Vec<u8>> {
     let title = |entry: &Entry| vec![bold(&entry.name), roman(" "), italic(&entry.arguments)];
     let mut page = begin(
@@ -113,8 +117,12 @@ fn cli_page() -> io::Result<Vec<u8>> {
         italic("command"),
         roman(" [arguments]]"),
     ]);
+
     page.control("SH", ["OPTIONS"]);
-    options().iter().for_each(|option| describe(&mut page, title(option), &option.about));
+    for option in options() {
+        describe(&mut page, title(&option), &option.about);
+    }
+
     page.control("SH", ["COMMANDS"]).text([roman(
         "Without a command: a shell, which ends with quit, Ctrl-D, or the end of its input.",
     )]);
@@ -123,18 +131,19 @@ fn cli_page() -> io::Result<Vec<u8>> {
         page.control("br", []).text([roman("Example: "), bold(command.example)]);
         if !command.options.is_empty() {
             page.control("RS", []);
-            command
-                .options
-                .iter()
-                .for_each(|option| describe(&mut page, title(option), &option.about));
+            for option in &command.options {
+                describe(&mut page, title(option), &option.about);
+            }
             page.control("RE", []);
         }
     }
+
     page.control("SH", ["EXIT STATUS"]);
     page.text([roman(
         "0, 1 if the command failed, 2 for an invalid client configuration, 127 for an unknown \
          command.",
     )]);
+
     let mut text = Vec::new();
     page.to_writer(&mut text)?;
     Ok(text)
@@ -148,32 +157,12 @@ fn configuration_page() -> io::Result<Vec<u8>> {
          Most options can also be given as -Dzookeeper.key=value on the command line or in \
          SERVER_JVMFLAGS, and zoo.cfg wins. The smallest file names dataDir and clientPort.",
     )]);
+
     page.control("SH", ["OPTIONS"]);
     for row in table::rows().filter(|row| !matches!(row.status, Status::Ignored(_))) {
-        let mut notes = vec![row.kind.describe_allowed()];
-        notes.extend((!row.unit.is_empty()).then(|| row.unit.to_owned()));
-        notes.extend((!row.default.is_empty()).then(|| format!("default {}", row.default)));
-        notes.extend(
-            match row.scope {
-                Scope::File => Some("only in zoo.cfg"),
-                Scope::BareProperty => Some("only as -D, without zookeeper. in front"),
-                Scope::FileOrProperty | Scope::FileOrEitherProperty => None,
-            }
-            .map(str::to_owned),
-        );
-        let status = match row.status {
-            Status::EnsembleOnly(_) => " For members of an ensemble.".to_owned(),
-            Status::Unsupported(reason) | Status::UnsupportedSecurity(reason) => {
-                format!(" Not supported: {reason}")
-            }
-            Status::Supported(_) | Status::Ignored(_) => String::new(),
-        };
-        describe(
-            &mut page,
-            vec![bold(row.name), roman(format!("  ({})", notes.join("; ")))],
-            &format!("{}{status}", row.effect),
-        );
+        describe_option(&mut page, row);
     }
+
     let ignored: Vec<&str> = table::rows()
         .filter(|row| matches!(row.status, Status::Ignored(_)))
         .map(|row| row.name)
@@ -188,9 +177,37 @@ fn configuration_page() -> io::Result<Vec<u8>> {
         bold("oxkeeper-preflight"),
         roman("(1)"),
     ]);
+
     let mut text = Vec::new();
     page.to_writer(&mut text)?;
     Ok(text)
+}
+
+fn describe_option(page: &mut Roff, row: &OptionRow) {
+    let mut notes = vec![row.kind.describe_allowed()];
+    notes.extend((!row.unit.is_empty()).then(|| row.unit.to_owned()));
+    notes.extend((!row.default.is_empty()).then(|| format!("default {}", row.default)));
+    notes.extend(
+        match row.scope {
+            Scope::File => Some("only in zoo.cfg"),
+            Scope::BareProperty => Some("only as -D, without zookeeper. in front"),
+            Scope::FileOrProperty | Scope::FileOrEitherProperty => None,
+        }
+        .map(str::to_owned),
+    );
+
+    let status = match row.status {
+        Status::EnsembleOnly(_) => " For members of an ensemble.".to_owned(),
+        Status::Unsupported(reason) | Status::UnsupportedSecurity(reason) => {
+            format!(" Not supported: {reason}")
+        }
+        Status::Supported(_) | Status::Ignored(_) => String::new(),
+    };
+    describe(
+        page,
+        vec![bold(row.name), roman(format!("  ({})", notes.join("; ")))],
+        &format!("{}{status}", row.effect),
+    );
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use oxkeeper_cli::address::Address;
 use oxkeeper_config::table::{self, Status};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_driver::Security;
-use oxkeeper_zab::Sid;
+use oxkeeper_zab::{Member, Sid};
 use probe::{ProbeFailure, ServerInfo};
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ const FEATURE_METRICS: &[(&str, &str)] = &[
     ("zk_observer_masters_connections", "observerMasterPort"),
 ];
 
-type Answers = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
+type Responses = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
 
 /// What the running servers have reported.
 #[derive(Default)]
@@ -52,30 +52,21 @@ pub fn check(
     let members = &ensemble.config.members;
     let tls = tls_settings(report, config, ensemble);
     let ports = |sid: Sid| endpoints::find(config, ensemble, sid, tls.as_ref());
-    let answers: Answers = std::thread::scope(|scope| {
-        let probes: Vec<_> = members
-            .iter()
-            .map(|(sid, member)| {
-                (*sid, scope.spawn(move || probe::query_member(member, &ports(*sid))))
-            })
-            .collect();
-        probes
-            .into_iter()
-            .map(|(sid, thread)| (sid, thread.join().expect("asking does not panic")))
-            .collect()
-    });
+    let responses = query_all(members, &ports);
+
     let may_be_running = |sid: Sid| {
-        answers[&sid].as_ref().err().is_none_or(|probe_failure| probe_failure.may_be_running)
+        responses[&sid].as_ref().err().is_none_or(|probe_failure| probe_failure.may_be_running)
     };
-    if !answers.keys().any(|sid| may_be_running(*sid)) {
+    if !responses.keys().any(|sid| may_be_running(*sid)) {
         report.warn("no server of the ensemble is responding; skipping the ensemble checks");
         return ServerReports::default();
     }
+
     let is_running = may_be_running(ensemble.my_id);
-    for (sid, answer) in &answers {
+    for (sid, response) in &responses {
         let is_own = *sid == ensemble.my_id;
         let name = format!("server.{sid}{}", if is_own { " (this server)" } else { "" });
-        match answer {
+        match response {
             Ok(info) if info.mode.is_empty() => report.warn(&format!(
                 "{name} at {} is running but not serving: it is not part of a quorum",
                 info.address
@@ -90,8 +81,9 @@ pub fn check(
             Err(probe_failure) => report.warn(&format!("{name}: {}", probe_failure.reason)),
         }
     }
+
     let leaders: Vec<Sid> =
-        answers.keys().copied().filter(|sid| mode_of(&answers, *sid) == "leader").collect();
+        responses.keys().copied().filter(|sid| mode_of(&responses, *sid) == "leader").collect();
     if leaders.len() > 1 {
         report.fail(
             EXIT_UNEXPECTED_ERROR,
@@ -102,12 +94,13 @@ pub fn check(
             ),
         );
     }
+
     // Starting a member never costs the quorum, and neither does stopping one without a vote.
-    if is_running && !ensemble.is_observer && mode_of(&answers, ensemble.my_id) != "standalone" {
+    if is_running && !ensemble.is_observer && mode_of(&responses, ensemble.my_id) != "standalone" {
         let unknown: Vec<Sid> =
-            answers.keys().copied().filter(|sid| ports(*sid).is_empty()).collect();
+            responses.keys().copied().filter(|sid| ports(*sid).is_empty()).collect();
         if unknown.is_empty() {
-            check_safe_to_stop(report, &answers, &leaders, ensemble);
+            check_safe_to_stop(report, &responses, &leaders, ensemble);
         } else {
             let is_secured = Security::of_process().has_tls()
                 || config.security.is_secure_only
@@ -117,14 +110,38 @@ pub fn check(
         }
     }
 
-    let builds = || answers.values().flatten().filter_map(|info| info.build);
+    summarize(responses, ensemble.my_id)
+}
+
+/// Queries the members in parallel, since each may take until its timeout.
+fn query_all(
+    members: &BTreeMap<Sid, Member>,
+    ports: &(impl Fn(Sid) -> Vec<Endpoint> + Sync),
+) -> Responses {
+    std::thread::scope(|scope| {
+        let probes: Vec<_> = members
+            .iter()
+            .map(|(sid, member)| {
+                (*sid, scope.spawn(move || probe::query_member(member, &ports(*sid))))
+            })
+            .collect();
+        probes
+            .into_iter()
+            .map(|(sid, thread)| (sid, thread.join().expect("asking does not panic")))
+            .collect()
+    })
+}
+
+fn summarize(responses: Responses, my_id: Sid) -> ServerReports {
+    let builds = || responses.values().flatten().filter_map(|info| info.build);
     let oldest = builds().min();
-    let own_build = answers.get(&ensemble.my_id).and_then(|answer| answer.as_ref().ok()?.build);
+    let own_build = responses.get(&my_id).and_then(|response| response.as_ref().ok()?.build);
     let replaced = own_build.or_else(|| builds().max());
+
     let mut reports = ServerReports { oldest, replaced, ..ServerReports::default() };
-    for (sid, answer) in answers {
-        match answer {
-            Ok(info) if sid == ensemble.my_id => reports.own_options = Some(info.options),
+    for (sid, response) in responses {
+        match response {
+            Ok(info) if sid == my_id => reports.own_options = Some(info.options),
             Ok(info) => reports.other_options.push((format!("server.{sid}"), info.options)),
             Err(_) => {}
         }
@@ -140,6 +157,7 @@ pub fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
     let address = config.clients.client_port_address.filter(|address| !address.is_unspecified());
     let host = address.map_or_else(|| "localhost".to_owned(), |address| address.to_string());
     let endpoint = Endpoint::new(Address { host, port: config.clients.client_port });
+
     let srvr = endpoint.send("srvr", probe::TIMEOUT).ok()?;
     let conf = endpoint.try_send("conf", probe::TIMEOUT);
     Some(ServerReports {
@@ -150,7 +168,7 @@ pub fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
     })
 }
 
-/// Says how to learn of members whose client ports are not known.
+/// Returns the advice for members whose client ports are unknown.
 fn remedy_for_ports(members: &str, is_secured: bool) -> String {
     if is_secured {
         // ZooKeeper 3.9 cannot parse a TLS port in a server.N line.
@@ -210,7 +228,7 @@ fn check_version(report: &mut Report, name: &str, info: &ServerInfo) {
     }
 }
 
-/// Compares the members that another one has with those in this configuration.
+/// Compares the members that another server lists with those in this configuration.
 fn check_membership(
     report: &mut Report,
     name: &str,
@@ -223,7 +241,7 @@ fn check_membership(
     let local = &ensemble.config;
     let (differences, agreement) = match &info.config {
         Ok(remote) => (comparison::diff_members(local, remote), "the same members"),
-        // ZooKeeper 3.4 tells only its own line.
+        // ZooKeeper 3.4 reports only its own line.
         Err(_) if info.options.contains_key("quorumPort") => {
             (comparison::diff_server_line(local, sid, &info.options), "the same id, ports and role")
         }
@@ -231,6 +249,7 @@ fn check_membership(
             return report.warn(&format!("{summary}; cannot read its configuration: {reason}"));
         }
     };
+
     let mut is_same = true;
     for Difference { text, unlisted } in differences {
         match unlisted {
@@ -247,6 +266,7 @@ fn check_membership(
         }
         is_same = false;
     }
+
     match &info.config {
         _ if !is_same => {}
         Ok(remote) if remote.version != local.version => report.warn(&format!(
@@ -274,6 +294,7 @@ fn check_options(
             report.warn(&format!("{name} has {key}={remote}, but this configuration has {value}"));
         }
     }
+
     if let Some(algorithm) = info.options.get("electionAlg").filter(|it| *it != "3") {
         report.fail(
             EXIT_UNEXPECTED_ERROR,
@@ -283,6 +304,7 @@ fn check_options(
             ),
         );
     }
+
     for (metric, option) in FEATURE_METRICS {
         let in_use = info
             .metrics
@@ -304,24 +326,25 @@ fn names(sids: &[Sid]) -> String {
 }
 
 /// Returns the mode of a member; empty if it does not serve.
-fn mode_of(answers: &Answers, sid: Sid) -> &str {
-    answers.get(&sid).and_then(|answer| answer.as_ref().ok()).map_or("", |info| &info.mode)
+fn mode_of(responses: &Responses, sid: Sid) -> &str {
+    responses.get(&sid).and_then(|response| response.as_ref().ok()).map_or("", |info| &info.mode)
 }
 
 /// Judges whether the ensemble can do without this running voter.
 fn check_safe_to_stop(
     report: &mut Report,
-    answers: &Answers,
+    responses: &Responses,
     leaders: &[Sid],
     ensemble: &EnsembleConfig,
 ) {
     let quorum = ensemble.config.quorum();
-    let serves = |sid: Sid| matches!(mode_of(answers, sid), "leader" | "follower");
+    let serves = |sid: Sid| matches!(mode_of(responses, sid), "leader" | "follower");
     let others = quorum.voters().iter().filter(|sid| **sid != ensemble.my_id);
     let serving = others.clone().filter(|sid| serves(**sid)).count();
+
     match *leaders {
         [leader] => {
-            let metrics = answers[&leader].as_ref().map(|info| &info.metrics);
+            let metrics = responses[&leader].as_ref().map(|info| &info.metrics);
             let metric =
                 |key: &str| metrics.ok().and_then(|metrics| metrics.get(key)?.parse::<f64>().ok());
             let followers = quorum.voters().len() - 1;
@@ -343,6 +366,7 @@ fn check_safe_to_stop(
         ),
         _ => {}
     }
+
     let others = others.count();
     if !quorum.is_reached(|sid| sid != ensemble.my_id && serves(sid)) {
         let text = format!(

@@ -17,7 +17,7 @@ pub fn stdout() -> EscapingWriter<io::Stdout> {
     wrap_stdout(io::stdout())
 }
 
-/// Guards a stream that writes to standard output.
+/// Wraps a stream that writes to standard output.
 pub fn wrap_stdout<W>(stream: W) -> EscapingWriter<W> {
     EscapingWriter { stream, is_terminal: io::stdout().is_terminal() }
 }

@@ -11,7 +11,7 @@ use oxkeeper_proto::Zxid;
 use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// A bare number that lies further ahead is a mistyped date, or has another unit.
+/// A bare timestamp further in the future than this is a mistyped date, or has another unit.
 const MAX_AHEAD_MS: i64 = 86_400_000;
 
 /// Why a text names no single moment.
@@ -89,6 +89,7 @@ pub fn parse_time_ms(input: &str, local: &LocalZone, now_ms: i64) -> Result<i64,
     if is_number(&text) {
         return time_of_number(&text, local, now_ms).unwrap_or(Err(Error::Time));
     }
+
     let span = text.strip_suffix("ago").or_else(|| text.strip_prefix('-')).unwrap_or(&text);
     match span_ms(span) {
         Some(_) if may_mean_months(input) => Err(Error::MinutesOrMonths),
@@ -112,17 +113,20 @@ pub fn parse_bound(
     if !is_number(text) {
         return parse_time_ms(text, local, now_ms).map(Bound::Time);
     }
+
     let zxid = Zxid(text.parse().map_err(|_| Error::Zxid)?);
     let (first, last) = history().into_inner();
     // A caller that polls asks for the zxid after the last one. An ensemble has no epoch 0: a long
     // number there is a time, or a hexadecimal zxid without its prefix.
     let may_be_zxid = zxid.0 <= last.0.saturating_add(1)
         && (zxid.epoch() > 0 || first.epoch() == 0 || text.len() < 8);
+
     let time = time_of_number(text, local, now_ms).filter(|time| match text.len() {
         _ if *time == Err(Error::Implausible) => !may_be_zxid,
         11 | 12 | 14.. => time.is_err() || date::is_compact(text),
         _ => true,
     });
+
     match (time, may_be_zxid) {
         (Some(time_ms), true) => Err(Error::TimeOrZxid(local.format_iso(time_ms?), zxid)),
         (Some(time_ms), false) => time_ms.map(Bound::Time),

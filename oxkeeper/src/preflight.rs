@@ -23,7 +23,7 @@ use crate::members::{self, ServerReports};
 use crate::security;
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::args::{PACKAGE_ENV_FILE, Request, SCRIPT_ENV_FILES};
-use oxkeeper_config::{self as config, ServerConfig};
+use oxkeeper_config::{self as config, LoadedConfig, ServerConfig};
 use oxkeeper_kernel::listeners;
 use oxkeeper_monitor::health::{FORMER_MEMBER_REMEDY, former_member_message};
 use oxkeeper_server::preflight as start;
@@ -32,10 +32,10 @@ use report::code_of;
 use running::RunningServer;
 use std::path::Path;
 
-/// Shows what a start would write to its log as a warning.
-struct Warnings;
+/// Prints the warnings that a start would log.
+struct WarningLogger;
 
-impl log::Log for Warnings {
+impl log::Log for WarningLogger {
     fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
         metadata.level() <= log::Level::Warn
     }
@@ -51,7 +51,7 @@ impl log::Log for Warnings {
 
 /// Loads the TLS and SASL credentials as startup does.
 fn check_security(report: &mut Report, config: &ServerConfig) {
-    let is_shown = log::set_logger(&Warnings).is_ok();
+    let is_shown = log::set_logger(&WarningLogger).is_ok();
     if is_shown {
         log::set_max_level(log::LevelFilter::Warn);
     }
@@ -65,16 +65,17 @@ fn check_security(report: &mut Report, config: &ServerConfig) {
 /// Returns the `-D` flags that are meant for the server. With `zookeeper.client.secure`, the stores
 /// are those of the client that asks the other members.
 pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
-    let is_secure = arguments.iter().any(|word| word.starts_with("-Dzookeeper.client.secure="));
-    let is_client_property = move |word: &str| {
+    let is_secure =
+        arguments.iter().any(|argument| argument.starts_with("-Dzookeeper.client.secure="));
+    let is_client_property = move |argument: &str| {
         is_secure
-            && word.starts_with("-Dzookeeper.ssl.")
-            && !word.starts_with("-Dzookeeper.ssl.quorum.")
+            && argument.starts_with("-Dzookeeper.ssl.")
+            && !argument.starts_with("-Dzookeeper.ssl.quorum.")
     };
     arguments
         .iter()
-        .filter(move |word| {
-            word.starts_with("-D") && word.contains('=') && !is_client_property(word)
+        .filter(move |argument| {
+            argument.starts_with("-D") && argument.contains('=') && !is_client_property(argument)
         })
         .cloned()
 }
@@ -85,17 +86,11 @@ pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
 pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result<u8, Failure> {
     let mut report = Report::default();
     let mut request = Request::from_file(file, |name| std::env::var(name).ok());
-    definitions.iter().for_each(|definition| request.add_definition(&format!("-D{definition}")));
-    let loaded = match config::load(&request) {
-        Ok(loaded) => Some(loaded),
-        Err(error) => {
-            let code = code_of(error.exit_code);
-            for line in error.message.lines() {
-                report.fail(code, line);
-            }
-            None
-        }
-    };
+    for definition in definitions {
+        request.add_definition(&format!("-D{definition}"));
+    }
+    let loaded = load(&mut report, &request);
+
     for notice in request.unapplied_definitions(SCRIPT_ENV_FILES) {
         report.fail(EXIT_UNEXPECTED_ERROR, &notice.message);
     }
@@ -108,72 +103,113 @@ pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result
     for warning in java_only::warnings(file, definitions, running.as_ref()) {
         report.warn(&warning);
     }
+
     if let Some(loaded) = &loaded {
         report.ok(&format!("{} can be read", file.display()));
         for notice in loaded.notices.iter().filter(|notice| notice.level <= log::Level::Warn) {
             report.warn(&notice.message);
         }
     }
-    let data_dirs = match &loaded {
-        Some(loaded) => Some(Directories {
-            data: loaded.config.data_dir.clone(),
-            log: loaded.config.data_log_dir.clone(),
-        }),
+
+    let config = loaded.as_ref().map(|loaded| &loaded.config);
+    check_startup(&mut report, &request, file, config, running.as_ref())?;
+    if let Some(config) = config {
+        check_migration(&mut report, &request, config, running.as_ref(), queries_members);
+    }
+    Ok(report.code)
+}
+
+/// Loads the configuration, or reports each of its errors.
+fn load(report: &mut Report, request: &Request) -> Option<LoadedConfig> {
+    match config::load(request) {
+        Ok(loaded) => Some(loaded),
+        Err(error) => {
+            let code = code_of(error.exit_code);
+            for line in error.message.lines() {
+                report.fail(code, line);
+            }
+            None
+        }
+    }
+}
+
+/// Runs the checks of a start in its order, so that the first problem determines the exit code.
+/// `config` is `None` if `zoo_cfg` is invalid.
+fn check_startup(
+    report: &mut Report,
+    request: &Request,
+    zoo_cfg: &Path,
+    config: Option<&ServerConfig>,
+    running: Option<&RunningServer>,
+) -> Result<(), Failure> {
+    let data_dirs = match config {
+        Some(config) => {
+            Some(Directories { data: config.data_dir.clone(), log: config.data_log_dir.clone() })
+        }
         // The directories can be checked nevertheless.
-        None => directories_of(file).ok(),
+        None => directories_of(zoo_cfg).ok(),
     };
-    // Same order as at startup, so that the first problem determines the exit code.
-    let refusal = loaded.as_ref().and_then(|loaded| loaded.config.check_directories().err());
+    let refusal = config.and_then(|config| config.check_directories().err());
     if let Some(error) = &refusal {
         report.fail(code_of(error.exit_code), &error.message);
     }
     let data_dirs = data_dirs.filter(|_| refusal.is_none());
-    let replaced = running.as_ref().and_then(RunningServer::replaced_process);
+    let replaced = running.and_then(RunningServer::replaced_process);
     let usable =
-        data_dirs.as_ref().filter(|it| data_files::check_directories(&mut report, it, replaced));
-    if let Some(loaded) = &loaded {
-        start::prepare(&request, &loaded.config);
-        check_security(&mut report, &loaded.config);
+        data_dirs.as_ref().filter(|it| data_files::check_directories(report, it, replaced));
+
+    if let Some(config) = config {
+        start::prepare(request, config);
+        check_security(report, config);
         let listeners = replaced.map(listeners::list).unwrap_or_default();
-        let released = own_ports::released(&loaded.config, &listeners);
-        report.add(start::check_ports_replacing(&loaded.config, &released));
-        report.add(start::check_own_address(&loaded.config));
-        report.add(start::check_disk_space(&loaded.config));
-        if let Some(id) = loaded.config.former_member_id() {
+        let released = own_ports::released(config, &listeners);
+        report.add(start::check_ports_replacing(config, &released));
+        report.add(start::check_own_address(config));
+        report.add(start::check_disk_space(config));
+        if let Some(id) = config.former_member_id() {
             report.warn(&format!("{}: {FORMER_MEMBER_REMEDY}", former_member_message(id)));
         }
     }
+
     if let Some(data_dirs) = &data_dirs {
-        let is_member = loaded.as_ref().is_some_and(|loaded| loaded.config.ensemble.is_some());
-        data_files::check_log_directory(&mut report, data_dirs, is_member);
+        let is_member = config.is_some_and(|config| config.ensemble.is_some());
+        data_files::check_log_directory(report, data_dirs, is_member);
     }
     if let Some(data_dirs) = usable {
-        let trusts_logs = loaded.as_ref().is_none_or(|it| it.config.storage.trust_empty_snapshot);
-        data_files::check_first_snapshot(&mut report, data_dirs, trusts_logs);
-        data_files::check_files(
-            &mut report,
-            data_dirs,
-            running.is_some() || data_files::is_in_use(data_dirs),
-        )?;
+        let trusts_logs = config.is_none_or(|config| config.storage.trust_empty_snapshot);
+        data_files::check_first_snapshot(report, data_dirs, trusts_logs);
+        let is_running = running.is_some() || data_files::is_in_use(data_dirs);
+        data_files::check_files(report, data_dirs, is_running)?;
         if let Some(warning) = clickhouse::warning(data_dirs) {
             report.warn(&warning);
         }
     }
-    if let Some(loaded) = loaded {
-        let reports = queries_members.then(|| check_running_servers(&mut report, &loaded.config));
-        let replaced = reports.as_ref().and_then(|it| it.replaced).map(|build| build.release);
-        if let Some(warning) = admin_server::warning(&loaded.config, replaced) {
-            report.warn(warning);
-        }
-        for warning in rollback::warnings(&request, &loaded.config, replaced) {
-            report.warn(&warning);
-        }
-        replacement::check(&report, &loaded.config, running.as_ref(), reports.unwrap_or_default());
-        if queries_members {
-            report.add(start::check_quorum_tls(&loaded.config));
-        }
+    Ok(())
+}
+
+/// Checks what changes when this configuration replaces a running server, and whether a rollback
+/// would work.
+fn check_migration(
+    report: &mut Report,
+    request: &Request,
+    config: &ServerConfig,
+    running: Option<&RunningServer>,
+    queries_members: bool,
+) {
+    let reports = queries_members.then(|| check_running_servers(report, config));
+    let replaced = reports.as_ref().and_then(|it| it.replaced).map(|build| build.release);
+
+    if let Some(warning) = admin_server::warning(config, replaced) {
+        report.warn(warning);
     }
-    Ok(report.code)
+    for warning in rollback::warnings(request, config, replaced) {
+        report.warn(&warning);
+    }
+
+    replacement::check(report, config, running, reports.unwrap_or_default());
+    if queries_members {
+        report.add(start::check_quorum_tls(config));
+    }
 }
 
 /// Asks the ensemble, or the standalone server that this one replaces.
@@ -189,6 +225,7 @@ fn check_running_servers(report: &mut Report, config: &ServerConfig) -> ServerRe
             }
             None => members::query_standalone(config).unwrap_or_default(),
         };
+
     if let Some(oldest) = reports.oldest {
         settings::check(report, config, oldest);
     }

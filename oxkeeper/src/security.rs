@@ -23,27 +23,27 @@ pub fn extract_client_properties(
     subcommand: &str,
     arguments: &[String],
 ) -> Result<Vec<String>, Failure> {
-    let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
-    let (mut rest, mut words) = (Vec::new(), arguments.iter());
+    let mut definitions = Vec::new();
     let mut file = None;
-    while let Some(word) = words.next() {
-        match word.as_str() {
+    let mut rest = Vec::new();
+    let mut arguments = arguments.iter();
+    while let Some(argument) = arguments.next() {
+        match argument.as_str() {
             "-client-configuration" | "--client-configuration" => {
-                file = Some(
-                    words.next().ok_or_else(|| Failure::usage(format!("{word} needs a file")))?,
-                );
+                let missing = || Failure::usage(format!("{argument} needs a file"));
+                file = Some(Path::new(arguments.next().ok_or_else(missing)?));
             }
-            _ => match word.strip_prefix("-D").filter(|definition| definition.contains('=')) {
-                Some(definition) => properties.define(definition),
-                None => rest.push(word.clone()),
+            _ => match argument.strip_prefix("-D").filter(|definition| definition.contains('=')) {
+                Some(definition) => definitions.push(definition),
+                None => rest.push(argument.clone()),
             },
         }
     }
-    if let Some(file) = file {
-        properties.load_file(file).map_err(|error| Failure::usage(error.to_string()))?;
-    }
+
+    let properties = client_properties(definitions, file)?;
+    // These two open sessions, which may need SASL.
     if matches!(subcommand, "preflight" | "bench") {
-        set(&properties)?
+        apply(&properties)?
     } else {
         apply_without_sasl(properties)?
     }
@@ -57,19 +57,21 @@ pub fn extract_client_properties(
 /// As [`extract_client_properties`].
 pub fn apply_without_sasl(mut properties: Properties) -> Result<(), Failure> {
     properties.define("zookeeper.sasl.client=false");
-    set(&properties)
+    apply(&properties)
 }
 
 /// Returns the properties of the environment, of `-D` definitions and of a file.
 ///
 /// # Errors
 /// The file is unreadable.
-pub fn client_properties<'a>(
-    definitions: impl Iterator<Item = &'a String>,
+pub fn client_properties(
+    definitions: impl IntoIterator<Item = impl AsRef<str>>,
     file: Option<&Path>,
 ) -> Result<Properties, Failure> {
     let mut properties = Properties::of_environment(|name| std::env::var(name).ok());
-    definitions.for_each(|definition| properties.define(definition));
+    for definition in definitions {
+        properties.define(definition.as_ref());
+    }
     if let Some(file) = file {
         properties.load_file(file).map_err(|error| Failure::usage(error.to_string()))?;
     }
@@ -104,11 +106,13 @@ pub fn read_credentials(file: &Path) -> Result<String, Failure> {
 fn load(properties: &Properties) -> Result<Security, Failure> {
     let security =
         Security::from_properties(properties).map_err(|error| Failure::usage(error.to_string()))?;
-    security.remarks().iter().for_each(|remark| eprintln!("{remark}"));
+    for remark in security.remarks() {
+        eprintln!("{remark}");
+    }
     Ok(security)
 }
 
-fn set(properties: &Properties) -> Result<(), Failure> {
+fn apply(properties: &Properties) -> Result<(), Failure> {
     properties.apply_address_preference();
     let security = load(properties)?;
     if security.has_tls() || security.has_login() {
@@ -127,10 +131,12 @@ pub fn with_reachable_ports(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) -> Result<(ServerConfig, EnsembleConfig), String> {
-    let (mut config, mut ensemble) = (config.clone(), ensemble.clone());
+    let mut config = config.clone();
+    let mut ensemble = ensemble.clone();
     let Some(secured) = config.security.secure_client_address else {
         return Ok((config, ensemble));
     };
+
     if !ensemble.has_client_port && !Security::of_process().has_tls() {
         with_own_certificate(&config)?.set_for_process();
     }
@@ -138,7 +144,9 @@ pub fn with_reachable_ports(
         ensemble.has_client_port = true;
         config.clients.client_port = secured.port();
         // The first client port of a `server.N` line is a plaintext port.
-        ensemble.config.members.values_mut().for_each(|member| member.client = None);
+        for member in ensemble.config.members.values_mut() {
+            member.client = None;
+        }
     }
 
     // `secureClientPort` overrides the own line.

@@ -39,7 +39,7 @@ impl Responses {
 }
 
 /// Returns the servers of arguments that may be connection strings: `zk1:2181,zk2:2181/chroot`.
-fn listed(arguments: &[String]) -> Vec<&str> {
+fn listed_servers(arguments: &[String]) -> Vec<&str> {
     arguments
         .iter()
         .flat_map(|list| {
@@ -52,7 +52,8 @@ fn listed(arguments: &[String]) -> Vec<&str> {
 
 /// Does the same as [`run`] for the given servers and all members that they list.
 pub fn run_cluster(arguments: &[String], timeout: Duration, is_json: bool) -> Result<u8, Failure> {
-    let cluster::Cluster { servers, problems } = cluster::discover(&listed(arguments), timeout)?;
+    let cluster::Cluster { servers, problems } =
+        cluster::discover(&listed_servers(arguments), timeout)?;
     Ok(Report { warnings: problems, ..query(&servers, timeout, is_json)? }.finish(is_json))
 }
 
@@ -64,12 +65,13 @@ pub fn run(arguments: &[String], timeout: Duration, is_json: bool) -> Result<u8,
 
 /// Queries the servers. Lines of text are printed at once, since the next server may time out.
 fn query(arguments: &[String], timeout: Duration, is_json: bool) -> Result<Report, Failure> {
-    let servers = listed(arguments);
+    let servers = listed_servers(arguments);
     let addresses = servers
         .iter()
         .map(|server| Ok((*server, Address::parse(server)?)))
         .collect::<Result<Vec<_>, Failure>>()?;
     let width = servers.iter().map(|server| server.len()).max().unwrap_or(0);
+
     let mut report = Report::default();
     let mut serving = Vec::new();
     for (server, address) in addresses {
@@ -82,6 +84,7 @@ fn query(arguments: &[String], timeout: Duration, is_json: bool) -> Result<Repor
         }
         report.servers.push((server.to_owned(), responses));
     }
+
     report.conflicts = persistent_conflicts(serving, timeout);
     Ok(report)
 }
@@ -95,6 +98,7 @@ fn persistent_conflicts(mut views: Vec<ServerView>, timeout: Duration) -> Vec<Co
             break;
         }
         std::thread::sleep(CONFIRMATION_PAUSE);
+
         let query_again = |ServerView { address, .. }: &ServerView| {
             let Responses { srvr, hlth } = Responses::query(address, timeout);
             ServerView::new(address, &srvr.ok()?, hlth.as_deref())
@@ -109,7 +113,9 @@ fn persistent_conflicts(mut views: Vec<ServerView>, timeout: Duration) -> Vec<Co
 fn find_conflicts(views: &mut [ServerView], timeout: Duration) -> Vec<Conflict> {
     // Monitoring runs `status` often, so a healthy ensemble is not asked for more.
     if split_brain::is_suspected(views) {
-        views.iter_mut().for_each(|view| view.query_members(timeout));
+        for view in views.iter_mut() {
+            view.query_members(timeout);
+        }
     }
     split_brain::conflicts(views, &view::resolve)
 }
@@ -124,11 +130,13 @@ mod tests {
     #[test]
     fn server_arguments_accept_addresses_and_connection_strings() {
         let arguments = ["zk1", "zk2:1,[::1]:2,zk3/kafka/a,b"].map(str::to_owned);
-        assert_eq!(listed(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
-        let error = Address::parse(listed(&["dns-srv://zk".to_owned()])[0]).unwrap_err();
+        assert_eq!(listed_servers(&arguments), ["zk1", "zk2:1", "[::1]:2", "zk3"]);
+        let error = Address::parse(listed_servers(&["dns-srv://zk".to_owned()])[0]).unwrap_err();
         assert!(error.message.contains("dns-srv:// is not supported"), "{}", error.message);
         assert!(
-            listed(&["zk1,,zk2".to_owned()]).iter().any(|server| Address::parse(server).is_err()),
+            listed_servers(&["zk1,,zk2".to_owned()])
+                .iter()
+                .any(|server| Address::parse(server).is_err()),
             "a comma too many is told"
         );
     }

@@ -19,6 +19,7 @@ impl Url {
         if text.contains('@') {
             return Err(Failure::usage("Credentials in a URL are not supported; use --auth-file"));
         }
+
         let text = text.trim();
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let is_https = scheme.eq_ignore_ascii_case("https");
@@ -28,6 +29,7 @@ impl Url {
                 "Invalid URL {text}: expected [http[s]://]HOST[:PORT][/PATH]"
             )));
         }
+
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let address = Address::parse_with_default_port(authority, default_port)?;
         Ok(Self { is_https, address, path: path.trim_end_matches('/').to_owned() })

@@ -60,6 +60,7 @@ impl PollResult {
         // A server that is still loading its data has only the metrics of its process.
         let is_loading = !metrics.is_empty()
             && metrics.lines().all(|line| line.starts_with('#') || line.starts_with("process_"));
+
         Self {
             report: count("quorum_size").map(|voters| Report { address, voters, wanted }),
             is_not_serving: is_loading || gauge("oxkeeper_serving") == Some(0),
@@ -80,18 +81,21 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     if servers.iter().any(|server| server.is_https) {
         return Err(Failure::usage("HTTPS is not supported; use metricsProvider.httpPort"));
     }
+
     let max: u32 = *matches.get_one("max").expect("required");
     let timeout = Duration::from_millis(*matches.get_one("timeout").expect("it has a default"));
+
     let started = Instant::now();
     // Empty until a server has been seen serving. After that, silence no longer ends the wait.
     let mut last_status = String::new();
     let mut outage_polls = 0;
     loop {
-        let answers = poll(&servers);
-        let is_down = answers.iter().all(|answer| answer.is_not_serving);
+        let results = poll(&servers);
+        let is_down = results.iter().all(|result| result.is_not_serving);
         outage_polls = if is_down { outage_polls + 1 } else { 0 };
-        let mut reports: Vec<_> = answers.into_iter().filter_map(|answer| answer.report).collect();
+        let mut reports: Vec<_> = results.into_iter().filter_map(|result| result.report).collect();
         reports.sort_by_key(|report| report.address);
+
         if is_down {
             let needed =
                 if last_status.is_empty() { OUTAGE_POLLS } else { OUTAGE_POLLS_WHILE_SHRINKING };
@@ -119,6 +123,7 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
                 last_status = status;
             }
         }
+
         if !last_status.is_empty() && started.elapsed() >= timeout {
             return Err(Failure::unexpected(format!(
                 "Timed out waiting for at most {max} voters:{last_status}\nCheck that the first \
@@ -133,21 +138,22 @@ pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
 /// Queries every address of every name in parallel. A headless Service has one for each pod.
 fn poll(servers: &[Url]) -> Vec<PollResult> {
     thread::scope(|scope| {
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         let mut requests = Vec::new();
         for server in servers {
             let Ok(addresses) = oxkeeper_net::look_up(&server.address.host, server.address.port)
             else {
-                answers.push(PollResult::default());
+                results.push(PollResult::default());
                 continue;
             };
             for address in addresses {
                 requests.push(scope.spawn(move || PollResult::fetch(server, address)));
             }
         }
+
         for request in requests {
-            answers.push(request.join().expect("no panic").unwrap_or_default());
+            results.push(request.join().expect("no panic").unwrap_or_default());
         }
-        answers
+        results
     })
 }

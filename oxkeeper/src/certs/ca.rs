@@ -30,7 +30,7 @@ pub enum Error {
 /// Whom a certificate is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// A server, which also dials other members.
+    /// A server, which is also a TLS client of other members.
     Member,
     Client,
 }
@@ -57,7 +57,7 @@ impl CertificateAuthority {
     /// Creates a CA with a new key. Times are in seconds since 1970.
     pub fn new(now: i64, not_after: i64) -> Result<Self, Error> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let params = with_validity(own_params(&key), now, not_after);
+        let params = with_validity(ca_params(&key), now, not_after);
         let pem = params.self_signed(&key)?.pem();
         Ok(Self { issuer: Issuer::new(params, key), pem, not_after })
     }
@@ -67,10 +67,11 @@ impl CertificateAuthority {
         let key = KeyPair::from_pem(key_pem).map_err(|_| Error::Foreign)?;
         let store = oxkeeper_keystore::read(pem.as_bytes(), "", None);
         let store = store.map_err(|_| Error::Foreign)?;
+
         let subject = format!("CN={}", name_of(&key));
         let own = store.trusted.iter().find(|certificate| certificate.subject() == subject);
         let not_after = own.ok_or(Error::Foreign)?.not_after();
-        Ok(Self { issuer: Issuer::new(own_params(&key), key), pem, not_after })
+        Ok(Self { issuer: Issuer::new(ca_params(&key), key), pem, not_after })
     }
 
     pub fn key_pem(&self) -> String {
@@ -89,6 +90,7 @@ impl CertificateAuthority {
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+
         let first_name = match subject.role {
             Role::Member => {
                 params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
@@ -101,6 +103,7 @@ impl CertificateAuthority {
         };
         let names = std::iter::once(first_name).chain(subject.alt_names.iter().map(String::as_str));
         params.subject_alt_names = names.map(alternative_name).collect::<Result<_, _>>()?;
+
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Ok(key.serialize_pem() + &params.signed_by(&key, &self.issuer)?.pem())
     }
@@ -114,7 +117,7 @@ fn name_of(key: &KeyPair) -> String {
     format!("Oxkeeper authority {}", digits.concat())
 }
 
-fn own_params(key: &KeyPair) -> CertificateParams {
+fn ca_params(key: &KeyPair) -> CertificateParams {
     let mut params = params_for(&name_of(key));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -132,7 +135,8 @@ fn with_validity(mut params: CertificateParams, now: i64, not_after: i64) -> Cer
     let time = |seconds: i64| {
         rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.try_into().unwrap_or(0))
     };
-    (params.not_before, params.not_after) = (time(now - BACKDATED_SECONDS), time(not_after));
+    params.not_before = time(now - BACKDATED_SECONDS);
+    params.not_after = time(not_after);
     params
 }
 

@@ -31,7 +31,7 @@ pub(super) fn path<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a Path> 
     matches.get_one::<PathBuf>(name).map(PathBuf::as_path)
 }
 
-fn wait(matches: &ArgMatches) -> Duration {
+fn timeout(matches: &ArgMatches) -> Duration {
     Duration::from_millis(*matches.get_one::<u64>("timeout").expect("it has a default"))
 }
 
@@ -60,7 +60,7 @@ pub(super) fn bench(matches: &ArgMatches) -> Result<u8, Failure> {
 pub(super) fn status(matches: &ArgMatches) -> Result<u8, Failure> {
     let run =
         if matches.get_flag("cluster") { crate::status::run_cluster } else { crate::status::run };
-    run(&texts(matches, "server"), wait(matches), matches.get_flag("json"))
+    run(&texts(matches, "server"), timeout(matches), matches.get_flag("json"))
 }
 
 pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -73,8 +73,9 @@ pub(super) fn reload(matches: &ArgMatches) -> Result<u8, Failure> {
         Some(file) => read(file),
         None => Ok(*matches.get_one::<u32>("pid").expect("one of them is required")),
     };
+
     let Outcome { exit_code, text } = match process {
-        Ok(process) => request_reload(process, matches.get_flag("check"), wait(matches)),
+        Ok(process) => request_reload(process, matches.get_flag("check"), timeout(matches)),
         Err(failure) => Outcome::no_process(failure.message),
     };
     if exit_code != 0 {
@@ -90,15 +91,17 @@ pub(super) fn four_letter_command(matches: &ArgMatches) -> Result<u8, Failure> {
     if command.len() != 4 {
         return Err(Failure::usage(format!("{command} is not a four-letter command")));
     }
+
     // ZooKeeper's servers print the paths of watches as clients sent them, with any control
     // characters, which a terminal would act on.
-    let response = query::send_command(&server, command, wait(matches))?;
+    let response = query::send_command(&server, command, timeout(matches))?;
     let response = Escaped::new(response, Notation::Placeholder('\u{fffd}'))
         .except(&['\n', '\t'])
         .controls_only(!io::stdout().is_terminal())
         .to_string();
     let end = if response.ends_with('\n') || response.is_empty() { "" } else { "\n" };
     io::stdout().write_all(format!("{response}{end}").as_bytes())?;
+
     if query::is_not_whitelisted(command, &response) {
         return Err(Failure::unexpected(format!(
             "The server rejected {command}: add it to 4lw.commands.whitelist in its zoo.cfg"
@@ -119,17 +122,7 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
     for file in texts(matches, "file") {
         let path = Path::new(&file);
         let done = if matches.get_flag("verify") {
-            txnlog::verify_strictly(path).and_then(|verdict| {
-                let range = verdict
-                    .zxids
-                    .map_or(String::new(), |(first, last)| format!(", zxid {first} to {last}"));
-                let label = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
-                writeln!(out, "{file}: {label}: {} transactions{range}", verdict.records)?;
-                for line in verdict.problem.iter().chain(&verdict.note) {
-                    writeln!(out, "  {line}")?;
-                }
-                Ok(u8::from(verdict.problem.is_some()))
-            })
+            verify_txnlog(&file, &mut out)
         } else if matches.get_flag("chop") {
             let zxid = zxid("zxid", text(matches, "zxid").expect("required by --chop"))?;
             txnlog::chop(path, zxid, &mut out, &mut io::stderr())
@@ -142,10 +135,25 @@ pub(super) fn txnlog(matches: &ArgMatches) -> Result<u8, Failure> {
         } else {
             txnlog::dump(path, &calendar, &mut out).map(|()| 0)
         };
+
         out.flush()?;
         code = code.max(done?);
     }
     Ok(code)
+}
+
+/// Prints whether a log is intact, and returns the exit code.
+fn verify_txnlog(file: &str, out: &mut impl Write) -> Result<u8, Failure> {
+    let verdict = txnlog::verify_strictly(Path::new(file))?;
+    let range =
+        verdict.zxids.map_or(String::new(), |(first, last)| format!(", zxid {first} to {last}"));
+    let label = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
+
+    writeln!(out, "{file}: {label}: {} transactions{range}", verdict.records)?;
+    for line in verdict.problem.iter().chain(&verdict.note) {
+        writeln!(out, "  {line}")?;
+    }
+    Ok(u8::from(verdict.problem.is_some()))
 }
 
 pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -164,19 +172,11 @@ pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
         java::compare_snapshots([left, right], options)?;
         return Ok(0);
     }
+
     let mut code = 0;
     for file in files {
         if matches.get_flag("verify") {
-            let verdict = snapshot::verify(Path::new(&file))?;
-            let label = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
-            let digest = verdict.digest.map_or(String::new(), |digest| {
-                format!(", digest {:#x} at {}", digest.digest, digest.zxid)
-            });
-            say!("{file}: {label}: {} nodes, {} sessions{digest}", verdict.nodes, verdict.sessions);
-            for line in verdict.problem.iter().chain(&verdict.note) {
-                say!("  {line}");
-            }
-            code = code.max(u8::from(verdict.problem.is_some()));
+            code = code.max(verify_snapshot(&file)?);
         } else if let Some(start) = text(matches, "summary") {
             java::summarise_snapshot(
                 &file,
@@ -188,6 +188,21 @@ pub(super) fn snapshots(matches: &ArgMatches) -> Result<u8, Failure> {
         }
     }
     Ok(code)
+}
+
+/// Prints whether a snapshot is intact, and returns the exit code.
+fn verify_snapshot(file: &str) -> Result<u8, Failure> {
+    let verdict = snapshot::verify(Path::new(file))?;
+    let label = if verdict.problem.is_some() { "DAMAGED" } else { "ok" };
+    let digest = verdict.digest.map_or(String::new(), |digest| {
+        format!(", digest {:#x} at {}", digest.digest, digest.zxid)
+    });
+
+    say!("{file}: {label}: {} nodes, {} sessions{digest}", verdict.nodes, verdict.sessions);
+    for line in verdict.problem.iter().chain(&verdict.note) {
+        say!("  {line}");
+    }
+    Ok(u8::from(verdict.problem.is_some()))
 }
 
 pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -203,6 +218,7 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
             )));
         }
     }
+
     java::purge_old_files(
         &server_directories.log,
         &server_directories.data,
@@ -214,12 +230,13 @@ pub(super) fn clean_up(matches: &ArgMatches) -> Result<u8, Failure> {
 pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
     let config = match path(matches, "configfile") {
         Some(config) => config.to_owned(),
-        // The values that the scripts set.
+        // ZooKeeper's scripts set this variable.
         None => match std::env::var_os("ZOOCFG").filter(|file| !file.is_empty()) {
             Some(config) => config.into(),
             None => return Err(Failure::usage("No configuration file: use --configfile=zoo.cfg")),
         },
     };
+
     // ZooKeeper's message, which it also prints on standard output.
     if !config.exists() {
         say!("Unable to find config file at {}", config.display());
@@ -232,6 +249,7 @@ pub(super) fn initialise(matches: &ArgMatches) -> Result<u8, Failure> {
             return Ok(1);
         }
     };
+
     let log = (server_directories.log != server_directories.data)
         .then_some(server_directories.log.as_path());
     let request = initialize::Request {
@@ -271,10 +289,15 @@ pub(super) fn digest(matches: &ArgMatches) -> Result<u8, Failure> {
         say!("{}", java::digest(algorithm, user)?);
         Ok(())
     };
+
     let credentials = texts(matches, "user");
-    credentials.iter().try_for_each(|user| show(user))?;
+    for user in &credentials {
+        show(user)?;
+    }
     if credentials.is_empty() {
-        io::stdin().lines().try_for_each(|line| show(&line?))?;
+        for line in io::stdin().lines() {
+            show(&line?)?;
+        }
     }
     Ok(0)
 }

@@ -21,20 +21,23 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
     if matches.contains_id("server") {
         return download::run(matches);
     }
+
     let source = server_directories(matches, "from")?.expect("one of them is required");
     let target = path(matches, "to").expect("required");
-    let mut shipping = backup::Backup::open(source, target)?;
+    let mut backup_directory = backup::Backup::open(source, target)?;
     let is_once = matches.get_flag("once");
     let interval =
         Duration::from_millis(*matches.get_one::<u64>("interval").expect("it has a default"));
     let retain = matches.get_one::<i32>("retain").and_then(|count| usize::try_from(*count).ok());
+
     let mut failing_since = None;
     loop {
         let progress = Progress::bytes("Backing up");
-        let pass = shipping.pass_with_progress(retain, &|bytes| progress.add(bytes));
+        let pass = backup_directory.pass_with_progress(retain, &|bytes| progress.add(bytes));
         drop(progress);
+
         let pass = match pass {
-            Err(failure) if !is_once && shipping.is_source_missing_files() => {
+            Err(failure) if !is_once && backup_directory.is_source_missing_files() => {
                 let since = failing_since.get_or_insert_with(|| {
                     eprintln!("Waiting for the server to repair its files: {}", failure.message);
                     Instant::now()
@@ -55,31 +58,35 @@ pub(super) fn back_up(matches: &ArgMatches) -> Result<u8, Failure> {
         // A backup that fails the check keeps its older states.
         if is_once {
             let progress = Progress::bytes("Verifying");
-            let notes = shipping.verify(&LocalZone::new(), &|bytes| progress.add(bytes))?;
+            let notes = backup_directory.verify(&LocalZone::new(), &|bytes| progress.add(bytes))?;
             drop(progress);
             for note in notes {
                 eprintln!("{note}");
             }
         }
         if let Some(retain) = retain.filter(|_| !pass.snapshots.is_empty()) {
-            shipping.retain(retain, &LocalZone::new())?;
+            backup_directory.retain(retain, &LocalZone::new())?;
         }
+
         if is_once || !pass.snapshots.is_empty() || pass.transactions > 0 {
-            let through = pass
-                .through
-                .map_or("nothing yet".to_owned(), |zxid| format!("through zxid {zxid}"));
-            say!(
-                "{through}: {} transactions and {} snapshots copied",
-                pass.transactions,
-                pass.snapshots.len()
-            );
-            io::stdout().flush()?;
+            print_pass(&pass)?;
         }
         if is_once {
             return Ok(0);
         }
         std::thread::sleep(interval);
     }
+}
+
+fn print_pass(pass: &backup::Pass) -> io::Result<()> {
+    let through =
+        pass.through.map_or("nothing yet".to_owned(), |zxid| format!("through zxid {zxid}"));
+    say!(
+        "{through}: {} transactions and {} snapshots copied",
+        pass.transactions,
+        pass.snapshots.len()
+    );
+    io::stdout().flush()
 }
 
 pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
@@ -90,21 +97,16 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
         say!("Restore skipped: {} already contains data", to.data.display());
         return Ok(0);
     }
+
     let local = LocalZone::new();
     let from = directories(path(matches, "from"), path(matches, "from-log-dir"));
-    let point = match (text(matches, "to-zxid"), text(matches, "to-time")) {
-        (Some(text), _) => restore::Point::Zxid(zxid("to-zxid", text)?),
-        (_, Some(text)) => restore::Point::Time(
-            point_in_time::parse_time_ms(text, &local, point_in_time::now_ms())
-                .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?,
-        ),
-        _ => restore::Point::End,
-    };
-    let (progress, ignores_digests) =
-        (Progress::bytes("Restoring"), matches.get_flag("ignore-digests"));
+    let point = restore_point(matches, &local)?;
+    let ignores_digests = matches.get_flag("ignore-digests");
+    let progress = Progress::bytes("Restoring");
     let add = |bytes| progress.add(bytes);
     let mut restored = restore::build_with_progress(&from, point, ignores_digests, &local, &add)?;
     drop(progress);
+
     for note in &restored.notes {
         eprintln!("{note}");
     }
@@ -128,25 +130,53 @@ pub(super) fn restore_backup(matches: &ArgMatches) -> Result<u8, Failure> {
         restored.transactions,
         restored.digests_matched
     );
-    if let Some(to) = target {
-        if matches.get_flag("expire-sessions") {
-            restored.expire_sessions();
-        }
-        if let Some(epochs) = matches.get_one("bump-epoch").copied().and_then(NonZeroU32::new) {
-            restored.bump_epoch(epochs)?;
-        }
-        let is_member = matches.get_flag("member")
-            || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
-        let may_hold =
-            restore::AllowedContent { epochs: is_member, state: matches.get_flag("move-aside") };
-        restored.notes.clear();
-        let progress = Progress::step("Writing and verifying the snapshot");
-        let written = restore::write(&mut restored, &to, may_hold)?;
-        drop(progress);
-        restored.notes.iter().for_each(|note| eprintln!("{note}"));
-        say!("Restored and verified: {}", written.display());
+
+    if let Some(target) = target {
+        write_restored(matches, &mut restored, &target)?;
     }
     Ok(0)
+}
+
+fn restore_point(matches: &ArgMatches, local: &LocalZone) -> Result<restore::Point, Failure> {
+    Ok(match (text(matches, "to-zxid"), text(matches, "to-time")) {
+        (Some(text), _) => restore::Point::Zxid(zxid("to-zxid", text)?),
+        (_, Some(text)) => restore::Point::Time(
+            point_in_time::parse_time_ms(text, local, point_in_time::now_ms())
+                .map_err(|error| Failure::usage(format!("--to-time {text}: {error}")))?,
+        ),
+        _ => restore::Point::End,
+    })
+}
+
+/// Applies the options that change the restored state, and writes it to a server's directories.
+fn write_restored(
+    matches: &ArgMatches,
+    restored: &mut restore::Restored,
+    target: &Directories,
+) -> Result<(), Failure> {
+    if matches.get_flag("expire-sessions") {
+        restored.expire_sessions();
+    }
+    if let Some(epochs) = matches.get_one("bump-epoch").copied().and_then(NonZeroU32::new) {
+        restored.bump_epoch(epochs)?;
+    }
+
+    let is_member = matches.get_flag("member")
+        || path(matches, "config").map_or(Ok(false), names_an_ensemble)?;
+    let allowed =
+        restore::AllowedContent { epochs: is_member, state: matches.get_flag("move-aside") };
+
+    // The notes so far have been printed.
+    restored.notes.clear();
+    let progress = Progress::step("Writing and verifying the snapshot");
+    let written = restore::write(restored, target, allowed)?;
+    drop(progress);
+
+    for note in &restored.notes {
+        eprintln!("{note}");
+    }
+    say!("Restored and verified: {}", written.display());
+    Ok(())
 }
 
 /// Returns a server's directories: those in `--config`, or the one in `name` and `--log-dir`.

@@ -171,25 +171,29 @@ pub fn run(arguments: &[String]) -> Option<ExitCode> {
         }
         _ => {}
     }
+
     let subcommand = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == first)?;
     Some(match &subcommand.run {
         Run::Raw(main) => main(&arguments[1..]),
-        Run::Parsed(main) => {
-            let rest = match first {
-                "status" | "4lw" | "preflight" => {
-                    match security::extract_client_properties(first, &arguments[1..]) {
-                        Ok(rest) if first == "preflight" => {
-                            preflight::definitions(&arguments[1..]).chain(rest).collect()
-                        }
-                        Ok(rest) => rest,
-                        Err(failure) => return Some(to_exit_code(Err(failure))),
-                    }
-                }
-                _ => arguments[1..].to_vec(),
-            };
-            parse_and_run(command_of(subcommand), rest, *main)
-        }
+        Run::Parsed(main) => match apply_client_properties(first, &arguments[1..]) {
+            Ok(rest) => parse_and_run(command_of(subcommand), rest, *main),
+            Err(failure) => to_exit_code(Err(failure)),
+        },
     })
+}
+
+/// Applies the client properties of a subcommand that connects to servers. Returns the arguments
+/// that are left for clap.
+fn apply_client_properties(name: &str, arguments: &[String]) -> Result<Vec<String>, Failure> {
+    match name {
+        "status" | "4lw" => security::extract_client_properties(name, arguments),
+        // Its `-D` flags are also properties of the server that it checks.
+        "preflight" => {
+            let rest = security::extract_client_properties(name, arguments)?;
+            Ok(preflight::definitions(arguments).chain(rest).collect())
+        }
+        _ => Ok(arguments.to_vec()),
+    }
 }
 
 /// Parses the arguments of a subcommand, and runs it if they are valid.
@@ -208,26 +212,29 @@ fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> Ex
 /// Returns the arguments that were probably meant, if the first one is neither a subcommand nor a
 /// file: a similar subcommand, or `cli` before a command of the client.
 pub fn suggestion(arguments: &[String]) -> Option<String> {
-    let is_word =
-        |word: &&String| word.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(word).exists();
-    let is_cli_command = |word: &String| {
-        oxkeeper_cli::manual::commands().iter().any(|command| command.name == *word)
+    let may_be_command = |argument: &&String| {
+        argument.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(argument).exists()
+    };
+    let is_cli_command = |name: &String| {
+        oxkeeper_cli::manual::commands().iter().any(|command| command.name == *name)
     };
     let with_cli = || {
-        let words: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
-        format!("cli {}", words.join(" "))
+        let quoted: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
+        format!("cli {}", quoted.join(" "))
     };
+
     // `-server` is also a flag of the JVM, which has no value.
     if let [flag, servers, rest @ ..] = arguments
         && matches!(flag.as_str(), "-server" | "--server")
         && !servers.starts_with('-')
-        && rest.first().filter(is_word).is_some_and(is_cli_command)
+        && rest.first().filter(may_be_command).is_some_and(is_cli_command)
     {
         return Some(with_cli());
     }
-    let first = arguments.first().filter(is_word)?;
+
+    let first = arguments.first().filter(may_be_command)?;
     let nearest = table::closest_match(first, SUBCOMMANDS.iter().map(|subcommand| subcommand.name));
-    let has_path = arguments.iter().any(|word| word.starts_with('/'));
+    let has_path = arguments.iter().any(|argument| argument.starts_with('/'));
     match nearest {
         _ if first == "version" => Some("--version".to_owned()),
         _ if first != "help" && is_cli_command(first) && (has_path || nearest.is_none()) => {
@@ -238,12 +245,12 @@ pub fn suggestion(arguments: &[String]) -> Option<String> {
 }
 
 /// Quotes an argument for a shell, if it needs that.
-fn quoted(word: &str) -> String {
+fn quoted(argument: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-_.,:=".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
+    if !argument.is_empty() && argument.chars().all(is_plain) {
+        argument.to_owned()
     } else {
-        format!("'{}'", oxkeeper_cli::escape_controls(word).replace('\'', r"'\''"))
+        format!("'{}'", oxkeeper_cli::escape_controls(argument).replace('\'', r"'\''"))
     }
 }
 

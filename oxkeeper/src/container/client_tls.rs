@@ -20,6 +20,7 @@ pub fn store_properties(partial_config: &PartialConfig) -> Vec<String> {
         })
         .map(|(name, value)| format!("{name}={value}"))
         .collect();
+
     // With `ssl.clientAuth=none` the server has no trust store, but its Secret usually has the CA.
     if !stores.iter().any(|store| store.starts_with(TRUST_STORE)) {
         let own = properties().find(|(name, _)| name.strip_prefix(KEY_STORE) == Some("location"));
@@ -39,10 +40,11 @@ pub fn options(
 ) -> Option<Vec<String>> {
     let (subcommand, rest) = arguments.split_first()?;
     let is_explicit =
-        |word: &String| word.contains(SECURE) || word.contains("-client-configuration");
+        |argument: &String| argument.contains(SECURE) || argument.contains("-client-configuration");
     if environment.get(SECURE).is_some() || rest.iter().any(is_explicit) {
         return None;
     }
+
     let partial_config = PartialConfig::read(zoo_cfg).ok()?;
     let secure = partial_config.secure_client_port.as_ref()?;
     let port = format!(":{}", secure.port);
@@ -52,19 +54,24 @@ pub fn options(
     let host = secure.host.as_deref().filter(|_| secure.source != PortSource::SecureClientPort);
     let host = host.filter(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
     let local = Address::new(host.unwrap_or("localhost"), secure.port).to_string();
+
     let (server, mut options) = match (subcommand.as_str(), cli_server(rest)) {
         ("cli", Some(server)) => (server, vec![]),
         ("cli", None) if is_tls_only => (&*local, vec!["-server".to_owned(), local.clone()]),
         ("preflight", _) if is_tls_only => (&*local, vec![]),
         ("status", _)
-            if is_tls_only && rest.iter().all(|word| word == "--cluster" || word == "--json") =>
+            if is_tls_only
+                && rest.iter().all(|argument| argument == "--cluster" || argument == "--json") =>
         {
             (&*local, vec![local.clone()])
         }
-        ("status" | "4lw", _) => (&**rest.iter().find(|word| word.ends_with(&port))?, vec![]),
+        ("status" | "4lw", _) => {
+            (&**rest.iter().find(|argument| argument.ends_with(&port))?, vec![])
+        }
         _ => return None,
     };
     let hosts = server.split('/').next().filter(|hosts| hosts.ends_with(&port))?;
+
     let mut definitions = store_properties(&partial_config);
     definitions.push(format!("{SECURE}=true"));
     // The certificate names the pod and its Service, but rarely localhost.
@@ -78,9 +85,9 @@ pub fn options(
 
 /// Returns the value of `-server`, `--server` or `--server=`.
 fn cli_server(arguments: &[String]) -> Option<&str> {
-    arguments.iter().enumerate().find_map(|(index, word)| match word.as_str() {
+    arguments.iter().enumerate().find_map(|(index, argument)| match argument.as_str() {
         "-server" | "--server" => arguments.get(index + 1).map(String::as_str),
-        _ => word.strip_prefix("--server="),
+        _ => argument.strip_prefix("--server="),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Variable, configuration_file, jaas_files, named_file, names_jaas_file, security_settings,
-    settings, variables,
+    sourced_variables, variables,
 };
 use oxkeeper_base::failure::Failure;
 use oxkeeper_config::PartialConfig;
@@ -16,6 +16,8 @@ use std::process::Command;
 
 /// The user and group of the official image.
 const USER: u32 = 1000;
+/// The exit code of a shell for a command that it cannot run.
+const EXIT_CANNOT_RUN: u8 = 127;
 
 /// Prepares the directories and runs the command.
 pub fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
@@ -25,12 +27,16 @@ pub fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> 
         PathBuf::from(variable(name).unwrap_or_else(|| default.to_owned()))
     };
     let data = value("ZOO_DATA_DIR", "/data");
+
     let is_server = Path::new(&arguments[0]).file_name().is_some_and(|name| name == "zkServer.sh");
-    let starts = is_server && arguments.get(1).is_some_and(|word| word == "start-foreground");
+    let starts_server =
+        is_server && arguments.get(1).is_some_and(|argument| argument == "start-foreground");
+    let is_root = rustix::process::geteuid().is_root();
+    let drops_root = is_server && is_root;
+
     let mut command = Command::new(&arguments[0]);
     command.args(&arguments[1..]);
-    let is_root = rustix::process::geteuid().is_root();
-    if is_server && is_root {
+    if drops_root {
         for directory in
             [&data, &value("ZOO_DATA_LOG_DIR", "/datalog"), &value("ZOO_LOG_DIR", "/logs")]
         {
@@ -39,36 +45,49 @@ pub fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> 
         }
         command.uid(USER).gid(USER);
     }
+
     let file = configuration_file(variable);
     if !file.exists() {
-        if let Some(jaas) = security_settings::jaas_content(variable)? {
-            write_once(
-                &file.with_file_name(security_settings::JAAS_FILE),
-                &jaas,
-                is_server && is_root,
-            )?;
-        }
-        let extra_lines = std::env::vars()
-            .filter_map(|(name, value)| variables::generic_option_line(&name, &value));
-        write_once(
-            &file,
-            &variables::generate_zoo_cfg(variable, extra_lines),
-            is_server && is_root,
-        )?;
-    } else if starts && security_settings::requires_client_sasl(variable) {
+        generate_configuration(&file, variable, drops_root)?;
+    } else if starts_server && security_settings::requires_client_sasl(variable) {
         write_jaas_file(&file, variable, is_root)?;
     }
+
     let id_file = data.join("myid");
     if !id_file.exists() {
         let host = variable("HOSTNAME")
             .or_else(|| fs::read_to_string("/etc/hostname").ok())
             .unwrap_or_default();
         let my_id = variables::my_id(variable, host.trim().split('.').next().unwrap_or_default());
-        write_once(&id_file, &format!("{my_id}\n"), is_server && is_root)?;
+        write_once(&id_file, &format!("{my_id}\n"), drops_root)?;
     }
-    if starts && variables::specifies_my_id(variable) {
+    if starts_server && variables::specifies_my_id(variable) {
         copy_my_id(&id_file, &named_file(&arguments[1..], variable), is_root)?;
     }
+
+    warn_of_unsupported_variables();
+
+    // This returns only if the command cannot be run.
+    let error = command.exec();
+    Err(Failure { exit_code: EXIT_CANNOT_RUN, message: format!("{}: {error}", arguments[0]) })
+}
+
+/// Writes zoo.cfg and, if SASL is enabled, a JAAS file beside it.
+fn generate_configuration(
+    zoo_cfg: &Path,
+    variable: Variable<'_>,
+    needs_chown: bool,
+) -> Result<(), Failure> {
+    if let Some(jaas) = security_settings::jaas_content(variable)? {
+        write_once(&zoo_cfg.with_file_name(security_settings::JAAS_FILE), &jaas, needs_chown)?;
+    }
+
+    let extra_lines =
+        std::env::vars().filter_map(|(name, value)| variables::generic_option_line(&name, &value));
+    write_once(zoo_cfg, &variables::generate_zoo_cfg(variable, extra_lines), needs_chown)
+}
+
+fn warn_of_unsupported_variables() {
     for (name, _) in
         std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(variables::is_unsupported))
     {
@@ -78,9 +97,6 @@ pub fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> 
             name.display()
         );
     }
-    // This returns only if the command cannot be run.
-    let error = command.exec();
-    Err(Failure { exit_code: 127, message: format!("{}: {error}", arguments[0]) })
 }
 
 /// Writes the JAAS file for `ZOO_ENABLE_AUTH` when zoo.cfg is there already, unless there is one. A
@@ -91,19 +107,18 @@ fn write_jaas_file(
     needs_chown: bool,
 ) -> Result<(), Failure> {
     let [default_file, fallback_file] = jaas_files(variable);
-    let set = settings(zoo_cfg, variable)?;
+    let set = sourced_variables(zoo_cfg, variable)?;
     if default_file.exists()
         || names_jaas_file(&|name| set.get(name).cloned().or_else(|| variable(name)))
     {
         return Ok(());
     }
+
     // Quorum SASL needs options in zoo.cfg. The server warns if they are missing.
-    let Some(jaas) = security_settings::jaas_content(&|name| {
-        variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH")
-    })?
-    else {
-        return Ok(());
-    };
+    let without_quorum_auth =
+        |name: &str| variable(name).filter(|_| name != "ZOO_ENABLE_QUORUM_AUTH");
+    let Some(jaas) = security_settings::jaas_content(&without_quorum_auth)? else { return Ok(()) };
+
     let _ = fs::remove_file(&fallback_file);
     write_once(&fallback_file, &jaas, needs_chown)
 }
@@ -118,6 +133,7 @@ fn copy_my_id(id_file: &Path, zoo_cfg: &Path, needs_chown: bool) -> Result<(), F
     let Some(data) = data.filter(|data| data.is_dir() && !data.join("myid").exists()) else {
         return Ok(());
     };
+
     let my_id = fs::read_to_string(id_file).map_err(|error| Failure::of_file(id_file, &error))?;
     write_once(&data.join("myid"), &my_id, needs_chown)
 }
@@ -126,6 +142,7 @@ fn write_once(file: &Path, text: &str, needs_chown: bool) -> Result<(), Failure>
     if file.exists() {
         return Ok(());
     }
+
     let failed = |error: io::Error| Failure::of_file(file, &error);
     if let Some(directory) = file.parent() {
         create_directories(directory).map_err(failed)?;

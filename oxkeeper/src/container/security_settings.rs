@@ -79,6 +79,7 @@ pub fn zoo_cfg_lines(variable: Variable<'_>) -> Vec<String> {
         lines.extend(stores(variable, "ZOO_TLS_CLIENT", "ssl"));
         lines.extend(variable("ZOO_TLS_CLIENT_AUTH").map(|auth| format!("ssl.clientAuth={auth}")));
     }
+
     if is_enabled(variable, "ZOO_TLS_QUORUM_ENABLE") {
         lines.push("sslQuorum=true".to_owned());
         lines.extend(stores(variable, "ZOO_TLS_QUORUM", "ssl.quorum"));
@@ -87,6 +88,7 @@ pub fn zoo_cfg_lines(variable: Variable<'_>) -> Vec<String> {
                 .map(|auth| format!("ssl.quorum.clientAuth={auth}")),
         );
     }
+
     lines.extend(client_sasl_lines(variable));
     if is_enabled(variable, "ZOO_ENABLE_QUORUM_AUTH") {
         lines.extend(
@@ -99,12 +101,12 @@ pub fn zoo_cfg_lines(variable: Variable<'_>) -> Vec<String> {
 
 fn stores(variable: Variable<'_>, prefix: &str, option: &str) -> Vec<String> {
     let mut lines = Vec::new();
-    for (store, of_option) in [("KEYSTORE", "keyStore"), ("TRUSTSTORE", "trustStore")] {
-        for (part, of_store) in [("FILE", "location"), ("PASSWORD", "password"), ("TYPE", "type")] {
+    for (store, store_option) in [("KEYSTORE", "keyStore"), ("TRUSTSTORE", "trustStore")] {
+        for (part, suffix) in [("FILE", "location"), ("PASSWORD", "password"), ("TYPE", "type")] {
             let value = variable(&format!("{prefix}_{store}_{part}"));
             lines.extend(
                 value.map(|value| {
-                    format!("{option}.{of_option}.{of_store}={}", escape_value(&value))
+                    format!("{option}.{store_option}.{suffix}={}", escape_value(&value))
                 }),
             );
         }
@@ -123,6 +125,7 @@ pub fn super_digest_option(
 ) -> Result<Option<String>, Failure> {
     let Some(file) = variable("ZOO_SUPER_CREDENTIALS_FILE") else { return Ok(None) };
     let credentials = security::read_credentials(Path::new(&file))?;
+
     let mut properties =
         Properties::of_environment(|name| variable(&name.replace("CLIENT_", "SERVER_")));
     // The server reports an unreadable zoo.cfg.
@@ -147,6 +150,7 @@ pub fn jaas_content(variable: Variable<'_>) -> Result<Option<String>, Failure> {
                 &client_section(variable, "Client", ["ZOO_CLIENT_USER", "ZOO_CLIENT_PASSWORD"])?;
         }
     }
+
     if is_enabled(variable, "ZOO_ENABLE_QUORUM_AUTH") {
         text += &server_section(
             variable,
@@ -171,10 +175,11 @@ fn server_section(
     let list = |name: &str| -> Vec<String> {
         let text = variable(name).unwrap_or_default();
         text.split([',', ';', ' ', '\t', '\n'])
-            .filter(|word| !word.is_empty())
+            .filter(|item| !item.is_empty())
             .map(str::to_owned)
             .collect()
     };
+
     let [users, passwords] = names.map(list);
     if users.is_empty() || users.len() != passwords.len() {
         return Err(Failure::usage(format!(
@@ -182,6 +187,7 @@ fn server_section(
             names[0], names[1]
         )));
     }
+
     let is_plain = |user: &str| {
         user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
     };
@@ -191,6 +197,7 @@ fn server_section(
             names[0]
         )));
     }
+
     let entries = users
         .iter()
         .zip(&passwords)

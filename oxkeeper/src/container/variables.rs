@@ -102,6 +102,7 @@ pub fn generate_zoo_cfg(
             _ => format!("{option}={value}"),
         }));
     }
+
     if variable("ZOO_ENABLE_PROMETHEUS_METRICS").is_some_and(|value| is_yes(&value)) {
         lines.push(
             "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.\
@@ -109,6 +110,7 @@ pub fn generate_zoo_cfg(
                 .to_owned(),
         );
     }
+
     let servers = servers(variable);
     if servers.len() > 1 {
         // A pod starts before its own name resolves. By default, the server would exit after three
@@ -116,6 +118,7 @@ pub fn generate_zoo_cfg(
         lines.push("electionPortBindRetry=0".to_owned());
     }
     lines.extend(servers.into_iter().map(|(_, line)| line));
+
     lines.extend(security_settings::zoo_cfg_lines(variable));
     // The last value of a key wins.
     lines.extend(extra_lines);
@@ -128,9 +131,9 @@ pub fn generate_zoo_cfg(
     lines.join("\n") + "\n"
 }
 
-/// Returns the members with their numbers: the lines of the official image, such as
+/// Returns each server id with its line: the lines of the official image, such as
 /// `server.1=zoo1:2888:3888;2181`, or Bitnami's list `zoo1:2888:3888::1,zoo2:2888:3888::2`, in
-/// which numbers may be missing.
+/// which ids may be missing.
 fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
     let port = variable("ZOO_PORT_NUMBER").unwrap_or_else(|| "2181".to_owned());
     let text =
@@ -144,6 +147,7 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
         };
         return text.split_whitespace().map(|line| (number(line), line.to_owned())).collect();
     }
+
     let listed =
         text.split([',', ';', ' ', '\t', '\n']).filter(|server| !server.is_empty()).enumerate();
     let member = |(index, server): (usize, &str)| {
@@ -175,6 +179,7 @@ pub fn my_id(variable: Variable<'_>, host: &str) -> String {
     if servers.len() < 2 {
         return servers.first().map_or("1", |(number, _)| number).to_owned();
     }
+
     let host_of = |line: &str| {
         line.split_once('=')
             .and_then(|(_, address)| address.split([':', '.']).next())

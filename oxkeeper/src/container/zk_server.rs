@@ -1,9 +1,11 @@
 //! `zkServer.sh`: the commands that make sense in a container.
 
-use super::{Variable, client_tls, named_file, security_settings, server_auth_options, settings};
+use super::{
+    Variable, client_tls, named_file, security_settings, server_auth_options, sourced_variables,
+};
 use crate::locate::{self, StatusTarget};
 use crate::{java, security, to_exit_code};
-use oxkeeper_base::failure::Failure;
+use oxkeeper_base::failure::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_cli::address::Address;
 use oxkeeper_cli::query;
 use oxkeeper_config::PartialConfig;
@@ -26,14 +28,15 @@ pub fn run(arguments: &[String], variable: Variable<'_>) -> ExitCode {
             .expect("a known class"),
         _ => {
             eprintln!("Usage: zkServer.sh {{start-foreground|status|version}} [zoo.cfg]");
-            ExitCode::from(2)
+            ExitCode::from(EXIT_INVALID_INVOCATION)
         }
     }
 }
 
 fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
-    let set = settings(zoo_cfg, variable)?;
+    let set = sourced_variables(zoo_cfg, variable)?;
     let variable = |name: &str| set.get(name).cloned().or_else(|| variable(name));
+
     let mut arguments = log_options(&variable);
     arguments.extend(server_auth_options(&variable));
     arguments.extend(security_settings::super_digest_option(zoo_cfg, &variable)?);
@@ -41,13 +44,14 @@ fn start(zoo_cfg: &Path, variable: Variable<'_>) -> Result<ExitCode, Failure> {
     Ok(oxkeeper_server::main_with(arguments, variable))
 }
 
-/// Returns the options for the log from the variables of the scripts. Those in `JVMFLAGS` come
+/// Returns the logging options from the variables of the scripts. Those in `JVMFLAGS` come
 /// later and win.
 fn log_options(variable: Variable<'_>) -> Vec<String> {
     let Some(logger) = variable("ZOO_LOG4J_PROP").or_else(|| variable("ZOO_LOG_LEVEL")) else {
         return Vec::new();
     };
     let directory = variable("ZOO_LOG_DIR").unwrap_or_else(|| "/logs".to_owned());
+
     // The log of a container is read from its console, even if there is a file.
     let mut options = vec![
         format!("-Dzookeeper.root.logger={logger},CONSOLE"),
@@ -61,9 +65,10 @@ fn log_options(variable: Variable<'_>) -> Vec<String> {
 /// server, since one CA usually signs both server and client certificates.
 fn use_server_certificate(partial_config: &PartialConfig) -> Result<(), Failure> {
     let mut own = Properties::default();
-    client_tls::store_properties(partial_config)
-        .iter()
-        .for_each(|definition| own.define(definition));
+    for definition in client_tls::store_properties(partial_config) {
+        own.define(&definition);
+    }
+
     let mut all = Properties::of_environment(|name| std::env::var(name).ok()).after(own);
     all.define("zookeeper.client.secure=true");
     security::apply_without_sasl(all)
@@ -74,10 +79,12 @@ fn status(file: &Path) -> Result<u8, Failure> {
     let partial_config = locate::read_partial_config(file)
         .map_err(|failure| Failure::unexpected(failure.message))?;
     say!("{}", locate::port_search_report(Some(&partial_config)));
+
     let Some(StatusTarget { host, port, is_secure }) = StatusTarget::from_config(&partial_config)
     else {
         return Ok(1);
     };
+
     if is_secure {
         use_server_certificate(&partial_config)?;
     }

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 pub struct Downloads {
     /// Oldest first; never empty.
     files: Vec<Download>,
-    /// Says that the zxid has fallen.
+    /// Set if the zxid has fallen from one snapshot to a later one.
     warning: Option<String>,
 }
 
@@ -63,6 +63,7 @@ impl Downloads {
         if !from.is_file() && (entries.is_empty() || has_server_files()) {
             return Ok(None);
         }
+
         if !matches.get_flag("export")
             || matches.contains_id("log-dir")
             || matches.contains_id("aside")
@@ -74,6 +75,7 @@ impl Downloads {
                 from.display()
             )));
         }
+
         if from.is_file() {
             let verified = Verified::load(from)?;
             let second =
@@ -86,6 +88,7 @@ impl Downloads {
             };
             return Ok(Some(Self { files: vec![file], warning: None }));
         }
+
         let files = entries.iter().map(|entry| Download {
             path: from.join(entry.name()),
             zxid: entry.zxid,
@@ -103,6 +106,7 @@ impl Downloads {
         let exported_state = History::of_snapshot(&file.path, verified.zxid, Budget::UNLIMITED)
             .export(root, Point::End)
             .map_err(|error| self.refusal(&format!("{display_path}: {error}")))?;
+
         let mut warnings = vec![match before {
             Some(_) => format!(
                 "Read {display_path}, the newest snapshot before the requested point. Any changes \
@@ -114,6 +118,7 @@ impl Downloads {
             format!("The snapshot is fuzzy ({evidence}), so the znodes may be inconsistent.")
         }));
         warnings.extend(verified.is_unverified.then(|| SnapshotFile::unverified_note() + "."));
+
         export::print(
             matches,
             root,
@@ -147,6 +152,7 @@ impl Downloads {
                 None => "No snapshot is known to be from before the requested point",
             }));
         };
+
         let candidates = &self.files[self.files.iter().position(fits).unwrap_or(last)..=last];
         let is_by_time = matches!(at.or(before), Some(Bound::Time(_)));
         if !is_by_time && candidates.iter().any(|file| file.zxid > self.files[last].zxid) {

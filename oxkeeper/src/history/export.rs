@@ -1,6 +1,6 @@
 //! Prints a past subtree in the format of `oxkeeper cli import`.
 
-use super::{entry_of, json};
+use super::{json, to_driver_acl};
 use crate::calendar::LocalZone;
 use crate::output;
 use clap::ArgMatches;
@@ -21,7 +21,9 @@ pub fn print(
     let nodes = exported_state.nodes.iter().filter(|(path, _)| !is_only || *path == root);
     let mut out = output::buffered_stdout();
     writeln!(out, "{}", export::header(root))?;
-    let (mut count, mut left_out) = (0, 0);
+
+    let mut count = 0;
+    let mut skipped = 0;
     for (path, node) in nodes.filter(|(path, _)| !export::is_system_znode(root, path)) {
         let kind = match node.kind {
             Kind::Persistent => export::Kind::Persistent,
@@ -31,20 +33,22 @@ pub fn print(
                 export::Kind::Ephemeral(owner.0)
             }
             Kind::Ephemeral(_) => {
-                left_out += 1;
+                skipped += 1;
                 continue;
             }
         };
+
         let exported = export::Node {
             path: export::relative(root, path).to_owned(),
             data: if let Data::Bytes(data) = &node.value.data { Some(data.to_vec()) } else { None },
-            acl: node.value.acl.iter().flat_map(|acl| acl.iter().map(entry_of)).collect(),
+            acl: node.value.acl.iter().flat_map(|acl| acl.iter().map(to_driver_acl)).collect(),
             kind,
             next_sequence: u32::try_from(node.next_sequence).unwrap_or(0),
         };
         writeln!(out, "{}", exported.line())?;
         count += 1;
     }
+
     writeln!(out, "{}", export::end(count))?;
     out.flush()?;
     oxkeeper_cli::sync_stdout()?;
@@ -53,7 +57,7 @@ pub fn print(
         .time_ms
         .map_or(String::new(), |ms| format!(" ({})", LocalZone::new().format_iso(ms)));
     let mut remarks = vec![format!(
-        "Exported {count} znodes of {root} as of zxid {}{time}; skipped {left_out} ephemeral \
+        "Exported {count} znodes of {root} as of zxid {}{time}; skipped {skipped} ephemeral \
          znodes.",
         exported_state.zxid
     )];
@@ -64,6 +68,7 @@ pub fn print(
         )
     }));
     remarks.extend(warnings);
+
     for remark in remarks {
         let line = if matches.get_flag("json") { json::remark(&remark) } else { remark };
         // Without standard error there is no way to report anything.

@@ -34,7 +34,7 @@ impl<W: Write> JsonLines<'_, W> {
         writeln!(self.out, "{}", escape_controls(&value.to_string()))
     }
 
-    /// Begins an object with its type and place. Members that are unknown are null.
+    /// Begins an object with its type, zxid and time. Unknown fields are null.
     fn object(&self, kind: &str, at: Option<TxnPosition>) -> Value {
         json!({
             "type": kind,
@@ -53,6 +53,7 @@ impl<W: Write> JsonLines<'_, W> {
         add_client(&mut object, event.client.as_deref());
         object["size"] = event.size.into();
         object["multi"] = event.is_in_multi.into();
+
         match &event.action {
             Action::Create(Kind::Persistent) | Action::Delete | Action::Reap | Action::Reconfig => {
             }
@@ -69,17 +70,21 @@ impl<W: Write> JsonLines<'_, W> {
                 }
             }
             Action::Refused(code) => {
-                (object["error"], object["code"]) = (code.name().into(), code.0.into());
+                object["error"] = code.name().into();
+                object["code"] = code.0.into();
             }
         }
-        event.after.iter().for_each(|after| add_value(&mut object, after));
+
+        if let Some(after) = &event.after {
+            add_value(&mut object, after);
+        }
         if self.diff && !event.path.is_empty() {
             object["before"] = event.before.as_ref().map_or(Value::Null, |before| {
                 let mut value = json!({});
                 add_value(&mut value, before);
                 value
             });
-            object["difference"] = unified(event).into();
+            object["difference"] = unified_diff(event).into();
         }
         object
     }
@@ -91,6 +96,7 @@ impl<W: Write> JsonLines<'_, W> {
             "time": self.local.format_iso(*time_ms),
             "timeMs": time_ms,
         });
+
         match activity {
             SessionActivity::Connected(client) | SessionActivity::Identified(client) => {
                 add_client(&mut object, Some(client))
@@ -113,7 +119,7 @@ impl<W: Write> Printer for JsonLines<'_, W> {
         self.print(&match entry {
             Entry::Event(event) => self.event(event),
             Entry::SessionLogEntry(note) => self.note(note),
-            Entry::Gap(gap) => of_gap(gap),
+            Entry::Gap(gap) => gap_object(gap),
         })
     }
 
@@ -128,7 +134,7 @@ impl<W: Write> Printer for JsonLines<'_, W> {
     }
 }
 
-fn of_gap(gap: &Gap) -> Value {
+fn gap_object(gap: &Gap) -> Value {
     let cause = match gap.cause {
         Cause::Missing => "missing",
         Cause::Purged(_) => "purged",
@@ -164,8 +170,8 @@ fn add_value(object: &mut Value, value: &oxkeeper_history::Value) {
 }
 
 /// Returns the difference of the data as lines that begin with `-`, `+`, a blank or `@`. `None` if
-/// one side is unknown or no text.
-fn unified(event: &Event) -> Option<Vec<String>> {
+/// one side is unknown or not text.
+fn unified_diff(event: &Event) -> Option<Vec<String>> {
     let before = match event.action {
         Action::Create(_) => &[],
         _ => event.before.as_ref()?.data.bytes()?,

@@ -31,6 +31,7 @@ impl Location {
                 }
             }
         };
+
         let others = matches.get_many::<PathBuf>("clients-from").into_iter().flatten();
         let notes = others.map(|other| {
             Ok(files_of(&with_recorded_logs(Directories::single(strip_version_dir(other)?)).log))
@@ -68,7 +69,7 @@ impl Location {
         let has_logs = record.logs().is_ok_and(|logs| !logs.is_empty());
         let advice = match mismatch.as_ref().filter(|_| self.source.aside.is_none()) {
             None => return Ok(()),
-            // What is left is shown, with its gaps.
+            // The remaining logs are shown, with their gaps.
             Some(Mismatch::Missing { .. }) if has_logs => return Ok(()),
             Some(Mismatch::Old { .. }) => "Restore again with --config or --log-dir",
             Some(Mismatch::Missing { .. } | Mismatch::Empty { .. }) => {
@@ -89,6 +90,7 @@ impl Location {
                 self.source.logs.display()
             ));
         }
+
         let labels =
             history.aside_labels().filter(|label| self.source.aside.as_deref() != Some(label));
         let options = labels.map(|label| format!("--aside {label}"));
@@ -108,7 +110,7 @@ fn no_such_label(label: &str) -> Failure {
     Failure::usage(format!("Unknown --aside label {label}. Run without --aside to list the labels"))
 }
 
-/// Checks a directory, and takes its `version-2` for the directory itself.
+/// Checks that an argument is a directory. For a `version-2` directory, returns its parent.
 fn strip_version_dir(argument: &Path) -> Result<PathBuf, Failure> {
     let metadata = fs::metadata(argument).map_err(|error| Failure::of_file(argument, &error))?;
     if !metadata.is_dir() {
@@ -117,6 +119,7 @@ fn strip_version_dir(argument: &Path) -> Result<PathBuf, Failure> {
             argument.display()
         )));
     }
+
     let is_version =
         argument.ends_with(VERSION_DIRECTORY) && !argument.join(VERSION_DIRECTORY).exists();
     Ok(argument.parent().filter(|_| is_version).unwrap_or(argument).to_owned())
@@ -125,7 +128,7 @@ fn strip_version_dir(argument: &Path) -> Result<PathBuf, Failure> {
 /// Returns the `version-2` of a directory, or the directory itself if files were copied into it.
 fn files_of(directory: &Path) -> PathBuf {
     let version = directory.join(VERSION_DIRECTORY);
-    // One that may not be looked at is reported when it is read.
+    // If it is inaccessible, the error is reported when it is read.
     if version.try_exists().unwrap_or(true) { version } else { directory.to_owned() }
 }
 

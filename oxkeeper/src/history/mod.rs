@@ -29,7 +29,7 @@ trait Printer {
     /// Reports where the retained history starts.
     fn begin(&mut self, first: Option<TxnPosition>) -> io::Result<()>;
     fn entry(&mut self, entry: &Entry) -> io::Result<()>;
-    /// Says something of the list as a whole.
+    /// Prints a remark about the list as a whole.
     fn remark(&mut self, remark: &str) -> io::Result<()>;
     /// Says how far the logs were read.
     fn end(&mut self, last: Option<TxnPosition>, events: u64) -> io::Result<()>;
@@ -49,21 +49,25 @@ fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     path::validate(path).map_err(|error| {
         Failure::usage(format!("Invalid znode path {}: {error}", text::escape_line(path)))
     })?;
+
     if let Some(downloads) = Downloads::find(matches)? {
         return downloads.export(matches, path);
     }
+
     let location = Location::find(matches)?;
     let progress = &Progress::bytes("Searching");
     let proceed = || {
-        // The budget is asked after each MiB.
+        // This is called after each MiB.
         progress.add(1 << 20);
         true
     };
     let budget = Budget { proceed: &proceed, ..Budget::UNLIMITED };
+
     let history =
         History::open(&location.source, budget).map_err(|e| location.explain_error(&e))?;
     location.check_label(&history)?;
     let first = history.first_txn().map_err(|error| location.explain_error(&error))?;
+
     let search =
         Search { matches, path, location, history, first, local: LocalZone::new(), progress };
     if matches.get_flag("export") { search.export() } else { search.list() }
@@ -104,13 +108,15 @@ impl Search<'_> {
 
     fn query(&self) -> Result<Query, Failure> {
         let is_set = |name| self.matches.get_flag(name);
-        let (since, until) = (self.parse_bound("since")?, self.parse_bound("until")?);
+        let since = self.parse_bound("since")?;
+        let until = self.parse_bound("until")?;
         if let (Some(Bound::Zxid(Zxid(since))), Some(Bound::Zxid(Zxid(until))))
         | (Some(Bound::Time(since)), Some(Bound::Time(until))) = (since, until)
             && since > until
         {
             return Err(Failure::usage("--since is later than --until"));
         }
+
         let session = self.matches.get_one::<String>("session");
         Ok(Query {
             scope: if is_set("only") { Scope::node(self.path) } else { Scope::subtree(self.path) },
@@ -129,7 +135,8 @@ impl Search<'_> {
     fn list(&self) -> Result<(), Failure> {
         let query = self.query()?;
         self.location.check_logs()?;
-        let (data, diff) = (self.matches.get_flag("data"), self.matches.get_flag("diff"));
+        let data = self.matches.get_flag("data");
+        let diff = self.matches.get_flag("diff");
         let mut out =
             output::wrap_stdout(BufWriter::with_capacity(64 << 10, self.progress.stdout()));
         let done = if self.matches.get_flag("json") {
@@ -143,10 +150,17 @@ impl Search<'_> {
 
     fn print(&self, query: &Query, printer: &mut impl Printer) -> Result<(), Failure> {
         printer.begin(self.first)?;
-        let (mut events, mut newest, mut corruption, mut printed) = (0, None, None, Ok(()));
+
+        let mut events = 0;
+        let mut newest = None;
+        let mut corruption = None;
+        let mut printed = Ok(());
         let searched = self.history.search(query, |entry| {
             match &entry {
-                Entry::Event(event) => (events, newest) = (events + 1, Some(event.zxid)),
+                Entry::Event(event) => {
+                    events += 1;
+                    newest = Some(event.zxid);
+                }
                 Entry::Gap(gap @ Gap { cause: Cause::Corrupt { .. }, .. }) => {
                     corruption.get_or_insert_with(|| gap.to_string());
                 }
@@ -157,10 +171,12 @@ impl Search<'_> {
         });
         printed?;
         let searched = searched.map_err(|error| self.failure(&error.to_string()))?;
+
         if !searched.has_txn_in_range && query.until.is_some_and(|until| self.is_before_logs(until))
         {
             return Err(self.failure(&format!("--until: {}", Error::BeforeHistory)));
         }
+
         // A caller that polls asks for the zxid after the last one.
         if let (Some(Bound::Zxid(wanted)), Some(last), None) =
             (query.since, searched.last, &corruption)
@@ -170,8 +186,29 @@ impl Search<'_> {
             let error = Error::NoSuchZxid { wanted, below: last.zxid, above: None };
             return Err(self.failure(&format!("--since: {error}")));
         }
+
+        for remark in self.remarks(query, searched.has_session, newest)? {
+            printer.remark(&remark)?;
+        }
+        printer.end(searched.last, events)?;
+
+        corruption.map_or(Ok(()), |corruption| {
+            Err(Failure::unexpected(format!(
+                "The list is incomplete. {corruption}. Another server or a backup may have the \
+                 rest."
+            )))
+        })
+    }
+
+    /// Returns what to print below the list. `newest` is the zxid of the last listed change.
+    fn remarks(
+        &self,
+        query: &Query,
+        has_session: bool,
+        newest: Option<Zxid>,
+    ) -> Result<Vec<String>, Failure> {
         let mut remarks = Vec::new();
-        if let Some(session) = query.session.filter(|_| !searched.has_session) {
+        if let Some(session) = query.session.filter(|_| !has_session) {
             let open_in = self.history.last_snapshot_with(session);
             match open_in.map_err(|error| self.failure(&error.to_string()))? {
                 Some(zxid) => remarks.push(format!(
@@ -181,6 +218,7 @@ impl Search<'_> {
                 None => return Err(self.failure(&unknown_session(session, query))),
             }
         }
+
         if query.since.is_some_and(|since| self.is_before_logs(since)) {
             remarks
                 .push("--since is earlier than the oldest transaction in these files.".to_owned());
@@ -189,16 +227,8 @@ impl Search<'_> {
         let unread = self.history.session_log_errors().iter();
         remarks
             .extend(unread.map(|reason| format!("Cannot read the session records in {reason}.")));
-        for remark in remarks.into_iter().chain(self.location.hints(&self.history)) {
-            printer.remark(&remark)?;
-        }
-        printer.end(searched.last, events)?;
-        corruption.map_or(Ok(()), |corruption| {
-            Err(Failure::unexpected(format!(
-                "The list is incomplete. {corruption}. Another server or a backup may have the \
-                 rest."
-            )))
-        })
+        remarks.extend(self.location.hints(&self.history));
+        Ok(remarks)
     }
 
     fn is_before_logs(&self, bound: Bound) -> bool {
@@ -226,10 +256,12 @@ impl Search<'_> {
             (None, Some(Bound::Time(time_ms))) => Point::Time(time_ms - 1),
             (None, None) => Point::End,
         };
+
         // Without its logs a directory's newest snapshot would pass for its newest state.
         if matches!(point, Point::End | Point::Time(_)) {
             self.location.check_logs()?;
         }
+
         let root = self.path;
         let exported_state = self.history.export(root, point).map_err(|error| match error {
             Error::NoNode(..) => self.failure(&format!(
@@ -238,6 +270,7 @@ impl Search<'_> {
             error => self.failure(&error.to_string()),
         })?;
         self.progress.finish();
+
         let remarks = self
             .uncommitted_warning(exported_state.zxid)
             .into_iter()
@@ -261,7 +294,7 @@ fn parse_session(argument: &str) -> Result<SessionId, Failure> {
     })
 }
 
-fn entry_of(entry: &AclEntry) -> Acl {
+fn to_driver_acl(entry: &AclEntry) -> Acl {
     Acl { perms: entry.perms, scheme: entry.scheme.to_string(), id: entry.id.to_string() }
 }
 
@@ -270,9 +303,9 @@ fn masked(acl: &[AclEntry]) -> Vec<Acl> {
     let mask = |entry: &AclEntry| match &*entry.scheme {
         "digest" => {
             let user = entry.id.split(':').next().unwrap_or_default();
-            Acl { id: format!("{user}:x"), ..entry_of(entry) }
+            Acl { id: format!("{user}:x"), ..to_driver_acl(entry) }
         }
-        _ => entry_of(entry),
+        _ => to_driver_acl(entry),
     };
     acl.iter().map(mask).collect()
 }

@@ -39,14 +39,22 @@ pub struct Table<'a, W> {
 
 impl<'a, W: Write> Table<'a, W> {
     pub fn new(out: W, local: &'a LocalZone, shows_data: bool, shows_differences: bool) -> Self {
-        let (time, who) = Default::default();
-        Self { out, local, shows_data, shows_differences, has_heading: false, time, who }
+        Self {
+            out,
+            local,
+            shows_data,
+            shows_differences,
+            has_heading: false,
+            time: Default::default(),
+            who: Default::default(),
+        }
     }
 
-    /// Prints the columns before the size. `zxid` is `None` for a note.
+    /// Prints the columns before the size. `zxid` is `None` for an entry of the session log.
     fn begin_row(
         &mut self,
-        (time_ms, zxid): (i64, Option<i64>),
+        time_ms: i64,
+        zxid: Option<i64>,
         operation: &str,
         who: Who,
     ) -> io::Result<()> {
@@ -59,7 +67,9 @@ impl<'a, W: Write> Table<'a, W> {
             let address = who.1.as_ref().map_or("-".into(), |client| client.address.to_string());
             self.who = (Some(who), format!("{session:SESSION$}  {address:CLIENT$}"));
         }
-        let (time, who) = (&self.time.1, &self.who.1);
+
+        let time = &self.time.1;
+        let who = &self.who.1;
         if !std::mem::replace(&mut self.has_heading, true) {
             writeln!(
                 self.out,
@@ -73,6 +83,7 @@ impl<'a, W: Write> Table<'a, W> {
                 "SIZE"
             )?;
         }
+
         match zxid {
             Some(zxid) => {
                 write!(self.out, "{time}  {zxid:<#ZXID$x}  {operation:OPERATION$}  {who}")
@@ -83,7 +94,7 @@ impl<'a, W: Write> Table<'a, W> {
 
     fn event(&mut self, event: &Event) -> io::Result<()> {
         let who = (event.session, event.client.clone());
-        self.begin_row((event.time_ms, Some(event.zxid.0)), event.action.name(), who)?;
+        self.begin_row(event.time_ms, Some(event.zxid.0), event.action.name(), who)?;
         let path = if event.path.is_empty() { "-".into() } else { escape_line(&event.path) };
         match event.size {
             Some(size) => write!(self.out, "  {size:SIZE$}  {path}"),
@@ -93,6 +104,7 @@ impl<'a, W: Write> Table<'a, W> {
             "" => writeln!(self.out),
             remarks => writeln!(self.out, "  ({})", escape_line(remarks)),
         }?;
+
         if let Some(after) =
             event.after.as_ref().filter(|_| self.shows_data && event.size.is_some())
         {
@@ -119,6 +131,7 @@ impl<'a, W: Write> Table<'a, W> {
             (_, Some(after)) => &after.data,
             (_, None) => &Data::Null,
         };
+
         let (Some(old), Some(new)) = (before.data.bytes(), after.bytes()) else {
             self.lines('?', "the previous value is not in these files")?;
             return self.data('+', after);
@@ -129,7 +142,8 @@ impl<'a, W: Write> Table<'a, W> {
         let Some(lines) = difference(old, new) else {
             return self.data('-', &before.data).and_then(|()| self.data('+', after));
         };
-        // Otherwise a line that has only gained its end would look unchanged.
+
+        // Otherwise a line that has only gained its newline would look unchanged.
         let shows_ends = !new.is_empty() && old.ends_with(b"\n") != new.ends_with(b"\n");
         for line in lines {
             let (sign, text) = match line {
@@ -165,13 +179,14 @@ impl<'a, W: Write> Table<'a, W> {
             SessionActivity::Disconnected(address) => {
                 (Some(Client { address: *address, identities: Vec::new() }), None)
             }
-            SessionActivity::Closed => (None, Some(ending(&CloseReason::Closed))),
+            SessionActivity::Closed => (None, Some(close_reason(&CloseReason::Closed))),
             SessionActivity::Ended { by } => {
-                (None, Some(ending(&CloseReason::Operator(by.clone()))))
+                (None, Some(close_reason(&CloseReason::Operator(by.clone()))))
             }
         };
+
         let who = (note.session, client.map(Arc::new));
-        self.begin_row((note.time_ms, None), event_name(&note.activity), who)?;
+        self.begin_row(note.time_ms, None, event_name(&note.activity), who)?;
         let remark = remark.map_or(String::new(), |remark| format!("  ({})", escape_line(&remark)));
         writeln!(self.out, "  {:>SIZE$}  -{remark}", "-")
     }
@@ -190,7 +205,8 @@ impl<W: Write> Printer for Table<'_, W> {
                 let time = |time_ms: Option<i64>| {
                     time_ms.map_or("?".into(), |ms| self.local.format_iso(ms))
                 };
-                let (from, to) = (time(gap.after_ms), time(gap.before_ms));
+                let from = time(gap.after_ms);
+                let to = time(gap.before_ms);
                 writeln!(self.out, "--- gap from {from} to {to}. {gap}.")
             }
         }
@@ -220,7 +236,7 @@ pub fn describe_history_start(first: Option<TxnPosition>, local: &LocalZone) -> 
     })
 }
 
-/// Returns the word for a note in the place of an operation.
+/// Returns what the operation column shows for an entry of the session log.
 pub fn event_name(activity: &SessionActivity) -> &'static str {
     match activity {
         SessionActivity::Connected(_) => "connected",
@@ -231,7 +247,7 @@ pub fn event_name(activity: &SessionActivity) -> &'static str {
     }
 }
 
-/// Returns what the columns do not say of an event.
+/// Returns the details of an event that have no column.
 fn remarks(event: &Event) -> String {
     let mut text = match &event.action {
         Action::Create(Kind::Persistent) | Action::Delete | Action::Reconfig => String::new(),
@@ -244,12 +260,13 @@ fn remarks(event: &Event) -> String {
         }
         Action::Reap => "empty container or expired TTL".to_owned(),
         Action::DeleteWithSession(reason) => {
-            format!("ephemeral, its session {}", short_ending(reason))
+            format!("ephemeral, its session {}", short_close_reason(reason))
         }
         Action::Open { timeout_ms } => format!("opened, timeout {timeout_ms} ms"),
-        Action::End(reason) => ending(reason),
+        Action::End(reason) => close_reason(reason),
         Action::Refused(code) => code.name().map_or_else(|| format!("code {}", code.0), Into::into),
     };
+
     let identities = event.client.as_deref().and_then(identities);
     for part in event.is_in_multi.then_some("in a multi").into_iter().chain(identities.as_deref()) {
         // Writing to a string cannot fail.
@@ -262,7 +279,7 @@ fn identities(client: &Client) -> Option<String> {
     (!client.identities.is_empty()).then(|| format!("as {}", client.identities.join(", ")))
 }
 
-fn ending(reason: &CloseReason) -> String {
+fn close_reason(reason: &CloseReason) -> String {
     match reason {
         CloseReason::Closed => "closed by its client".to_owned(),
         CloseReason::ClosedAfterResume => {
@@ -274,7 +291,7 @@ fn ending(reason: &CloseReason) -> String {
     }
 }
 
-fn short_ending(reason: &CloseReason) -> &'static str {
+fn short_close_reason(reason: &CloseReason) -> &'static str {
     match reason {
         CloseReason::Closed | CloseReason::ClosedAfterResume => "was closed",
         CloseReason::Expired => "expired",

@@ -38,6 +38,7 @@ pub fn diff_members(local: &Config, remote: &Config) -> Vec<Difference> {
         );
         found.push(Difference { text, unlisted });
     }
+
     if local.groups != remote.groups || (local.is_hierarchical() && local.weights != remote.weights)
     {
         found.push("groups or weights differ".to_owned().into());
@@ -59,6 +60,7 @@ pub fn diff_server_line(
         ("electionPort", address.election_port.to_string()),
         ("peerType", u8::from(is_observer(member)).to_string()),
     ];
+
     let difference = |(key, local_value): (&str, String)| {
         let remote_value = conf.get(key).filter(|remote_value| **remote_value != local_value)?;
         Some(

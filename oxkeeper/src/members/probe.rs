@@ -27,10 +27,10 @@ pub struct ServerInfo {
     pub version: String,
     /// `None` unless it runs ZooKeeper.
     pub build: Option<Build>,
-    /// As in `srvr`; empty if it does not answer requests.
+    /// As in `srvr`; empty if it is not serving.
     pub mode: String,
     pub zxid: String,
-    /// The members in its configuration, or why it does not tell them.
+    /// The members in its configuration, or why they are unknown.
     pub config: Result<Config, String>,
     /// The lines of `conf`, if it is allowed.
     pub options: BTreeMap<String, String>,
@@ -56,6 +56,7 @@ pub(super) fn query_member(
     };
     let (endpoint, srvr) =
         first_response(endpoints).map_err(|reason| probe_failure(own, &reason))?;
+
     let field = |name: &str| Srvr(&srvr).field(name).unwrap_or_default().to_owned();
     let mut info = ServerInfo {
         address: endpoint.address.to_string(),
@@ -67,10 +68,13 @@ pub(super) fn query_member(
         options: BTreeMap::new(),
         metrics: BTreeMap::new(),
     };
+
     if !info.mode.is_empty() {
         let mntr = endpoint.try_send("mntr", TIMEOUT);
         info.metrics = pairs(&mntr.unwrap_or_default(), '\t');
-        (info.options, info.config) = configuration_at(endpoint, TIMEOUT);
+        let (options, config) = configuration_at(endpoint, TIMEOUT);
+        info.options = options;
+        info.config = config;
     }
     Ok(info)
 }
@@ -91,6 +95,7 @@ fn probe_failure(member: &MemberAddress, failure: &str) -> ProbeFailure {
     let addresses = oxkeeper_net::look_up(&member.host, member.election_port).unwrap_or_default();
     let may_be_running =
         addresses.iter().any(|address| TcpStream::connect_timeout(address, TIMEOUT).is_ok());
+
     let state = if may_be_running {
         "is open: check its client port"
     } else {
@@ -131,6 +136,7 @@ fn configuration_at(
     }
 }
 
+/// Parses lines of the form `key<separator>value`, as in `conf` and `mntr`.
 pub fn pairs(text: &str, separator: char) -> BTreeMap<String, String> {
     let lines = text.lines().filter_map(|line| line.split_once(separator));
     lines.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
@@ -141,6 +147,7 @@ pub fn parse_membership(text: &str) -> Result<Config, String> {
     if !text.lines().any(|line| line.starts_with("server.")) {
         return Err("it lists no members".to_owned());
     }
+
     let is_membership_key = |key: &str| {
         ["server.", "group.", "weight."].iter().any(|start| key.starts_with(start))
             || key == "version"
@@ -162,6 +169,7 @@ fn read_config_znode(endpoint: &Endpoint, timeout: Duration) -> Result<Config, S
     if !session.wait_connected(timeout).is_connected() {
         return Err(format!("cannot open a session within {} ms", timeout.as_millis()));
     }
+
     let read = session.get_config(false);
     session.close();
     let (data, _) = read.map_err(failed)?;

@@ -61,12 +61,14 @@ pub fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
     for word in text.split_whitespace().map(|word| word.trim_end_matches(',')) {
         parts.add(word).ok_or(Error::Time)?;
     }
+
     let time = match parts.clock {
         Some(clock) => time_of_day(clock, parts.is_pm)?,
         // What looks like an offset here may be a mistyped time.
         None if parts.is_pm.is_some() || parts.offset_seconds.is_some() => return Err(Error::Time),
         None => Time::midnight(),
     };
+
     let now_seconds = now_ms.div_euclid(1000);
     let offset_now = parts.offset_seconds.or_else(|| parts.zone.and_then(known_offset_seconds));
     let offset_now = offset_now.unwrap_or_else(|| local.zone().offset_seconds(now_seconds));
@@ -75,10 +77,11 @@ pub fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
     if parts.weekday.is_some_and(|weekday| weekday != date.weekday().to_monday_one_offset()) {
         return Err(Error::Weekday);
     }
-    let shown_ms = date.to_datetime(time).duration_since(EPOCH).as_millis() as i64;
+
+    let wall_clock_ms = date.to_datetime(time).duration_since(EPOCH).as_millis() as i64;
     match parts.offset_seconds {
-        Some(offset_seconds) => Ok(shown_ms - i64::from(offset_seconds) * 1000),
-        None => in_zone(shown_ms, parts.zone, local),
+        Some(offset_seconds) => Ok(wall_clock_ms - i64::from(offset_seconds) * 1000),
+        None => in_zone(wall_clock_ms, parts.zone, local),
     }
 }
 
@@ -92,8 +95,9 @@ impl<'a> Parts<'a> {
         if offset.starts_with(['+', '-']) {
             return set(&mut self.offset_seconds, offset_seconds(offset)?);
         }
+
         if word.bytes().all(|byte| byte.is_ascii_alphabetic()) {
-            return match (word, position(MONTHS, word), position(WEEKDAYS, word)) {
+            return match (word, name_number(MONTHS, word), name_number(WEEKDAYS, word)) {
                 ("" | "at", ..) => Some(()),
                 ("today" | "yesterday", ..) => set(&mut self.days_ago, (word != "today").into()),
                 ("am" | "pm", ..) => set(&mut self.is_pm, word == "pm"),
@@ -102,12 +106,14 @@ impl<'a> Parts<'a> {
                 _ => set(&mut self.zone, word).filter(|()| word.len() <= 5),
             };
         }
+
         // The T of ISO 8601 stands between two digits.
-        let is_joint = |three: &[u8]| matches!(three, [b'0'..=b'9', b't' | b'_', b'0'..=b'9']);
-        if let Some(at) = word.as_bytes().windows(3).position(is_joint) {
+        let is_separator = |three: &[u8]| matches!(three, [b'0'..=b'9', b't' | b'_', b'0'..=b'9']);
+        if let Some(at) = word.as_bytes().windows(3).position(is_separator) {
             self.add(&word[..=at])?;
             return self.add(&word[at + 2..]);
         }
+
         let has_date =
             self.days_ago.is_some() || self.numbers.len() + usize::from(self.month.is_some()) == 3;
         if has_date || word.contains(':') {
@@ -116,13 +122,15 @@ impl<'a> Parts<'a> {
             set(&mut self.clock, clock)?;
             return self.add(rest);
         }
+
         if word.len() == 8 && is_number(word) {
             self.numbers.extend([&word[..4], &word[4..6], &word[6..]]);
             return Some(());
         }
+
         for piece in word.trim_end_matches('.').split(['-', '/', '.']) {
             let ordinal = ["st", "nd", "rd", "th"].iter().find_map(|end| piece.strip_suffix(end));
-            match position(MONTHS, piece) {
+            match name_number(MONTHS, piece) {
                 Some(month) => set(&mut self.month, month)?,
                 None => self.numbers.push(Some(ordinal.unwrap_or(piece)).filter(|n| is_number(n))?),
             }
@@ -173,13 +181,13 @@ fn has_txnlog_form(text: &str) -> bool {
 }
 
 /// Returns the position, from 1, of the name that begins with a word of three letters or more.
-fn position(names: &str, word: &str) -> Option<i8> {
+fn name_number(names: &str, word: &str) -> Option<i8> {
     let mut numbered = names.split(' ').zip(1..);
     numbered.find(|(name, _)| word.len() >= 3 && name.starts_with(word)).map(|(_, number)| number)
 }
 
 /// Splits `4:45:32` or `044532` into hours, minutes and seconds. Missing ones are 0.
-fn sexagesimal(text: &str) -> Option<[i8; 3]> {
+fn split_clock(text: &str) -> Option<[i8; 3]> {
     let pieces: Vec<&str> = match text.len() {
         4 | 6 if is_number(text) => {
             (0..text.len()).step_by(2).map(|at| &text[at..at + 2]).collect()
@@ -196,12 +204,14 @@ fn sexagesimal(text: &str) -> Option<[i8; 3]> {
 
 fn time_of_day(text: &str, is_pm: Option<bool>) -> Result<Time, Error> {
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
-    let [hour, minute, second] = sexagesimal(whole).ok_or(Error::Time)?;
+    let [hour, minute, second] = split_clock(whole).ok_or(Error::Time)?;
+
     // Only seconds have a fraction. Elsewhere it may be a local separator, as in 14.30.
     if !is_number(fraction) || (whole != text && whole.len() < 6) {
         return Err(Error::Time);
     }
     let ms: i32 = format!("{fraction:0<3}")[..3].parse().map_err(|_| Error::Time)?;
+
     let hour = match is_pm {
         None => hour,
         Some(is_pm) if (1..=12).contains(&hour) => hour % 12 + 12 * i8::from(is_pm),
@@ -214,7 +224,7 @@ fn time_of_day(text: &str, is_pm: Option<bool>) -> Result<Time, Error> {
 
 /// Parses `+01:00`, `-0530` or `+2`. No zone lies outside of -12:00 to +14:00.
 fn offset_seconds(text: &str) -> Option<i32> {
-    let [hours, minutes, seconds] = sexagesimal(&text[1..])?.map(i32::from);
+    let [hours, minutes, seconds] = split_clock(&text[1..])?.map(i32::from);
     let sign = if text.starts_with('-') { -1 } else { 1 };
     let offset = sign * (hours * 3600 + minutes * 60 + seconds);
     (minutes < 60 && (-12 * 3600..=14 * 3600).contains(&offset)).then_some(offset)
@@ -226,24 +236,26 @@ fn known_offset_seconds(zone: &str) -> Option<i32> {
 }
 
 /// Returns the one moment at which the clocks of a zone show a time. The default is the local zone.
-fn in_zone(shown_ms: i64, zone: Option<&str>, local: &LocalZone) -> Result<i64, Error> {
+fn in_zone(wall_clock_ms: i64, zone: Option<&str>, local: &LocalZone) -> Result<i64, Error> {
     let mut moments = Vec::new();
+    // The offsets of the day before and after differ only around a daylight saving change.
     for near in [-DAY_SECONDS, DAY_SECONDS] {
-        let offset = local.zone().offset_seconds(shown_ms.div_euclid(1000) + near);
-        let time_ms = shown_ms - i64::from(offset) * 1000;
+        let offset = local.zone().offset_seconds(wall_clock_ms.div_euclid(1000) + near);
+        let time_ms = wall_clock_ms - i64::from(offset) * 1000;
         let (actual, name) = local.zone().at(time_ms.div_euclid(1000));
         let is_named = zone.is_none_or(|zone| zone.eq_ignore_ascii_case(&name));
         if actual == offset && is_named && !moments.contains(&time_ms) {
             moments.push(time_ms);
         }
     }
+
     match (&moments[..], zone) {
         ([time_ms], _) => Ok(*time_ms),
         ([first, second], _) => {
             Err(Error::Repeated(local.format_iso(*first), local.format_iso(*second)))
         }
         (_, Some(zone)) => match known_offset_seconds(zone) {
-            Some(offset_seconds) => Ok(shown_ms - i64::from(offset_seconds) * 1000),
+            Some(offset_seconds) => Ok(wall_clock_ms - i64::from(offset_seconds) * 1000),
             None => Err(Error::Zone(zone.to_ascii_uppercase())),
         },
         (_, None) => Err(Error::Skipped),

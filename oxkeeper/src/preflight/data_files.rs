@@ -1,6 +1,7 @@
 //! Checks the data directories, and the snapshots and transaction logs in them.
 
 use super::Report;
+use super::report::code_of;
 use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::EXIT_UNABLE_TO_ACCESS_DATADIR;
 use oxkeeper_datadir::{snapshot, txnlog};
@@ -19,63 +20,64 @@ pub fn check_directories(
     data_dirs: &Directories,
     replaced: Option<&Process>,
 ) -> bool {
-    let unusable = u8::try_from(EXIT_UNABLE_TO_ACCESS_DATADIR).unwrap_or(EXIT_UNEXPECTED_ERROR);
-    let (snapshots, logs) = (data_dirs.snapshots(), data_dirs.logs());
-    let mut directories = vec![&snapshots];
+    let snapshots = data_dirs.snapshots();
+    let logs = data_dirs.logs();
+    let mut is_usable = check_directory(report, &snapshots, data_dirs, replaced);
     if logs != snapshots {
-        directories.push(&logs);
+        is_usable &= check_directory(report, &logs, data_dirs, replaced);
     }
-    let mut all_exist = true;
-    for directory in directories {
-        match fs::metadata(directory) {
-            Err(_) => {
-                all_exist = false;
-                let result =
-                    if snapshots.exists() { "" } else { " and start with an empty database" };
-                report.warn(&format!(
-                    "{} does not exist: the server will create it{result}",
-                    directory.display()
-                ));
-                continue;
-            }
-            Ok(metadata) if !metadata.is_dir() => {
-                all_exist = false;
-                report.fail(unusable, &format!("{} is not a directory", directory.display()));
-                continue;
-            }
-            Ok(_) => {}
-        }
-        let lock = directory.join(names::LOCK);
-        match RealDisk.list(directory) {
-            Err(error) => {
-                all_exist = false;
-                report.fail(
-                    unusable,
-                    &format!(
-                        "{} cannot be read ({error}): run this as the server's user",
-                        directory.display()
-                    ),
-                );
-            }
-            Ok(_) => match lock.exists().then(|| RealDisk.lock(&lock)) {
-                Some(Ok(None)) => {
-                    let text = format!("{} is in use by a running server", directory.display());
-                    match replaced.filter(|process| process.has_open(&lock)) {
-                        Some(_) => report.ok(&format!("{text}: the one to be replaced")),
-                        None => report.warn(&text),
-                    }
-                }
-                Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.warn(&warning),
-                _ => report.ok(&format!("{} can be read", directory.display())),
-            },
-        }
+    is_usable
+}
+
+fn check_directory(
+    report: &mut Report,
+    directory: &Path,
+    data_dirs: &Directories,
+    replaced: Option<&Process>,
+) -> bool {
+    let unusable = code_of(EXIT_UNABLE_TO_ACCESS_DATADIR);
+    let Ok(metadata) = fs::metadata(directory) else {
+        let result =
+            if data_dirs.snapshots().exists() { "" } else { " and start with an empty database" };
+        report.warn(&format!(
+            "{} does not exist: the server will create it{result}",
+            directory.display()
+        ));
+        return false;
+    };
+    if !metadata.is_dir() {
+        report.fail(unusable, &format!("{} is not a directory", directory.display()));
+        return false;
     }
-    all_exist
+    if let Err(error) = RealDisk.list(directory) {
+        report.fail(
+            unusable,
+            &format!(
+                "{} cannot be read ({error}): run this as the server's user",
+                directory.display()
+            ),
+        );
+        return false;
+    }
+
+    let lock = directory.join(names::LOCK);
+    match lock.exists().then(|| RealDisk.lock(&lock)) {
+        Some(Ok(None)) => {
+            let text = format!("{} is in use by a running server", directory.display());
+            match replaced.filter(|process| process.has_open(&lock)) {
+                Some(_) => report.ok(&format!("{text}: the one to be replaced")),
+                None => report.warn(&text),
+            }
+        }
+        Some(Ok(Some(Lock { warning: Some(warning), .. }))) => report.warn(&warning),
+        _ => report.ok(&format!("{} can be read", directory.display())),
+    }
+    true
 }
 
 /// Checks that the logs are those that belong to the data directory.
 pub fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_member: bool) {
-    // What cannot be read is reported by the other checks.
+    // Unreadable files are reported by the other checks.
     let Ok(Some(mismatch)) = LogDirectory::new(&RealDisk::shared(), data_dirs).check() else {
         return;
     };
@@ -84,6 +86,7 @@ pub fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_memb
             "{mismatch} The server will start anyway, because the file `initialize` exists."
         ));
     }
+
     let mut text = mismatch.to_startup_error().to_string();
     if is_member && !matches!(mismatch, Mismatch::Old { .. }) {
         text += " That file is not needed while the rest of the ensemble is serving: this server \
@@ -99,6 +102,7 @@ pub fn check_first_snapshot(report: &mut Report, data_dirs: &Directories, trusts
     let has_snapshots = list(&data_dirs.snapshots())
         .iter()
         .any(|file| names::is_standard_snapshot_name(&file.name));
+
     if has_logs && !has_snapshots && !trusts_logs {
         report.fail(
             EXIT_UNEXPECTED_ERROR,
@@ -125,7 +129,9 @@ pub fn check_files(
     let logs = data_dirs.logs();
     let entries = RealDisk.list(&logs).unwrap_or_default();
     let firsts = entries.iter().filter_map(|entry| names::log_zxid(&entry.name));
+    // Recovery starts with the log that holds the first transaction after the snapshot.
     let first_needed = base.and_then(|base| firsts.filter(|first| *first <= base.next()).max());
+
     for entry in entries {
         if names::is_standard_log_name(&entry.name) {
             let verdict = txnlog::verify(&logs.join(&entry.name))?;
@@ -164,6 +170,7 @@ fn check_snapshots(
         .filter_map(|entry| Some((names::snapshot_zxid(&entry.name)?, entry.name)))
         .collect();
     found.sort();
+
     let count = found.len();
     for (zxid, name) in found.into_iter().rev() {
         let verdict = verify(&directory.join(&name))?;
@@ -179,6 +186,7 @@ fn check_snapshots(
             }
         }
     }
+
     if count > 0 {
         report.fail(EXIT_UNEXPECTED_ERROR, "no valid snapshot: restore one from a backup");
     }

@@ -37,12 +37,14 @@ pub fn parse(bytes: &[u8], properties: &Entries, environment: &Entries) -> Resul
     let parsing = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
     let document = Document::parse_with_options(&text, parsing)
         .map_err(|error| format!("invalid XML at {}", error.pos()))?;
+
     let mut entries =
         Entries::from(DEFAULTS.map(|(key, value)| (key.to_owned(), value.to_owned())));
     entries.extend(environment.get("USER").map(|user| ("user.name".to_owned(), user.clone())));
     for property in document.descendants().filter(|node| node.has_tag_name("property")) {
         entries.extend(field(property, "name").zip(field(property, "value")));
     }
+
     // HQuorumPeer overwrites this option, even if it is set.
     let session_timeout = entries["zookeeper.session.timeout"].clone();
     entries.insert(format!("{OPTION_PREFIX}maxSessionTimeout"), session_timeout);
@@ -51,6 +53,7 @@ pub fn parse(bytes: &[u8], properties: &Entries, environment: &Entries) -> Resul
     if document.descendants().any(|node| node.tag_name().name() == "include") {
         site.gaps.push("the files that it includes were not read".to_owned());
     }
+
     let variable = |name: &str| match name.strip_prefix("env.") {
         Some(name) => environment.get(name),
         None => properties.get(name).or(entries.get(name)),

@@ -57,7 +57,7 @@ pub fn warnings(
     sources.push(from_zoo_cfg(zoo_cfg));
     sources.extend(from_environment(|name| std::env::var(name).ok()));
     sources.extend(scripts_of(zoo_cfg).iter().filter_map(|file| {
-        let arguments = words_of_script(&String::from_utf8_lossy(&fs::read(file).ok()?));
+        let arguments = script_arguments(&String::from_utf8_lossy(&fs::read(file).ok()?));
         Some(Source { origin: file.display().to_string(), arguments })
     }));
     sources.extend(running.map(from_running_server));
@@ -81,11 +81,12 @@ fn ipv6_warning(Source { origin, arguments }: &Source) -> Option<String> {
     })
 }
 
-/// Names each thing once, with the first place that has it.
+/// Reports each setting once, with the first source that has it.
 fn collect_warnings(sources: &[Source]) -> Vec<String> {
-    let (mut seen, mut warnings) = (Vec::new(), Vec::new());
+    let mut seen = Vec::new();
+    let mut warnings = Vec::new();
     for Source { origin, arguments } in sources {
-        for (setting, reason) in arguments.iter().filter_map(|word| ignored_setting(word)) {
+        for (setting, reason) in arguments.iter().filter_map(|argument| ignored_setting(argument)) {
             if !seen.contains(&setting) {
                 warnings.push(format!("{origin}: {setting} is ignored: {reason}"));
                 seen.push(setting);
@@ -96,9 +97,9 @@ fn collect_warnings(sources: &[Source]) -> Vec<String> {
 }
 
 /// If an argument enables a JVM-only feature, returns its display name and the consequence.
-fn ignored_setting(word: &str) -> Option<(String, &'static str)> {
+fn ignored_setting(argument: &str) -> Option<(String, &'static str)> {
     // The options of an agent follow the `=`. They are not shown, since they may have a password.
-    let (name, value) = word.split_once('=').unwrap_or((word, ""));
+    let (name, value) = argument.split_once('=').unwrap_or((argument, ""));
     let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     if has_prefix(&["-javaagent:", "-agentlib:", "-agentpath:", "-Xrun"]) {
         let reason = if name.contains("prometheus") { NO_EXPORTER } else { NO_AGENT };
@@ -107,6 +108,7 @@ fn ignored_setting(word: &str) -> Option<(String, &'static str)> {
     if has_prefix(&["-Xbootclasspath", "--patch-module"]) {
         return Some((name.to_owned(), NO_CLASS));
     }
+
     let reason = match name {
         "-Djava.security.manager" if matches!(value, "allow" | "disallow") => return None,
         "-Djava.security.manager" | "-XX:StartFlightRecording" => {
@@ -121,21 +123,21 @@ fn ignored_setting(word: &str) -> Option<(String, &'static str)> {
         | "-Dcom.sun.management.config.file" => NO_JMX,
         "-Djava.security.properties" => NO_JVM,
         "-Djava.system.class.loader" | "-Djavax.management.builder.initial" => NO_CLASS,
-        "ZOOMAIN" if is_own_class(value) => NO_CLASS,
-        _ if is_own_class(value) && is_ignored_class(name.strip_prefix("-Dzookeeper.")?) => {
+        "ZOOMAIN" if is_custom_class(value) => NO_CLASS,
+        _ if is_custom_class(value) && is_ignored_class(name.strip_prefix("-Dzookeeper.")?) => {
             NO_CLASS
         }
         _ => return None,
     };
-    Some((word.to_owned(), reason))
+    Some((argument.to_owned(), reason))
 }
 
 /// Scripts also put flags before the main class, and build a value from its earlier one.
-fn is_own_class(value: &str) -> bool {
+fn is_custom_class(value: &str) -> bool {
     !value.starts_with(['-', '$']) && !value.starts_with(ZOOKEEPER_PACKAGE)
 }
 
-/// Returns whether an option names a class, and a start passes over it without a warning.
+/// Returns whether an option names a class, and the server ignores it without a warning.
 fn is_ignored_class(option: &str) -> bool {
     table::find(option)
         .is_some_and(|row| matches!((row.kind, row.status), (Kind::Class, Status::Ignored(_))))
@@ -153,12 +155,13 @@ fn from_zoo_cfg(zoo_cfg: &Path) -> Source {
 fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec<Source> {
     let from_flags = FLAG_VARIABLES.iter().filter_map(|name| {
         let split =
-            if jvm::VARIABLES.contains(name) { jvm::variable_arguments } else { words_of_script };
+            if jvm::VARIABLES.contains(name) { jvm::variable_arguments } else { script_arguments };
         Some(Source { origin: (*name).to_owned(), arguments: split(&variable(name)?) })
     });
+
     let others =
         OTHER_VARIABLES.iter().filter_map(|name| Some(format!("{name}={}", variable(name)?)));
-    let others = others.flat_map(|assignment| words_of_script(&assignment)).collect();
+    let others = others.flat_map(|assignment| script_arguments(&assignment)).collect();
     from_flags.chain([Source { origin: "environment".to_owned(), arguments: others }]).collect()
 }
 
@@ -172,16 +175,16 @@ fn scripts_of(zoo_cfg: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Returns the words of a script that sets variables, without running it. A flag counts by itself,
+/// Returns the tokens of a script that sets variables, without running it. A flag counts by itself,
 /// also directly behind the name of its variable.
-fn words_of_script(text: &str) -> Vec<String> {
+fn script_arguments(text: &str) -> Vec<String> {
     let text = text.replace("\\\n", " ").replace(['"', '\'', '\u{feff}'], "");
     let lines = text.lines().filter(|line| !line.contains("CLIENT_JVMFLAGS="));
-    let arguments =
-        lines.flat_map(|line| line.split_whitespace().take_while(|word| !word.starts_with('#')));
-    let flag = |word: &str| match word.split_once("=-") {
+    let arguments = lines
+        .flat_map(|line| line.split_whitespace().take_while(|argument| !argument.starts_with('#')));
+    let flag = |argument: &str| match argument.split_once("=-") {
         Some((variable, flag)) if !variable.starts_with('-') => format!("-{flag}"),
-        _ => word.to_owned(),
+        _ => argument.to_owned(),
     };
     arguments.map(flag).collect()
 }
@@ -199,10 +202,10 @@ mod tests {
     use oxkeeper_kernel::process::Process;
 
     fn ignored_settings_in(script: &str) -> Vec<String> {
-        let arguments = words_of_script(script);
+        let arguments = script_arguments(script);
         arguments
             .iter()
-            .filter_map(|word| ignored_setting(word))
+            .filter_map(|argument| ignored_setting(argument))
             .map(|(setting, _)| setting)
             .collect()
     }
@@ -283,7 +286,7 @@ mod tests {
         for (value, expected) in [("true", true), ("system", true), ("false", false)] {
             let script = format!("SERVER_JVMFLAGS='-Djava.net.preferIPv6Addresses={value}'");
             let source =
-                Source { origin: "java.env".to_owned(), arguments: words_of_script(&script) };
+                Source { origin: "java.env".to_owned(), arguments: script_arguments(&script) };
             assert_eq!(ipv6_warning(&source).is_some(), expected, "{value}");
         }
     }

@@ -17,6 +17,7 @@ pub fn with_defaults(mut options: Entries) -> Entries {
             options.insert(key.to_owned(), (u64::from(tick_ms) * ticks).to_string());
         }
     }
+
     for (key, default) in [("maxClientCnxns", "60"), ("maxCnxns", "0")] {
         options.entry(key.to_owned()).or_insert_with(|| default.to_owned());
     }
@@ -33,6 +34,7 @@ pub fn warnings(config: &ServerConfig, servers: &[(String, Entries)]) -> Vec<Str
         clients.max_client_cnxns.into(),
         clients.max_cnxns.unwrap_or(0).into(),
     ];
+
     let warning = |(key, own): (&str, i64)| {
         let is_unlimited = |value: i64| key.ends_with("Cnxns") && value <= 0;
         let rank = |value: i64| if is_unlimited(value) { i64::MAX } else { value };

@@ -25,9 +25,10 @@ pub fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
     }
 }
 
-/// Returns the outputs beside the console in a configuration of Java's log.
+/// Returns the appenders other than the console in a logback.xml or log4j.properties.
 fn custom_appenders(text: &str) -> Vec<String> {
     let mut appenders: Vec<String> = Vec::new();
+
     // XML: references outside of comments.
     let mut rest = text;
     while !rest.is_empty() {
@@ -37,6 +38,7 @@ fn custom_appenders(text: &str) -> Vec<String> {
         appenders.extend(named.map(str::to_owned));
         rest = comment.split_once("-->").map_or("", |(_, remainder)| remainder);
     }
+
     // Properties: a level, then appenders. A variable stands for zookeeper.root.logger, which has
     // an effect here, too.
     let loggers = text
@@ -45,6 +47,7 @@ fn custom_appenders(text: &str) -> Vec<String> {
     appenders.extend(
         loggers.flat_map(|(_, value)| value.split(',').skip(1)).map(|name| name.trim().to_owned()),
     );
+
     appenders.retain(|name| {
         !name.is_empty() && !name.eq_ignore_ascii_case("CONSOLE") && !name.starts_with("${")
     });

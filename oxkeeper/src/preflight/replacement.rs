@@ -20,6 +20,7 @@ pub fn check(
     let is_responding = reports.own_options.is_some();
     let reported = reports.own_options.unwrap_or_default();
     let has_conf = reported.contains_key("maxSessionTimeout");
+
     match running {
         Some(running) => {
             let mut options = check_process(report, config, running, has_conf);
@@ -36,9 +37,11 @@ pub fn check(
         }
         None => report.ok(&format!("properties were not compared: {NO_PROCESS}")),
     }
+
     for warning in limits::warnings(config, &servers) {
         report.warn(&warning);
     }
+
     // The server to be replaced comes last. Without one, any other member is a guide.
     let skipped = if running.is_some() || is_responding { servers.len() - 1 } else { 0 };
     let lacks_limits = |(_, options): &(_, Entries)| !options.contains_key("maxSessionTimeout");
@@ -64,39 +67,12 @@ fn check_process(
     let mut new = settings(&config.properties.0, options);
     new.insert("dataLogDir".to_owned(), config.data_log_dir.display().to_string());
     new.insert("clientPort".to_owned(), config.clients.client_port.to_string());
+
     for (name, value) in &old {
-        let Some(row) = table::find(name).filter(|row| is_compared(row, config, &old)) else {
-            continue;
-        };
-        let is_same = |other: &str| {
-            let parsed = row.kind.parse(value);
-            value == other
-                || (parsed.is_some() && parsed == row.kind.parse(other))
-                || running.is_same_file(value, Path::new(other))
-        };
-        // The suffix of a key such as authProvider.1 is arbitrary.
-        if new.iter().any(|(key, other)| row.matches(key) && is_same(other)) {
-            continue;
-        }
-        let shown = mask_key(name, value);
-        if new.contains_key(name) {
-            // An unresolved variable is reported as a gap.
-            if value.contains("${") {
-                continue;
-            }
-            report.warn(&format!(
-                "{running} has a different value for {shown} than this configuration"
-            ));
-        } else if !is_same(row.default) {
-            let remedy = match row.scope {
-                Scope::BareProperty => format!("add -D{shown}=VALUE to SERVER_JVMFLAGS"),
-                Scope::File => "add it to zoo.cfg".to_owned(),
-                Scope::FileOrProperty | Scope::FileOrEitherProperty => {
-                    format!("add it to zoo.cfg, or -Dzookeeper.{shown}=VALUE to SERVER_JVMFLAGS")
-                }
-            };
-            report
-                .warn(&format!("{running} sets {shown}, which this configuration lacks: {remedy}"));
+        if let Some(row) = table::find(name).filter(|row| is_compared(row, config, &old))
+            && let Some(warning) = lost_setting(running, row, name, value, &new)
+        {
+            report.warn(&warning);
         }
     }
     if old.contains_key(hbase_site::KEYTAB) && config.security.sasl.jaas_file.is_none() {
@@ -106,8 +82,49 @@ fn check_process(
             hbase_site::KEYTAB
         ));
     }
+
     report_gaps(report, running, has_conf);
     if running.options.is_some() { limits::with_defaults(old) } else { old }
+}
+
+/// Returns a warning if the `new` settings change or lack a setting of the running server.
+fn lost_setting(
+    running: &RunningServer,
+    row: &OptionRow,
+    name: &str,
+    value: &str,
+    new: &Entries,
+) -> Option<String> {
+    let is_same = |other: &str| {
+        let parsed = row.kind.parse(value);
+        value == other
+            || (parsed.is_some() && parsed == row.kind.parse(other))
+            || running.is_same_file(value, Path::new(other))
+    };
+    // The suffix of a key such as authProvider.1 is arbitrary.
+    if new.iter().any(|(key, other)| row.matches(key) && is_same(other)) {
+        return None;
+    }
+
+    let shown = mask_key(name, value);
+    if new.contains_key(name) {
+        // An unresolved variable is reported as a gap.
+        return (!value.contains("${")).then(|| {
+            format!("{running} has a different value for {shown} than this configuration")
+        });
+    }
+    if is_same(row.default) {
+        return None;
+    }
+
+    let remedy = match row.scope {
+        Scope::BareProperty => format!("add -D{shown}=VALUE to SERVER_JVMFLAGS"),
+        Scope::File => "add it to zoo.cfg".to_owned(),
+        Scope::FileOrProperty | Scope::FileOrEitherProperty => {
+            format!("add it to zoo.cfg, or -Dzookeeper.{shown}=VALUE to SERVER_JVMFLAGS")
+        }
+    };
+    Some(format!("{running} sets {shown}, which this configuration lacks: {remedy}"))
 }
 
 fn report_gaps(report: &Report, running: &RunningServer, has_conf: bool) {
@@ -119,6 +136,7 @@ fn report_gaps(report: &Report, running: &RunningServer, has_conf: bool) {
             file.display()
         ));
     }
+
     if gaps.is_empty() {
         report.ok(&format!("compared properties and limits with {running}"));
     }
@@ -131,6 +149,7 @@ fn report_gaps(report: &Report, running: &RunningServer, has_conf: bool) {
 pub fn settings(properties: &Entries, mut options: Entries) -> Entries {
     let scope = |name: &str| table::find(name).map(|row| row.scope);
     options.retain(|name, _| scope(name) != Some(Scope::BareProperty));
+
     let mut merged = Entries::new();
     for (key, value) in properties {
         let (name, required) = match key.strip_prefix("zookeeper.") {

@@ -16,6 +16,8 @@ use std::{fmt, fs, io};
 const HQUORUM_PEER: &str = "org.apache.hadoop.hbase.zookeeper.HQuorumPeer";
 /// Any process can name any file, so larger ones are not read.
 const MAX_FILE_BYTES: u64 = 16 << 20;
+/// The start time of a process is derived from the boot time, which is in whole seconds.
+const START_TIME_TOLERANCE: Duration = Duration::from_millis(1100);
 
 /// Values by name. They may be secrets.
 pub type Entries = BTreeMap<String, String>;
@@ -86,7 +88,7 @@ impl RunningServer {
     pub fn modified_file(&self) -> Option<&Path> {
         let file = self.file.as_deref()?;
         let modified = fs::metadata(self.process.resolve(file)).ok()?.modified().ok()?;
-        let latest_start = UNIX_EPOCH + self.process.start_time()? + Duration::from_millis(1100);
+        let latest_start = UNIX_EPOCH + self.process.start_time()? + START_TIME_TOLERANCE;
         (modified > latest_start).then_some(file)
     }
 
@@ -100,6 +102,7 @@ impl RunningServer {
         if is_check || !(is_java || executable.starts_with("oxkeeper")) {
             return None;
         }
+
         let arguments = arguments.to_vec();
         let mut server = Self {
             process,
@@ -110,6 +113,7 @@ impl RunningServer {
             gaps: Vec::new(),
             is_identified: false,
         };
+
         let (flags, mut operands) = split_operands(server.expand(arguments));
         let first = operands.first()?.clone();
         if first == "server" || SERVER_CLASSES.contains(&first.as_str()) {
@@ -119,29 +123,39 @@ impl RunningServer {
             server.custom_class = operands.pop();
             operands = vec![file];
         }
+
         let environment = server.read_flags(flags, is_java);
-        match operands.as_slice() {
-            _ if first == HQUORUM_PEER => {
-                if let Err(reason) = server.read_hbase_site(&environment) {
-                    server.gaps.push(reason);
-                }
+        if first == HQUORUM_PEER {
+            if let Err(reason) = server.read_hbase_site(&environment) {
+                server.gaps.push(reason);
             }
+        } else {
+            server.read_options(operands)?;
+        }
+        Some(server)
+    }
+
+    /// Reads the options from the server's arguments: a zoo.cfg, or a port and a data directory.
+    /// Returns `None` if they are neither.
+    fn read_options(&mut self, operands: Vec<String>) -> Option<()> {
+        match operands.as_slice() {
             [file] => {
-                server.options = Some(parse_zoo_cfg(&server.read(file.as_ref()).ok()?)?);
-                server.file = Some(file.into());
+                self.options = Some(parse_zoo_cfg(&self.read(file.as_ref()).ok()?)?);
+                self.file = Some(file.into());
             }
             [port, _, ..] if port.parse::<u16>().is_ok() => {
                 let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
                 let mut options = Entries::from([("maxClientCnxns".to_owned(), "0".to_owned())]);
                 options.extend(keys.map(str::to_owned).into_iter().zip(operands));
-                server.options = Some(options);
+                self.options = Some(options);
             }
             _ => return None,
         }
-        Some(server)
+        Some(())
     }
 
-    /// Combines the flags of the command line with those in the environment, which it returns.
+    /// Sets `flags` from the command line and the environment of the process. Returns that
+    /// environment.
     fn read_flags(&mut self, command_line: Vec<String>, is_java: bool) -> Entries {
         let environment = self.process.environment().unwrap_or_else(|error| {
             self.gaps.push(format!(
@@ -150,18 +164,20 @@ impl RunningServer {
             ));
             Entries::new()
         });
+
         let mut flags_in = |name: &str| {
             self.expand(split_flags(name, environment.get(name).map_or("", String::as_str)))
         };
         let [tool, launcher, overriding] = jvm::VARIABLES.map(&mut flags_in);
-        let of_scripts = match is_java {
+        let script_flags = match is_java {
             true => Vec::new(),
             false => ["SERVER_JVMFLAGS", "JVMFLAGS"].map(flags_in).concat(),
         };
-        self.flags = [tool, launcher, of_scripts, command_line, overriding].concat();
+        self.flags = [tool, launcher, script_flags, command_line, overriding].concat();
         environment
     }
 
+    /// Replaces each `@file` by its content. An unreadable file is noted in `gaps`.
     fn expand(&mut self, arguments: Vec<String>) -> Vec<String> {
         let expanded =
             jvm::expand_argument_files_with(arguments.clone(), |file| self.read(file.as_ref()));
@@ -189,6 +205,7 @@ impl RunningServer {
             .map(|directory| Path::new(directory).join("hbase-site.xml"))
             .find(|file| self.process.resolve(file).exists())
             .ok_or("no hbase-site.xml was found on its class path")?;
+
         let failed = |reason: String| format!("{}: {reason}", file.display());
         let bytes = self.read(&file).map_err(|error| failed(os_error_text(error)))?;
         let site = hbase_site::parse(&bytes, &self.properties(), environment).map_err(failed)?;
@@ -198,21 +215,25 @@ impl RunningServer {
         Ok(())
     }
 
+    /// Returns the strongest evidence that `zoo_cfg` is meant to replace this server.
     fn compare(&self, zoo_cfg: &Path, config: Option<&PartialConfig>) -> Option<Match> {
         if self.file.as_ref().is_some_and(|file| self.is_same_file(file, zoo_cfg)) {
             return Some(Match::ConfigFile);
         }
+
         let option = |key: &str| self.options.as_ref()?.get(key);
         let directories = option("dataDir").zip(config?.data_dir.as_ref());
         if directories.is_some_and(|(its, own)| self.is_same_file(its, own)) {
             return Some(Match::DataDirectory);
         }
+
         if self.process.has_other_network() {
             return None;
         }
         if self.options.is_none() {
             return Some(Match::Host);
         }
+
         let own = config?.client_port.as_ref().filter(|own| own.port != 0)?;
         let hosts = option("clientPortAddress").zip(own.host.as_ref());
         let is_same_host = hosts.is_none_or(|(its, own)| its == own);

@@ -7,7 +7,7 @@ use oxkeeper_base::failure::EXIT_UNEXPECTED_ERROR;
 use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
 use std::ops::Range;
 
-/// The oldest line that can do without `oxkeeper.compatibleWith`.
+/// The oldest minor version that can do without `oxkeeper.compatibleWith`.
 const UNRESTRICTED: ZooKeeperVersion = ZooKeeperVersion::V3_8;
 
 /// A default that differs between some releases and Oxkeeper.
@@ -94,11 +94,13 @@ pub fn check(report: &mut Report, config: &ServerConfig, build: Build) {
         Some(text) => report.warn(&text),
         None => {}
     }
-    warnings(config, build).iter().for_each(|text| report.warn(text));
+    for warning in warnings(config, build) {
+        report.warn(&warning);
+    }
 }
 
 fn missing_option(config: &ServerConfig, release: Release) -> Option<String> {
-    let needed = release.compatible_with_value().filter(|line| *line < UNRESTRICTED)?;
+    let needed = release.compatible_with_value().filter(|version| *version < UNRESTRICTED)?;
     config.compatible_with.is_none_or(|set| set > needed).then(|| {
         format!(
             "set oxkeeper.compatibleWith={needed}: otherwise Oxkeeper writes transactions and \
@@ -118,6 +120,7 @@ fn warnings(config: &ServerConfig, Build { release, features }: Build) -> Vec<St
              so it would take effect on this server only"
         )
     });
+
     let is_too_strict = config.compatible_with == Some(ZooKeeperVersion::V3_4)
         && config.ensemble.is_some()
         && release >= Release(3, 5, 0);
@@ -127,6 +130,7 @@ fn warnings(config: &ServerConfig, Build { release, features }: Build) -> Vec<St
              get Unimplemented for create2 under an Oxkeeper leader: set it to the running version"
         )
     });
+
     let is_unreachable_observer = release < Release(3, 5, 0)
         && config.ensemble.as_ref().is_some_and(|it| {
             it.is_observer && it.config.quorum().voters().iter().any(|voter| *voter > it.my_id)
@@ -137,6 +141,7 @@ fn warnings(config: &ServerConfig, Build { release, features }: Build) -> Vec<St
              list if the observer's ID is lower than its own"
         )
     });
+
     changed.chain(ignored).chain(too_strict).chain(unreachable_observer).collect()
 }
 

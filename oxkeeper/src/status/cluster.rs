@@ -43,6 +43,7 @@ pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
             }
         }
     }
+
     cluster.problems.sort();
     cluster.problems.dedup();
     Ok(cluster)
@@ -70,16 +71,66 @@ fn may_be_same(one: &Address, other: &Address, resolve: &dyn Fn(&str) -> Vec<IpA
 /// `id_at` asks an address for the id of its server.
 fn addresses(
     queried: Address,
-    (own_id, members): &Membership,
+    membership: &Membership,
     resolve: &dyn Fn(&str) -> Vec<IpAddr>,
     id_at: &dyn Fn(&Address) -> Option<i64>,
     problems: &mut Vec<String>,
 ) -> Vec<Found> {
+    let (own_id, members) = membership;
     if members.is_empty() {
         problems.push(format!(
             "{queried} does not report its ensemble members. List all servers explicitly"
         ));
     }
+
+    let mut found: Vec<Found> = Vec::new();
+    for (&id, line) in members {
+        let mut not_found = |cause: String| {
+            let remedy = match line.client {
+                None if !line.needs_tls => "Append ;PORT to its server.N line, or list",
+                _ => "List",
+            };
+            problems.push(format!(
+                "server.{id} was not found: {cause}. {remedy} all servers without --cluster"
+            ));
+        };
+
+        // The name that was given may be a load balancer's, but it is known to work.
+        if *own_id == Some(id) {
+            found.push((Some(id), queried.clone()));
+            continue;
+        }
+
+        let address = match client_address(&queried, membership, line, resolve) {
+            Ok(address) => address,
+            Err(cause) => {
+                not_found(cause);
+                continue;
+            }
+        };
+        match id_at(&address) {
+            Some(other) if other != id => not_found(format!("{address} answers as server.{other}")),
+            None if found.iter().any(|(_, known)| may_be_same(known, &address, resolve)) => {
+                not_found(format!("{address} may be the address of another member"));
+            }
+            _ => found.push((Some(id), address)),
+        }
+    }
+
+    if own_id.is_none() && (found.is_empty() || !problems.is_empty()) {
+        found.push((None, queried));
+    }
+    found
+}
+
+/// Derives the client address of a member from the `server.N` line that `queried` has for it, or
+/// returns why that is not possible.
+fn client_address(
+    queried: &Address,
+    (own_id, members): &Membership,
+    line: &ServerLine,
+    resolve: &dyn Fn(&str) -> Vec<IpAddr>,
+) -> Result<Address, String> {
     let is_wildcard = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
     let is_loopback = |host: &str| resolve(host).first().is_some_and(IpAddr::is_loopback);
     // Such hosts mean the machine of the server that lists them.
@@ -95,55 +146,27 @@ fn addresses(
         };
         members.values().filter(is_shared).count() > 1
     };
-    let mut found: Vec<Found> = Vec::new();
-    for (&id, line) in members {
-        let mut not_found = |cause: String| {
-            let remedy = match line.client {
-                None if !line.needs_tls => "Append ;PORT to its server.N line, or list",
-                _ => "List",
-            };
-            problems.push(format!(
-                "server.{id} was not found: {cause}. {remedy} all servers without --cluster"
-            ));
-        };
-        let address = match &line.client {
-            // The name that was given may be a load balancer's, but it is known to work.
-            _ if *own_id == Some(id) => {
-                found.push((Some(id), queried.clone()));
-                continue;
-            }
-            Some(Address { host, port })
-                if is_wildcard(host) || (is_loopback(host) && !is_loopback(&line.host)) =>
-            {
-                Address { host: reachable(&line.host), port: *port }
-            }
-            Some(Address { host, port }) => Address { host: reachable(host), port: *port },
-            // Members on machines of their own nearly always have the same client port.
-            None if !shares_host(line) => {
-                Address { host: reachable(&line.host), port: queried.port }
-            }
-            None => {
-                let kind = if line.needs_tls { " for this command's TLS setting" } else { "" };
-                not_found(format!(
-                    "it shares the host {} with another server, and its server.N line has no \
-                     client port{kind}",
-                    line.host
-                ));
-                continue;
-            }
-        };
-        match id_at(&address) {
-            Some(other) if other != id => not_found(format!("{address} answers as server.{other}")),
-            None if found.iter().any(|(_, known)| may_be_same(known, &address, resolve)) => {
-                not_found(format!("{address} may be the address of another member"));
-            }
-            _ => found.push((Some(id), address)),
+
+    match &line.client {
+        Some(Address { host, port })
+            if is_wildcard(host) || (is_loopback(host) && !is_loopback(&line.host)) =>
+        {
+            Ok(Address { host: reachable(&line.host), port: *port })
+        }
+        Some(Address { host, port }) => Ok(Address { host: reachable(host), port: *port }),
+        // Members on machines of their own nearly always have the same client port.
+        None if !shares_host(line) => {
+            Ok(Address { host: reachable(&line.host), port: queried.port })
+        }
+        None => {
+            let kind = if line.needs_tls { " for this command's TLS setting" } else { "" };
+            Err(format!(
+                "it shares the host {} with another server, and its server.N line has no \
+                 client port{kind}",
+                line.host
+            ))
         }
     }
-    if own_id.is_none() && (found.is_empty() || !problems.is_empty()) {
-        found.push((None, queried));
-    }
-    found
 }
 
 #[cfg(test)]

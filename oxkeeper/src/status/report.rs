@@ -21,6 +21,7 @@ impl Report {
         let is_ok = self.servers.iter().all(|(_, responses)| responses.is_ok())
             && self.conflicts.is_empty()
             && self.warnings.is_empty();
+
         if is_json {
             let servers: Value = self.servers.iter().map(|(name, it)| it.json(name)).collect();
             let conflicts: Value = self.conflicts.iter().map(Conflict::to_string).collect();
@@ -45,6 +46,7 @@ impl Report {
             ports.extend(Some((server, health.ports)).filter(|(_, line)| !line.is_empty()));
             findings.extend(health.findings.into_iter().map(|finding| (server.as_str(), finding)));
         }
+
         match &ports[..] {
             [(_, line), others @ ..]
                 if ports.len() == self.servers.len()
@@ -52,8 +54,13 @@ impl Report {
             {
                 say!("ports: {line}")
             }
-            _ => ports.iter().for_each(|(server, line)| say!("ports of {server}: {line}")),
+            _ => {
+                for (server, line) in &ports {
+                    say!("ports of {server}: {line}");
+                }
+            }
         }
+
         for (finding, text) in
             health::lines(findings.iter().map(|(server, finding)| (*server, finding)))
         {
@@ -102,6 +109,7 @@ impl Responses {
             State::NotServing(reason) => return format!("not serving: {reason}"),
             State::Down(reason) => return format!("down  ({reason})"),
         };
+
         let field = |name| srvr.field(name).unwrap_or("?");
         format!(
             "{:10}  {:>6} connections  {:>8} nodes  zxid {}  latency {} ms (min/avg/max)  {}",
@@ -120,6 +128,7 @@ impl Responses {
             State::NotServing(reason) => ("not-serving", Srvr(""), Some(reason.to_owned())),
             State::Down(reason) => ("down", Srvr(""), Some(reason)),
         };
+
         let count = |name| srvr.field(name)?.parse::<u64>().ok();
         let latency = srvr.field("Latency min/avg/max").map(|text| {
             let number = |index| text.split('/').nth(index)?.parse::<f64>().ok();

@@ -68,6 +68,7 @@ pub fn conflicts(views: &[ServerView], resolve: &dyn Fn(&str) -> Vec<IpAddr>) ->
     if !is_suspected(views) && !has_unnamed_leader {
         return Vec::new();
     }
+
     let servers = Servers::new(views, resolve);
     let mut found: Vec<Conflict> = Vec::new();
     for lister in views {
@@ -77,6 +78,7 @@ pub fn conflicts(views: &[ServerView], resolve: &dyn Fn(&str) -> Vec<IpAddr>) ->
             }
         }
     }
+
     if found.is_empty() {
         found.extend(views.iter().filter_map(|server| unlisted_conflict(views, server)));
     }
@@ -117,7 +119,7 @@ fn reported_leader(view: &ServerView) -> Option<i64> {
     }
 }
 
-/// The asked servers, with the addresses of every host that they name.
+/// The queried servers, with the addresses of every host that they name.
 struct Servers<'a> {
     views: &'a [ServerView],
     addresses: BTreeMap<&'a str, Vec<IpAddr>>,
@@ -143,12 +145,15 @@ impl<'a> Servers<'a> {
             (reported, _) => BTreeSet::from_iter(reported),
         });
         let [first, second] = &leaders;
+
         // Leaders on one machine may have no known ids, but one server has only one list.
         let are_two_leaders = [lister.role, other.role] == [Role::Leader; 2]
             && !other.members.is_empty()
             && !lister.members.keys().eq(other.members.keys());
         let are_apart = !first.is_empty() && !second.is_empty() && first.is_disjoint(second);
-        let (lister, server) = (lister.name(), other.name());
+
+        let lister = lister.name();
+        let server = other.name();
         if other.role == Role::Standalone {
             return Some(Conflict::Standalone { lister, server });
         }
@@ -164,6 +169,7 @@ impl<'a> Servers<'a> {
             .collect()
     }
 
+    /// Whether the `server.N` line that `lister` has for `id` may describe `server`.
     fn is_line_of(
         &self,
         lister: &ServerView,
@@ -185,6 +191,7 @@ impl<'a> Servers<'a> {
                 None => is_on_host && has_port != Some(false),
             };
         }
+
         is_on_host
             && server.id.is_none_or(|own| own == id)
             && has_port.unwrap_or_else(|| self.is_likely_at(lister, id, line, server))
@@ -206,6 +213,7 @@ impl<'a> Servers<'a> {
         if server.role != Role::Standalone {
             return has_default_port;
         }
+
         let is_elsewhere = line.is_up
             || (self.views.iter().filter(|view| view.role != Role::Standalone))
                 .any(|member| self.is_line_of(lister, id, line, member));
@@ -215,29 +223,32 @@ impl<'a> Servers<'a> {
 
     /// Whether a line of `lister` names the machine on which `server` was asked.
     fn is_on_host(&self, lister: &ServerView, line: &ServerLine, server: &ServerView) -> bool {
-        let is_lister_local = self.of(&lister.address.host).iter().any(IpAddr::is_loopback);
+        let is_lister_local =
+            self.addresses_of(&lister.address.host).iter().any(IpAddr::is_loopback);
         let is_at = |host: &str| {
             // A wildcard means the lister's own machine, and so does loopback on another machine.
             let is_relative =
                 |ip: &IpAddr| ip.is_unspecified() || (ip.is_loopback() && !is_lister_local);
-            let is_own = self.of(host).first().is_some_and(is_relative);
+            let is_own = self.addresses_of(host).first().is_some_and(is_relative);
             self.overlap(if is_own { &lister.address.host } else { host }, &server.address.host)
         };
+
         let client = line.client.as_ref().map(|client| &client.host);
-        let client = client.filter(|host| !self.of(host).iter().any(IpAddr::is_unspecified));
+        let client =
+            client.filter(|host| !self.addresses_of(host).iter().any(IpAddr::is_unspecified));
         is_at(&line.host) || client.is_some_and(|host| is_at(host))
     }
 
     fn is_same_network_host(&self, a: &str, b: &str) -> bool {
         let is_global = |ip: &&IpAddr| !ip.is_loopback() && !ip.is_unspecified();
-        self.of(a).iter().filter(is_global).any(|ip| self.of(b).contains(ip))
+        self.addresses_of(a).iter().filter(is_global).any(|ip| self.addresses_of(b).contains(ip))
     }
 
     fn overlap(&self, a: &str, b: &str) -> bool {
-        self.of(a).iter().any(|ip| self.of(b).contains(ip))
+        self.addresses_of(a).iter().any(|ip| self.addresses_of(b).contains(ip))
     }
 
-    fn of(&self, host: &str) -> &[IpAddr] {
+    fn addresses_of(&self, host: &str) -> &[IpAddr] {
         self.addresses.get(host).map_or(&[], Vec::as_slice)
     }
 }
@@ -330,8 +341,10 @@ mod tests {
         let containers = "1=zoo1:2888 2=zoo2:2888 3=zoo3:2888";
         let local = "1=127.0.0.1:2888;2181 2=127.0.0.1:2889;2182";
         let mut in_contact = view("a", Leader, Some(1), THREE);
-        in_contact.members.values_mut().for_each(|line| line.is_up = true);
-        let escape_controls = [
+        for line in in_contact.members.values_mut() {
+            line.is_up = true;
+        }
+        let without_conflict = [
             vec![alone("a"), alone("b")],
             vec![alone("a"), former_member("b")],
             vec![view("a", Leader, Some(1), THREE), former_member("d")],
@@ -363,7 +376,7 @@ mod tests {
             ],
             vec![in_contact, alone("c")],
         ];
-        for views in escape_controls {
+        for views in without_conflict {
             assert_eq!(count(&views), 0, "{views:#?}");
         }
     }

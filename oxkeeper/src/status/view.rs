@@ -18,7 +18,7 @@ use std::time::Duration;
 pub enum Role {
     Standalone,
     Leader,
-    /// A follower or an observer, with the id of its leader if it tells it.
+    /// A follower or an observer, with the id of its leader if it reports it.
     Learner(Option<i64>),
 }
 
@@ -38,16 +38,16 @@ pub struct ServerLine {
 /// One serving server.
 #[derive(Clone, Debug)]
 pub struct ServerView {
-    /// Where it was asked.
+    /// Where it was queried.
     pub address: Address,
     pub role: Role,
     /// Whether its zxid has an epoch, as on a member's data or on a restored copy of them.
     pub has_epoch: bool,
     /// Whether it reports that it runs standalone on a member's data directory.
     pub has_member_files: bool,
-    /// Its server id, if it tells it.
+    /// Its server id, if it reports it.
     pub id: Option<i64>,
-    /// Its members by id; empty if it does not tell them.
+    /// Its members by id; empty if it does not report them.
     pub members: BTreeMap<i64, ServerLine>,
 }
 
@@ -67,6 +67,7 @@ impl ServerView {
             "observer" => Role::Learner(None),
             _ => return None,
         };
+
         Some(Self {
             address: address.clone(),
             role,
@@ -82,7 +83,9 @@ impl ServerView {
         if self.role == Role::Standalone || !self.members.is_empty() {
             return;
         }
-        (self.id, self.members) = query_members(&self.address, timeout);
+        let (id, members) = query_members(&self.address, timeout);
+        self.id = id;
+        self.members = members;
     }
 
     /// Returns the address for messages.
@@ -91,7 +94,7 @@ impl ServerView {
     }
 }
 
-/// The id of a server and its members, as far as it tells them.
+/// The id of a server and its members, as far as it reports them.
 pub type Membership = (Option<i64>, BTreeMap<i64, ServerLine>);
 
 /// Reads the answer to `hlth`, which has the members even without a leader.
@@ -113,27 +116,28 @@ pub fn query_members(server: &Address, timeout: Duration) -> Membership {
 
 fn listed_in_health(member: &health::Member) -> Option<(i64, ServerLine)> {
     let Address { host, port: quorum_port } = Address::parse(&member.address).ok()?;
-    let client = if is_plain() { &member.client } else { &member.secure_client };
+    let client = if uses_plaintext() { &member.client } else { &member.secure_client };
     let client = Address::parse(client).ok();
-    let needs_tls = !is_plain() || client.is_none() && !member.secure_client.is_empty();
+    let needs_tls = !uses_plaintext() || client.is_none() && !member.secure_client.is_empty();
     let is_up = member.state == "up";
     Some((member.sid, ServerLine { host, quorum_port, client, needs_tls, is_up }))
 }
 
 fn listed_in_config(member: &Member) -> Option<ServerLine> {
     let address = member.addresses.first()?;
-    let client = if is_plain() { member.client.as_ref() } else { member.secure_client.as_ref() };
+    let client =
+        if uses_plaintext() { member.client.as_ref() } else { member.secure_client.as_ref() };
     Some(ServerLine {
         host: address.host.clone(),
         quorum_port: address.quorum_port,
         client: client.map(|client| Address::new(&client.host, client.port)),
-        needs_tls: !is_plain() || client.is_none() && member.secure_client.is_some(),
+        needs_tls: !uses_plaintext() || client.is_none() && member.secure_client.is_some(),
         is_up: false,
     })
 }
 
 /// Whether servers are asked on their plaintext ports.
-fn is_plain() -> bool {
+fn uses_plaintext() -> bool {
     !Security::of_process().has_tls()
 }
 

@@ -29,6 +29,7 @@ pub fn check(rollback: &Rollback<'_>) -> Vec<String> {
                  authProvider.x509={X509_PROVIDER}"
             ));
         }
+
         let is_known = |name| ["JDK", "OPENSSL", "OPENSSL_REFCNT"].contains(&name);
         if rollback.version >= V3_9 && !rollback.get("ssl.sslProvider").is_none_or(is_known) {
             reasons
