@@ -5,7 +5,6 @@ mod certs;
 mod diagnostics;
 mod edited_members;
 mod ensemble;
-mod identifiers;
 mod manual;
 mod membership_changes;
 mod network_backup;
