@@ -32,11 +32,13 @@ impl Certificate {
     /// signature is still checked over the bytes that were received, which the library keeps.
     pub fn from_peer_der(der: &[u8]) -> Option<Self> {
         let mut certificate = Self::from_der(der)?;
+
         // A path length means nothing beside `CA:FALSE`. Without the extension, the certificate is
-        // no authority either.
+        // not a CA either.
         if certificate.has_unused_path_length() {
             certificate.remove_extension(lc::NID_basic_constraints);
         }
+
         // People give a CA and its certificates the same subject. Unless key identifiers tell them
         // apart, the library takes such a certificate for a root and seeks no issuer.
         if certificate.matches_issuer_of(&certificate) {
@@ -95,7 +97,8 @@ impl Certificate {
     }
 
     fn has_unused_path_length(&self) -> bool {
-        let (nid, none) = (lc::NID_basic_constraints, ptr::null_mut());
+        let nid = lc::NID_basic_constraints;
+        let none = ptr::null_mut();
         // SAFETY: for this extension the function returns a new `BASIC_CONSTRAINTS`, or null.
         unsafe {
             let decoded = lc::X509_get_ext_d2i(self.as_ptr(), nid, none, none);
@@ -122,7 +125,8 @@ impl Certificate {
 /// # Safety
 /// `name` must have been decoded by the library, and stay unchanged for `'a`.
 pub(crate) unsafe fn name_der<'a>(name: *mut lc::X509_NAME) -> &'a [u8] {
-    let (mut start, mut length) = (ptr::null(), 0);
+    let mut start = ptr::null();
+    let mut length = 0;
     // SAFETY: on success the function points to the encoding that the name holds.
     unsafe {
         if lc::X509_NAME_get0_der(name, &raw mut start, &raw mut length) == 1 {

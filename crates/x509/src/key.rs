@@ -100,7 +100,8 @@ impl PublicKey {
     #[must_use]
     pub fn verify(&self, method: SignatureMethod, message: &[u8], signature: &[u8]) -> bool {
         self.begin(lc::EVP_DigestVerifyInit, method).is_some_and(|context| {
-            let (signature, length) = (signature.as_ptr(), signature.len());
+            let length = signature.len();
+            let signature = signature.as_ptr();
             // SAFETY: the context is set up for verifying, and the lengths are those of the slices.
             1 == unsafe {
                 let message_start = message.as_ptr();
@@ -133,7 +134,9 @@ impl PublicKey {
                 SignatureMethod::Pure => ptr::null(),
             };
             let context = Owned::new(lc::EVP_MD_CTX_new(), lc::EVP_MD_CTX_free)?;
-            let (mut options, engine) = (ptr::null_mut(), ptr::null_mut());
+
+            let mut options = ptr::null_mut();
+            let engine = ptr::null_mut();
             let is_ready = begin(context.as_ptr(), &raw mut options, hash, engine, self.0.as_ptr())
                 == 1
                 && (!matches!(method, SignatureMethod::Pss(_))
@@ -179,12 +182,15 @@ impl PrivateKey {
         // SAFETY: the key is valid.
         let mut length = usize::try_from(unsafe { lc::EVP_PKEY_size(self.0.0.as_ptr()) }).ok()?;
         let mut signature = vec![0; length];
+
         // SAFETY: the context is set up for signing, and the function writes at most `length`
         // bytes.
         let result = unsafe {
-            let (output, input) = (signature.as_mut_ptr(), message.as_ptr());
+            let output = signature.as_mut_ptr();
+            let input = message.as_ptr();
             lc::EVP_DigestSign(context.as_ptr(), output, &raw mut length, input, message.len())
         };
+
         signature.truncate(length);
         (result == 1).then_some(signature)
     }

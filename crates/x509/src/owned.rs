@@ -31,7 +31,8 @@ impl<T> Owned<T> {
         free: unsafe extern "C" fn(*mut T),
     ) -> Option<Self> {
         aws_lc_sys::init();
-        let (mut cursor, length) = (der.as_ptr(), c_long::try_from(der.len()).ok()?);
+        let mut cursor = der.as_ptr();
+        let length = c_long::try_from(der.len()).ok()?;
         // SAFETY: a decoder reads at most `length` bytes, copies what it keeps, and returns a new
         // object.
         let object = unsafe { Self::new(decode(ptr::null_mut(), &raw mut cursor, length), free) }?;

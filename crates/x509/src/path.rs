@@ -22,7 +22,7 @@ pub enum Fault {
     Dates,
     /// The next certificate has not signed it, or the algorithm is not supported.
     Signature,
-    /// It has issued the one before, and is no authority.
+    /// It has issued the previous certificate, but is not a CA.
     IssuerNotCa,
     /// Another rule is broken, which the library names.
     Rule(&'static str),
@@ -40,7 +40,9 @@ pub enum Fault {
 /// If there are fewer than two certificates, or the library has no memory.
 pub fn validate(path: &[&Certificate], now: i64) -> Result<(), PathError> {
     let [leaf, between @ .., anchor] = path else { panic!("a path without an issuer") };
-    let (between, trusted) = (stack(between), stack(&[anchor]));
+    let between = stack(between);
+    let trusted = stack(&[anchor]);
+
     // SAFETY: the context borrows the store, the stacks and the certificates, and is dropped before
     // them. Its parameters exist once it is initialised. The object for `anyPolicy` is static, and
     // freeing it does nothing. The chain belongs to the context, and may be null, which counts as
@@ -54,6 +56,7 @@ pub fn validate(path: &[&Certificate], now: i64) -> Result<(), PathError> {
         lc::X509_STORE_CTX_set0_trusted_stack(context, trusted.as_ptr().cast());
         lc::X509_STORE_CTX_set_time_posix(context, 0, now);
         lc::X509_STORE_CTX_set_verify_cb(context, Some(verify_callback));
+
         let parameters = lc::X509_STORE_CTX_get0_param(context);
         // An anchor need not be a root, and `verify_callback` is asked about key identifiers.
         let flags = lc::X509_V_FLAG_PARTIAL_CHAIN
@@ -65,11 +68,13 @@ pub fn validate(path: &[&Certificate], now: i64) -> Result<(), PathError> {
         // Without an acceptable policy, no path satisfies `requireExplicitPolicy`.
         let any_policy = lc::OBJ_nid2obj(lc::NID_any_policy);
         assert_eq!(lc::X509_VERIFY_PARAM_add0_policy(parameters, any_policy), 1);
+
         if lc::X509_verify_cert(context) != 1 {
             let depth = usize::try_from(lc::X509_STORE_CTX_get_error_depth(context)).unwrap_or(0);
             let fault = fault(lc::X509_STORE_CTX_get_error(context));
             return Err(PathError { index: depth.min(path.len() - 1), fault });
         }
+
         // The library orders the certificates itself. The caller's further checks are worth nothing
         // unless that is the path which the caller has in mind.
         let chain = lc::X509_STORE_CTX_get0_chain(context).cast();
@@ -106,6 +111,7 @@ unsafe extern "C" fn verify_callback(is_ok: c_int, context: *mut lc::X509_STORE_
             lc::OPENSSL_sk_num(lc::X509_STORE_CTX_get0_chain(context).cast()),
         )
     };
+
     let is_tolerated = match code {
         // Key identifiers are hints. The signature decides who the issuer is.
         lc::X509_V_ERR_AKID_SKID_MISMATCH | lc::X509_V_ERR_AKID_ISSUER_SERIAL_MISMATCH => true,

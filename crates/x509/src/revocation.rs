@@ -36,6 +36,7 @@ impl RevocationList {
             (!time.is_null() && unsafe { lc::ASN1_TIME_to_posix(time, &raw mut seconds) } == 1)
                 .then_some(seconds)
         };
+
         let list = self.0.as_ptr();
         // SAFETY: the list is valid.
         let (last, next) =
@@ -66,7 +67,8 @@ impl RevocationList {
     /// Its issuing distribution point in DER form; empty if it has none. CRLs of one issuer replace
     /// each other only if this is equal.
     pub fn scope(&self) -> &[u8] {
-        let (list, nid) = (self.0.as_ptr(), lc::NID_issuing_distribution_point);
+        let list = self.0.as_ptr();
+        let nid = lc::NID_issuing_distribution_point;
         // SAFETY: the extension is a part of the list, and lives as long. It is not empty, since
         // the library has decoded it.
         unsafe {

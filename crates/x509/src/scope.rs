@@ -42,7 +42,9 @@ impl BitOr for RevocationReasons {
 
 /// Returns the reasons for which a CRL of the certificate's issuer covers the certificate.
 pub(crate) fn coverage(list: &Owned<lc::X509_CRL>, certificate: &Certificate) -> RevocationReasons {
-    let (x509, nid) = (certificate.as_ptr(), lc::NID_issuing_distribution_point);
+    let x509 = certificate.as_ptr();
+    let nid = lc::NID_issuing_distribution_point;
+
     // SAFETY: both objects are valid. Each `get_ext_d2i` returns null or a new object of the type
     // that belongs to the extension. Pointers into these objects are used only while they live.
     unsafe {
@@ -50,20 +52,24 @@ pub(crate) fn coverage(list: &Owned<lc::X509_CRL>, certificate: &Certificate) ->
         if lc::X509_NAME_cmp(lc::X509_CRL_get_issuer(list.as_ptr()), issuer) != 0 {
             return RevocationReasons::NONE;
         }
+
         // The library does not decode a CRL in which this extension is malformed or repeated.
         let decoded = lc::X509_CRL_get_ext_d2i(list.as_ptr(), nid, null_mut(), null_mut());
         let Some(owned) = Owned::new(decoded.cast(), lc::ISSUING_DIST_POINT_free) else {
             return RevocationReasons::ALL;
         };
         let scope = &*owned.as_ptr();
+
         let is_ca = lc::X509_get_extension_flags(x509) & lc::EXFLAG_CA as u32 != 0;
         if scope.onlyattr > 0 || if is_ca { scope.onlyuser > 0 } else { scope.onlyCA > 0 } {
             return RevocationReasons::NONE;
         }
+
         let offered = RevocationReasons::of(scope.onlysomereasons);
         if scope.distpoint.is_null() {
             return offered;
         }
+
         let own_names = point_names(scope.distpoint, issuer);
         let matches = |names: Vec<Name>| names.iter().any(|name| own_names.contains(name));
         let extension = |nid| lc::X509_get_ext_d2i(x509, nid, null_mut(), null_mut());
@@ -75,6 +81,7 @@ pub(crate) fn coverage(list: &Owned<lc::X509_CRL>, certificate: &Certificate) ->
         if matches(implicit) {
             return offered;
         }
+
         let decoded = extension(lc::NID_crl_distribution_points);
         let Some(points) = Owned::new(decoded.cast(), lc::CRL_DIST_POINTS_free) else {
             return RevocationReasons::NONE;
