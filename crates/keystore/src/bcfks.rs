@@ -19,20 +19,27 @@ fn open(bytes: &[u8], password: &str) -> Result<ParsedStore, Failure> {
     if file.peek() == Some(der::CONTEXT_0) {
         return Err(StoreError::Bcfks.into());
     }
+
     let mut check = file.enter(der::SEQUENCE)?;
-    let (mac, derivation) = (check.enter(der::SEQUENCE)?, check.enter(der::SEQUENCE)?);
+    let mac = check.enter(der::SEQUENCE)?;
+    let derivation = check.enter(der::SEQUENCE)?;
     let for_mac = Password::for_purpose(password, "INTEGRITY_CHECK");
     if !pbe::verify_mac(derivation, mac, store.whole, &check.octets()?, &for_mac)? {
         return Err(Failure::Password);
     }
+
     let plain = if Reader::new(store.body).peek() == Some(der::INTEGER) {
         store.whole.to_vec()
     } else {
         pbe::decrypt_key(store.whole, &Password::for_purpose(password, "STORE_ENCRYPTION"))?
     };
+
     let mut data = Reader::new(&plain).enter(der::SEQUENCE)?;
-    // The version, the algorithm of the MAC, and two dates.
-    (0..4).try_for_each(|_| data.next().map(drop))?;
+    // Skip the version, the MAC algorithm and two dates.
+    for _ in 0..4 {
+        data.next()?;
+    }
+
     let mut entries = data.enter(der::SEQUENCE)?;
     let mut found = ParsedStore::default();
     while !entries.is_empty() {
@@ -48,20 +55,25 @@ fn read_entry(
 ) -> Result<(), Failure> {
     let kind = entry.number()?;
     let alias = java_string::decode(entry.expect(der::UTF8_STRING)?).into_owned();
-    // Two dates.
-    (0..2).try_for_each(|_| entry.next().map(drop))?;
+    // Skip two dates.
+    for _ in 0..2 {
+        entry.next()?;
+    }
     let value = entry.octets()?;
+
     let certificate =
         |bytes| Certificate::from_der(bytes).map_err(|_| StoreError::Certificate(alias.clone()));
     match kind {
         CERTIFICATE => found.contents.trusted.push(certificate(&value)?),
         PRIVATE_KEY => {
             let mut parts = Reader::new(&value).enter(der::SEQUENCE)?;
-            let (protected, mut certificates) = (parts.next()?, parts.enter(der::SEQUENCE)?);
+            let protected = parts.next()?;
+            let mut certificates = parts.enter(der::SEQUENCE)?;
             let mut chain = Vec::new();
             while !certificates.is_empty() {
                 chain.push(certificate(certificates.next()?.whole)?);
             }
+
             let password = Password::for_purpose(password, "PRIVATE_KEY_ENCRYPTION");
             let key = pbe::decrypt_key(protected.whole, &password)
                 .and_then(|key| Ok(PrivateKey::from_pkcs8(&key, chain.first())?))

@@ -15,6 +15,8 @@ const AUTHORITY_KEY_ID: &str = "2.5.29.35";
 const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
 /// The tag of a certificate's extensions.
 const CONTEXT_3: u8 = 0xa3;
+/// The tag of `keyIdentifier` in `authorityKeyIdentifier`.
+const KEY_IDENTIFIER: u8 = der::CONTEXT_SPECIFIC;
 
 /// A parsed X.509 certificate.
 #[derive(Clone, PartialEq, Eq)]
@@ -53,6 +55,7 @@ impl Certificate {
 
     fn read(bytes: &[u8]) -> Result<Self, Malformed> {
         let whole = Reader::new(bytes).next()?;
+
         let mut signed = Reader::new(whole.body).enter(der::SEQUENCE)?;
         let version = match signed.optional(der::CONTEXT_0)? {
             Some(version) => Reader::new(version).number()?.saturating_add(1),
@@ -63,17 +66,20 @@ impl Certificate {
         let signature_algorithm = signed.expect(der::SEQUENCE)?;
         let issuer = signed.next()?;
         let mut validity = signed.enter(der::SEQUENCE)?;
-        let (not_before, not_after) = (seconds(validity.next()?)?, seconds(validity.next()?)?);
+        let not_before = seconds(validity.next()?)?;
+        let not_after = seconds(validity.next()?)?;
         let subject = signed.next()?;
         let public_key = signed.next()?;
         if [whole.tag, issuer.tag, subject.tag, public_key.tag] != [der::SEQUENCE; 4] {
             return Err(Malformed);
         }
+
         let common_name = name::common_name(subject.whole)?;
         let extensions = extensions(signed)?;
         let extension = |wanted: &str| {
             extensions.iter().find(|(name, _)| name == wanted).map(|(_, value)| &**value)
         };
+
         Ok(Self {
             der: whole.whole.to_vec(),
             version,
@@ -89,7 +95,14 @@ impl Certificate {
             key_id: extension(SUBJECT_KEY_ID)
                 .and_then(|value| Some(Reader::new(value).octets().ok()?.into_owned())),
             issuer_key_id: extension(AUTHORITY_KEY_ID).and_then(|value| {
-                Some(Reader::new(value).enter(der::SEQUENCE).ok()?.expect(0x80).ok()?.to_vec())
+                Some(
+                    Reader::new(value)
+                        .enter(der::SEQUENCE)
+                        .ok()?
+                        .expect(KEY_IDENTIFIER)
+                        .ok()?
+                        .to_vec(),
+                )
             }),
             usage: Usage::read(extension(KEY_USAGE), extension(EXTENDED_KEY_USAGE))?,
             has_ca_flag: extension(BASIC_CONSTRAINTS)
@@ -107,7 +120,7 @@ impl Certificate {
         name::rfc2253(&self.subject).expect("read when the certificate was")
     }
 
-    /// 1 to 3. TLS takes only version 3; `openssl x509 -req` without extensions makes version 1.
+    /// The X.509 version, 1 to 3. `openssl x509 -req` without extensions makes version 1.
     pub fn version(&self) -> u32 {
         self.version
     }
@@ -178,6 +191,7 @@ impl Certificate {
             if last.is_issued_by(last) && has_key(last) {
                 break;
             }
+
             let mut named = others.iter().filter(|other| last.is_issued_by(other));
             next = named
                 .clone()
@@ -196,7 +210,7 @@ impl fmt::Debug for Certificate {
 
 /// Reads the first field of `basicConstraints`, a BOOLEAN that is left out if it is false.
 fn ca_flag(value: &[u8]) -> Result<bool, Malformed> {
-    Ok(matches!(Reader::new(value).enter(der::SEQUENCE)?.optional(1)?, Some([1..=255])))
+    Ok(matches!(Reader::new(value).enter(der::SEQUENCE)?.optional(der::BOOLEAN)?, Some([1..=255])))
 }
 
 /// An extension's name and value.
@@ -210,21 +224,22 @@ fn extensions(mut rest: Reader<'_>) -> Result<Vec<Extension<'_>>, Malformed> {
         if field.tag != CONTEXT_3 {
             continue;
         }
+
         let mut extensions = Reader::new(field.body).enter(der::SEQUENCE)?;
         while !extensions.is_empty() {
             let mut extension = extensions.enter(der::SEQUENCE)?;
             let name = der::oid_text(extension.expect(der::OID)?)?;
             // Whether the extension is critical.
-            extension.optional(1)?;
+            extension.optional(der::BOOLEAN)?;
             found.push((name, extension.octets()?));
         }
     }
     Ok(found)
 }
 
-/// `UTCTime` (tag 23, two digits for the year) or `GeneralizedTime` (24) in seconds since 1970.
-/// Java also takes what RFC 5280 forbids: no seconds, fractions of them, and an offset in place of
-/// `Z`.
+/// Converts a `UTCTime` (two digits for the year) or a `GeneralizedTime` to seconds since 1970.
+/// Java also accepts what RFC 5280 forbids: no seconds, fractions of them, and an offset in place
+/// of `Z`.
 fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
     let (text, offset_minutes) = match time.body {
         [text @ .., b'Z'] => (text, 0),
@@ -234,28 +249,38 @@ fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
         }
         _ => return Err(Malformed),
     };
+
     let text = text.split(|byte| b".,".contains(byte)).next().unwrap_or(text);
     let (year, rest) = match (time.tag, text.len()) {
-        (23, 10 | 12) => {
+        (der::UTC_TIME, 10 | 12) => {
             let year = digits(&text[..2])?;
             (if year < 50 { 2000 + year } else { 1900 + year }, &text[2..])
         }
-        (24, 12 | 14) => (digits(&text[..4])?, &text[4..]),
+        (der::GENERALIZED_TIME, 12 | 14) => (digits(&text[..4])?, &text[4..]),
         _ => return Err(Malformed),
     };
+
     let field = |at: usize| digits(rest.get(at * 2..at * 2 + 2).unwrap_or_default());
-    let (month, day) = (field(0)?, field(1)?);
+    let month = field(0)?;
+    let day = field(1)?;
     if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
         return Err(Malformed);
     }
+
+    let days = days_since_epoch(year, month, day);
+    Ok(((days * 24 + field(2)?) * 60 + field(3)? - offset_minutes) * 60 + field(4)?)
+}
+
+/// Returns the number of days from 1970-01-01 to a Gregorian date.
+fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
     // Years that begin in March have their leap day at the end.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = year * 365 + year.div_euclid(4) - year.div_euclid(100)
-        + year.div_euclid(400)
-        + (month * 153 + 2) / 5
-        + day
-        - 719_469;
-    Ok(((days * 24 + field(2)?) * 60 + field(3)? - offset_minutes) * 60 + field(4)?)
+    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+    let days_before_month = (month * 153 + 2) / 5;
+
+    // The sum for 1970-01-01.
+    const EPOCH: i64 = 719_469;
+    year * 365 + leap_days + days_before_month + day - EPOCH
 }
 
 fn digits(text: &[u8]) -> Result<i64, Malformed> {

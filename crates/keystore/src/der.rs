@@ -3,14 +3,18 @@
 
 use std::borrow::Cow;
 
+pub(crate) const BOOLEAN: u8 = 0x01;
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
 pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const NULL: u8 = 0x05;
 pub(crate) const OID: u8 = 0x06;
 pub(crate) const UTF8_STRING: u8 = 0x0c;
 pub(crate) const PRINTABLE_STRING: u8 = 0x13;
 pub(crate) const T61_STRING: u8 = 0x14;
 pub(crate) const IA5_STRING: u8 = 0x16;
+pub(crate) const UTC_TIME: u8 = 0x17;
+pub(crate) const GENERALIZED_TIME: u8 = 0x18;
 pub(crate) const GENERAL_STRING: u8 = 0x1b;
 pub(crate) const BMP_STRING: u8 = 0x1e;
 pub(crate) const SEQUENCE: u8 = 0x30;
@@ -18,6 +22,13 @@ pub(crate) const SET: u8 = 0x31;
 /// `[0]` and `[1]` around other elements.
 pub(crate) const CONTEXT_0: u8 = 0xa0;
 pub(crate) const CONTEXT_1: u8 = 0xa1;
+
+/// The class bits of the tags `[n]`.
+pub(crate) const CONTEXT_SPECIFIC: u8 = 0x80;
+/// The tag bit of an element that consists of other elements.
+pub(crate) const CONSTRUCTED: u8 = 0x20;
+/// The bits of a tag that hold its number.
+const TAG_NUMBER: u8 = 0x1f;
 
 /// Elements of indefinite length, and strings in parts, may be this deep inside each other.
 const MAX_DEPTH: u8 = 24;
@@ -92,7 +103,7 @@ impl<'a> Reader<'a> {
     /// An octet string, in one piece or in parts.
     pub fn octets(&mut self) -> Result<Cow<'a, [u8]>, Malformed> {
         let element = self.next()?;
-        if element.tag & 0x1f != OCTET_STRING {
+        if element.tag & TAG_NUMBER != OCTET_STRING {
             return Err(Malformed);
         }
         join_constructed(element, MAX_DEPTH)
@@ -104,9 +115,10 @@ pub(crate) fn join_constructed(
     element: Element<'_>,
     max_depth: u8,
 ) -> Result<Cow<'_, [u8]>, Malformed> {
-    if element.tag & 0x20 == 0 {
+    if element.tag & CONSTRUCTED == 0 {
         return Ok(Cow::Borrowed(element.body));
     }
+
     let max_depth = max_depth.checked_sub(1).ok_or(Malformed)?;
     let mut parts = Reader::new(element.body);
     let mut bytes = Vec::new();
@@ -116,15 +128,17 @@ pub(crate) fn join_constructed(
     Ok(Cow::Owned(bytes))
 }
 
+/// Returns the first element, and the bytes after it.
 fn split(bytes: &[u8], max_depth: u8) -> Result<(Element<'_>, &[u8]), Malformed> {
     let [tag, first, ..] = *bytes else { return Err(Malformed) };
     // None of these formats has multi-byte tags.
-    if tag & 0x1f == 0x1f {
+    if tag & TAG_NUMBER == TAG_NUMBER {
         return Err(Malformed);
     }
+
     let (start, length) = match first {
         0..0x80 => (2, usize::from(first)),
-        0x80 if tag & 0x20 != 0 => {
+        0x80 if tag & CONSTRUCTED != 0 => {
             let length = indefinite(&bytes[2..], max_depth)?;
             let element = Element { tag, body: &bytes[2..2 + length], whole: &bytes[..length + 4] };
             return Ok((element, &bytes[length + 4..]));
@@ -138,6 +152,7 @@ fn split(bytes: &[u8], max_depth: u8) -> Result<(Element<'_>, &[u8]), Malformed>
         }
         _ => return Err(Malformed),
     };
+
     let end = start.checked_add(length).filter(|&end| end <= bytes.len()).ok_or(Malformed)?;
     Ok((Element { tag, body: &bytes[start..end], whole: &bytes[..end] }, &bytes[end..]))
 }
@@ -165,6 +180,7 @@ pub(crate) fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
             bytes.extend_from_slice(digits);
         }
     }
+
     for part in parts {
         bytes.extend_from_slice(part);
     }
@@ -176,6 +192,8 @@ pub(crate) fn oid_text(body: &[u8]) -> Result<String, Malformed> {
     if body.last().is_none_or(|last| last & 0x80 != 0) {
         return Err(Malformed);
     }
+
+    // Each arc is a number in base 128, whose last byte has no high bit.
     let mut text = String::new();
     let mut arc = 0_u128;
     for &byte in body {
@@ -186,7 +204,9 @@ pub(crate) fn oid_text(body: &[u8]) -> Result<String, Malformed> {
         if byte & 0x80 != 0 {
             continue;
         }
+
         if text.is_empty() {
+            // The first two arcs share one number.
             let first = (arc / 40).min(2);
             text = format!("{first}.{}", arc - first * 40);
         } else {

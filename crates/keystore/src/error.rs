@@ -18,7 +18,7 @@ pub enum StoreError {
     WrongPassword(StoreType),
     /// A key is encrypted, and there is no password.
     PasswordMissing,
-    /// The key with this alias has another password than its store.
+    /// The key with this alias has a different password than its store.
     KeyPassword(String),
     /// A BCFKS store that is protected by a signature and not by its password.
     Bcfks,

@@ -11,7 +11,7 @@ const ADDRESS: u8 = 0x87;
 pub(crate) struct Hosts {
     names: Vec<String>,
     addresses: Vec<IpAddr>,
-    /// Only set where it counts.
+    /// Set only if no alternative name is a host or an address.
     common_name: Option<String>,
 }
 
@@ -35,6 +35,7 @@ impl Hosts {
                 }
             }
         }
+
         if hosts.names.is_empty() && hosts.addresses.is_empty() {
             hosts.common_name = common_name;
         }
@@ -55,6 +56,7 @@ impl Hosts {
             Ok(_) => &[][..],
             Err(_) => &self.names,
         };
+
         let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
         names
             .iter()

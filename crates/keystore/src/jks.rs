@@ -11,9 +11,14 @@ use subtle::ConstantTimeEq;
 pub(crate) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 pub(crate) const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 const CORRUPT: StoreError = StoreError::Damaged(StoreType::Jks);
-const HASH: usize = 20;
+const SHA1_BYTES: usize = 20;
 /// Sun's algorithm for keys in JKS stores.
 const SUN_KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
+
+// The kinds of entries.
+const PRIVATE_KEY_ENTRY: u32 = 1;
+const TRUSTED_CERTIFICATE_ENTRY: u32 = 2;
+const SECRET_KEY_ENTRY: u32 = 3;
 
 /// Takes big-endian fields from the front.
 struct Fields<'a>(&'a [u8]);
@@ -50,16 +55,19 @@ impl<'a> Fields<'a> {
     }
 
     fn entry(&mut self, version: u32, is_jceks: bool) -> Result<Entry<'a>, StoreError> {
-        let (kind, alias) = (self.u32()?, self.text()?);
-        // When the entry was made.
+        let kind = self.u32()?;
+        let alias = self.text()?;
+        // Skip the creation time.
         self.take(8)?;
+
         let (key, count) = match kind {
-            1 => (Some(self.block()?), self.u32()?),
-            2 => (None, 1),
+            PRIVATE_KEY_ENTRY => (Some(self.block()?), self.u32()?),
+            TRUSTED_CERTIFICATE_ENTRY => (None, 1),
             // A secret key is a serialised Java object without a length, so it cannot be skipped.
-            3 if is_jceks => return Err(StoreError::Jceks),
+            SECRET_KEY_ENTRY if is_jceks => return Err(StoreError::Jceks),
             _ => return Err(CORRUPT),
         };
+
         let mut certificates = Vec::new();
         for _ in 0..count {
             // Version 1 has X.509 certificates only and does not say so.
@@ -71,7 +79,7 @@ impl<'a> Fields<'a> {
 }
 
 pub(crate) fn read(bytes: &[u8], password: &str) -> Result<ParsedStore, StoreError> {
-    let wide: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let utf16_password: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
     let mut fields = Fields(bytes);
     let is_jceks = fields.take(MAGIC.len())? == JCEKS_MAGIC;
     let version = fields.u32()?;
@@ -80,15 +88,27 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<ParsedStore, StoreErr
     }
     let entries = (0..fields.u32()?).map(|_| fields.entry(version, is_jceks));
     let entries = entries.collect::<Result<Vec<_>, _>>()?;
+
+    // The format prescribes this phrase in its checksum.
     let expected = Sha1::new()
-        .chain_update(&wide)
+        .chain_update(&utf16_password)
         .chain_update("Mighty Aphrodite")
         .chain_update(&bytes[..bytes.len() - fields.0.len()])
         .finalize();
     // As in Java, something may follow the checksum, such as a line end from a template.
-    if !bool::from(expected.as_slice().ct_eq(fields.take(HASH)?)) {
+    if !bool::from(expected.as_slice().ct_eq(fields.take(SHA1_BYTES)?)) {
         return Err(StoreError::WrongPassword(StoreType::Jks));
     }
+
+    decode_entries(&entries, password, &utf16_password)
+}
+
+/// Decodes the certificates and decrypts the keys of a store whose checksum has been verified.
+fn decode_entries(
+    entries: &[Entry<'_>],
+    password: &str,
+    utf16_password: &[u8],
+) -> Result<ParsedStore, StoreError> {
     let mut found = ParsedStore::default();
     let mut keys = Vec::new();
     for (index, Entry { alias, key, certificates }) in entries.iter().enumerate() {
@@ -101,11 +121,12 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<ParsedStore, StoreErr
             None => found.contents.trusted.extend(chain),
         }
     }
-    let ranks = ranks(&entries);
+
+    let ranks = ranks(entries);
     keys.sort_by_key(|(index, ..)| ranks[*index]);
     for (index, key, chain) in keys {
         let alias = &entries[index].alias;
-        let key = decrypt(key, password, &wide)
+        let key = decrypt(key, password, utf16_password)
             .map_err(|failure| failure.into_key_error(StoreType::Jks, alias))
             .and_then(|key| {
                 PrivateKey::from_pkcs8(&key, chain.first()).map_err(corrupt(StoreType::Jks))
@@ -136,6 +157,8 @@ fn ranks(entries: &[Entry<'_>]) -> Vec<usize> {
         (hash & 0x7fff_ffff) as usize % count
     };
     let listed = |buckets: Vec<Vec<usize>>| buckets.into_iter().flatten().rev();
+
+    // A `Hashtable` starts with 11 buckets, and grows to 2n + 1 at a load factor of 0.75.
     let mut buckets = vec![Vec::new(); 11];
     for index in 0..entries.len() {
         let mut added = Vec::new();
@@ -144,29 +167,36 @@ fn ranks(entries: &[Entry<'_>]) -> Vec<usize> {
             added.extend(listed(std::mem::replace(&mut buckets, larger)));
         }
         let count = buckets.len();
-        added.into_iter().chain([index]).for_each(|one| buckets[bucket(one, count)].push(one));
+        for entry in added.into_iter().chain([index]) {
+            buckets[bucket(entry, count)].push(entry);
+        }
     }
+
     let mut ranks = vec![0; entries.len()];
-    listed(buckets).enumerate().for_each(|(rank, index)| ranks[index] = rank);
+    for (rank, index) in listed(buckets).enumerate() {
+        ranks[index] = rank;
+    }
     ranks
 }
 
-/// Returns the key behind its encryption. That of JKS is a stream of hashes, each of the password
-/// and the one before.
-fn decrypt(protected: &[u8], password: &str, wide: &[u8]) -> Result<Vec<u8>, Failure> {
+/// Decrypts a key. JKS XORs it with a stream of hashes, each of the password and the previous hash.
+fn decrypt(protected: &[u8], password: &str, utf16_password: &[u8]) -> Result<Vec<u8>, Failure> {
     let mut outer = Reader::new(protected).enter(der::SEQUENCE)?;
     if der::oid_text(outer.enter(der::SEQUENCE)?.expect(der::OID)?)? != SUN_KEY_PROTECTOR {
         return pbe::decrypt_key(protected, &Password::new(password));
     }
+
     let data = outer.expect(der::OCTET_STRING)?;
-    let (salt, data) = data.split_first_chunk::<HASH>().ok_or(Failure::Malformed)?;
-    let (data, checksum) = data.split_last_chunk::<HASH>().ok_or(Failure::Malformed)?;
+    let (salt, data) = data.split_first_chunk::<SHA1_BYTES>().ok_or(Failure::Malformed)?;
+    let (data, checksum) = data.split_last_chunk::<SHA1_BYTES>().ok_or(Failure::Malformed)?;
+
     let mut key = Vec::with_capacity(data.len());
     let mut last = salt.to_vec();
-    for block in data.chunks(HASH) {
-        last = Sha1::new().chain_update(wide).chain_update(&last).finalize().to_vec();
+    for block in data.chunks(SHA1_BYTES) {
+        last = Sha1::new().chain_update(utf16_password).chain_update(&last).finalize().to_vec();
         key.extend(block.iter().zip(&last).map(|(byte, mask)| byte ^ mask));
     }
-    let expected = Sha1::new().chain_update(wide).chain_update(&key).finalize();
+
+    let expected = Sha1::new().chain_update(utf16_password).chain_update(&key).finalize();
     if bool::from(expected.as_slice().ct_eq(checksum)) { Ok(key) } else { Err(Failure::Password) }
 }

@@ -9,7 +9,7 @@ const ELLIPTIC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
 const P384: &[u8] = &[0x2b, 0x81, 0x04, 0x00, 0x22];
 const P521: &[u8] = &[0x2b, 0x81, 0x04, 0x00, 0x23];
-const ZERO: &[u8] = &[der::INTEGER, 1, 0];
+const VERSION_0: &[u8] = &[der::INTEGER, 1, 0];
 
 /// A private key. Its `Debug` form shows nothing of it.
 #[derive(Clone, PartialEq, Eq)]
@@ -31,6 +31,7 @@ impl PrivateKey {
             let mut public = Reader::new(&certificate.public_key).enter(der::SEQUENCE)?;
             public.next()?;
             let public = public.expect(der::BIT_STRING)?;
+
             let mut info = Reader::new(&self.der).enter(der::SEQUENCE)?;
             info.number()?;
             let is_elliptic = info.enter(der::SEQUENCE)?.expect(der::OID)? == ELLIPTIC;
@@ -38,6 +39,7 @@ impl PrivateKey {
             if !is_elliptic {
                 return Ok(modulus(key, 1)? == modulus(public.get(1..).ok_or(Malformed)?, 0)?);
             }
+
             let mut key = Reader::new(key).enter(der::SEQUENCE)?;
             key.number()?;
             key.next()?;
@@ -53,6 +55,7 @@ impl PrivateKey {
         info.number()?;
         let algorithm = info.next()?;
         let key = info.octets()?;
+
         let mut parameters = Reader::new(algorithm.body);
         match parameters.expect(der::OID)? {
             ELLIPTIC => {}
@@ -60,6 +63,7 @@ impl PrivateKey {
             RSA => return Self::from_pkcs1(&key),
             _ => return Ok(Self { der: bytes.to_vec() }),
         }
+
         // A curve that is given by parameters instead of a name is passed on, and TLS refuses it.
         let Some(curve) = parameters.optional(der::OID)? else {
             return Ok(Self { der: bytes.to_vec() });
@@ -70,13 +74,10 @@ impl PrivateKey {
     /// From PKCS#1: `BEGIN RSA PRIVATE KEY`.
     pub(crate) fn from_pkcs1(bytes: &[u8]) -> Result<Self, Malformed> {
         modulus(bytes, 1)?;
-        let algorithm = der::element(der::SEQUENCE, &[&der::element(der::OID, &[RSA]), &[5, 0]]);
-        Ok(Self {
-            der: der::element(
-                der::SEQUENCE,
-                &[ZERO, &algorithm, &der::element(der::OCTET_STRING, &[bytes])],
-            ),
-        })
+        let parameters = [der::NULL, 0];
+        let algorithm =
+            der::element(der::SEQUENCE, &[&der::element(der::OID, &[RSA]), &parameters]);
+        Ok(Self::from_parts(&algorithm, bytes))
     }
 
     /// From SEC 1: `BEGIN EC PRIVATE KEY`.
@@ -100,26 +101,29 @@ impl PrivateKey {
             .optional(der::CONTEXT_1)?
             .map(|name| Reader::new(name).expect(der::BIT_STRING))
             .transpose()?;
+
         let curve = curve.or(own_curve).ok_or(Malformed)?;
         let public = own_public.or_else(|| leaf.and_then(public_point));
         let secret = padded(&secret, curve);
+
         let public = public
             .map(|point| der::element(der::CONTEXT_1, &[&der::element(der::BIT_STRING, &[point])]));
-        let one = [der::INTEGER, 1, 1];
+        let version = [der::INTEGER, 1, 1];
         let key = der::element(
             der::SEQUENCE,
-            &[&one, &der::element(der::OCTET_STRING, &[&secret]), &public.unwrap_or_default()],
+            &[&version, &der::element(der::OCTET_STRING, &[&secret]), &public.unwrap_or_default()],
         );
         let algorithm = der::element(
             der::SEQUENCE,
             &[&der::element(der::OID, &[ELLIPTIC]), &der::element(der::OID, &[curve])],
         );
-        Ok(Self {
-            der: der::element(
-                der::SEQUENCE,
-                &[ZERO, &algorithm, &der::element(der::OCTET_STRING, &[&key])],
-            ),
-        })
+        Ok(Self::from_parts(&algorithm, &key))
+    }
+
+    /// Builds a `PrivateKeyInfo` from an `AlgorithmIdentifier` and the encoded key.
+    fn from_parts(algorithm: &[u8], key: &[u8]) -> Self {
+        let key = der::element(der::OCTET_STRING, &[key]);
+        Self { der: der::element(der::SEQUENCE, &[VERSION_0, algorithm, &key]) }
     }
 }
 
@@ -129,10 +133,12 @@ impl fmt::Debug for PrivateKey {
     }
 }
 
-/// The modulus of an RSA key, behind so many other numbers.
+/// Returns the modulus of an RSA key, which follows `skipped` other integers.
 fn modulus(key: &[u8], skipped: usize) -> Result<&[u8], Malformed> {
     let mut numbers = Reader::new(key).enter(der::SEQUENCE)?;
-    (0..skipped).try_for_each(|_| numbers.expect(der::INTEGER).map(drop))?;
+    for _ in 0..skipped {
+        numbers.expect(der::INTEGER)?;
+    }
     numbers.expect(der::INTEGER)
 }
 
@@ -143,7 +149,7 @@ fn public_point(leaf: &Certificate) -> Option<&[u8]> {
     if name == ELLIPTIC { info.expect(der::BIT_STRING).ok() } else { None }
 }
 
-/// Some programs leave out leading zeros, others add one.
+/// Pads a private scalar to the length of its curve. Some tools omit leading zeros, others add one.
 fn padded(secret: &[u8], curve: &[u8]) -> Vec<u8> {
     let length = match curve {
         P256 => 32,

@@ -150,7 +150,7 @@ pub fn read(
     password: &str,
     expected: Option<StoreType>,
 ) -> Result<Contents, StoreError> {
-    let ParsedStore { mut contents, mut locked } = find(bytes, password, expected)?;
+    let ParsedStore { mut contents, mut locked } = parse(bytes, password, expected)?;
     if contents.keys.is_empty() && !locked.is_empty() {
         return Err(locked.remove(0));
     }
@@ -165,11 +165,12 @@ pub fn read_trusted(
     password: &str,
     expected: Option<StoreType>,
 ) -> Result<Contents, StoreError> {
-    let Contents { trusted, remarks, .. } = find(bytes, password, expected)?.contents;
+    let Contents { trusted, remarks, .. } = parse(bytes, password, expected)?.contents;
     Ok(Contents { trusted, remarks, ..Contents::default() })
 }
 
-fn find(
+/// Detects the format, and calls its reader.
+fn parse(
     bytes: &[u8],
     password: &str,
     expected: Option<StoreType>,
@@ -177,11 +178,13 @@ fn find(
     if bytes.starts_with(&jks::MAGIC) || bytes.starts_with(&jks::JCEKS_MAGIC) {
         return jks::read(bytes, password);
     }
+
     // The tag of a sequence is the digit 0, so text may begin with it, too.
     let first_inside = Reader::new(bytes).enter(der::SEQUENCE).ok().and_then(|inner| inner.peek());
     if first_inside == Some(der::INTEGER) {
         return pkcs12::read(bytes, password);
     }
+
     pem::read(bytes, password).unwrap_or_else(|| match (bytes, first_inside) {
         ([], _) => Err(StoreError::Empty),
         _ if Certificate::from_der(bytes).is_ok() => Err(StoreError::BareCertificate),

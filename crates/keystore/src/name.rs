@@ -59,6 +59,7 @@ pub(crate) fn rfc2253(name: &[u8]) -> Result<String, Malformed> {
         }
         written.push(part);
     }
+
     written.reverse();
     Ok(written.join(","))
 }
@@ -95,17 +96,22 @@ fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
     let name = RFC2253_ATTRIBUTES.iter().find(|(oid, _)| *oid == kind).map(|(_, name)| *name);
     text.push_str(name.unwrap_or(kind));
     text.push('=');
+
     if name.is_none() || !TEXT_TAGS.contains(&value.tag) {
         text.push('#');
-        value.whole.iter().for_each(|byte| text.push_str(&format!("{byte:02x}")));
+        for byte in value.whole {
+            text.push_str(&format!("{byte:02x}"));
+        }
         return;
     }
+
     // Java reads all of them as UTF-8, BMP strings included.
     let value = java_string::decode(value.body);
     let is_blank = |c: char| c == ' ' || c == '\r';
     let inner = value.trim_start_matches(is_blank);
     let start = value.len() - inner.len();
     let end = start + inner.trim_end_matches(is_blank).len();
+
     for (at, c) in value.char_indices() {
         match c {
             '\0' => text.push_str("\\00"),
@@ -126,8 +132,11 @@ pub fn is_distinguished_name(text: &str) -> bool {
 
 /// Splits where a separator stands neither behind a backslash nor between quotes.
 fn split<'a>(text: &'a str, separators: &[char]) -> Vec<&'a str> {
-    let (mut parts, mut start) = (Vec::new(), 0);
-    let (mut is_escaped, mut is_quoted) = (false, false);
+    let mut parts = Vec::new();
+    let mut start = 0;
+    let mut is_escaped = false;
+    let mut is_quoted = false;
+
     for (at, c) in text.char_indices() {
         match c {
             _ if is_escaped => is_escaped = false,
@@ -153,10 +162,12 @@ fn is_attribute(text: &str) -> bool {
     {
         return false;
     }
+
     let value = value.trim_start_matches([' ', '\n']);
     if let Some(digits) = value.strip_prefix('#') {
         return is_encoded(digits);
     }
+
     match value.strip_prefix('"') {
         Some(quoted) => unescaped(quoted, ",=\n+<>#;\\\"", "\"").is_some_and(|rest| {
             rest.strip_prefix('"').is_some_and(|rest| rest.chars().all(|c| matches!(c, ' ' | '\n')))

@@ -13,13 +13,15 @@ pub fn with_password_file(
     file: &[u8],
     open: impl Fn(&str) -> Result<Contents, StoreError>,
 ) -> Result<Contents, StoreError> {
-    let (as_java, as_saved) = (java_string::decode(file), encoding::decode(file));
+    let as_java = java_string::decode(file);
+    let as_saved = encoding::decode(file);
     let mut passwords = vec![
         as_java.strip_suffix('\n').unwrap_or(&as_java),
         as_saved.trim_matches(['\r', '\n']),
         as_saved.trim(),
     ];
     passwords.dedup();
+
     let mut result = open(passwords[0]);
     for password in &passwords[1..] {
         if matches!(result, Err(StoreError::WrongPassword(_) | StoreError::KeyPassword(_))) {

@@ -19,8 +19,13 @@ use sha2::{Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 /// Java's limit for PKCS12. Under a fuzzer, such a count would look like a hang.
 pub(crate) const MAX_ITERATIONS: u32 = if cfg!(fuzzing) { 2048 } else { 5_000_000 };
 
-/// The longest key that a file may have derived, in bytes. Each block of it takes all iterations.
+/// The maximum length of a derived key, in bytes. Each block of it takes all iterations.
 const MAX_KEY: u32 = 128;
+
+// The purposes of a PKCS12 key derivation (RFC 7292, B.3).
+const PURPOSE_KEY: u8 = 1;
+const PURPOSE_IV: u8 = 2;
+const PURPOSE_MAC: u8 = 3;
 
 /// Why some bytes were not decrypted.
 #[derive(Debug)]
@@ -72,7 +77,7 @@ fn unsupported(identifier: String) -> Failure {
     StoreError::Algorithm(name.to_owned()).into()
 }
 
-/// Decrypts with a key, an initial vector and the data.
+/// A cipher. Its arguments are the key, the IV and the ciphertext.
 type Decrypt = fn(&[u8], &[u8], &[u8]) -> Result<Vec<u8>, Failure>;
 
 /// A password in the forms that go into keys.
@@ -112,7 +117,7 @@ struct Hash {
     length: fn() -> usize,
     pbkdf2: fn(&[u8], &[u8], u32, usize) -> Vec<u8>,
     pkcs12_key: Pkcs12Key,
-    is_signed: fn(&[u8], &[u8], &[u8]) -> bool,
+    verify_hmac: fn(&[u8], &[u8], &[u8]) -> bool,
 }
 
 static HASHES: [Hash; 7] = [
@@ -132,7 +137,7 @@ impl Hash {
             length: <D as Digest>::output_size,
             pbkdf2: pbkdf2_key::<D>,
             pkcs12_key: pkcs12_key::<D>,
-            is_signed: is_signed::<D>,
+            verify_hmac: verify_hmac::<D>,
         }
     }
 
@@ -161,16 +166,18 @@ pub(crate) fn decrypt(
     if name == oid::PBES2 {
         return plausible(pbes2(parameters, data, password)?);
     }
+
     let salt = parameters.octets()?;
-    let iterations = bounded(parameters.number()?)?;
+    let iterations = checked_iterations(parameters.number()?)?;
     let pkcs12 = |cipher: Decrypt, length| {
         let mut tries = password.wide.iter().map(|wide| {
             let derive =
                 |purpose, length| pkcs12_key::<Sha1>(purpose, wide, &salt, iterations, length);
-            plausible(cipher(&derive(1, length), &derive(2, 8), data)?)
+            plausible(cipher(&derive(PURPOSE_KEY, length), &derive(PURPOSE_IV, 8), data)?)
         });
         tries.find(Result::is_ok).unwrap_or(Err(Failure::Password))
     };
+
     plausible(match name.as_str() {
         oid::PBE_SHA1_RC4_128 => pkcs12(stream::<Rc4<U16>>, 16),
         oid::PBE_SHA1_RC4_40 => pkcs12(stream::<Rc4<U5>>, 5),
@@ -180,7 +187,7 @@ pub(crate) fn decrypt(
         oid::PBE_SHA1_RC2_40 => pkcs12(cbc::<rc2::Rc2>, 5),
         oid::PBE_MD5_DES => pbes1::<Md5>(&salt, iterations, data, password),
         oid::PBE_SHA1_DES => pbes1::<Sha1>(&salt, iterations, data, password),
-        oid::JCEKS_PBE_MD5_DES_EDE3 => of_jceks(&salt, iterations, data, password),
+        oid::JCEKS_PBE_MD5_DES_EDE3 => jceks_triple_des(&salt, iterations, data, password),
         _ => Err(unsupported(name)),
     }?)
 }
@@ -198,6 +205,7 @@ fn plausible(plain: Vec<u8>) -> Result<Vec<u8>, Failure> {
 fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
     let derivation = parameters.enter(der::SEQUENCE)?;
     let mut encryption = parameters.enter(der::SEQUENCE)?;
+
     let name = der::oid_text(encryption.expect(der::OID)?)?;
     let (length, cipher): (_, Decrypt) = match name.as_str() {
         oid::AES128_CBC => (16, cbc::<aes::Aes128>),
@@ -207,17 +215,18 @@ fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result
         oid::AES256_CCM => {
             // The nonce, and the length of the tag unless it is 12.
             encryption = encryption.enter(der::SEQUENCE)?;
-            let mut behind = encryption;
-            behind.next()?;
-            match if behind.is_empty() { 12 } else { behind.number()? } {
-                8 => (32, sealed::<Ccm<aes::Aes256, U8, U12>>),
-                12 => (32, sealed::<Ccm<aes::Aes256, U12, U12>>),
-                16 => (32, sealed::<Ccm<aes::Aes256, U16, U12>>),
+            let mut after_nonce = encryption;
+            after_nonce.next()?;
+            match if after_nonce.is_empty() { 12 } else { after_nonce.number()? } {
+                8 => (32, ccm_decrypt::<Ccm<aes::Aes256, U8, U12>>),
+                12 => (32, ccm_decrypt::<Ccm<aes::Aes256, U12, U12>>),
+                16 => (32, ccm_decrypt::<Ccm<aes::Aes256, U16, U12>>),
                 tag => return Err(unsupported(format!("AES-CCM with a tag of {tag} bytes"))),
             }
         }
         _ => return Err(unsupported(name)),
     };
+
     cipher(&derive(derivation, password, Some(length))?, &encryption.octets()?, data)
 }
 
@@ -231,9 +240,10 @@ fn derive(
     if name != oid::PBKDF2 {
         return Err(unsupported(name));
     }
+
     let mut parameters = algorithm.enter(der::SEQUENCE)?;
     let salt = parameters.octets()?;
-    let iterations = bounded(parameters.number()?)?;
+    let iterations = checked_iterations(parameters.number()?)?;
     let stated =
         (parameters.peek() == Some(der::INTEGER)).then(|| parameters.number()).transpose()?;
     let length = length.or(stated).filter(|length| (16..=MAX_KEY).contains(length));
@@ -241,10 +251,11 @@ fn derive(
         Some(hash) => Hash::of(Reader::new(hash))?,
         None => &HASHES[0],
     };
+
     Ok((hash.pbkdf2)(&password.text, &salt, iterations, length.ok_or(Malformed)? as usize))
 }
 
-fn bounded(iterations: u32) -> Result<u32, Failure> {
+fn checked_iterations(iterations: u32) -> Result<u32, Failure> {
     match iterations {
         0 => Err(Failure::Malformed),
         1..=MAX_ITERATIONS => Ok(iterations),
@@ -252,12 +263,12 @@ fn bounded(iterations: u32) -> Result<u32, Failure> {
     }
 }
 
-fn cbc<C>(key: &[u8], start: &[u8], data: &[u8]) -> Result<Vec<u8>, Failure>
+fn cbc<C>(key: &[u8], iv: &[u8], data: &[u8]) -> Result<Vec<u8>, Failure>
 where
     Decryptor<C>: KeyIvInit + BlockDecryptMut,
     C: BlockDecryptMut + cbc::cipher::BlockCipher,
 {
-    let cipher = Decryptor::<C>::new_from_slices(key, start).map_err(|_| Failure::Malformed)?;
+    let cipher = Decryptor::<C>::new_from_slices(key, iv).map_err(|_| Failure::Malformed)?;
     cipher.decrypt_padded_vec_mut::<Pkcs7>(data).map_err(|_| Failure::Password)
 }
 
@@ -271,7 +282,7 @@ fn stream<C: aead::KeyInit + StreamCipher>(
     Ok(plain)
 }
 
-fn sealed<C: aead::KeyInit + Aead<NonceSize = U12>>(
+fn ccm_decrypt<C: aead::KeyInit + Aead<NonceSize = U12>>(
     key: &[u8],
     nonce: &[u8],
     data: &[u8],
@@ -282,7 +293,7 @@ fn sealed<C: aead::KeyInit + Aead<NonceSize = U12>>(
 }
 
 /// Sun's `PBEWithMD5AndTripleDES`: each half of the salt gives half of key and initial vector.
-fn of_jceks(
+fn jceks_triple_des(
     salt: &[u8],
     iterations: u32,
     data: &[u8],
@@ -292,6 +303,7 @@ fn of_jceks(
     if salt[..4] == salt[4..] {
         salt[..4].reverse();
     }
+
     let half = |salt: &[u8]| {
         (0..iterations).fold(salt.to_vec(), |last, _| {
             Md5::new().chain_update(last).chain_update(&password.text).finalize().to_vec()
@@ -324,7 +336,7 @@ fn pbkdf2_key<D: Digest + BlockSizeUser + Clone + Sync>(
     key
 }
 
-/// Appendix B of RFC 7292. The purpose is 1 for keys, 2 for initial vectors, 3 for checksums.
+/// Derives a key, an IV or a MAC key as in appendix B of RFC 7292.
 fn pkcs12_key<D: Digest + BlockSizeUser>(
     purpose: u8,
     password: &[u8],
@@ -337,6 +349,7 @@ fn pkcs12_key<D: Digest + BlockSizeUser>(
         bytes.iter().copied().cycle().take(bytes.len().div_ceil(size) * size).collect()
     };
     let mut input = [filled(salt), filled(password)].concat();
+
     let mut key = Vec::new();
     loop {
         let first = D::new().chain_update(vec![purpose; size]).chain_update(&input).finalize();
@@ -346,6 +359,7 @@ fn pkcs12_key<D: Digest + BlockSizeUser>(
             key.truncate(length);
             return key;
         }
+
         let added: Vec<u8> = hash.iter().copied().cycle().take(size).collect();
         for block in input.chunks_mut(size) {
             // Adds the hash and 1 to the block, both being large numbers.
@@ -368,6 +382,7 @@ pub(crate) fn verify_checksum(
     let mut value = check.enter(der::SEQUENCE)?;
     let algorithm = value.enter(der::SEQUENCE)?;
     let expected = value.octets()?;
+
     let mut named = algorithm;
     // PBMAC1 (RFC 9579) has its own salt and iterations.
     if der::oid_text(named.expect(der::OID)?)? == oid::PBMAC1 {
@@ -375,12 +390,13 @@ pub(crate) fn verify_checksum(
         let derivation = parameters.enter(der::SEQUENCE)?;
         return verify_mac(derivation, parameters.enter(der::SEQUENCE)?, data, &expected, password);
     }
+
     let hash = Hash::of(algorithm)?;
     let salt = check.octets()?;
-    let iterations = if check.is_empty() { 1 } else { bounded(check.number()?)? };
+    let iterations = if check.is_empty() { 1 } else { checked_iterations(check.number()?)? };
     Ok(password.wide.iter().any(|wide| {
-        let key = (hash.pkcs12_key)(3, wide, &salt, iterations, (hash.length)());
-        (hash.is_signed)(&key, data, &expected)
+        let key = (hash.pkcs12_key)(PURPOSE_MAC, wide, &salt, iterations, (hash.length)());
+        (hash.verify_hmac)(&key, data, &expected)
     }))
 }
 
@@ -392,10 +408,10 @@ pub(crate) fn verify_mac(
     expected: &[u8],
     password: &Password,
 ) -> Result<bool, Failure> {
-    Ok((Hash::of(mac)?.is_signed)(&derive(derivation, password, None)?, data, expected))
+    Ok((Hash::of(mac)?.verify_hmac)(&derive(derivation, password, None)?, data, expected))
 }
 
-fn is_signed<D: Digest + BlockSizeUser>(key: &[u8], data: &[u8], expected: &[u8]) -> bool {
+fn verify_hmac<D: Digest + BlockSizeUser>(key: &[u8], data: &[u8], expected: &[u8]) -> bool {
     let keyed = SimpleHmac::<D>::new_from_slice(key).expect("HMAC takes keys of any length");
     keyed.chain_update(data).verify_slice(expected).is_ok()
 }

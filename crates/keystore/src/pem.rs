@@ -68,6 +68,7 @@ fn assemble(blocks: &[Block], password: &str) -> Result<ParsedStore, StoreError>
     if certificates.is_empty() && !found.contents.remarks.is_empty() {
         return Err(CORRUPT);
     }
+
     let keys = blocks.iter().filter(|block| block.is_key());
     if let Some(block) = keys.min_by_key(|block| block.bytes.is_none()) {
         let mut chain = certificates.clone();
@@ -83,6 +84,7 @@ fn assemble(blocks: &[Block], password: &str) -> Result<ParsedStore, StoreError>
             !password.is_empty() && block.label != "ENCRYPTED PRIVATE KEY";
         found.add_key("key".to_owned(), key, chain);
     }
+
     found.contents.trusted = certificates;
     Ok(found)
 }
@@ -95,6 +97,7 @@ fn read_key(
     if block.is_encrypted {
         return Err(StoreError::OldEncryption);
     }
+
     let bytes = block.bytes.as_deref().ok_or(CORRUPT)?;
     let bytes = match block.label.as_str() {
         "ENCRYPTED PRIVATE KEY" => match pbe::decrypt_key(bytes, &Password::new(password)) {
@@ -105,6 +108,7 @@ fn read_key(
         _ if PrivateKey::from_pkcs8(bytes, None).is_ok() => bytes.to_vec(),
         other => return Err(StoreError::Algorithm(other.to_owned())),
     };
+
     // As in Java, the content decides: Go programs often write PKCS#8 under the older labels.
     Ok(move |leaf: Option<&Certificate>| {
         PrivateKey::from_pkcs8(&bytes, leaf)
@@ -120,23 +124,30 @@ pub(crate) fn blocks(bytes: &[u8]) -> Vec<Block> {
     let upper = text.to_ascii_uppercase();
     let starts: Vec<usize> = upper.match_indices(BEGIN).map(|(at, _)| at).collect();
     let ends = starts.iter().skip(1).copied().chain([text.len()]);
-    let block = |(&start, end): (&usize, usize)| {
-        let rest = upper[start..end].strip_prefix(BEGIN)?.strip_prefix(char::is_whitespace)?;
-        let (label, body) = rest.split_once('-').filter(|(label, _)| !label.contains('\n'))?;
-        let from = end - body.len();
-        let body = body.find("-END").map(|length| text[from..from + length].trim_matches('-'));
-        let digits = |body: &str| {
-            let lines = body.split(['\n', '\r']).filter(|line| !line.contains(':'));
-            lines.flat_map(str::split_whitespace).collect::<String>()
-        };
-        let bytes = body.and_then(|body| BASE64.decode(digits(body)).ok());
-        let has_blanks = body.is_some_and(|body| body.trim_start().contains([' ', '\t']));
-        Some(Block {
-            label: label.split_whitespace().collect::<Vec<_>>().join(" "),
-            is_encrypted: body.is_some_and(|body| body.contains("4,ENCRYPTED")),
-            has_blanks: has_blanks && bytes.is_some(),
-            bytes,
-        })
-    };
+
+    let block = |(&start, end): (&usize, usize)| parse_block(&text[start..end], &upper[start..end]);
     starts.iter().zip(ends).filter_map(block).collect()
+}
+
+/// Parses the text from one `BEGIN` to the next. `upper` is the same text in ASCII upper case.
+fn parse_block(text: &str, upper: &str) -> Option<Block> {
+    let rest = upper.strip_prefix(BEGIN)?.strip_prefix(char::is_whitespace)?;
+    let (label, body) = rest.split_once('-').filter(|(label, _)| !label.contains('\n'))?;
+    let from = upper.len() - body.len();
+    let body = body.find("-END").map(|length| text[from..from + length].trim_matches('-'));
+
+    // Lines with a colon are headers, such as `Proc-Type`.
+    let digits = |body: &str| {
+        let lines = body.split(['\n', '\r']).filter(|line| !line.contains(':'));
+        lines.flat_map(str::split_whitespace).collect::<String>()
+    };
+    let bytes = body.and_then(|body| BASE64.decode(digits(body)).ok());
+    let has_blanks = body.is_some_and(|body| body.trim_start().contains([' ', '\t']));
+
+    Some(Block {
+        label: label.split_whitespace().collect::<Vec<_>>().join(" "),
+        is_encrypted: body.is_some_and(|body| body.contains("4,ENCRYPTED")),
+        has_blanks: has_blanks && bytes.is_some(),
+        bytes,
+    })
 }

@@ -15,9 +15,9 @@ const KEY_ID: &str = "1.2.840.113549.1.9.21";
 /// Oracle's attribute that makes a certificate a trusted one.
 const TRUSTED: &str = "2.16.840.1.113894.746875.1.1";
 
-/// A key or certificate with its attributes.
+/// The attributes of a key or certificate.
 #[derive(Default)]
-struct Bag {
+struct BagAttributes {
     alias: Option<String>,
     key_id: Option<Vec<u8>>,
     is_trusted: bool,
@@ -26,8 +26,8 @@ struct Bag {
 #[derive(Default)]
 struct Bags {
     /// Each key as PKCS#8, or why it does not open.
-    keys: Vec<(Bag, Result<Vec<u8>, Failure>)>,
-    certificates: Vec<(Bag, Certificate)>,
+    keys: Vec<(BagAttributes, Result<Vec<u8>, Failure>)>,
+    certificates: Vec<(BagAttributes, Certificate)>,
     /// Whether the checksum has shown that the password is right.
     is_verified: bool,
 }
@@ -45,12 +45,14 @@ fn open(bytes: &[u8], password: &Password) -> Result<Bags, Failure> {
         return Err(StoreError::Algorithm(format!("content of type {kind}")).into());
     }
     let contents = Reader::new(contents).octets()?;
+
     let check = file.optional(der::SEQUENCE)?;
     if let Some(check) = check
         && !pbe::verify_checksum(Reader::new(check), &contents, password)?
     {
         return Err(Failure::Password);
     }
+
     let mut bags = Bags { is_verified: check.is_some(), ..Bags::default() };
     let mut parts = Reader::new(&contents).enter(der::SEQUENCE)?;
     while !parts.is_empty() {
@@ -79,9 +81,10 @@ fn decrypt_part(body: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
     let mut info = data.enter(der::SEQUENCE)?;
     info.expect(der::OID)?;
     let algorithm = info.expect(der::SEQUENCE)?;
+
     // An octet string under another tag, which may come in parts.
     let encrypted = info.next()?;
-    if encrypted.tag & !0x20 != 0x80 {
+    if encrypted.tag & !der::CONSTRUCTED != der::CONTEXT_SPECIFIC {
         return Err(Failure::Malformed);
     }
     pbe::decrypt(algorithm, &der::join_constructed(encrypted, 4)?, password)
@@ -91,6 +94,7 @@ fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result
     let kind = der::oid_text(bag.expect(der::OID)?)?;
     let value = bag.expect(der::CONTEXT_0)?;
     let attributes = attributes(bag)?;
+
     match kind.as_str() {
         KEY_BAG => bags.keys.push((attributes, Ok(value.to_vec()))),
         SHROUDED_KEY_BAG => {
@@ -106,15 +110,16 @@ fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result
             })?;
             bags.certificates.push((attributes, certificate));
         }
-        // Revocation lists, passwords and the like.
+        // CRLs, secrets and the like.
         _ => {}
     }
     Ok(())
 }
 
-fn attributes(mut bag: Reader<'_>) -> Result<Bag, Malformed> {
-    let mut found = Bag::default();
+fn attributes(mut bag: Reader<'_>) -> Result<BagAttributes, Malformed> {
+    let mut found = BagAttributes::default();
     let Some(attributes) = bag.optional(der::SET)? else { return Ok(found) };
+
     let mut attributes = Reader::new(attributes);
     while !attributes.is_empty() {
         let mut attribute = attributes.enter(der::SEQUENCE)?;
@@ -149,6 +154,7 @@ fn assemble(Bags { keys, certificates, is_verified }: Bags) -> ParsedStore {
             chain.extend(leaf.into_iter().flat_map(|leaf| leaf.chain(&all)));
             Ok(PrivateKey::from_pkcs8(&key, leaf)?)
         });
+
         let key = key.map_err(|failure| {
             if is_verified {
                 failure.into_key_error(StoreType::Pkcs12, &alias)
@@ -158,6 +164,7 @@ fn assemble(Bags { keys, certificates, is_verified }: Bags) -> ParsedStore {
         });
         found.add_key(alias, key, chain);
     }
+
     let trusted = certificates.into_iter().filter(|(bag, _)| bag.is_trusted);
     found.contents.trusted = trusted.map(|(_, certificate)| certificate).collect();
     found
@@ -169,9 +176,9 @@ fn assemble(Bags { keys, certificates, is_verified }: Bags) -> ParsedStore {
 /// without an identifier the first certificate. Where the public key shows that Java would take a
 /// wrong one, or none, it decides.
 fn leaf<'a>(
-    bag: &Bag,
+    bag: &BagAttributes,
     key: &PrivateKey,
-    certificates: &'a [(Bag, Certificate)],
+    certificates: &'a [(BagAttributes, Certificate)],
 ) -> Option<&'a Certificate> {
     let alias = bag.alias.as_deref().map(str::to_lowercase);
     let ranked = certificates.iter().enumerate().map(|(index, (other, certificate))| {
@@ -180,8 +187,9 @@ fn leaf<'a>(
         let is_first = bag.key_id.is_none() && index == 0;
         ([key.belongs_to(certificate), has_id, has_alias, is_first], !other.is_trusted, certificate)
     });
+
     let best = ranked
-        .filter(|(signs, ..)| signs.contains(&true))
-        .max_by_key(|&(signs, is_plain, _)| (signs, is_plain));
+        .filter(|(matches, ..)| matches.contains(&true))
+        .max_by_key(|&(matches, is_plain, _)| (matches, is_plain));
     best.map(|(.., certificate)| certificate)
 }

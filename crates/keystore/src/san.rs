@@ -91,6 +91,7 @@ impl SanIdentity {
                 matched.push(name);
             }
         }
+
         let [name] = &matched[..] else { return Err(SanIdentityError::Matches(matched.len())) };
         let id =
             self.extract_pattern.find(name, self.group).or(Err(SanIdentityError::Unreadable))?;
@@ -102,7 +103,8 @@ impl SanIdentity {
         let Some(value) = &certificate.alternative_names else { return Ok(texts) };
         let mut names = Reader::new(value).enter(der::SEQUENCE)?;
         let is_constructed = self.kind == NameKind::Directory;
-        let tag = self.kind as u8 | if is_constructed { der::CONTEXT_0 } else { 0x80 };
+        let tag =
+            self.kind as u8 | if is_constructed { der::CONTEXT_0 } else { der::CONTEXT_SPECIFIC };
         while !names.is_empty() {
             let name = names.next()?;
             if name.tag == tag {

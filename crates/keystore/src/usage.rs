@@ -6,6 +6,10 @@ const ANY: &str = "2.5.29.37.0";
 const SERVER_AUTH: &str = "1.3.6.1.5.5.7.3.1";
 const CLIENT_AUTH: &str = "1.3.6.1.5.5.7.3.2";
 
+// Bits in the first byte of `keyUsage`.
+const DIGITAL_SIGNATURE: u8 = 0x80;
+const KEY_CERT_SIGN: u8 = 0x04;
+
 /// What a certificate may be used for. One without these extensions may be used for everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
@@ -31,15 +35,19 @@ impl Usage {
             server_auth: true,
             client_auth: true,
         };
+
         if let Some(value) = key_usage {
             // The number of unused bits, then the bits, the first one highest.
             let bits = Reader::new(value).expect(der::BIT_STRING)?;
             let first = bits.get(1).copied().unwrap_or_default();
-            (usage.digital_signature, usage.key_cert_sign) = (first & 0x80 != 0, first & 0x04 != 0);
+            usage.digital_signature = first & DIGITAL_SIGNATURE != 0;
+            usage.key_cert_sign = first & KEY_CERT_SIGN != 0;
         }
+
         if let Some(value) = extended {
             let mut purposes = Reader::new(value).enter(der::SEQUENCE)?;
-            (usage.server_auth, usage.client_auth) = (false, false);
+            usage.server_auth = false;
+            usage.client_auth = false;
             while !purposes.is_empty() {
                 let purpose = der::oid_text(purposes.expect(der::OID)?)?;
                 usage.server_auth |= matches!(purpose.as_str(), ANY | SERVER_AUTH);
