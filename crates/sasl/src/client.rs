@@ -5,7 +5,7 @@ use crate::{Acceptor, SaslScheme, Verdict};
 use oxkeeper_auth::{Mechanism, MechanismStep};
 use std::sync::Arc;
 
-/// One client's conversation on the client port, for any mechanism.
+/// One client's SASL exchange on the client port, for any mechanism.
 pub struct ClientAuthenticator {
     acceptor: Box<dyn Acceptor>,
     scheme: Arc<SaslScheme>,
@@ -13,7 +13,7 @@ pub struct ClientAuthenticator {
 }
 
 impl ClientAuthenticator {
-    /// A new login. The scheme gives the identities.
+    /// Starts an exchange. `scheme` maps the authenticated name to ACL identities.
     pub fn new(acceptor: Box<dyn Acceptor>, scheme: Arc<SaslScheme>) -> Self {
         Self { acceptor, scheme, failure: None }
     }

@@ -14,7 +14,7 @@ use subtle::ConstantTimeEq;
 const MAX_RESPONSE: usize = 4096;
 const MAX_CHALLENGE: usize = 2048;
 
-/// Who logs in to whom. It decides the names that both sides put into their hashes.
+/// Who authenticates to whom. It decides the realm and URI that both sides hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
     /// A client to a server.
@@ -55,7 +55,7 @@ enum Turn {
 }
 
 impl DigestAcceptor {
-    /// A new conversation. The random bytes must be new, too, and hard to guess.
+    /// Starts an exchange. `random` must be fresh and unpredictable.
     pub fn new(service: Service, users: Arc<Users>, random: [u8; 30]) -> Self {
         Self { service, users, nonce: STANDARD.encode(random), state: Turn::Challenge }
     }
@@ -64,6 +64,7 @@ impl DigestAcceptor {
         if response.len() > MAX_RESPONSE {
             return Err(Refusal::Malformed("the response is too long"));
         }
+
         let directives = Directives::parse(response)?;
         if directives.charset.as_deref().is_some_and(|charset| charset != b"utf-8") {
             return Err(Refusal::Malformed("the charset is not utf-8"));
@@ -91,6 +92,8 @@ impl DigestAcceptor {
         let uri = uri.ok_or(Refusal::Malformed("digest-uri mismatch"))?;
         let response =
             directives.response.as_deref().ok_or(Refusal::Malformed("response is missing"))?;
+
+        // The hash is computed for an unknown user too, so that timing does not reveal who exists.
         let password = self.users.password(&user);
         let exchange = Exchange {
             secret: &secret(&user, self.service.realm(), password.unwrap_or_default(), true),
@@ -106,6 +109,7 @@ impl DigestAcceptor {
         if !is_right {
             return Err(Refusal::WrongPassword(user.into_owned()));
         }
+
         Ok(Verdict::Done(Authenticated {
             name: user.into_owned(),
             authorization_id: directives
@@ -123,13 +127,14 @@ impl Acceptor for DigestAcceptor {
             Turn::Challenge if is_gssapi_token(token) => {
                 return Err(Refusal::OtherMechanism { remote: KERBEROS, local: DIGEST });
             }
-            // Any other first token is ignored: a client may be trying to resume an earlier login.
+            // Any other first token is ignored: a client may attempt subsequent authentication.
             Turn::Challenge => self.state = Turn::Response,
             Turn::Response => return self.check(token),
             Turn::Finished => {
                 return Err(Refusal::Malformed("the SASL exchange has already finished"));
             }
         }
+
         let challenge = format!(
             "realm=\"{}\",nonce=\"{}\",charset=utf-8,algorithm=md5-sess",
             self.service.realm(),
@@ -152,14 +157,14 @@ pub struct DigestInitiator {
 enum State {
     Start,
     Challenged,
-    /// What the server must answer.
+    /// Holds the `rspauth` value that the server must send.
     Answered(String),
     Finished,
 }
 
 impl DigestInitiator {
-    /// A new conversation. Between servers Java demands `authzid`, the name of the user once more;
-    /// clients leave it out. The random bytes must be new, too.
+    /// Starts an exchange. Between servers, Java requires `authzid`, which repeats the user name;
+    /// clients omit it. `random` must be fresh.
     pub fn new(
         service: Service,
         user: &str,
@@ -177,10 +182,12 @@ impl DigestInitiator {
         }
     }
 
+    /// Returns the response to a challenge, and the `rspauth` value that the server must send.
     fn answer(&self, challenge: &[u8]) -> Result<(Vec<u8>, String), Refusal> {
         if challenge.len() > MAX_CHALLENGE {
             return Err(Refusal::Malformed("the challenge is too long"));
         }
+
         let directives = Directives::parse(challenge)?;
         if directives.algorithm.as_deref() != Some(b"md5-sess") {
             return Err(Refusal::Malformed("the algorithm is not md5-sess"));
@@ -198,6 +205,7 @@ impl DigestInitiator {
         }
         let nonce = directives.nonce.as_deref().ok_or(Refusal::Malformed("nonce is missing"))?;
         let realm = java_string::decode(directives.realms.first().map_or(&[][..], Vec::as_slice));
+
         let authzid = self.authzid.as_ref().map(|name| encoded(name, is_utf8));
         let exchange = Exchange {
             secret: &secret(&self.user, &realm, &self.password, is_utf8),
@@ -206,6 +214,7 @@ impl DigestInitiator {
             authzid: authzid.as_deref(),
             uri: self.service.uri().as_bytes(),
         };
+
         let mut answer = Vec::new();
         if is_utf8 {
             answer.extend_from_slice(b"charset=utf-8,");
@@ -219,7 +228,8 @@ impl DigestInitiator {
         quote(&mut answer, "nonce", nonce);
         answer.extend_from_slice(b",nc=00000001,");
         quote(&mut answer, "cnonce", self.cnonce.as_bytes());
-        let (uri, response) = (self.service.uri(), exchange.response("AUTHENTICATE"));
+        let uri = self.service.uri();
+        let response = exchange.response("AUTHENTICATE");
         answer.extend_from_slice(
             format!(",digest-uri=\"{uri}\",maxbuf=65536,response={response},qop=auth").as_bytes(),
         );
@@ -360,6 +370,7 @@ impl Directives {
                 rest = after.trim_ascii_start();
                 continue;
             }
+
             let Some(end) =
                 rest.iter().position(|byte| matches!(byte, b'=' | b',') || is_blank(*byte))
             else {
@@ -367,6 +378,7 @@ impl Directives {
                 directives.set(rest, Vec::new())?;
                 break;
             };
+
             let name = &rest[..end];
             rest = rest[end..]
                 .trim_ascii_start()
@@ -376,6 +388,7 @@ impl Directives {
             if name.is_empty() || rest.is_empty() {
                 return Err(Refusal::Malformed("a directive has no name or no value"));
             }
+
             let value = take_value(&mut rest)?;
             directives.set(name, value)?;
         }
@@ -438,6 +451,7 @@ fn take_value(rest: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
         value.extend_from_slice(&rest[..end]);
         bytes = rest[end..].iter();
     }
+
     // One comma or blank ends the value, and blanks may follow.
     *rest = bytes.as_slice().get(1..).unwrap_or_default().trim_ascii_start();
     Ok(value)

@@ -11,17 +11,17 @@ const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 
 /// A security context of a Kerberos library, on either side.
 pub trait GssContext: Send {
-    /// Takes the peer's token; the first one of a side that dials is empty. May wait for a KDC on
-    /// that side.
+    /// Processes the peer's token; an initiator's first one is empty. An initiator may block on the
+    /// KDC.
     fn step(&mut self, token: &[u8]) -> Result<GssStep, Refusal>;
 
-    /// Signs a message and does not encrypt it. Only once the context is open.
+    /// Signs a message without encrypting it. The context must be established.
     fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Refusal>;
 
-    /// Checks a message and takes it out of its wrapping. Only once the context is open.
+    /// Verifies and unwraps a message. The context must be established.
     fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Refusal>;
 
-    /// The principal of the side that has dialled. Only once the context is open.
+    /// Returns the initiator's principal. The context must be established.
     fn initiator(&mut self) -> Result<String, Refusal>;
 }
 
@@ -50,7 +50,7 @@ pub struct GssAcceptor {
 }
 
 impl GssAcceptor {
-    /// A new conversation over a context that accepts.
+    /// Starts an exchange over an acceptor's context.
     pub fn new(context: Box<dyn GssContext>) -> Self {
         Self { context, state: State::Context }
     }
@@ -70,6 +70,7 @@ impl GssAcceptor {
                 "the client selected a security layer that was not offered",
             ));
         }
+
         let authorization_id = std::str::from_utf8(authorization_id)
             .map_err(|_| Refusal::Malformed("the authorization id is not valid UTF-8"))?;
         let authorization_id = Some(authorization_id.to_owned()).filter(|name| !name.is_empty());
@@ -99,7 +100,7 @@ impl Acceptor for GssAcceptor {
                     // Without mutual authentication there is no last token, so the offer of
                     // security layers is sent at once.
                     None if step.is_established => self.offer(),
-                    // MIT's library says so of some tokens that are none of Kerberos.
+                    // MIT's library reports no error for some tokens that are not Kerberos tokens.
                     None => Err(Refusal::Malformed(
                         "GSSAPI produced no response; it may not be a Kerberos token",
                     )),
@@ -120,7 +121,7 @@ pub struct GssInitiator {
 }
 
 impl GssInitiator {
-    /// A new conversation over a context that dials.
+    /// Starts an exchange over an initiator's context.
     pub fn new(context: Box<dyn GssContext>) -> Self {
         Self { context, state: State::Context }
     }

@@ -83,13 +83,13 @@ impl fmt::Debug for LoginModule {
 /// password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JaasError {
-    /// Something else stands there than what has to.
+    /// An unexpected token.
     Expected {
-        /// Where.
+        /// Its position.
         place: Place,
-        /// What has to stand there.
+        /// What the grammar requires there.
         expected: &'static str,
-        /// What does.
+        /// What was found instead.
         found: Found,
     },
     /// The file ends too early.
@@ -104,12 +104,12 @@ pub enum JaasError {
     EmptyProperty(Place),
 }
 
-/// What stands where something else has to.
+/// The kind of an unexpected token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// One of the signs that files are made of.
+    /// One of `{`, `}`, `;` and `=`.
     Sign,
-    /// A number, or another sign.
+    /// A number, or other punctuation.
     Nothing,
     /// A word. It may be a password without its quotes, or a part of one.
     Word,
@@ -170,6 +170,7 @@ impl JaasFile {
             let path = text.strip_prefix("file://").or_else(|| text.strip_prefix("file:"));
             path.unwrap_or(text).to_owned()
         };
+
         let location = location.strip_prefix('=').unwrap_or(location);
         let expanded = path(expand(location, property).as_deref().unwrap_or(location));
         let url = expanded.strip_prefix("localhost").filter(|path| path.starts_with('/'));
@@ -205,6 +206,7 @@ impl JaasFile {
             property,
         };
         parser.advance();
+
         let mut sections = BTreeMap::new();
         while parser.next != Word::End {
             let name = parser.next.text().unwrap_or_default();
@@ -212,6 +214,7 @@ impl JaasFile {
             parser.section = Some(name.clone())
                 .filter(|name| !position.is_secret || STANDARD_SECTIONS.contains(&name.as_str()));
             parser.advance();
+
             let modules = parser.section()?;
             if sections.insert(name, modules).is_some() {
                 return Err(JaasError::Twice(parser.place(position.line)));
@@ -239,7 +242,7 @@ fn percent_decoded(text: &str) -> String {
     java_string::decode(&bytes).into_owned()
 }
 
-/// A word of the file, as Java's `StreamTokenizer` finds them.
+/// A token of the file, as Java's `StreamTokenizer` finds them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Word {
     End,
@@ -314,43 +317,17 @@ impl<'a> Words<'a> {
                 _ if is_invisible(c) && !self.is_value => {}
                 // Java has no such comments. Further on in a line, `#` may belong to a password.
                 '#' if self.is_line_start => self.skip_line(),
-                '/' if self.rest.next_if_eq(&'*').is_some() => {
-                    let mut last = ' ';
-                    for c in self.rest.by_ref() {
-                        self.inner_lines += u32::from(c == '\r' || c == '\n' && last != '\r');
-                        if last == '*' && c == '/' {
-                            break;
-                        }
-                        last = c;
-                    }
-                }
-                // One slash is enough.
+                '/' if self.rest.next_if_eq(&'*').is_some() => self.skip_block_comment(),
+                // As in Java, a single slash begins a comment.
                 '/' => self.skip_line(),
                 '-' if !self.rest.peek().is_some_and(|&c| c == '.' || c.is_ascii_digit()) => {
                     return Word::Sign('-');
                 }
                 _ if is_digit(c) => {
-                    let mut has_point = c == '.';
-                    while self
-                        .rest
-                        .next_if(|&c| {
-                            c.is_ascii_digit()
-                                || (c == '.' && !std::mem::replace(&mut has_point, true))
-                        })
-                        .is_some()
-                    {}
+                    self.skip_number(c);
                     return Word::Number;
                 }
-                _ if is_letter(c) => {
-                    let mut text = String::from(c);
-                    let is_value = self.is_value;
-                    let continues =
-                        |c| (is_letter(c) || is_digit(c)) && (is_value || !is_invisible(c));
-                    while let Some(c) = self.rest.next_if(|&c| continues(c)) {
-                        text.push(c);
-                    }
-                    return Word::Text(text);
-                }
+                _ if is_letter(c) => return Word::Text(self.bare_word(c)),
                 '"' => return Word::Text(self.quoted('"')),
                 '\'' => return Word::SingleQuoted(self.quoted('\'')),
                 sign => return Word::Sign(sign),
@@ -358,7 +335,37 @@ impl<'a> Words<'a> {
         }
     }
 
-    /// A quoted text ends with its line, too.
+    fn skip_block_comment(&mut self) {
+        let mut last = ' ';
+        for c in self.rest.by_ref() {
+            self.inner_lines += u32::from(c == '\r' || c == '\n' && last != '\r');
+            if last == '*' && c == '/' {
+                break;
+            }
+            last = c;
+        }
+    }
+
+    /// Skips the rest of a number, which has at most one decimal point.
+    fn skip_number(&mut self, first: char) {
+        let mut has_point = first == '.';
+        while let Some(c) = self.rest.next_if(|&c| c.is_ascii_digit() || c == '.' && !has_point) {
+            has_point |= c == '.';
+        }
+    }
+
+    fn bare_word(&mut self, first: char) -> String {
+        let is_value = self.is_value;
+        let continues = |c| (is_letter(c) || is_digit(c)) && (is_value || !is_invisible(c));
+
+        let mut text = String::from(first);
+        while let Some(c) = self.rest.next_if(|&c| continues(c)) {
+            text.push(c);
+        }
+        text
+    }
+
+    /// Reads a quoted string, which also ends at the end of its line.
     fn quoted(&mut self, quote: char) -> String {
         let mut text = String::new();
         while let Some(c) = self.rest.next_if(|c| !matches!(c, '\n' | '\r')) {
@@ -471,7 +478,9 @@ impl Parser<'_> {
                 "OPTIONAL" => Flag::Optional,
                 _ => return Err(JaasError::Flag(self.place(flag_line))),
             };
-            let (mut options, mut option_positions) = (BTreeMap::new(), BTreeMap::new());
+
+            let mut options = BTreeMap::new();
+            let mut option_positions = BTreeMap::new();
             while self.next != Word::Sign(';') {
                 option_positions.extend(self.next.text().map(|name| (name, self.position())));
                 let name = self.word("option key")?;
@@ -481,9 +490,11 @@ impl Parser<'_> {
                 let value = self.word("option value")?;
                 options.insert(name, self.expand(&value, value_line)?);
             }
+
             self.advance();
             modules.push(LoginModule { class, options, flag, class_position, option_positions });
         }
+
         self.advance();
         self.sign(';', ";")?;
         Ok(modules)
@@ -510,6 +521,7 @@ fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Option<Stri
         let end =
             if name.starts_with('{') { name.find("}}").map(|end| end + 1) } else { name.find('}') };
         let Some(end) = end else { break };
+
         expanded.push_str(&rest[..start]);
         match &name[..end] {
             kept if kept.starts_with('{') => expanded.push_str(&rest[start..start + 3 + end]),

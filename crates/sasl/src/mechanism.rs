@@ -16,7 +16,7 @@ pub enum Verdict {
     Done(Authenticated),
 }
 
-/// Who has logged in.
+/// An authenticated peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authenticated {
     /// The authentication id: the user or principal that the mechanism has verified.
@@ -44,7 +44,7 @@ pub enum InitiatorStep {
     Done,
 }
 
-/// Why a login has failed: for the log, never for the peer.
+/// Why authentication has failed: for the log, never for the peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The peer's token breaks the rules; the text says which.

@@ -57,7 +57,7 @@ pub enum NameError {
 /// clients that is the whole principal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnmappedPolicy {
-    /// Nobody: the login fails.
+    /// None: authentication fails.
     Refused,
     /// The whole principal, `alice@OTHER`. This is also right for DIGEST-MD5, whose names are those
     /// that the operator has put into the JAAS file.
@@ -135,6 +135,7 @@ impl PrincipalRules {
                 rest = after;
                 continue;
             }
+
             let (rule, after) = Rewrite::split(text)
                 .ok_or_else(|| RulesError { text: rest.to_owned(), cause: None })?;
             let rule = rule.compile().map_err(|cause| RulesError {
@@ -144,6 +145,7 @@ impl PrincipalRules {
             parsed.push(Rule::Rewrite(Box::new(rule)));
             rest = after;
         }
+
         Ok(Self {
             rules: parsed,
             default_realm: default_realm.to_owned(),
@@ -164,6 +166,7 @@ impl PrincipalRules {
                 UnmappedPolicy::Refused => Err(NameError::NoRule(name.to_owned())),
             };
         };
+
         if let Some(host) = principal.host.filter(|_| !self.removes_host) {
             id = format!("{id}/{host}");
         }
@@ -223,6 +226,7 @@ impl<'a> Rewrite<&'a str> {
             parts.parse().ok().filter(|_| parts.bytes().all(|digit| digit.is_ascii_digit()))?;
         let (condition, after) =
             rest.strip_prefix('(').and_then(|rest| rest.split_once(')')).unzip();
+
         let mut rest = after.unwrap_or(rest);
         let format = format.to_owned();
         let mut rule =
@@ -230,8 +234,9 @@ impl<'a> Rewrite<&'a str> {
         if let Some((from, after)) = rest.strip_prefix("s/").and_then(|rest| rest.split_once('/'))
             && let Some((to, after)) = after.split_once('/')
         {
-            (rule.from, rule.to, rule.is_repeated) =
-                (Some(from), to.to_owned(), after.starts_with('g'));
+            rule.from = Some(from);
+            rule.to = to.to_owned();
+            rule.is_repeated = after.starts_with('g');
             rest = after.strip_prefix('g').unwrap_or(after);
         }
         Some((rule, rest))

@@ -8,7 +8,8 @@ use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict}
 
 /// The magic number of every packet. No other message between servers begins with it.
 pub const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_i64.to_be_bytes();
-const HEAD: usize = 16;
+/// The magic number, the status and the token's length.
+const HEADER_BYTES: usize = 16;
 /// Tickets of users in many groups of a Windows domain are the largest tokens.
 const MAX_TOKEN: usize = 64 * 1024;
 /// Java's limit.
@@ -27,15 +28,21 @@ fn write(unsent: &mut Vec<u8>, status: i32, token: Option<&[u8]>) {
     unsent.extend_from_slice(token.unwrap_or_default());
 }
 
+/// Whether the bytes received so far agree with [`MAGIC`].
+fn matches_magic(received: &[u8]) -> bool {
+    received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected)
+}
+
 /// Takes a packet from the front, if it is complete. `null` is an empty token.
 fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
-    let has_magic = received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected);
-    if !has_magic {
+    if !matches_magic(received) {
         return Err(QuorumError::Malformed);
     }
-    let Some(head) = received.first_chunk::<HEAD>() else { return Ok(None) };
+
+    let Some(head) = received.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
     let field = |at: usize| i32::from_be_bytes(head[at..at + 4].try_into().expect("four bytes"));
-    let (status, length) = (field(8), field(12));
+    let status = field(8);
+    let length = field(12);
     let length = if length == -1 {
         0
     } else {
@@ -44,18 +51,19 @@ fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
     if length > MAX_TOKEN {
         return Err(QuorumError::Malformed);
     }
-    if received.len() < HEAD + length {
+
+    if received.len() < HEADER_BYTES + length {
         return Ok(None);
     }
-    let token = received[HEAD..HEAD + length].to_vec();
-    received.drain(..HEAD + length);
+    let token = received[HEADER_BYTES..HEADER_BYTES + length].to_vec();
+    received.drain(..HEADER_BYTES + length);
     Ok(Some((status, token)))
 }
 
 /// Why a link must be closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// The peer does not log in, and has to. The text is Java's.
+    /// The peer does not authenticate, although that is required. The text is Java's.
     #[error("Learner not trying to authenticate and authentication is required")]
     AuthRequired,
     /// The bytes are no packet.
@@ -69,14 +77,14 @@ pub enum QuorumError {
     Refused(Refusal),
 }
 
-/// How far a login is. The bytes that follow it stay in the buffer.
+/// The state of an authentication. The bytes that follow the exchange stay in the buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// More bytes are needed.
     Waiting,
     /// The peer has proven who it is. An initiator learns no name.
     Authenticated(Option<String>),
-    /// The peer has not logged in, which is allowed; the text says why if it has tried.
+    /// The peer is not authenticated, which is allowed. Holds the reason if it has tried.
     Anonymous(Option<Refusal>),
 }
 
@@ -104,6 +112,7 @@ impl Members {
                 authorization_id: authorization_id.clone(),
             });
         }
+
         let Self::Hosts(hosts) = self else { return Ok(()) };
         let parts: Vec<&str> = peer.name.split(['/', '@']).collect();
         let is_member = matches!(parts[..], [service, host, realm]
@@ -121,7 +130,7 @@ pub struct QuorumAcceptor {
 }
 
 impl QuorumAcceptor {
-    /// A new login. `is_required` is `quorum.auth.serverRequireSasl`.
+    /// Starts an exchange. `is_required` is `quorum.auth.serverRequireSasl`.
     pub fn new(acceptor: Box<dyn Acceptor>, members: Members, is_required: bool) -> Self {
         Self { acceptor, members, is_required, rounds: 0 }
     }
@@ -133,14 +142,14 @@ impl QuorumAcceptor {
         received: &mut Vec<u8>,
         unsent: &mut Vec<u8>,
     ) -> Result<Progress, QuorumError> {
-        let has_magic = received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected);
-        if self.rounds == 0 && !has_magic {
+        if self.rounds == 0 && !matches_magic(received) {
             return if self.is_required {
                 Err(QuorumError::AuthRequired)
             } else {
                 Ok(Progress::Anonymous(None))
             };
         }
+
         while let Some((_, token)) = read(received)? {
             self.rounds += 1;
             let verdict = self.acceptor.step(&token).and_then(|verdict| {
@@ -151,6 +160,7 @@ impl QuorumAcceptor {
                 }
                 Ok(verdict)
             });
+
             match verdict {
                 Ok(Verdict::Continue(token)) => write(unsent, IN_PROGRESS, Some(&token)),
                 Ok(Verdict::Done(peer)) => {
@@ -171,8 +181,8 @@ impl QuorumAcceptor {
     }
 }
 
-/// The side that dials. It logs in only with `quorum.auth.learnerRequireSasl`; without that nothing
-/// is sent.
+/// The connecting side. It authenticates only with `quorum.auth.learnerRequireSasl`; otherwise
+/// nothing is sent.
 pub struct QuorumInitiator {
     initiator: Box<dyn Initiator>,
     is_started: bool,
@@ -181,7 +191,7 @@ pub struct QuorumInitiator {
 }
 
 impl QuorumInitiator {
-    /// A new login.
+    /// Starts an exchange.
     pub fn new(initiator: Box<dyn Initiator>) -> Self {
         Self { initiator, is_started: false, is_proven: false, rounds: 0 }
     }
@@ -197,6 +207,7 @@ impl QuorumInitiator {
             self.is_started = true;
             self.step(&[], unsent)?;
         }
+
         while let Some((status, token)) = read(received)? {
             self.rounds += 1;
             match status {

@@ -12,7 +12,7 @@ pub struct SaslScheme {
     pub rules: PrincipalRules,
     /// Values of `superUser` and `superUser.*`: full ids.
     pub super_users: Vec<String>,
-    /// The id in ACLs that lets in whoever has logged in (`letAnySaslUserDoX`).
+    /// The ACL id that matches every authenticated user (`letAnySaslUserDoX`).
     pub anybody: Option<String>,
 }
 

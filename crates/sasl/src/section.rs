@@ -62,8 +62,8 @@ impl Section {
         self.optional.iter().chain([&self.last])
     }
 
-    /// Opens the first login that `open` can. It also learns whether a further one follows, and the
-    /// errors of such logins become remarks.
+    /// Returns the result of the first login for which `open` succeeds. The second argument tells
+    /// `open` whether another login follows; the errors of such logins become remarks.
     pub fn open<T, E: fmt::Display>(
         &mut self,
         mut open: impl FnMut(&Login, bool) -> Result<T, E>,
@@ -88,20 +88,30 @@ impl JaasFile {
         Ok(optional.into_iter().next().unwrap_or(last))
     }
 
-    /// All ways to log in by a section, and what it has to no effect.
+    /// Returns all logins of a section, with remarks about what is ignored.
     pub fn logins(&self, section: &str) -> Result<Section, SectionError> {
         let modules =
             self.section(section).ok_or_else(|| SectionError::Missing(section.to_owned()))?;
         let place = |at: Position| Place { line: at.line, section: Some(section.to_owned()) };
-        let (mut logins, mut remarks, mut unusable) = (Vec::new(), Vec::new(), None);
-        let (mut has_passwords, mut needs_kerberos, mut is_decided) = (false, false, false);
+
+        let mut logins = Vec::new();
+        let mut remarks = Vec::new();
+        let mut unusable = None;
+        let mut has_passwords = false;
+        // Whether a required module rules out the fallback to DIGEST-MD5.
+        let mut needs_kerberos = false;
+        // Whether a sufficient password module has ended the section.
+        let mut is_decided = false;
         // Whether Kerberos ends the section if it succeeds.
         let mut may_be_decided = false;
+
         for module in modules {
-            let (class, at) = (module.class.as_str(), place(module.class_position));
+            let class = module.class.as_str();
+            let at = place(module.class_position);
             let is_kerberos = [SUN_MODULE, IBM_MODULE].contains(&class);
             let is_known = is_kerberos || PASSWORD_MODULES.contains(&class);
             let shown = Some(class).filter(|_| is_known || !module.class_position.is_secret);
+
             if !is_known && !module.has_passwords() {
                 let error = SectionError::Class { class: shown.map(str::to_owned), place: at };
                 if module.flag == Flag::Required && !is_decided {
@@ -115,6 +125,7 @@ impl JaasFile {
                 unusable.get_or_insert(error);
                 continue;
             }
+
             if is_known {
                 remarks.extend(module.unknown_options(is_kerberos).map(|(option, position)| {
                     let (class, place) = (module.class.clone(), place(position));
@@ -128,6 +139,7 @@ impl JaasFile {
                     shown.unwrap_or("(hidden)")
                 ));
             }
+
             may_be_decided |= is_kerberos && module.flag == Flag::Sufficient;
             if !is_kerberos {
                 has_passwords = true;
@@ -148,6 +160,7 @@ impl JaasFile {
                 needs_kerberos = module.flag == Flag::Required;
             }
         }
+
         if has_passwords && !needs_kerberos {
             logins.push(Login::Digest(Users::read(modules)));
         }
@@ -175,6 +188,7 @@ impl LoginModule {
             (true, false) => KERBEROS_OPTIONS.contains(&name),
             (false, _) => PASSWORD_OPTIONS.contains(&name) || name.starts_with("user_"),
         };
+
         self.option_positions.iter().filter(move |(name, _)| !is_known(name)).map(
             |(name, &position)| {
                 let mut known_options =
@@ -329,7 +343,7 @@ pub struct KerberosLogin {
     pub keytab: Option<String>,
     /// Whether to use a ticket from `kinit`.
     pub uses_ticket_cache: bool,
-    /// The file with that ticket, if it is not the usual one.
+    /// The file with that ticket, if it is not the default one.
     pub ticket_cache: Option<String>,
     /// The module is to use a keytab and names none.
     pub uses_default_keytab: bool,
