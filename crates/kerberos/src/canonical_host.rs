@@ -19,6 +19,7 @@ pub fn canonical_host(address: IpAddr) -> Option<String> {
 fn reverse_lookup(address: IpAddr) -> Option<String> {
     let literal = CString::new(address.to_string()).ok()?;
     let mut name = [0_u8; MAX_NAME_BYTES];
+
     // SAFETY: the pointers are to values that outlive the calls, or null where that is allowed.
     // Zeros are a valid `addrinfo`. A successful `getaddrinfo` returns at least one entry.
     let status = unsafe {
@@ -40,6 +41,7 @@ fn reverse_lookup(address: IpAddr) -> Option<String> {
         libc::freeaddrinfo(info);
         status
     };
+
     let name = CStr::from_bytes_until_nul(&name).ok()?.to_str().ok()?;
     (status == 0).then(|| name.to_owned())
 }

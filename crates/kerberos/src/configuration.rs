@@ -3,7 +3,7 @@
 //! The library parses its files again for each authentication, and fails if one is broken. It
 //! therefore gets copies in memory, with all includes resolved, which only valid changes replace.
 
-use crate::context::text;
+use crate::context::c_string;
 use crate::library::Library;
 use crate::memory_file::MemoryFile;
 use crate::{KerberosError, Profile, krb5};
@@ -110,6 +110,6 @@ impl Configuration {
         } else {
             None
         };
-        Ok(krb5::configuration_error(&calls, &text(&self.paths())?).or(loss.map(str::to_owned)))
+        Ok(krb5::configuration_error(&calls, &c_string(&self.paths())?).or(loss.map(str::to_owned)))
     }
 }

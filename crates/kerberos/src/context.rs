@@ -43,7 +43,7 @@ unsafe impl Sync for Owned {}
 
 impl Drop for Owned {
     fn drop(&mut self) {
-        // At the end of the process, the system takes the memory.
+        // If the process is exiting, the object is leaked.
         let Ok(library) = self.library.open() else { return };
         let mut minor = 0;
         // SAFETY: the handle is null, or is an object of the library of this kind, and
@@ -78,6 +78,7 @@ impl Owned {
     ) -> Result<Self, KerberosError> {
         let name = Self::name(library, name, kind)?;
         let mut full = Self::new(library, null_mut(), Kind::Name);
+
         let calls = library.open()?;
         let mut minor = 0;
         // SAFETY: the pointers are to values that outlive the call.
@@ -96,18 +97,20 @@ impl Owned {
     /// Returns the text of a name.
     fn display(&self) -> Result<String, Refusal> {
         let library = self.library.open()?;
-        let (mut minor, mut name) = (0, Buffer::empty());
+        let mut minor = 0;
+        let mut name = Buffer::empty();
         // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
         let major =
             unsafe { (library.gss_display_name)(&mut minor, self.handle, &mut name, null_mut()) };
         let name = library.take(name);
+
         library.check(major, minor)?;
         String::from_utf8(name)
             .map_err(|_| Refusal::Kerberos("the principal is not valid UTF-8".to_owned()))
     }
 }
 
-pub(crate) fn text(text: &str) -> Result<CString, KerberosError> {
+pub(crate) fn c_string(text: &str) -> Result<CString, KerberosError> {
     CString::new(text).map_err(|_| KerberosError::Name(text.to_owned()))
 }
 
@@ -131,7 +134,7 @@ impl Credential {
         let name =
             principal.map(|it| Owned::name(library, it, &PRINCIPAL_NAME_TYPE)).transpose()?;
         let name = name.as_ref().map_or(null_mut(), |name| name.handle);
-        let path = text(&keytab.path())?;
+        let path = c_string(&keytab.path())?;
         let handle = library.open()?.acquire_keys(name, &path).map_err(|cause| {
             CallError::Keytab { file: keytab.file.clone(), cause: cause.into() }
         })?;
@@ -139,7 +142,7 @@ impl Credential {
     }
 }
 
-/// Lets others log in with the keys of a keytab. Threads share it.
+/// Authenticates peers with the keys of a keytab. Threads share it.
 pub struct Acceptor(Arc<Keys>);
 
 struct Keys {
@@ -169,7 +172,7 @@ impl Acceptor {
         })))
     }
 
-    /// A context for one login, to be given to `GssAcceptor`. It never waits for the network.
+    /// Returns a context for one authentication, for `GssAcceptor`. It never waits for the network.
     pub fn context(&self) -> Box<dyn GssContext> {
         Box::new(Context::new(self.0.credential.clone(), Side::Acceptor(self.0.clone())))
     }
@@ -197,7 +200,7 @@ pub(crate) type Aliases = Box<dyn Iterator<Item = (String, &'static Oid)> + Send
 enum Side {
     Acceptor(Arc<Keys>),
     Initiator {
-        /// The service that we log in to.
+        /// The service that we authenticate to.
         target: Arc<Owned>,
         aliases: Aliases,
     },
@@ -207,11 +210,11 @@ pub(crate) struct Context {
     credential: Arc<Credential>,
     side: Side,
     context: Owned,
-    /// The principal of the side that has dialled, where we have accepted.
+    /// On an acceptor, the initiator's principal.
     peer: Option<Owned>,
     /// The Kerberos error code of the last step.
     minor_status: u32,
-    /// The remaining lifetime of the ticket, where we have dialled.
+    /// On an initiator, the remaining lifetime of the ticket.
     lifetime_s: u32,
 }
 
@@ -269,7 +272,9 @@ impl Context {
             }
             step => step,
         };
+
         let step = step.or_else(|refusal| self.accept_with_any_key(token, keys).ok_or(refusal))?;
+
         if step.is_established {
             // Only validated tokens are recorded, so strangers cannot fill the cache.
             let parsed = parsed.ok_or(Refusal::Malformed("not a DER-encoded Kerberos AP-REQ"));
@@ -289,6 +294,7 @@ impl Context {
         let own = std::mem::replace(&mut self.credential, Arc::clone(&keys.any_key));
         let step = self.advance(token).ok();
         self.credential = own;
+
         // The keytab may also have the keys of other services.
         let is_own = |target: String| target.eq_ignore_ascii_case(&keys.keytab.principal);
         let step = step.filter(|_| self.target().is_ok_and(is_own));
@@ -301,12 +307,13 @@ impl Context {
     /// Returns the principal whose key has decrypted the ticket.
     fn target(&self) -> Result<String, Refusal> {
         let mut target = Owned::new(self.context.library, null_mut(), Kind::Name);
-        let (library, mut minor) = (self.calls()?, 0);
+        let library = self.calls()?;
+        let mut minor = 0;
         // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
         let major = unsafe {
             (library.gss_inquire_context)(
                 &mut minor,
-                self.open()?,
+                self.established_handle()?,
                 null_mut(),
                 &mut target.handle,
                 null_mut(),
@@ -316,6 +323,7 @@ impl Context {
                 null_mut(),
             )
         };
+
         library.check(major, minor)?;
         target.display()
     }
@@ -346,9 +354,8 @@ impl Context {
         Ok(self.context.library.open()?)
     }
 
-    /// The functions for messages need a context, which is null before the first step and after a
-    /// failure.
-    fn open(&self) -> Result<Handle, Refusal> {
+    /// Fails if there is no context: its handle is null before the first step and after a failure.
+    fn established_handle(&self) -> Result<Handle, Refusal> {
         if self.context.handle.is_null() {
             Err(Refusal::Kerberos("no GSSAPI security context is established".to_owned()))
         } else {
@@ -358,9 +365,11 @@ impl Context {
 
     fn advance(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
         let library = self.calls()?;
-        let (mut minor, mut answer) = (0, Buffer::empty());
+        let mut minor = 0;
+        let mut answer = Buffer::empty();
         let token = Buffer::borrowed(token);
         let context = &raw mut self.context.handle;
+
         let major = if let Side::Initiator { target, .. } = &self.side {
             // SAFETY: the pointers are to values that outlive the call, or null where that is
             // allowed.
@@ -402,6 +411,7 @@ impl Context {
             self.peer = Some(peer);
             major
         };
+
         self.minor_status = minor;
         let answer = library.take(answer);
         library.check(major, minor)?;
@@ -425,12 +435,13 @@ impl GssContext for Context {
 
     fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Refusal> {
         let library = self.calls()?;
-        let (mut minor, mut wrapped) = (0, Buffer::empty());
+        let mut minor = 0;
+        let mut wrapped = Buffer::empty();
         // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
         let major = unsafe {
             (library.gss_wrap)(
                 &mut minor,
-                self.open()?,
+                self.established_handle()?,
                 0,
                 0,
                 &Buffer::borrowed(message),
@@ -438,6 +449,7 @@ impl GssContext for Context {
                 &mut wrapped,
             )
         };
+
         let wrapped = library.take(wrapped);
         library.check(major, minor)?;
         Ok(wrapped)
@@ -445,18 +457,20 @@ impl GssContext for Context {
 
     fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Refusal> {
         let library = self.calls()?;
-        let (mut minor, mut message) = (0, Buffer::empty());
+        let mut minor = 0;
+        let mut message = Buffer::empty();
         // SAFETY: as above.
         let major = unsafe {
             (library.gss_unwrap)(
                 &mut minor,
-                self.open()?,
+                self.established_handle()?,
                 &Buffer::borrowed(token),
                 &mut message,
                 null_mut(),
                 null_mut(),
             )
         };
+
         let message = library.take(message);
         library.check(major, minor)?;
         Ok(message)

@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 static USES: AtomicU32 = AtomicU32::new(0);
 const EXITING: u32 = 1 << 31;
 
-/// How long the end waits for uses. Only calls that wait for a KDC take longer.
+/// How long the exit handler waits for uses. Only calls that wait for a KDC take longer.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A use of the library, for which the end of the process waits.
+/// A use of the library, for which the exit handler waits.
 pub(crate) struct ExitGuard(());
 
 impl ExitGuard {
-    /// Returns `None` if the process is ending.
+    /// Returns `None` if the process is exiting.
     pub fn begin() -> Option<Self> {
         // Fails only while the thread ends, and then it is counted already.
         let _ = THREAD.try_with(|_| ());
@@ -63,7 +63,7 @@ impl Drop for Thread {
 /// `thread_local!`, in rounds without an order.
 static KEY: OnceLock<pthread_key_t> = OnceLock::new();
 
-/// Has [`round_is_over`] called in the next round of this thread's end.
+/// Schedules [`round_is_over`] for the next round of this thread's destructors.
 fn set_round(round: usize) {
     if let Some(key) = KEY.get() {
         // SAFETY: the key exists, and nobody follows the pointer. Without memory for it, the use
@@ -88,7 +88,7 @@ pub(crate) fn install_exit_handler() -> Result<(), KerberosError> {
     // SAFETY: the functions are this program's, and have the types that are asked for.
     let is_installed = unsafe {
         libc::pthread_key_create(&mut key, Some(round_is_over)) == 0
-            && on_exit(end, null_mut()) == 0
+            && on_exit(wait_for_uses, null_mut()) == 0
     };
     KEY.get_or_init(|| key);
     if is_installed {
@@ -110,13 +110,15 @@ unsafe fn on_exit(_: extern "C" fn(c_int, *mut c_void), _: *mut c_void) -> c_int
     -1
 }
 
-extern "C" fn end(status: c_int, _: *mut c_void) {
+/// The exit handler.
+extern "C" fn wait_for_uses(status: c_int, _: *mut c_void) {
     // The data of `thread_local!` is dropped on the thread that ends the process, but not that of
     // pthreads.
     // SAFETY: the key exists.
     let own = KEY.get().is_some_and(|key| !unsafe { libc::pthread_getspecific(*key) }.is_null());
     let nobody_else = EXITING + u32::from(own);
     USES.fetch_or(EXITING, Ordering::SeqCst);
+
     let begin = Instant::now();
     while USES.load(Ordering::SeqCst) != nobody_else {
         if begin.elapsed() >= EXIT_TIMEOUT {

@@ -1,6 +1,6 @@
 //! The credentials for authenticating to others, from a keytab or a ticket cache.
 
-use crate::context::{Aliases, Context, Credential, Kind, Owned, full_name, text};
+use crate::context::{Aliases, Context, Credential, Kind, Owned, c_string, full_name};
 use crate::keytab::Keytab;
 use crate::krb5::MemoryCache;
 use crate::library::{
@@ -48,7 +48,7 @@ impl ServiceName {
     }
 }
 
-/// Logs in to others. Threads share it.
+/// Authenticates this process to services. Threads share it.
 pub struct Initiator {
     library: &'static Library,
     principal: Option<String>,
@@ -73,12 +73,14 @@ impl Initiator {
         // As in Java, a ticket from `kinit` takes precedence over the keytab, and may supply the
         // principal.
         if login.uses_ticket_cache {
-            sources.push(Source::TicketCache(login.ticket_cache.as_deref().map(text).transpose()?));
+            sources.push(Source::TicketCache(
+                login.ticket_cache.as_deref().map(c_string).transpose()?,
+            ));
         }
 
         match (&login.keytab, &login.principal) {
             (Some(file), Some(principal)) => {
-                text(file)?;
+                c_string(file)?;
                 // An unusable name is reported by the first authentication.
                 let principal = full_name(library, principal).unwrap_or_else(|_| principal.clone());
                 sources.push(Source::Keytab(Keytab::new(file, principal)));
@@ -96,9 +98,8 @@ impl Initiator {
         Ok(Self { library, principal: login.principal.clone(), sources, cache })
     }
 
-    /// A context for logging in to a service, to be given to `GssInitiator`. Both this and the
-    /// context's steps may wait for the KDC, as long as `krb5.conf` allows: call them on a thread
-    /// that may.
+    /// Returns a context for authenticating to a service, for `GssInitiator`. This call and the
+    /// context's steps may block on the KDC for as long as `krb5.conf` allows.
     pub fn context_for(&self, service: ServiceName) -> Result<Box<dyn GssContext>, KerberosError> {
         // Acquired each time, so that the library renews the TGT before it expires.
         let ticket = self.acquire(&self.cache, false).map_err(|error| error.cause)?;
@@ -167,6 +168,7 @@ impl Source {
         needs_ticket: bool,
     ) -> Result<(Handle, u32), CallError> {
         let calls = library.open()?;
+
         let acquire = |store: &Store| {
             if needs_ticket {
                 calls.acquire_ticket(name, store)
@@ -180,7 +182,8 @@ impl Source {
             Self::Keytab(keytab) => keytab,
         };
 
-        let path = text(&keytab.path()).map_err(|error| CallError::Failed(error.to_string()))?;
+        let path =
+            c_string(&keytab.path()).map_err(|error| CallError::Failed(error.to_string()))?;
         acquire(&[(c"client_keytab", &path), (c"ccache", &cache.name)]).map_err(|cause| {
             // When initiating, the library silently skips a keytab that it cannot use. Acquiring
             // from it for accepting reveals the reason.

@@ -121,6 +121,8 @@ fn entries(keytab: &[u8]) -> Entries {
 }
 
 fn entry_name(entry: &[u8], offset: usize) -> Option<Name> {
+    // An entry begins with the number of components. The realm and the components follow, each
+    // after its length. All these numbers have two bytes.
     let number =
         |at: usize| Some(usize::from(u16::from_be_bytes(*entry.get(at..)?.first_chunk()?)));
     let mut name = Name::new();

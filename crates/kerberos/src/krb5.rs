@@ -2,7 +2,7 @@
 //! and freeing a ticket cache.
 
 use crate::KerberosError;
-use crate::context::text;
+use crate::context::c_string;
 use crate::library::{Functions, Library};
 use std::ffi::{CStr, CString};
 use std::ptr::null_mut;
@@ -19,7 +19,7 @@ impl MemoryCache {
     pub fn new(library: &'static Library) -> Result<Self, KerberosError> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let name = format!("MEMORY:oxkeeper-{}", COUNT.fetch_add(1, Ordering::Relaxed));
-        Ok(Self { library, name: text(&name)? })
+        Ok(Self { library, name: c_string(&name)? })
     }
 }
 

@@ -106,22 +106,23 @@ impl Kerberos {
             .ok_or_else(|| KerberosError::Library("krb5.conf has no default_realm".to_owned()))
     }
 
-    /// Prepares to accept logins: reads the keytab and looks for the principal,
+    /// Prepares to authenticate peers: reads the keytab and looks for the principal,
     /// `service/host@REALM`, in it.
     pub fn acceptor(self, login: &KerberosLogin) -> Result<Acceptor, KerberosError> {
         Acceptor::new(self.0, login)
     }
 
-    /// Prepares for logging in to others, with a keytab or with a ticket from `kinit`. The KDC is
-    /// not contacted yet.
+    /// Prepares to authenticate to services, with a keytab or with a ticket from `kinit`. The KDC
+    /// is not contacted yet.
     pub fn initiator(self, login: &KerberosLogin) -> Result<Initiator, KerberosError> {
         Initiator::new(self.0, login)
     }
 
-    /// As [`Self::initiator`], and looks for the keys or the ticket. The library itself would miss
-    /// them only at the first login. No KDC is asked, so a program may start before it.
+    /// Like [`Self::initiator`], but also checks that the keys or the ticket exist. The library
+    /// would notice only at the first authentication. The KDC need not be up yet.
     pub fn checked_initiator(self, login: &KerberosLogin) -> Result<Initiator, KerberosError> {
         let initiator = self.initiator(login)?;
+
         let ticket = || {
             let of_cache = self.initiator(&KerberosLogin { keytab: None, ..login.clone() })?;
             of_cache.check_credentials().map_err(|error| {
@@ -134,6 +135,7 @@ impl Kerberos {
                 ))
             })
         };
+
         match login.keytab {
             Some(_) => self.acceptor(login).map(drop).or_else(|error| ticket().or(Err(error)))?,
             None => ticket()?,

@@ -17,10 +17,16 @@ type Status = u32;
 /// A credential store: the keytab and the caches, each by its kind and name.
 pub(crate) type Store<'a> = [(&'a CStr, &'a CStr)];
 
-/// `GSS_C_INITIATE`: credentials to log in to others.
+/// `GSS_C_INITIATE`: credentials for the client side.
 const INITIATE: c_int = 1;
-/// `GSS_C_ACCEPT`: credentials to accept logins.
+/// `GSS_C_ACCEPT`: credentials for the server side.
 const ACCEPT: c_int = 2;
+/// `GSS_C_GSS_CODE`: a major status.
+const GSS_CODE: c_int = 1;
+/// `GSS_C_MECH_CODE`: a minor status.
+const MECH_CODE: c_int = 2;
+/// `GSS_C_INDEFINITE`: the longest possible lifetime.
+const INDEFINITE: u32 = u32::MAX;
 /// `KRB5KDC_ERR_PREAUTH_FAILED`.
 const PREAUTH_FAILED: Status = (-1_765_328_360_i32).cast_unsigned();
 
@@ -155,7 +161,7 @@ impl Buffer {
 /// Why a call of the library has failed.
 #[derive(Debug)]
 pub(crate) enum CallError {
-    /// The process is ending, and the library may no longer be used.
+    /// The process is exiting, and the library may no longer be used.
     Exiting,
     /// The cached ticket has expired.
     Expired,
@@ -214,7 +220,7 @@ impl Library {
     /// Returns the functions for some calls.
     ///
     /// # Errors
-    /// The process is ending, and the library may be used no more.
+    /// The process is exiting, and the library may no longer be used.
     pub fn open(&'static self) -> Result<LibraryGuard, CallError> {
         exit_guard::ExitGuard::begin()
             .map(|in_use| LibraryGuard { functions: &self.0, _in_use: in_use })
@@ -257,7 +263,9 @@ impl Functions {
         if major >> 16 == 0 {
             return Ok(());
         }
-        let parts = [(major, 1), (minor, 2)].map(|(status, kind)| self.message(status, kind));
+
+        let parts = [(major, GSS_CODE), (minor, MECH_CODE)]
+            .map(|(status, kind)| self.message(status, kind));
         let text = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
         match minor {
             PREAUTH_FAILED => Err(CallError::KeyRejected(text)),
@@ -266,7 +274,9 @@ impl Functions {
     }
 
     fn message(&self, status: Status, kind: c_int) -> String {
-        let (mut minor, mut more, mut buffer) = (0, 0, Buffer::empty());
+        let mut minor = 0;
+        let mut more = 0;
+        let mut buffer = Buffer::empty();
         // SAFETY: the pointers are to variables that outlive the call.
         unsafe {
             (self.gss_display_status)(
@@ -282,7 +292,8 @@ impl Functions {
     }
 
     pub fn import(&self, name: &str, kind: &Oid) -> Result<Handle, CallError> {
-        let (mut minor, mut handle) = (0, null_mut());
+        let mut minor = 0;
+        let mut handle = null_mut();
         // SAFETY: the pointers are to values that outlive the call.
         let major = unsafe {
             (self.gss_import_name)(
@@ -359,13 +370,15 @@ impl Functions {
             count: store.len() as u32,
             elements: if store.is_empty() { null() } else { store.as_ptr() },
         };
-        let (mut minor, mut credential) = (0, null_mut());
+
+        let mut minor = 0;
+        let mut credential = null_mut();
         // SAFETY: the pointers are to values that outlive the call, or null where that is allowed.
         let major = unsafe {
             (self.gss_acquire_cred_from)(
                 &mut minor,
                 name,
-                u32::MAX,
+                INDEFINITE,
                 &mechanisms,
                 usage,
                 &store,

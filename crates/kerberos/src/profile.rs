@@ -69,17 +69,19 @@ impl Profile {
         uses_dns || lists_kdc
     }
 
-    /// Returns the text for the library, or `None` if it reads the files themselves right.
+    /// Returns the text for the library, or `None` if it reads the original files correctly.
     pub fn rewritten(&self) -> Option<String> {
         self.is_rewritten.then(|| self.lines.join("\n") + "\n")
     }
 
     /// Returns the first value of a key in `[libdefaults]`.
     pub fn libdefaults_value(&self, key: &str) -> Option<&str> {
-        let (mut is_inside, mut depth) = (false, 0_usize);
+        let mut is_inside = false;
+        let mut depth = 0_usize;
         self.lines.iter().find_map(|line| {
             if line.starts_with('[') {
-                (is_inside, depth) = (line.starts_with("[libdefaults]"), 0);
+                is_inside = line.starts_with("[libdefaults]");
+                depth = 0;
             }
             depth += usize::from(line.ends_with('{'));
             depth = depth.saturating_sub(usize::from(line.starts_with('}')));
@@ -91,6 +93,7 @@ impl Profile {
     fn add(&mut self, bytes: &[u8], max_depth: u8) {
         let text = encoding::decode(bytes).replace("\r\n", "\n");
         self.is_rewritten |= encoding::declares_encoding(bytes) || text.contains('\r');
+
         let mut section = None;
         let mut groups = Vec::new();
         for written in text.split(['\n', '\r']) {
@@ -98,6 +101,7 @@ impl Profile {
             if line.is_empty() || line.starts_with(['#', ';']) {
                 continue;
             }
+
             let is_indented = !written.starts_with(line);
             if let Some(title) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
                 let header = format!("[{}]", title.trim().to_ascii_lowercase());
@@ -128,6 +132,7 @@ impl Profile {
                 }
             }
         }
+
         self.close(&groups);
     }
 
@@ -158,9 +163,12 @@ impl Profile {
         if rest.len() < line.len() {
             self.lines.push("{".to_owned());
         }
+
         let (key, value) = rest.split_once('=').unwrap_or((rest, ""));
-        let (key, value) = (key.trim(), value.trim());
+        let key = key.trim();
+        let value = value.trim();
         let unquoted = value.strip_prefix('\'').and_then(|value| value.strip_suffix('\''));
+
         // What follows a `#` or `;` is meant as a comment, and must not become a KDC.
         if key == "kdc" && !value.contains(['#', ';']) && value.contains([' ', '\t', ',', '\'']) {
             let hosts = value.split([' ', '\t', ',', '\'', '"']).filter(|host| !host.is_empty());
@@ -170,6 +178,7 @@ impl Profile {
         } else if !rest.is_empty() {
             self.lines.push(rest.to_owned());
         }
+
         self.is_rewritten |= self.lines[before..] != [line];
     }
 }
@@ -195,15 +204,16 @@ fn included(line: &str) -> Result<Vec<Vec<u8>>, String> {
     let path = Path::new(path.trim());
     let mut paths = vec![path.to_owned()];
     if directive == "includedir" {
-        let is_meant = |name: &str| {
+        let is_included = |name: &str| {
             name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
                 || name.ends_with(".conf") && !name.starts_with('.')
         };
         let entries = std::fs::read_dir(path).map_err(|error| unreadable(path, &error))?.flatten();
-        let entries = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_meant));
+        let entries = entries.filter(|entry| entry.file_name().to_str().is_some_and(is_included));
         paths = entries.map(|entry| entry.path()).filter(|path| !path.is_dir()).collect();
         paths.sort();
     }
+
     paths.iter().map(|path| std::fs::read(path).map_err(|error| unreadable(path, &error))).collect()
 }
 

@@ -100,6 +100,7 @@ impl ReplayCache {
         if self.fingerprints.contains(&entry.fingerprint) {
             return Err("Request is a replay; a ticket was used a second time");
         }
+
         // Evicting an entry early would allow its replay.
         let count = self.client_counts.get(&entry.client).copied().unwrap_or(0);
         if count >= self.max_per_client || self.entries.len() >= self.max_total {
@@ -126,6 +127,7 @@ impl ReplayCache {
                 self.client_counts.remove(&oldest.client);
             }
         }
+
         if self.entries.capacity() > 4 * self.entries.len() {
             self.entries.shrink_to(2 * self.entries.len());
         }
@@ -136,7 +138,9 @@ impl ReplayCache {
     }
 
     fn import(&mut self, exported: &[u8]) {
-        exported.as_chunks().0.iter().for_each(|bytes| self.insert(Entry::from_bytes(*bytes)));
+        for bytes in exported.as_chunks().0 {
+            self.insert(Entry::from_bytes(*bytes));
+        }
     }
 }
 

@@ -75,17 +75,20 @@ impl Settings {
             let copy = || std::fs::read_to_string(file).ok().filter(|_| file.contains(':'));
             rewritten.or_else(copy).and_then(in_memory).unwrap_or_else(|| file.clone())
         }));
+
         let list = list.join(":");
         if std::env::var(VARIABLE).as_deref().unwrap_or(SYSTEM_KRB5_CONF) == list {
             return true;
         }
-        let is_alone = oxkeeper_kernel::threads::is_single_threaded();
-        if is_alone {
+
+        let is_single_threaded = oxkeeper_kernel::threads::is_single_threaded();
+        if is_single_threaded {
             // SAFETY: there is no other thread that could read the environment.
             unsafe { std::env::set_var(VARIABLE, list) };
         }
+
         let is_named = |file: &String| std::env::var(VARIABLE).is_ok_and(|named| named == *file);
-        is_alone || !self.has_realm_and_kdc() && self.file.as_ref().is_none_or(is_named)
+        is_single_threaded || !self.has_realm_and_kdc() && self.file.as_ref().is_none_or(is_named)
     }
 
     /// Like [`Self::apply`], but the library sees later changes of the files only through

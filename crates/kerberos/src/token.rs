@@ -28,6 +28,9 @@ impl<'a> InitialToken<'a> {
         frame.enter(OID)?;
         frame.rest().starts_with(&AP_REQ_TOKEN_ID).then_some(())?;
         frame.position += AP_REQ_TOKEN_ID.len();
+
+        // The ticket is field 3 of the AP-REQ, and its encrypted part is its own field 3. The
+        // authenticator is field 4 of the AP-REQ.
         let mut request = frame.enter(APPLICATION + 14)?.enter(SEQUENCE)?;
         let mut ticket = request.skip_to(3)?.enter(APPLICATION + 1)?.enter(SEQUENCE)?;
         let (key_version, _) = ticket.skip_to(3)?.encrypted_data()?;
@@ -73,6 +76,7 @@ impl<'a> Reader<'a> {
             }
             _ => return None,
         };
+
         let start = self.position + 2 + digit_count;
         let bytes = self.bytes.get(..start.checked_add(length)?)?;
         self.position = bytes.len();
@@ -81,7 +85,9 @@ impl<'a> Reader<'a> {
 
     /// Consumes the fields `[0]` to `[number]`, and returns the content of the last.
     fn skip_to(&mut self, number: u8) -> Option<Self> {
-        (0..number).try_for_each(|skipped| self.enter(FIELD + skipped).map(drop))?;
+        for skipped in 0..number {
+            self.enter(FIELD + skipped)?;
+        }
         self.enter(FIELD + number)
     }
 

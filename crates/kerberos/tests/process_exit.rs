@@ -45,13 +45,17 @@ fn child_process_exits_during_gssapi_calls() {
                     loop {
                         // The library has work at the end of each thread, too.
                         let short = std::thread::spawn(move || {
-                            (0..5).for_each(|_| drop(kerberos.default_realm()))
+                            for _ in 0..5 {
+                                drop(kerberos.default_realm());
+                            }
                         });
                         let _ = ready.send(short.join());
                     }
                 });
             }
-            (0..20).for_each(|_| is_ready.recv().expect("a thread").expect("no panic"));
+            for _ in 0..20 {
+                is_ready.recv().expect("a thread").expect("no panic");
+            }
         }
         _ => {
             // Waits for a KDC that takes the connection and says nothing.
