@@ -12,7 +12,7 @@ use rustls::{ClientConfig, Error, ServerConfig};
 use std::sync::Arc;
 
 pub(crate) struct Configurations {
-    /// With the usual curves, and with all of them.
+    /// One for each list of [`groups::server_preferences`].
     pub server: Option<Arc<[Arc<ServerConfig>]>>,
     pub client: Option<Arc<ClientConfig>>,
 }
@@ -53,19 +53,22 @@ fn server(
 ) -> Result<Arc<[Arc<ServerConfig>]>, Error> {
     let key = Arc::new(SingleCertAndKey::from(key));
     let verifier = verifier.filter(|_| options.client_auth != ClientAuth::None);
-    // Clients keep the state of their sessions, so that after an outage all can resume them. New
-    // stores and CRLs come with new keys for tickets: whoever is not trusted any more cannot
+
+    // Clients keep the state of their sessions, so that after an outage all can resume them.
+    // Reloaded stores and CRLs get new ticket keys, so a client that is no longer trusted cannot
     // resume.
     let ticketer = aws_lc_rs::Ticketer::new()?;
-    let with = |groups| {
+
+    let config_for = |groups| {
         let builder = ServerConfig::builder_with_provider(provider(options, groups))
             .with_protocol_versions(&options.versions)?;
         let builder = match verifier.clone() {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
-            // Without a trust store clients of the port for metrics are not asked: no certificate
-            // would be trusted.
+            // Without a trust store, the metrics port asks for no certificate: none would be
+            // trusted.
             None => builder.with_no_client_auth(),
         };
+
         let mut config = builder.with_cert_resolver(key.clone());
         config.ticketer = Arc::clone(&ticketer);
         // A client has one connection, and needs one ticket.
@@ -74,7 +77,7 @@ fn server(
         config.enable_secret_extraction = true;
         Ok::<_, Error>(Arc::new(config))
     };
-    groups::server_preferences().into_iter().map(with).collect()
+    groups::server_preferences().into_iter().map(config_for).collect()
 }
 
 fn client(
@@ -90,6 +93,7 @@ fn client(
         Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
         None => builder.with_no_client_auth(),
     };
+
     // A resumed session would not check the server's certificate again.
     config.resumption = Resumption::disabled();
     config.enable_secret_extraction = true;

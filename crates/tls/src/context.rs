@@ -34,7 +34,7 @@ pub enum Side {
 pub enum Reload {
     /// The files have not changed.
     Unchanged,
-    /// New connections use the new ones.
+    /// New connections use the reloaded files.
     Done,
     /// Some have changed and cannot be used at present. Their earlier content stays in use, and
     /// they are tried again each time. Reported once for each change.
@@ -101,7 +101,7 @@ impl Context {
         *unpoisoned(self.problems.lock()) = stores.check(options, now);
 
         let mut result = Reload::Unchanged;
-        // A new configuration ends all sessions that can be resumed, so it is not made in vain.
+        // A new configuration invalidates all session tickets, so build one only after a change.
         if outcomes.iter().any(|outcome| matches!(outcome, Reload::Done))
             || stores.choice(now) != self.current().choice
         {
@@ -173,14 +173,14 @@ impl Context {
         self.side
     }
 
-    /// What is left out, without effect or odd, one line each, for the log at the start and after
-    /// [`Reload::Done`].
+    /// Warnings about settings and keys that are ignored or unusual, one line each. Log them at
+    /// startup and after [`Reload::Done`].
     pub fn remarks(&self) -> Vec<String> {
         [self.options.remarks(), &self.current().remarks].concat()
     }
 
-    /// Says that our own certificate should have one of these names, of which the first one is the
-    /// host.
+    /// Adds one of this member's addresses. Our own certificate should have one of `names`, of
+    /// which the first is the configured host.
     pub fn set_local_hostnames(&self, names: Vec<String>) {
         unpoisoned(self.own_hosts.lock()).push(names);
     }

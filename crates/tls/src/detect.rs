@@ -11,9 +11,9 @@ pub enum FirstBytes {
     Unclear,
 }
 
-/// Looks at the first bytes of a connection, which is TLS if it begins with a handshake. Nothing
-/// plain that ZooKeeper's ports take does, so that a plain `ruok` and a plain learner are
-/// recognised by their first byte.
+/// Classifies a connection by its first bytes: it is TLS if it begins with a handshake record (type
+/// 0x16, major version 3). No plaintext protocol on ZooKeeper's ports begins like that, so `ruok`
+/// and a plaintext learner are recognised by their first byte.
 pub fn first_bytes(bytes: &[u8]) -> FirstBytes {
     match bytes {
         [] | [0x16] | [0x16, 3] | [0x16, 3, _] | [0x16, 3, _, _] => FirstBytes::Unclear,

@@ -48,7 +48,7 @@ pub enum Cause {
     NobodyTrusted,
     /// A trust store whose keys are all of kinds that are not supported; the text names one.
     OtherKeys(String),
-    /// The certificate has ended at this time, in seconds since 1970.
+    /// The certificate expired at this time, in seconds since 1970.
     Expired(i64),
     /// The certificate, or that of an issuer, begins at this time, in seconds since 1970.
     NotYetValid(i64),
@@ -67,6 +67,7 @@ impl fmt::Display for OptionError {
             write!(f, "={}", file.display())?;
         }
         write!(f, ": ")?;
+
         match &self.cause {
             Cause::Missing => write!(f, "the option is not set, but is required for TLS"),
             Cause::Value(expected) => write!(f, "invalid value; use {expected}"),

@@ -8,8 +8,8 @@ use oxkeeper_keystore::{Contents, KeyEntry, StoreError, StoreType};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// What a file is recognised by. Symbolic links are followed, since Kubernetes swaps one of a
-/// directory above the files.
+/// The metadata that shows whether a file has changed. Symbolic links are followed, since
+/// Kubernetes updates a secret by swapping the link of a parent directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct FileStamp {
     path: PathBuf,
@@ -66,10 +66,12 @@ impl<T> WatchedFiles<T> {
         if !has_changed && self.problem.is_none() {
             return Reload::Unchanged;
         }
+
         self.stamps = stamps;
         match read(&self.value).map_err(E::into) {
             Ok(value) => {
-                (self.value, self.problem) = (value, None);
+                self.value = value;
+                self.problem = None;
                 Reload::Done
             }
             Err(error) => {
@@ -94,7 +96,7 @@ impl StoreFile {
         OptionError { option: self.option.clone(), file: Some(self.path.clone()), cause }
     }
 
-    /// Something odd, as a line for the log.
+    /// Formats a warning about this store for the log.
     pub fn remark(&self, text: &str) -> String {
         format!("{}={}: {text}", self.option, self.path.display())
     }
@@ -113,22 +115,25 @@ impl StoreFile {
             })
         });
         let saved = saved.transpose()?;
+
         let bytes =
             std::fs::read(&self.path).map_err(|error| self.error(Cause::File(error.kind())))?;
+
         let open = |password: &str| reader(&bytes, password, self.kind);
         let contents = match saved {
             Some(file) => oxkeeper_keystore::with_password_file(&file, open),
             None => open(&self.password.0),
         };
         let contents = contents.map_err(|error| self.error(Cause::Store(error)))?;
+
         remarks.extend(contents.remarks.iter().map(|remark| self.remark(remark)));
         Ok(contents)
     }
 
-    /// The keys that have certificates. What is odd about the store, and no error, is added to
-    /// `remarks`.
+    /// Returns the keys that have certificates, and adds warnings to `remarks`.
     pub fn read_keys(&self, remarks: &mut Vec<String>) -> Result<Vec<KeyEntry>, OptionError> {
         let mut contents = self.read(oxkeeper_keystore::read, remarks)?;
+
         if let Some(path) = &self.key_file {
             let chain = contents.trusted;
             let option = self.option.replace(".location", ".keyLocation");
@@ -137,6 +142,7 @@ impl StoreFile {
             contents.keys.truncate(1);
             contents.keys.first_mut().ok_or_else(|| key_file.error(Cause::NoKey))?.chain = chain;
         }
+
         if contents.has_unused_password {
             remarks.push(
                 self.remark(
@@ -144,6 +150,7 @@ impl StoreFile {
                 ),
             );
         }
+
         contents.keys.retain(|entry| !entry.chain.is_empty());
         Ok(contents.keys)
     }

@@ -6,6 +6,9 @@ use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{ActiveKeyExchange, SharedSecret, SupportedKxGroup};
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 
+/// The first byte of an uncompressed elliptic curve point (SEC 1, 2.3.3).
+const UNCOMPRESSED_POINT: u8 = 4;
+
 /// The curves that a server tries, one list after the other, until the client has one.
 ///
 /// rustls picks a curve by a ranking of its own, in which X25519 comes last. Nearly all clients
@@ -46,7 +49,7 @@ impl ActiveKeyExchange for Exchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
         let invalid = Error::from(PeerMisbehaved::InvalidKeyShare);
         // TLS allows only uncompressed points, and the library takes other forms as well.
-        if peer.first() != Some(&4) {
+        if peer.first() != Some(&UNCOMPRESSED_POINT) {
             return Err(invalid);
         }
         let peer = UnparsedPublicKey::new(&ECDH_P521, peer);

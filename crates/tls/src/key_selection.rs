@@ -14,8 +14,8 @@ use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{SignatureAlgorithm, SupportedCipherSuite};
 use std::sync::Arc;
 
-/// What a certificate is needed for: as `extendedKeyUsage` names it, and whether one may be used
-/// for it.
+/// A purpose of a certificate: its name in `extendedKeyUsage`, and the test whether a certificate
+/// allows it.
 pub(crate) type Purpose = (&'static str, fn(Usage) -> bool);
 
 pub(crate) const SERVER_AUTH: Purpose = ("serverAuth", |usage| usage.server_auth);
@@ -44,7 +44,9 @@ impl Keys {
         side: Side,
         now: i64,
     ) -> Result<Self, OptionError> {
-        let (mut entries, mut remarks, mut first_error) = (Vec::new(), Vec::new(), None);
+        let mut entries = Vec::new();
+        let mut remarks = Vec::new();
+        let mut first_error = None;
         for entry in store.read_keys(&mut remarks)? {
             match load(&entry) {
                 Ok(key) => entries.push(Entry { alias: entry.alias, chain: entry.chain, key }),
@@ -58,6 +60,7 @@ impl Keys {
         if entries.is_empty() {
             return Err(first_error.unwrap_or_else(|| store.error(Cause::NoKey)));
         }
+
         let keys = Self { store: store.clone(), entries, remarks };
         if let [Some(index), _] = keys.choose(side, now) {
             check_suites(options, &keys.entries[index].key)?;
@@ -104,12 +107,14 @@ impl Keys {
         self.choose(side, now).map(|index| index.map(|index| self.chain(index)).unwrap_or_default())
     }
 
-    /// What is odd about the store and the chosen keys, as lines for the log.
+    /// Returns warnings about the store and the chosen keys, for the log.
     pub fn remarks(&self, side: Side, now: i64) -> Vec<String> {
         let mut texts = Vec::new();
         for (index, purpose) in self.choose(side, now).into_iter().zip([SERVER_AUTH, CLIENT_AUTH]) {
             let Some(index) = index else { continue };
-            let (first, chosen) = (&self.entries[0], &self.entries[index]);
+            let first = &self.entries[0];
+            let chosen = &self.entries[index];
+
             if index > 0 {
                 let reason = if first.suits(purpose) {
                     "is expired or not yet valid"
@@ -121,6 +126,7 @@ impl Keys {
                     chosen.alias, first.alias
                 ));
             }
+
             if !chosen.suits(purpose) {
                 texts.push(format!(
                     "certificate {:?} has the wrong key usage, so peers may reject it; reissue it \
@@ -132,6 +138,7 @@ impl Keys {
             }
             texts.extend(chosen.weaknesses());
         }
+
         let mut remarks = self.remarks.clone();
         for remark in texts.iter().map(|text| self.store.remark(text)) {
             if !remarks.contains(&remark) {
@@ -149,7 +156,7 @@ impl Entry {
         suits(usage) && usage.digital_signature
     }
 
-    /// An issuer that has ended does not count, since peers may know its successor.
+    /// An expired issuer does not count, since peers may know its successor.
     fn validity_error(&self, now: i64) -> Option<Cause> {
         let start = self.chain.iter().map(Certificate::not_before).max()?;
         match self.chain[0].not_after() {
@@ -168,11 +175,13 @@ impl Entry {
                 key.bits()
             )
         });
+
         // Nobody checks the signature of a root.
-        let unchecked =
+        let unsupported =
             self.chain.iter().filter(|one| !one.is_issued_by(one) && !is_supported_signature(one));
-        short.into_iter().chain(unchecked.map(|one| {
-            let (subject, name) = (one.subject(), algorithm_name(one.signature_algorithm()));
+        short.into_iter().chain(unsupported.map(|one| {
+            let subject = one.subject();
+            let name = algorithm_name(one.signature_algorithm());
             format!(
                 "certificate {subject:?} is signed with {name}, which Oxkeeper servers and tools \
                  reject; reissue it with SHA-256"
@@ -201,10 +210,12 @@ fn check_suites(options: &Options, key: &LocalSigningKey) -> Result<(), OptionEr
     {
         return Ok(());
     }
+
     if key.public().kind() == KeyKind::RsaPss {
         let remedy = "an RSA-PSS key needs TLSv1.3; enable it, or use another key";
         return Err(options.error("enabledProtocols", Cause::Unsupported(remedy)));
     }
+
     let (own, other, example) = match key.algorithm() {
         SignatureAlgorithm::RSA => ("RSA", "ECDSA", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"),
         _ => ("EC", "RSA", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"),

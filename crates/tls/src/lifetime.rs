@@ -34,8 +34,12 @@ pub struct ValidityPeriod {
 
 impl ValidityPeriod {
     pub(crate) fn of(part: CredentialKind, certificate: &Certificate) -> Self {
-        let (begins, ends) = (certificate.not_before(), certificate.not_after());
-        Self { part, name: certificate.subject(), begins, ends }
+        Self {
+            part,
+            name: certificate.subject(),
+            begins: certificate.not_before(),
+            ends: certificate.not_after(),
+        }
     }
 
     /// Returns one lifetime for each subject, so that a certificate does not count beside its

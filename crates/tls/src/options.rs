@@ -9,7 +9,10 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use std::fmt;
 use std::path::PathBuf;
 
-/// Which options count.
+/// The default of `handshakeDetectionTimeoutMillis`, as in ZooKeeper.
+const DEFAULT_DETECTION_TIMEOUT_MS: u64 = 5000;
+
+/// A group of TLS options with a common prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
     /// `ssl.*`: the client port, and clients themselves.
@@ -60,7 +63,7 @@ pub(crate) struct StoreFile {
     pub path: PathBuf,
     pub kind: Option<StoreType>,
     pub password: Secret,
-    /// Wins over the password, which is in this file.
+    /// A file that contains the password. It takes precedence over `password`.
     pub password_file: Option<PathBuf>,
     /// The file of the private key, if `path` has only the certificates.
     pub key_file: Option<PathBuf>,
@@ -101,8 +104,8 @@ impl RawOptions<'_> {
         (self.lookup)(&format!("{}{name}", self.prefix)).filter(|value| !value.is_empty())
     }
 
-    /// Java reads any other value as false, which would silently drop the protection that "yes"
-    /// asks for.
+    /// Rejects values other than `true` and `false`. Java reads them as false, so "yes" would
+    /// silently disable a security setting.
     fn is_true(&self, name: &str, default: bool) -> Result<bool, OptionError> {
         match self.get(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
             None => Ok(default),
@@ -122,6 +125,7 @@ impl RawOptions<'_> {
         let kind = self.get(&kind_option).map(|kind| kind.parse::<StoreType>()).transpose();
         let kind =
             kind.map_err(|_| self.error(&kind_option, Cause::Value("JKS, PKCS12 or PEM")))?;
+
         Ok(Some(StoreFile {
             option: format!("{}{name}.location", self.prefix),
             kind: kind.or_else(|| StoreType::of_file_name(&path)),
@@ -148,6 +152,7 @@ impl RawOptions<'_> {
     ) -> Result<Vec<&'static SupportedProtocolVersion>, OptionError> {
         const BOTH: [&SupportedProtocolVersion; 2] =
             [&rustls::version::TLS13, &rustls::version::TLS12];
+
         let (name, words) = match (self.list("enabledProtocols"), self.get("protocol")) {
             (Some(words), _) => ("enabledProtocols", words),
             // Java offers only the protocol that is named to clients, and between servers the older
@@ -157,6 +162,7 @@ impl RawOptions<'_> {
             }
             _ => return Ok(BOTH.to_vec()),
         };
+
         let mut versions: Vec<&'static SupportedProtocolVersion> = Vec::new();
         for word in words {
             match word.as_str() {
@@ -167,6 +173,7 @@ impl RawOptions<'_> {
                     .push(format!("{}{name}: ignoring unsupported protocol {word}", self.prefix)),
             }
         }
+
         if versions.is_empty() {
             Err(self.error(name, Cause::Value("TLSv1.3 or TLSv1.2")))
         } else {
@@ -180,6 +187,7 @@ impl RawOptions<'_> {
         remarks: &mut Vec<String>,
     ) -> Result<Vec<SupportedCipherSuite>, OptionError> {
         let Some(words) = self.list("ciphersuites") else { return Ok(suites::all()) };
+
         let mut found = Vec::new();
         for word in words {
             match suites::by_name(&word) {
@@ -190,15 +198,57 @@ impl RawOptions<'_> {
                 )),
             }
         }
+
         if versions.iter().any(|version| {
             found.iter().any(|suite: &SupportedCipherSuite| suite.version() == *version)
         }) {
             return Ok(found);
         }
+
         let remedy = "none of these cipher suites is supported with the enabled protocols; add \
                       TLS_AES_256_GCM_SHA384 for TLSv1.3 or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 \
                       for TLSv1.2";
         Err(self.error("ciphersuites", Cause::Unsupported(remedy)))
+    }
+
+    /// Fails on settings that cannot be honoured, and on a key file without its key store.
+    fn check_supported(&self) -> Result<(), OptionError> {
+        for (name, remedy) in [
+            (
+                "crl",
+                "fetching CRLs from distribution points is not supported; remove the option, and \
+                 set revocationList.location to a CRL file",
+            ),
+            ("ocsp", "OCSP is not supported; remove the option, and use short-lived certificates"),
+        ] {
+            if self.is_true(name, false)? {
+                return Err(self.error(name, Cause::Unsupported(remedy)));
+            }
+        }
+
+        if self.get("context.supplier.class").is_some() {
+            let remedy = "Java classes cannot be loaded; remove the option, and set \
+                          keyStore.location and trustStore.location";
+            return Err(self.error("context.supplier.class", Cause::Unsupported(remedy)));
+        }
+
+        for store in ["keyStore", "client.keyStore"] {
+            let location = format!("{store}.location");
+            if self.get(&format!("{store}.keyLocation")).is_some() && self.get(&location).is_none()
+            {
+                return Err(self.error(&location, Cause::Missing));
+            }
+        }
+        Ok(())
+    }
+
+    fn client_auth(&self) -> Result<ClientAuth, OptionError> {
+        match self.get("clientAuth").map(|value| value.to_ascii_lowercase()).as_deref() {
+            None | Some("need") => Ok(ClientAuth::Need),
+            Some("want") => Ok(ClientAuth::Want),
+            Some("none") => Ok(ClientAuth::None),
+            Some(_) => Err(self.error("clientAuth", Cause::Value("none, want or need"))),
+        }
     }
 }
 
@@ -214,76 +264,47 @@ impl Options {
         fips_mode: bool,
         lookup: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, OptionError> {
-        let texts = RawOptions { prefix: family.prefix(), lookup };
-        for (name, remedy) in [
-            (
-                "crl",
-                "fetching CRLs from distribution points is not supported; remove the option, and \
-                 set revocationList.location to a CRL file",
-            ),
-            ("ocsp", "OCSP is not supported; remove the option, and use short-lived certificates"),
-        ] {
-            if texts.is_true(name, false)? {
-                return Err(texts.error(name, Cause::Unsupported(remedy)));
-            }
-        }
-        if texts.get("context.supplier.class").is_some() {
-            let remedy = "Java classes cannot be loaded; remove the option, and set \
-                          keyStore.location and trustStore.location";
-            return Err(texts.error("context.supplier.class", Cause::Unsupported(remedy)));
-        }
-        for store in ["keyStore", "client.keyStore"] {
-            let location = format!("{store}.location");
-            if texts.get(&format!("{store}.keyLocation")).is_some()
-                && texts.get(&location).is_none()
-            {
-                return Err(texts.error(&location, Cause::Missing));
-            }
-        }
+        let raw = RawOptions { prefix: family.prefix(), lookup };
+        raw.check_supported()?;
+
         let mut remarks = Vec::new();
-        if texts.is_true("allowReverseDnsLookup", false)? {
+        if raw.is_true("allowReverseDnsLookup", false)? {
             remarks.push(format!(
                 "{}allowReverseDnsLookup has no effect: hostname verification does not trust \
                  reverse DNS",
-                texts.prefix
+                raw.prefix
             ));
         }
-        let client_auth =
-            match texts.get("clientAuth").map(|value| value.to_ascii_lowercase()).as_deref() {
-                None | Some("need") => ClientAuth::Need,
-                Some("want") => ClientAuth::Want,
-                Some("none") => ClientAuth::None,
-                Some(_) => {
-                    return Err(texts.error("clientAuth", Cause::Value("none, want or need")));
-                }
-            };
+
+        let client_auth = raw.client_auth()?;
         let checks_names =
-            texts.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
-        let reports_servers = texts.is_true("hostnameVerification", true)?;
-        let reports_clients =
-            reports_servers && texts.is_true("clientHostnameVerification", true)?;
-        let versions = texts.versions(family, &mut remarks)?;
-        let detection_timeout_ms = texts
+            raw.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
+        let reports_servers = raw.is_true("hostnameVerification", true)?;
+        let reports_clients = reports_servers && raw.is_true("clientHostnameVerification", true)?;
+
+        let versions = raw.versions(family, &mut remarks)?;
+        let detection_timeout_ms = raw
             .get("handshakeDetectionTimeoutMillis")
             .and_then(|text| text.parse().ok())
             .filter(|&ms| ms > 0);
+
         Ok(Self {
             family,
-            key_store: texts.store("keyStore")?,
-            client_key_store: texts.store("client.keyStore")?,
-            trust_store: texts.store("trustStore")?,
-            server_trust_store: texts.store("server.trustStore")?,
-            revocation_lists: texts.get("revocationList.location").map(PathBuf::from),
-            suites: texts.suites(&versions, &mut remarks)?,
+            key_store: raw.store("keyStore")?,
+            client_key_store: raw.store("client.keyStore")?,
+            trust_store: raw.store("trustStore")?,
+            server_trust_store: raw.store("server.trustStore")?,
+            revocation_lists: raw.get("revocationList.location").map(PathBuf::from),
+            suites: raw.suites(&versions, &mut remarks)?,
             versions,
             client_auth,
             verifies_server_hostname: checks_names,
-            verifies_client_hostname: texts
+            verifies_client_hostname: raw
                 .is_true("clientHostnameVerification", family == Family::Quorum)?
                 && checks_names,
             reports_hostnames: [reports_servers, reports_clients],
             has_outgoing_tls: true,
-            detection_timeout_ms: detection_timeout_ms.unwrap_or(5000),
+            detection_timeout_ms: detection_timeout_ms.unwrap_or(DEFAULT_DETECTION_TIMEOUT_MS),
             remarks,
         })
     }
@@ -322,8 +343,8 @@ impl Options {
         self.family
     }
 
-    /// How long a port between servers waits for the first bytes before it takes a peer for a plain
-    /// one.
+    /// How long a quorum or election port waits for the first bytes before it treats a connection
+    /// as plaintext.
     pub fn detection_timeout_ms(&self) -> u64 {
         self.detection_timeout_ms
     }
@@ -368,7 +389,7 @@ impl Options {
         OptionError { option: format!("{}{name}", self.family.prefix()), file: None, cause }
     }
 
-    /// What is left out or without effect, one line each.
+    /// Warnings about ignored settings, one line each.
     pub(crate) fn remarks(&self) -> &[String] {
         &self.remarks
     }

@@ -21,9 +21,9 @@ use std::io;
 
 /// Type, version and length.
 const HEADER_BYTES: usize = 5;
-/// The most data in one record.
+/// The maximum plaintext length of a record.
 const MAX_DATA: usize = 16_384;
-/// The longest record behind its header: TLS 1.2 allows more than 1.3.
+/// The maximum length of a record without its header. TLS 1.2 allows more than 1.3.
 const MAX_BODY: usize = MAX_DATA + 2048;
 /// Records without data in a row, which cost us time and the peer nothing. OpenSSL allows as many.
 const MAX_EMPTY_RECORDS: u32 = 32;
@@ -68,7 +68,7 @@ pub struct Records {
     keys: Keys,
     decrypter: Box<dyn MessageDecrypter>,
     encrypter: Box<dyn MessageEncrypter>,
-    /// Numbers of the next records.
+    /// The sequence numbers of the next records.
     received: u64,
     sent: u64,
     /// Data that the current key has encrypted.
@@ -77,7 +77,7 @@ pub struct Records {
     /// Bytes of a session ticket that are still to come. We never resume a session.
     ticket_bytes: usize,
     owes_key_update: bool,
-    /// Where the frames end that are sent, if each has records of its own.
+    /// Tracks the outgoing frames, if each must begin a new record.
     frames: Option<Frames>,
 }
 
@@ -102,8 +102,10 @@ impl Frames {
             if self.known < self.length.len() {
                 return head;
             }
-            (self.left, self.known) = (u32::from_be_bytes(self.length) as usize, 0);
+            self.left = u32::from_be_bytes(self.length) as usize;
+            self.known = 0;
         }
+
         let body = self.left.min(data.len() - head);
         self.left -= body;
         head + body
@@ -113,7 +115,9 @@ impl Frames {
 impl Records {
     pub(crate) fn new(secrets: ExtractedSecrets, keys: Keys) -> Self {
         let suite = keys.suite();
-        let ((received, rx), (sent, tx)) = (secrets.rx, secrets.tx);
+        let (received, rx) = secrets.rx;
+        let (sent, tx) = secrets.tx;
+
         let mut encrypter = encrypter(suite, tx);
         if sent > 0 {
             // AWS-LC refuses nonces that do not increase, and works out a record's number by
@@ -121,10 +125,12 @@ impl Records {
             // that record, so this cipher would fail at some later one. An empty record 0 sets it
             // right. Its nonce has been used, so it must never be sent. If this fails, so does a
             // later record, which ends the connection.
-            let (typ, version) = (ContentType::ApplicationData, ProtocolVersion::TLSv1_2);
+            let typ = ContentType::ApplicationData;
+            let version = ProtocolVersion::TLSv1_2;
             let payload = OutboundChunks::new_empty();
             let _ = encrypter.encrypt(OutboundPlainMessage { typ, version, payload }, 0);
         }
+
         Self {
             decrypter: decrypter(suite, rx),
             encrypter,
@@ -148,20 +154,17 @@ impl Records {
         self
     }
 
-    fn is_newest(&self) -> bool {
+    fn is_tls13(&self) -> bool {
         matches!(self.keys.suite(), SupportedCipherSuite::Tls13(_))
     }
 
-    /// Decrypts one record. Its data then begin behind the place of the header; their length is
-    /// returned.
+    /// Decrypts one record in place.
     fn open_record(&mut self, record: &mut [u8]) -> Result<Content, Error> {
-        let (kind, version) = (
-            ContentType::from(record[0]),
-            ProtocolVersion::from(u16::from_be_bytes([record[1], record[2]])),
-        );
+        let kind = ContentType::from(record[0]);
+        let version = ProtocolVersion::from(u16::from_be_bytes([record[1], record[2]]));
         // The TLS 1.3 ciphers authenticate this constant header instead of the received one.
         if (kind != ContentType::ApplicationData || version != ProtocolVersion::TLSv1_2)
-            && self.is_newest()
+            && self.is_tls13()
         {
             return Err(Error::DecryptError);
         }
@@ -172,27 +175,30 @@ impl Records {
             .decrypter
             .decrypt(InboundOpaqueMessage::new(kind, version, body), self.received)?;
         self.received += 1;
+
         if message.typ == ContentType::ApplicationData && !message.payload.is_empty() {
             self.empty_records = 0;
             let offset = HEADER_BYTES + message.payload.as_ptr().addr() - start;
             return Ok(Content::Data { offset, length: message.payload.len() });
         }
+
         self.empty_records += 1;
         if self.empty_records > MAX_EMPTY_RECORDS {
             return Err(PeerMisbehaved::TooManyEmptyFragments.into());
         }
+
         match (message.typ, message.payload) {
             (ContentType::ApplicationData, _) => Ok(Content::Nothing),
-            // In TLS 1.2 other warnings may be ignored, and nobody sends them.
+            // close_notify. In TLS 1.2 other warnings may be ignored, and nobody sends them.
             (ContentType::Alert, &[_, 0]) => Ok(Content::End),
             (ContentType::Alert, &[_, description]) => {
                 Err(Error::AlertReceived(AlertDescription::from(description)))
             }
-            (ContentType::Handshake, payload) if self.is_newest() && !payload.is_empty() => {
+            (ContentType::Handshake, payload) if self.is_tls13() && !payload.is_empty() => {
                 let payload = payload.to_vec();
                 self.take_handshake(&payload).map(|()| Content::Nothing)
             }
-            // Above all a client that wants to negotiate again.
+            // Typically a client that attempts renegotiation.
             _ => Err(Error::InappropriateMessage {
                 expect_types: vec![ContentType::ApplicationData],
                 got_type: message.typ,
@@ -206,13 +212,14 @@ impl Records {
             let rest_of_ticket = self.ticket_bytes.min(payload.len());
             self.ticket_bytes -= rest_of_ticket;
             payload = &payload[rest_of_ticket..];
+
             match payload {
                 [] => return Ok(()),
                 // New keys begin with the next record.
                 &[KEY_UPDATE, 0, 0, 1, wants_ours @ 0..=1] => {
                     let (first, secrets) = self.keys.next_for_receiving()?;
-                    (self.received, self.decrypter) =
-                        (first, decrypter(self.keys.suite(), secrets));
+                    self.decrypter = decrypter(self.keys.suite(), secrets);
+                    self.received = first;
                     self.owes_key_update |= wants_ours == 1;
                     return Ok(());
                 }
@@ -242,6 +249,7 @@ impl Records {
         let sealed = self.encrypter.encrypt(message, self.sent)?.encode();
         self.sent += 1;
         self.sealed_bytes += data.len() as u64;
+
         if records.capacity() == 0 {
             *records = sealed;
         } else {
@@ -254,29 +262,40 @@ impl Records {
     fn replace_key(&mut self, records: &mut Vec<u8>) -> Result<(), Error> {
         self.seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0], records)?;
         let (first, secrets) = self.keys.next_for_sending()?;
-        (self.sent, self.encrypter) = (first, encrypter(self.keys.suite(), secrets));
-        (self.sealed_bytes, self.owes_key_update) = (0, false);
+        self.encrypter = encrypter(self.keys.suite(), secrets);
+        self.sent = first;
+        self.sealed_bytes = 0;
+        self.owes_key_update = false;
         Ok(())
     }
 }
 
+/// What a decrypted record contains.
 enum Content {
-    Data { offset: usize, length: usize },
+    /// Application data at this position in the record.
+    Data {
+        offset: usize,
+        length: usize,
+    },
     Nothing,
+    /// The peer's close_notify.
     End,
 }
 
 impl RecordLayer for Records {
     fn open(&mut self, bytes: &mut [u8]) -> io::Result<Decrypted> {
-        let (mut at, mut data) = (0, 0);
+        // Plaintext is moved to the front of `bytes`, where `data` counts it.
+        let mut at = 0;
+        let mut data = 0;
         while let Some(header) = bytes[at..].first_chunk::<HEADER_BYTES>() {
             let length = usize::from(u16::from_be_bytes([header[3], header[4]]));
             if length > MAX_BODY {
-                return Err(broken(InvalidMessage::MessageTooLarge.into()));
+                return Err(protocol_error(InvalidMessage::MessageTooLarge.into()));
             }
+
             let end = at + HEADER_BYTES + length;
             let Some(record) = bytes.get_mut(at..end) else { break };
-            match self.open_record(record).map_err(broken)? {
+            match self.open_record(record).map_err(protocol_error)? {
                 Content::Data { offset, length } => {
                     bytes.copy_within(at + offset..at + offset + length, data);
                     data += length;
@@ -286,29 +305,33 @@ impl RecordLayer for Records {
             }
             at = end;
         }
+
         Ok(Decrypted { data, incomplete: bytes.len() - at, has_ended: false })
     }
 
     fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
-        if self.owes_key_update || (self.sealed_bytes >= KEY_LIFE_BYTES && self.is_newest()) {
-            self.replace_key(records).map_err(broken)?;
+        if self.owes_key_update || (self.sealed_bytes >= KEY_LIFE_BYTES && self.is_tls13()) {
+            self.replace_key(records).map_err(protocol_error)?;
         }
-        // TLS 1.2 has no new keys. The peer connects again.
+        // TLS 1.2 has no key updates, so the peer has to reconnect.
         if self.sealed_bytes >= KEY_LIFE_BYTES * 2 {
-            return Err(broken(Error::EncryptError));
+            return Err(protocol_error(Error::EncryptError));
         }
+
         let mut rest = data;
         while !rest.is_empty() {
-            let data;
-            (data, rest) =
-                rest.split_at(self.frames.as_mut().map_or(rest.len(), |frames| frames.pass(rest)));
+            let length = self.frames.as_mut().map_or(rest.len(), |frames| frames.pass(rest));
+            let (data, after) = rest.split_at(length);
+            rest = after;
             if !rest.is_empty() {
                 // Room for all records, which are small, at once.
                 records.reserve(data.len() + rest.len() + rest.len() / 4);
             }
-            data.chunks(MAX_DATA)
-                .try_for_each(|data| self.seal_record(ContentType::ApplicationData, data, records))
-                .map_err(broken)?;
+
+            for chunk in data.chunks(MAX_DATA) {
+                self.seal_record(ContentType::ApplicationData, chunk, records)
+                    .map_err(protocol_error)?;
+            }
         }
         Ok(())
     }
@@ -319,7 +342,7 @@ impl RecordLayer for Records {
     }
 }
 
-fn broken(error: Error) -> io::Error {
+fn protocol_error(error: Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, SessionError::Protocol(error))
 }
 
@@ -327,7 +350,7 @@ fn encrypter(
     suite: SupportedCipherSuite,
     secrets: ConnectionTrafficSecrets,
 ) -> Box<dyn MessageEncrypter> {
-    let (key, iv) = parts(secrets);
+    let (key, iv) = key_and_iv(secrets);
     match suite {
         SupportedCipherSuite::Tls13(suite) => suite.aead_alg.encrypter(key, iv),
         SupportedCipherSuite::Tls12(suite) => {
@@ -342,7 +365,7 @@ fn decrypter(
     suite: SupportedCipherSuite,
     secrets: ConnectionTrafficSecrets,
 ) -> Box<dyn MessageDecrypter> {
-    let (key, iv) = parts(secrets);
+    let (key, iv) = key_and_iv(secrets);
     match suite {
         SupportedCipherSuite::Tls13(suite) => suite.aead_alg.decrypter(key, iv),
         SupportedCipherSuite::Tls12(suite) => suite
@@ -351,7 +374,7 @@ fn decrypter(
     }
 }
 
-fn parts(
+fn key_and_iv(
     secrets: ConnectionTrafficSecrets,
 ) -> (rustls::crypto::cipher::AeadKey, rustls::crypto::cipher::Iv) {
     match secrets {

@@ -21,7 +21,7 @@ pub(crate) enum Refusal {
          reissue it with keyUsage=digitalSignature"
     )]
     NoSignatures,
-    /// An issuer that is no authority.
+    /// An issuer that is not a CA.
     #[error(
         "an issuer of the peer's certificate is not a valid CA; it needs basicConstraints=CA:TRUE, \
          and keyCertSign if it has a keyUsage extension"

@@ -38,7 +38,7 @@ struct List {
 }
 
 impl List {
-    fn is_by(&self, issuer: &ParsedCertificate) -> bool {
+    fn is_signed_by_issuer(&self, issuer: &ParsedCertificate) -> bool {
         let key = self.content.has_issuer(&issuer.x509).then(|| issuer.x509.key());
         let Some(key) = key.flatten() else { return false };
         match self.signer.get() {
@@ -64,16 +64,18 @@ enum Status {
 
 impl Status {
     fn of<'a>(certificate: &Certificate, lists: impl Iterator<Item = &'a List>) -> Self {
-        let (mut covered, mut is_listed_elsewhere) = (RevocationReasons::NONE, false);
+        let mut covered = RevocationReasons::NONE;
+        let mut is_listed_elsewhere = false;
         for List { content, .. } in lists {
-            let (reasons, is_listed) =
-                (content.coverage(certificate), content.is_revoked(certificate));
+            let reasons = content.coverage(certificate);
+            let is_listed = content.is_revoked(certificate);
             if is_listed && reasons != RevocationReasons::NONE {
                 return Self::Revoked;
             }
             covered = covered | reasons;
             is_listed_elsewhere |= is_listed;
         }
+
         match covered {
             RevocationReasons::ALL => Self::Good,
             // A CA is accepted with an undetermined status. That must not apply to one that its
@@ -96,17 +98,19 @@ impl Revocations {
             ..options.error("revocationList.location", cause)
         };
         let unusable = |text| failed(Cause::RevocationList(text));
+
         let bytes = std::fs::read(&file).map_err(|error| failed(Cause::File(error.kind())))?;
         let mut lists = Vec::new();
         for content in decode_revocation_lists(&bytes).ok_or_else(|| unusable(NO_CRL))? {
             if content.has_unsupported_critical_extension() {
                 return Err(unusable(UNSUPPORTED_CRITICAL_EXTENSION));
             }
+
             let list = List { content, signer: OnceLock::new() };
-            // The list of an intermediate authority is checked when a peer sends its certificate.
+            // The CRL of an intermediate CA is checked when a peer sends that CA's certificate.
             let trusted = anchors.iter().copied().flat_map(TrustAnchors::certificates);
             let mut named = trusted.filter(|it| list.content.has_issuer(&it.x509)).peekable();
-            if named.peek().is_some() && !named.any(|issuer| list.is_by(issuer)) {
+            if named.peek().is_some() && !named.any(|issuer| list.is_signed_by_issuer(issuer)) {
                 return Err(unusable(OTHER_SIGNER));
             }
             lists.push(list);
@@ -118,7 +122,8 @@ impl Revocations {
     /// since the key of a root is often kept offline.
     pub fn check(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
         for (index, pair) in path.windows(2).enumerate() {
-            let mut lists = self.lists.iter().filter(|list| list.is_by(pair[1])).peekable();
+            let mut lists =
+                self.lists.iter().filter(|list| list.is_signed_by_issuer(pair[1])).peekable();
             if index == 0 && lists.peek().is_none() {
                 return Err(Refusal::NoRevocationList(pair[1].fields.subject()).into());
             }
@@ -130,7 +135,8 @@ impl Revocations {
                 Status::Good | Status::Undetermined => {}
             }
         }
-        // An intermediate authority may be in the trust store beside the root that has revoked it.
+
+        // An intermediate CA may be in the trust store beside the root that has revoked it.
         match path.last() {
             Some(anchor) if self.is_revoked(anchor) => Err(CertificateError::Revoked.into()),
             _ => Ok(()),
@@ -153,6 +159,7 @@ impl Revocations {
             let known = newest.entry((content.issuer(), content.scope())).or_insert(updates);
             *known = updates.max(*known);
         }
+
         let lifetime = |(begins, ends)| ValidityPeriod {
             part: CredentialKind::RevocationList,
             name: self.file.display().to_string(),
@@ -163,12 +170,13 @@ impl Revocations {
     }
 }
 
-/// Decodes all CRLs of a file in PEM or DER form, or none.
+/// Decodes all CRLs of a file in PEM or DER form. Returns `None` if any is corrupt.
 pub fn decode_revocation_lists(bytes: &[u8]) -> Option<Vec<RevocationList>> {
     // The reader of PEM skips a block that does not begin its line, as after a byte order mark or
     // in files that were joined without a line end. So each block is cut out for it.
     let find = |text: &[u8], word: &[u8]| text.windows(word.len()).position(|part| part == word);
-    let (mut rest, mut lists) = (bytes, Vec::new());
+    let mut rest = bytes;
+    let mut lists = Vec::new();
     while let Some(start) = find(rest, BEGIN) {
         rest = &rest[start..];
         let end = find(&rest[1..], BEGIN).map_or(rest.len(), |next| next + 1);
@@ -176,5 +184,6 @@ pub fn decode_revocation_lists(bytes: &[u8]) -> Option<Vec<RevocationList>> {
         lists.push(RevocationList::from_der(&der)?);
         rest = &rest[end..];
     }
+
     if lists.is_empty() { Some(vec![RevocationList::from_der(bytes)?]) } else { Some(lists) }
 }

@@ -76,6 +76,7 @@ impl LocalSigningKey {
         // SHA-512 with its salt.
         let is_limited =
             own == KeyKind::RsaPss || own == KeyKind::Rsa && key.public().bits() < 2048;
+
         let schemes: Vec<_> = SCHEMES
             .iter()
             .filter(|(_, kind, method)| {
@@ -83,6 +84,7 @@ impl LocalSigningKey {
             })
             .map(|&(scheme, _, method)| (scheme, method))
             .collect();
+
         (is_supported(key.public()) && !schemes.is_empty())
             .then(|| Self { key: Arc::new(key), schemes })
     }
@@ -95,7 +97,7 @@ impl LocalSigningKey {
 impl SigningKey for LocalSigningKey {
     fn choose_scheme(&self, offered: &[Scheme]) -> Option<Box<dyn Signer>> {
         let &(scheme, method) = self.schemes.iter().find(|(scheme, _)| offered.contains(scheme))?;
-        Some(Box::new(Chosen { key: Arc::clone(&self.key), scheme, method }))
+        Some(Box::new(SchemeSigner { key: Arc::clone(&self.key), scheme, method }))
     }
 
     fn algorithm(&self) -> SignatureAlgorithm {
@@ -113,13 +115,13 @@ impl fmt::Debug for LocalSigningKey {
     }
 }
 
-struct Chosen {
+struct SchemeSigner {
     key: Arc<PrivateKey>,
     scheme: Scheme,
     method: SignatureMethod,
 }
 
-impl Signer for Chosen {
+impl Signer for SchemeSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let signature = self.key.sign(self.method, message);
         signature
@@ -131,7 +133,7 @@ impl Signer for Chosen {
     }
 }
 
-impl fmt::Debug for Chosen {
+impl fmt::Debug for SchemeSigner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.scheme.fmt(f)
     }

@@ -24,7 +24,7 @@ const MAX_WAITING: usize = 96 * 1024;
 /// The longest beginning of a client's first message that is kept for a [`SecondTry`].
 const MAX_HELLO: usize = 32 * 1024;
 
-/// What a port takes.
+/// Which connections a port accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortMode {
     /// Only TLS.
@@ -33,7 +33,7 @@ pub enum PortMode {
     Either,
 }
 
-/// How far a session is.
+/// The state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// The first bytes do not tell yet whether this is TLS. Only on [`PortMode::Either`].
@@ -51,12 +51,12 @@ pub enum Phase {
     Failed,
 }
 
-/// Why a connection has to be closed. What is in `unsent` should be sent before: it tells the peer.
+/// Why a connection must be closed. Send `unsent` first: it may contain an alert for the peer.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum SessionError {
-    /// The peer speaks no TLS, and this port takes nothing else.
+    /// The peer sent plaintext, but this port requires TLS.
     NotTls,
-    /// Broken rules, refused certificates, or an alert of the peer.
+    /// A protocol violation, a rejected certificate, or an alert from the peer.
     Protocol(rustls::Error),
     /// The peer's certificate is for other hosts.
     OtherHost {
@@ -70,7 +70,7 @@ pub enum SessionError {
         /// Who the certificate is for.
         subject: String,
     },
-    /// A handshake message in more parts than any program sends.
+    /// A handshake message has more fragments than any TLS library sends.
     TooLong,
 }
 
@@ -244,15 +244,17 @@ impl Session {
         plain: &mut Vec<u8>,
         unsent: &mut Vec<u8>,
     ) -> Result<Phase, SessionError> {
-        let before = (plain.len(), unsent.len());
+        let plain_before = plain.len();
+        let unsent_before = unsent.len();
+
         let result = self.take(received, plain, unsent);
         if let Err(error) = &result {
             // Discard all data of a refused peer, even what came in the same packet as its
             // handshake.
-            plain.truncate(before.0);
+            plain.truncate(plain_before);
             if !matches!(error, SessionError::Protocol(_)) {
                 // There is no alert, and the rest would complete the handshake.
-                unsent.truncate(before.1);
+                unsent.truncate(unsent_before);
             }
             self.phase = Phase::Failed;
         }
@@ -330,18 +332,18 @@ impl Session {
                     FirstBytes::Tls => {
                         self.phase = Phase::Handshake;
                         let mut received = std::mem::take(&mut self.waiting);
-                        self.greet(&mut received, plain, unsent)?;
+                        self.handshake(&mut received, plain, unsent)?;
                     }
                 }
             }
-            Phase::Handshake => self.greet(received, plain, unsent)?,
+            Phase::Handshake => self.handshake(received, plain, unsent)?,
             Phase::Open => self.decrypt(received, plain, unsent)?,
         }
         Ok(self.phase)
     }
 
-    /// Goes on with the handshake, and makes the [`SecondTry`] if the client needs it.
-    fn greet(
+    /// Continues the handshake, and makes the [`SecondTry`] if the client needs it.
+    fn handshake(
         &mut self,
         received: &mut [u8],
         plain: &mut Vec<u8>,
@@ -350,8 +352,10 @@ impl Session {
         let Some(mut second) = self.second_try.take() else {
             return self.decrypt(received, plain, unsent);
         };
+
         second.received.reserve_exact(received.len());
         second.received.extend_from_slice(received);
+
         let before = unsent.len();
         let no_curve = Err(SessionError::Protocol(PeerIncompatible::NoKxGroupsInCommon.into()));
         let mut result = self.decrypt(received, plain, unsent);
@@ -364,6 +368,7 @@ impl Session {
             self.waiting = Vec::new();
             result = self.decrypt(&mut second.received.clone(), plain, unsent);
         }
+
         let is_needed = unsent.len() == before && second.received.len() <= MAX_HELLO;
         self.second_try = is_needed.then_some(second);
         result
@@ -392,16 +397,19 @@ impl Session {
             waiting.extend_from_slice(received);
             &mut waiting[..]
         };
+
         let (used, has_ended) = match &mut *self.machine {
             Machine::Server(server) => advance(server, input, plain, unsent),
             Machine::Client(client) => advance(client, input, plain, unsent),
         }
         .map_err(SessionError::Protocol)?;
+
         let rest = &input[used..];
         if rest.len() > MAX_WAITING {
             return Err(SessionError::TooLong);
         }
         self.waiting = rest.to_vec();
+
         if self.phase == Phase::Handshake && !self.machine.common().is_handshaking() {
             self.check_peer()?;
             self.phase = Phase::Open;
@@ -420,6 +428,7 @@ impl Session {
         {
             return Err(SessionError::Dates { subject: peer.subject() });
         }
+
         let Some(names) = &self.names else { return Ok(()) };
         if self.on_mismatch.admit(&peer, names) {
             Ok(())
@@ -434,7 +443,7 @@ impl Session {
         unsent: &mut Vec<u8>,
         write: impl FnMut(&mut dyn Traffic, &mut [u8]) -> Result<usize, EncryptError>,
     ) -> Result<(), SessionError> {
-        // The library looks again at what it has left.
+        // rustls expects its unprocessed input with every call.
         match &mut *self.machine {
             Machine::Server(server) => {
                 write_traffic(server, &mut self.waiting, size, unsent, write)
@@ -505,8 +514,8 @@ impl<Data> Traffic for WriteTraffic<'_, Data> {
     }
 }
 
-/// Goes on until more bytes are needed. Tells how many were used, and whether the peer has closed
-/// its side.
+/// Processes `input` until more is needed. Returns the number of bytes consumed, and whether the
+/// peer has closed its side.
 fn advance<C: Connection>(
     connection: &mut C,
     input: &mut [u8],
@@ -549,6 +558,7 @@ fn advance<C: Connection>(
                 return Err(error);
             }
         }
+
         used += discard;
         if is_blocked {
             return Ok((used, false));
@@ -556,7 +566,7 @@ fn advance<C: Connection>(
     }
 }
 
-/// Appends a message whose size the library tells when it is given no room.
+/// Appends a message to `unsent`. A first call with an empty buffer makes rustls report the size.
 fn encode(unsent: &mut Vec<u8>, mut write: impl FnMut(&mut [u8]) -> Result<usize, EncodeError>) {
     if let Err(EncodeError::InsufficientSize(size)) = write(&mut []) {
         let start = unsent.len();

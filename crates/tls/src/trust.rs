@@ -25,8 +25,8 @@ const MAX_CERTIFICATES: usize = 16;
 /// Bounds the search for a path, in which each issuer that is tried is a step. Certificates that
 /// all have one name can be put in very many orders.
 const MAX_STEPS: usize = 64;
-/// A larger trust store is taken for a bundle of public CAs, of which some have always ended. Only
-/// its certificates that are in use have their dates reported.
+/// A larger trust store is assumed to be a bundle of public CAs, some of which have always expired.
+/// Only its certificates that are in use have their dates reported.
 const MAX_REPORTED_ANCHORS: usize = 20;
 
 /// A certificate in both of its decoded forms.
@@ -72,6 +72,7 @@ impl TrustAnchors {
             if side == Side::Server {
                 return Ok(None);
             }
+
             let file = SYSTEM_CA_BUNDLES.iter().find_map(|path| std::fs::read(path).ok());
             let found = oxkeeper_keystore::read(&file.unwrap_or_default(), "", None);
             for certificate in found.unwrap_or_default().trusted {
@@ -79,6 +80,7 @@ impl TrustAnchors {
             }
             return Ok(Some(Arc::new(anchors)));
         };
+
         let mut cause = Cause::NobodyTrusted;
         for certificate in
             store.read(oxkeeper_keystore::read_trusted, &mut anchors.remarks)?.trusted
@@ -93,6 +95,7 @@ impl TrustAnchors {
                 cause = Cause::OtherKeys(name);
             }
         }
+
         if anchors.all.is_empty() { Err(store.error(cause)) } else { Ok(Some(Arc::new(anchors))) }
     }
 
@@ -138,6 +141,7 @@ impl ChainValidator {
         if others.len() >= MAX_CERTIFICATES {
             return Err(Refusal::TooManyCertificates(MAX_CERTIFICATES).into());
         }
+
         let leaf = ParsedCertificate::from_peer_der(leaf).ok_or(CertificateError::BadEncoding)?;
         if let Some(entry) = self.anchors.entry_of(&leaf.fields) {
             // Java looks neither at the dates nor at the purposes of such a certificate.
@@ -147,12 +151,14 @@ impl ChainValidator {
             entry.is_used.store(true, Ordering::Relaxed);
             return Ok(leaf);
         }
+
         let others: Vec<ParsedCertificate> =
             others.iter().filter_map(|der| ParsedCertificate::from_peer_der(der)).collect();
         let mut search = Search { trust: self, others: &others, now, steps: 0, refusal: None };
         if !search.extend(&mut vec![&leaf]) {
             return Err(search.refusal.unwrap_or_else(|| CertificateError::UnknownIssuer.into()));
         }
+
         // Java asks for a purpose only in the peer's own certificate.
         let usage = leaf.fields.usage();
         if !suits(usage) {
@@ -210,14 +216,16 @@ impl<'a> Search<'a> {
             {
                 continue;
             }
+
             match self.validate(&[&path[..], &[&anchor.certificate]].concat()) {
                 Ok(()) => {
                     anchor.is_used.store(true, Ordering::Relaxed);
                     return true;
                 }
-                Err(error) => self.note(error),
+                Err(error) => self.record_refusal(error),
             }
         }
+
         for issuer in self.others.iter().filter(|other| is_issuer(other)) {
             if path.iter().any(|used| std::ptr::eq(*used, issuer)) || !self.take_step() {
                 continue;
@@ -236,8 +244,8 @@ impl<'a> Search<'a> {
         self.steps <= MAX_STEPS
     }
 
-    /// Keeps the first reason, unless it only says that a namesake of the issuer was tried.
-    fn note(&mut self, error: Error) {
+    /// Keeps the first reason, unless it only says that another CA of the same name was tried.
+    fn record_refusal(&mut self, error: Error) {
         let is_namesake = |error: &Error| match error {
             Error::InvalidCertificate(CertificateError::Other(other)) => {
                 matches!(other.0.downcast_ref(), Some(Refusal::Signature(_)))
@@ -253,12 +261,14 @@ impl<'a> Search<'a> {
         if path[1..].iter().any(|issuer| !issuer.x509.is_ca()) {
             return Err(Refusal::IssuerNotCa.into());
         }
+
         if let Some(ParsedCertificate { fields, .. }) =
             path.iter().find(|one| !one.has_supported_key())
         {
             let algorithm = algorithm_name(fields.key_algorithm());
             return Err(Refusal::Key { subject: fields.subject(), algorithm }.into());
         }
+
         let certificates: Vec<_> = path.iter().map(|one| &one.x509).collect();
         x509::validate(&certificates, self.now)
             .map_err(|PathError { index, fault }| refusal(&path[index].fields, fault, self.now))?;
@@ -271,7 +281,9 @@ fn refusal(certificate: &Certificate, fault: Fault, now: i64) -> Error {
     let unix = |seconds: i64| {
         UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
     };
-    let (subject, time) = (certificate.subject(), unix(now));
+    let subject = certificate.subject();
+    let time = unix(now);
+
     match fault {
         Fault::Dates if now < certificate.not_before() => {
             let not_before = unix(certificate.not_before());

@@ -44,8 +44,10 @@ fn verify_signature(
     let known = ACCEPTED.take().filter(|known| known.fields.der() == &leaf[..]);
     let leaf = known.map(|known| known.x509).or_else(|| x509::Certificate::from_der(leaf));
     let key = leaf.and_then(|leaf| leaf.key()).ok_or(CertificateError::BadEncoding)?;
+
     let method = schemes::method(signed.scheme, key.kind(), version)
         .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+
     if key.verify(method, message, signed.signature()) {
         Ok(HandshakeSignatureValid::assertion())
     } else {
@@ -68,12 +70,8 @@ impl ClientCertVerifier for Verifier {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        ACCEPTED.set(Some(self.trust.check(
-            leaf,
-            others,
-            now.as_secs().cast_signed(),
-            CLIENT_AUTH,
-        )?));
+        let accepted = self.trust.check(leaf, others, now.as_secs().cast_signed(), CLIENT_AUTH)?;
+        ACCEPTED.set(Some(accepted));
         Ok(ClientCertVerified::assertion())
     }
 
@@ -109,12 +107,8 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        ACCEPTED.set(Some(self.trust.check(
-            leaf,
-            others,
-            now.as_secs().cast_signed(),
-            SERVER_AUTH,
-        )?));
+        let accepted = self.trust.check(leaf, others, now.as_secs().cast_signed(), SERVER_AUTH)?;
+        ACCEPTED.set(Some(accepted));
         Ok(ServerCertVerified::assertion())
     }
 

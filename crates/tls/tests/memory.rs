@@ -40,7 +40,9 @@ fn idle_tls_session_uses_little_memory() {
         accepted
     };
     // What is made once is made now, and the cache of sessions is full.
-    (0..300).for_each(|_| drop(open()));
+    for _ in 0..300 {
+        drop(open());
+    }
     let before = ALLOCATOR.current_usage();
     let sessions: Vec<_> = (0..SESSIONS).map(|_| open()).collect();
     let bytes = (ALLOCATOR.current_usage() - before) / sessions.len();
