@@ -70,6 +70,7 @@ impl Request {
             security_settings: security_settings::from_environment(&variable),
             ..Self::default()
         };
+
         for name in jvm::VARIABLES {
             let text = variable(name).unwrap_or_default();
             if jvm::has_unmatched_quote(&text) {
@@ -77,16 +78,19 @@ impl Request {
                     format!("{name}: Unmatched quote; it extends to the end of the value");
                 request.notices.push(Notice { level: Level::Warn, message });
             }
+
             let words = request.read_flags(name, &text);
             for definition in words.iter().filter_map(|word| definition(word, name)) {
                 request.add(definition);
             }
         }
+
         // zkServer.sh puts SERVER_JVMFLAGS before JVMFLAGS, and the last -D flag for a key wins.
         for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
             let words = request.read_flags(name, &variable(name).unwrap_or_default());
             request.add_jvm_flags(&words, name);
         }
+
         request
     }
 
@@ -148,22 +152,17 @@ impl Request {
     pub(super) fn unapplied_security_settings(&self) -> Vec<SecuritySetting> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
         let mut found = Vec::new();
-        for file in SCRIPT_ENV_FILES
-            .iter()
-            .chain([&PACKAGE_ENV_FILE])
-            .map(|name| zoo_cfg.with_file_name(name))
-        {
+        for name in SCRIPT_ENV_FILES.iter().chain([&PACKAGE_ENV_FILE]) {
+            let file = zoo_cfg.with_file_name(name);
+            let location = file.display().to_string();
             let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
-            for key in defined_keys(&text)
-                .into_iter()
-                .filter(|key| has_effect(key) && self.definition(key).is_none())
-            {
-                let value = text
-                    .rsplit_once(&format!("-D{key}="))
-                    .and_then(|(_, rest)| rest.split_whitespace().next());
-                found.extend(value.and_then(|value| {
-                    SecuritySetting::from_option(key, value, &file.display().to_string())
-                }));
+
+            for key in self.missing_keys(&text) {
+                if let Some((_, rest)) = text.rsplit_once(&format!("-D{key}="))
+                    && let Some(value) = rest.split_whitespace().next()
+                {
+                    found.extend(SecuritySetting::from_option(key, value, &location));
+                }
             }
         }
         found
@@ -175,64 +174,68 @@ impl Request {
     #[must_use]
     pub fn unapplied_definitions(&self, files: &[&str]) -> Vec<Notice> {
         let Source::File(zoo_cfg) = &self.source else { return Vec::new() };
-        // Installed copies of `after-upgrade` match "would miss" and "is missed" in these texts.
-        let unapplied = |name: &&str| {
+
+        let mut notices = Vec::new();
+        for name in files {
             let file = zoo_cfg.with_file_name(name);
-            let warn = |message: String| {
-                Some(Notice {
-                    level: Level::Warn,
-                    message: format!("{} {message}", file.display()),
-                })
-            };
-            let bytes = match fs::read(&file) {
-                Ok(bytes) => bytes,
-                Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                    return warn(
-                        "is not readable, so every setting in it is missed: give the server's \
-                         group read access"
-                            .to_owned(),
-                    );
-                }
-                Err(_) => return None,
-            };
-            if is_utf16(&bytes) {
-                return warn(
-                    "is saved as UTF-16, which a shell cannot read, so every setting in it is \
-                     missed: save it as UTF-8"
+            if let Some(problem) = self.env_file_problem(name, &file) {
+                let message = format!("{} {problem}", file.display());
+                notices.push(Notice { level: Level::Warn, message });
+            }
+        }
+        notices
+    }
+
+    /// Describes which settings of one environment file the server would miss, if any.
+    fn env_file_problem(&self, name: &str, file: &Path) -> Option<String> {
+        // Installed copies of `after-upgrade` match "would miss" and "is missed" in these texts.
+        let bytes = match fs::read(file) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                return Some(
+                    "is not readable, so every setting in it is missed: give the server's group \
+                     read access"
                         .to_owned(),
                 );
             }
-            // The encoding does not matter, since keys are ASCII.
-            let text = String::from_utf8_lossy(&bytes);
-            let mut keys = defined_keys(text.trim_start_matches('\u{feff}'));
-            keys.retain(|key| {
-                has_effect(key) && !self.definitions.iter().any(|definition| definition.key == *key)
-            });
-            let remedy = match () {
-                () if text.starts_with('\u{feff}') => {
-                    "it begins with a byte order mark, which hides the first line from a shell: \
-                     save it without one"
-                }
-                () if text.contains('\u{a0}') => {
-                    "it contains a no-break space, which does not separate arguments: replace it \
-                     with a normal space"
-                }
-                // The script has read the file, so the definition was conditional or unused.
-                () if *name != PACKAGE_ENV_FILE && self.definition(SCRIPT_PROPERTY).is_some() => {
-                    return None;
-                }
-                () => {
-                    "start with zkServer.sh or the package's service, which read that file, or \
-                     set the flags in SERVER_JVMFLAGS"
-                }
-            };
-            if keys.is_empty() {
-                None
-            } else {
-                warn(format!("defines {}, which the server would miss: {remedy}", keys.join(", ")))
-            }
+            Err(_) => return None,
         };
-        files.iter().filter_map(unapplied).collect()
+        if is_utf16(&bytes) {
+            return Some(
+                "is saved as UTF-16, which a shell cannot read, so every setting in it is missed: \
+                 save it as UTF-8"
+                    .to_owned(),
+            );
+        }
+
+        // The encoding does not matter, since keys are ASCII.
+        let text = String::from_utf8_lossy(&bytes);
+        let keys = self.missing_keys(text.trim_start_matches('\u{feff}'));
+        if keys.is_empty() {
+            return None;
+        }
+
+        let remedy = if text.starts_with('\u{feff}') {
+            "it begins with a byte order mark, which hides the first line from a shell: save it \
+             without one"
+        } else if text.contains('\u{a0}') {
+            "it contains a no-break space, which does not separate arguments: replace it with a \
+             normal space"
+        } else if name != PACKAGE_ENV_FILE && self.definition(SCRIPT_PROPERTY).is_some() {
+            // The script has read the file, so the definition was conditional or unused.
+            return None;
+        } else {
+            "start with zkServer.sh or the package's service, which read that file, or set the \
+             flags in SERVER_JVMFLAGS"
+        };
+        Some(format!("defines {}, which the server would miss: {remedy}", keys.join(", ")))
+    }
+
+    /// Returns the properties that a script defines and the server reads, but this request lacks.
+    fn missing_keys<'a>(&self, script: &'a str) -> Vec<&'a str> {
+        let mut keys = defined_keys(script);
+        keys.retain(|key| has_effect(key) && self.definition(key).is_none());
+        keys
     }
 
     /// Returns the value of `-Dzookeeper.root.logger`. The log starts before the rest is read.
@@ -291,8 +294,8 @@ impl Definition {
 
 impl std::fmt::Debug for Definition {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (key, value) =
-            (super::mask_key(&self.key, &self.value), super::mask_value(&self.key, &self.value));
+        let key = super::mask_key(&self.key, &self.value);
+        let value = super::mask_value(&self.key, &self.value);
         write!(formatter, "-D{key}={value} ({})", self.origin)
     }
 }
@@ -313,19 +316,21 @@ pub fn parse(
         jvm::expand_argument_files(arguments.into_iter().collect()).map_err(|error| {
             ConfigError { exit_code: EXIT_UNEXPECTED_ERROR, message: error.to_string() }
         })?;
+
     // Scripts call this binary in place of `java`, with any flag that a JVM accepts.
     if let Some(at) = jvm::main_class_index(&arguments)
         && SERVER_CLASSES.contains(&arguments[at].as_str())
     {
-        if let Some(invocation) = arguments[..at].iter().find_map(|flag| information(flag)) {
+        if let Some(invocation) = arguments[..at].iter().find_map(|flag| help_or_version(flag)) {
             return Ok(invocation);
         }
         request.add_jvm_flags(&arguments[..at], COMMAND_LINE);
         arguments.drain(..=at);
     }
+
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
-        if let Some(invocation) = information(&argument) {
+        if let Some(invocation) = help_or_version(&argument) {
             return Ok(invocation);
         }
         match argument.as_str() {
@@ -339,6 +344,7 @@ pub fn parse(
             _ => words.push(argument),
         }
     }
+
     if words.first().is_some_and(|word| word == "server") {
         words.remove(0);
     }
@@ -351,7 +357,7 @@ pub fn parse(
     Ok(Invocation::Serve(request))
 }
 
-fn information(flag: &str) -> Option<Invocation> {
+fn help_or_version(flag: &str) -> Option<Invocation> {
     match flag {
         "--help" | "-help" | "-h" | "-?" => Some(Invocation::Help),
         "--version" | "-version" | "-V" => Some(Invocation::Version),
@@ -384,7 +390,8 @@ fn defined_keys(script: &str) -> Vec<&str> {
             continue;
         }
         let code = line.split(" #").next().unwrap_or(line);
-        // A word begins behind a blank, a quote or the name of a variable.
+
+        // A word begins after whitespace, a quote or the name of a variable.
         for (at, _) in code.match_indices("-D") {
             let starts_word = code[..at]
                 .chars()

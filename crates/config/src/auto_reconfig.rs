@@ -16,11 +16,11 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Has the content of [`ACCEPTED_EPOCH`], from a stop until the next start.
+/// Holds a copy of [`ACCEPTED_EPOCH`] from a shutdown until the next start.
 const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
 
-/// Removes the note of the last stop from the snapshot directory, and the copy if it is out of
-/// date. To be called before the member takes part in an election.
+/// Removes the epoch saved at the last shutdown, and the membership record if it is stale. Call it
+/// before the member takes part in an election.
 ///
 /// # Errors
 /// Those of the file system.
@@ -45,13 +45,14 @@ pub fn record_stop(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
 }
 
 fn was_used_by_another(snap_dir: &Path) -> bool {
-    let [recorded, accepted] =
-        [EPOCH_AT_STOP, ACCEPTED_EPOCH].map(|name| fs::read(snap_dir.join(name)).ok());
-    // A power failure or a full disk may have left the note empty.
+    let recorded = fs::read(snap_dir.join(EPOCH_AT_STOP)).ok();
+    let accepted = fs::read(snap_dir.join(ACCEPTED_EPOCH)).ok();
+
+    // A power failure or a full disk may have left the file empty.
     recorded.is_some_and(|recorded| !recorded.is_empty() && Some(recorded) != accepted)
 }
 
-/// Returns the copy, prepared to count in place of the `listed` members, or `None` if those count.
+/// Returns the record that overrides the `listed` members, or `None` if those apply.
 /// `discarded` is `oxkeeper.discardMembership`.
 pub(crate) fn load_membership(
     me: Sid,

@@ -55,6 +55,7 @@ pub fn load(request: &Request) -> Result<LoadedConfig, ConfigError> {
         loader.verbatim.push(path.display().to_string());
     }
     let config = read(&mut loader, request);
+
     let readable = |message: &str| message_text::sanitize_message(message, &loader.verbatim);
     let notices = loader.notices.iter();
     let notices = notices.map(|notice| Notice { message: readable(&notice.message), ..*notice });
@@ -77,6 +78,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
         Source::Positional(words) => loader.add_positional(words)?,
     }
     loader.reject_ineffective_security();
+
     // Warnings about the text of the file often explain an error, and the log has not started yet.
     let warnings: Vec<String> = loader
         .notices
@@ -84,6 +86,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
         .filter(|notice| notice.level == Level::Warn)
         .map(|notice| notice.message.clone())
         .collect();
+
     let config = loader.build(config_file, initial_config);
     let refuse = |exit_code, mut lines: Vec<String>| {
         lines.extend(warnings);
@@ -183,6 +186,7 @@ impl Loader {
                 "add a line such as dataDir=/var/lib/zookeeper",
             );
         }
+
         let members = self.read_members();
         let data_dir = self.get(rows::DATA_DIR);
         let my_id = match (&config_file, &data_dir) {
@@ -202,11 +206,13 @@ impl Loader {
             (members, ..) => members,
         };
         self.check_membership_options();
+
         // An ensemble that has shrunk to one server stays an ensemble, so that it can grow again.
         let has_shrunk = |members: &Config| listed.is_some() && members.version != 0;
         let is_distributed = members
             .as_ref()
             .is_some_and(|members| self.is_distributed(members) || has_shrunk(members));
+
         let own = listed.as_ref().or(members.as_ref());
         let own = own.and_then(|members| members.members.get(&Sid(my_id?)));
         let (client_port, client_port_address) = self.client_address(own, my_id);
@@ -216,36 +222,29 @@ impl Loader {
             && secure_line_address.is_none()
             && !self.is_set_explicitly(rows::CLIENT_PORT)
             && !self.is_set_explicitly(rows::SECURE_CLIENT_PORT);
-        if has_no_port && !is_distributed && (members.is_some() || self.quorum_lines.is_empty()) {
-            self.report_missing("clientPort is not set", "add the line clientPort=2181");
-        }
-        if has_no_port && is_distributed {
-            self.warn(format!(
-                "{}: clientPort is not set, so clients cannot connect to this server: add the \
-                 line clientPort=2181, or append ;2181 to its server.N line",
-                self.file.display()
-            ));
+        if has_no_port {
+            self.report_no_client_port(is_distributed, members.is_some());
         }
         self.reject_equal_client_ports(client_port, client_port_address, secure_client_address);
+
         let (mut config, member) = self.apply_setters();
         // As in Java, a standalone server does not start with it either.
         if let Some(conflict_reason) = member.sasl.conflict_reason() {
             self.problems.push(format!("{}: {conflict_reason}", self.file.display()));
         }
-        let takes_clients = client_port.is_some();
+
+        let has_client_port = client_port.is_some();
         config.reconfig_enabled |= listed.is_some();
         config.ensemble = members
             .filter(|_| is_distributed)
             .and_then(|members| self.build_ensemble(members, my_id, member))
-            .map(|ensemble| EnsembleConfig {
-                has_client_port: takes_clients,
-                static_config: listed,
-                ..ensemble
-            });
+            .map(|ensemble| EnsembleConfig { has_client_port, static_config: listed, ..ensemble });
+
         self.apply_limits(&mut config);
         self.restrict_to_version(&mut config);
         config.four_letter_whitelist = self.four_letter_whitelist();
         config.access.super_digest = self.super_digest();
+
         config.security.secure_client_address = secure_client_address;
         config.security.is_secure_only = client_port.is_none()
             && (secure_client_address.is_some() || secure_line_address.is_some());
@@ -253,15 +252,18 @@ impl Loader {
         self.apply_security_options(&mut config);
         self.apply_operator_options(&mut config.operator);
         self.warn_of_admin_bypass(&config);
+
         config.clients.client_port = client_port.unwrap_or(0);
         config.clients.client_port_address = client_port_address.map(|address| address.ip());
         config.clients.client_port_zone = match client_port_address {
             Some(SocketAddr::V6(address)) => address.scope_id(),
             _ => 0,
         };
+
         config.storage.is_fsync_threshold_set = self.has_value(rows::FSYNC_WARNING_THRESHOLD);
         config.storage.new_member_votes =
             self.has_value(rows::DB_AUTOCREATE) && self.get(rows::DB_AUTOCREATE);
+
         let data_dir = data_dir?;
         Some(ServerConfig {
             config_file,
@@ -272,6 +274,20 @@ impl Loader {
             properties: EffectiveProperties(std::mem::take(&mut self.raw)),
             ..config
         })
+    }
+
+    /// Reports a missing client port: an error on a standalone server, a warning on a member.
+    fn report_no_client_port(&mut self, is_distributed: bool, has_valid_members: bool) {
+        if is_distributed {
+            self.warn(format!(
+                "{}: clientPort is not set, so clients cannot connect to this server: add the \
+                 line clientPort=2181, or append ;2181 to its server.N line",
+                self.file.display()
+            ));
+        } else if has_valid_members || self.quorum_lines.is_empty() {
+            // An invalid server.N line may contain the port, and has been reported already.
+            self.report_missing("clientPort is not set", "add the line clientPort=2181");
+        }
     }
 
     fn warn(&mut self, message: String) {

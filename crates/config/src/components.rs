@@ -153,6 +153,7 @@ impl ServerConfig {
                 .max(1);
         let throttled =
             self.clients.request_throttle_max_requests.map_or(usize::MAX, |n| n as usize);
+
         FrontOptions {
             tick_ms: u64::from(self.tick_time_ms),
             min_session_timeout_ms: i32::try_from(self.clients.min_session_timeout_ms)
@@ -197,12 +198,14 @@ impl ServerConfig {
             };
             Throttle::new(options, now.mono_ms, now.wall_ms as u64)
         });
+
         let large = self
             .clients
             .large_requests
             .threshold_bytes
             .map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
         let mut limits = Limits::new(throttle, large);
+
         let by_container = || Budget::default_bytes(resources::cgroup_limit_bytes());
         limits.unsent = Budget::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
         limits.rates.replace(&self.clients.rate_limits);
@@ -279,7 +282,7 @@ impl ServerConfig {
         self.snap_dir().join(names::snapshot_name(zxid, self.compression()))
     }
 
-    /// Returns what a snapshot has behind its znodes.
+    /// Returns the trailer that follows the znodes of a snapshot.
     pub fn snapshot_end(&self, zxid: Zxid, digest: u64) -> SnapshotEnd {
         SnapshotEnd {
             digest: self.nodes.digest_enabled.then_some(SnapshotDigest {

@@ -22,7 +22,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// The ending of temporary files.
+/// The suffix of temporary files.
 const TEMPORARY_SUFFIX: &str = ".oxkeeper-new";
 
 /// The files of one member.
@@ -54,6 +54,7 @@ impl DynamicFiles {
         let copy_file = snap_dir.join(MembershipRecord::NAME);
         let mut files =
             Self { config_file, config_dir_files, data, copy_file, copy, is_data_dir_only: false };
+
         if let Err(failure) = files.remove_temporary_files() {
             warn!("Cannot remove leftover temporary files next to zoo.cfg: {failure}");
         }
@@ -61,6 +62,7 @@ impl DynamicFiles {
             // The file has no effect.
             warn!("Cannot remove an outdated dynamic configuration file: {failure}");
         }
+
         if last_seen.is_none() {
             files.set_next_aside();
         }
@@ -112,7 +114,9 @@ impl DynamicFiles {
 
     /// Succeeds if one of the two places could be written.
     fn require_either(&self, copied: io::Result<()>, written: io::Result<()>) -> io::Result<()> {
-        let (config_file, copy_file) = (self.config_file.display(), self.copy_file.display());
+        let config_file = self.config_file.display();
+        let copy_file = self.copy_file.display();
+
         match (copied, written) {
             (Ok(()), Ok(())) => Ok(()),
             (Ok(()), Err(failure)) => {
@@ -134,7 +138,7 @@ impl DynamicFiles {
         }
     }
 
-    /// Renames a proposal that an earlier run left behind, so that it neither counts nor is lost.
+    /// Renames a proposal that an earlier run left behind, so that it is ignored but not lost.
     fn set_next_aside(&self) {
         let next = sibling_path(&self.config_file, DynamicConfigFiles::NEXT);
         if next.exists() {
@@ -239,8 +243,10 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
         .filter(|entry| has_moved(trim(&entry.key)))
         .map(|entry| entry.line)
         .collect();
+
     let mut edited = Vec::with_capacity(text.len());
-    let (mut continues, mut is_moved) = (false, false);
+    let mut continues = false;
+    let mut is_moved = false;
     for (index, line) in physical_lines(text).into_iter().enumerate() {
         if !continues {
             is_moved = moved.contains(&(index + 1));
@@ -248,6 +254,7 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
         if !is_moved {
             edited.extend_from_slice(line);
         }
+
         let content = line.trim_ascii_start();
         let is_comment = !continues && matches!(content.first(), Some(b'#' | b'!'));
         let bare: &[u8] = line
@@ -260,6 +267,7 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
         // A line with a backslash alone begins no entry; the next line does.
         continues = is_joined && (continues || bare.trim_ascii_start() != b"\\");
     }
+
     if edited.last().is_some_and(|byte| !matches!(byte, b'\n' | b'\r')) {
         edited.push(b'\n');
     }
@@ -268,6 +276,7 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
         // may complete a CR LF.
         edited.extend_from_slice(b"\n\n");
     }
+
     edited.extend_from_slice(
         format!(
             "dynamicConfigFile={}\n",

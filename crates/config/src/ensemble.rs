@@ -210,19 +210,22 @@ impl EnsembleConfig {
         let is_own = |address: &MemberAddress| {
             self.own_addresses().iter().any(|own| own.election_port == address.election_port)
         };
+
         let make_dialable = |config: &Config| {
             // The record forgets the host of a server that has left.
             let listed: Vec<&Config> = self.static_config.iter().collect();
             let mut dialable = self.copy.with_known_hosts(config).with_hosts_from(&listed);
-            dialable.members.values_mut().for_each(|member| {
-                member.addresses.retain(|address| !(address.is_wildcard() && is_own(address)))
-            });
+            for member in dialable.members.values_mut() {
+                member.addresses.retain(|address| !(address.is_wildcard() && is_own(address)));
+            }
+
             // This server listens where its line says.
-            dialable
-                .members
-                .extend(config.members.get(&self.my_id).map(|own| (self.my_id, own.clone())));
+            if let Some(own) = config.members.get(&self.my_id) {
+                dialable.members.insert(self.my_id, own.clone());
+            }
             dialable
         };
+
         (make_dialable(&self.config), self.last_seen.as_ref().map(make_dialable))
     }
 
@@ -243,6 +246,7 @@ impl EnsembleConfig {
                 address.host.clone()
             }
         };
+
         let mut addresses: Vec<HostPort> = self
             .own_addresses()
             .iter()

@@ -11,6 +11,8 @@ use std::str::Chars;
 
 /// Commands that assign nothing.
 const IGNORED_COMMANDS: &[&str] = &["echo", "ulimit", "umask", "set", "true", ":", "unalias"];
+/// The maximum length of the rest of a word in an error message.
+const MAX_EXCERPT_CHARS: usize = 20;
 
 /// A command that needs a shell.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,13 +38,14 @@ impl fmt::Display for UnsupportedSyntax {
 /// from outside.
 ///
 /// # Errors
-/// The first command that is no assignment.
+/// The first command that is not an assignment.
 pub fn read(
     text: &str,
     outer: impl Fn(&str) -> Option<String>,
     assignments: &mut BTreeMap<String, String>,
 ) -> Result<(), UnsupportedSyntax> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n");
+
     let mut reader = Reader {
         rest: text.chars().peekable(),
         line: 1,
@@ -83,6 +86,7 @@ impl Reader<'_> {
         let mut is_first = true;
         let mut exports = false;
         self.command_start_line = self.line;
+
         loop {
             self.skip_blanks();
             match self.rest.peek() {
@@ -157,7 +161,7 @@ impl Reader<'_> {
             .rest
             .clone()
             .take_while(|c| !c.is_whitespace() && !matches!(c, '=' | ';'))
-            .take(20);
+            .take(MAX_EXCERPT_CHARS);
         prefix.chars().chain(rest).collect()
     }
 
@@ -195,7 +199,7 @@ impl Reader<'_> {
         Ok(word)
     }
 
-    /// Returns the next character within quotes, and `None` behind the closing one.
+    /// Returns the next character within quotes, and `None` after the closing one.
     fn quoted(&mut self, quote: char) -> Result<Option<char>, UnsupportedSyntax> {
         match self.next() {
             None => self.refuse(format!("an unclosed {quote}")),
@@ -219,7 +223,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Returns the value of the variable behind a dollar sign: `$NAME`, `${NAME}`,
+    /// Returns the value of the variable after a dollar sign: `$NAME`, `${NAME}`,
     /// `${NAME:-default}`, `${NAME-default}`.
     fn variable(&mut self) -> Result<String, UnsupportedSyntax> {
         if self.rest.next_if_eq(&'{').is_none() {
@@ -232,11 +236,14 @@ impl Reader<'_> {
                 _ => self.refuse(self.rest_of_word("$")),
             };
         }
+
         let name = self.name();
-        let takes_empty = self.rest.next_if_eq(&':').is_some();
-        let value = self.value_of(&name).filter(|value| !takes_empty || !value.is_empty());
+        // With a colon, an empty variable is treated as unset.
+        let has_colon = self.rest.next_if_eq(&':').is_some();
+        let value = self.value_of(&name).filter(|value| !has_colon || !value.is_empty());
+
         match self.next() {
-            Some('}') if !name.is_empty() && !takes_empty => Ok(value.unwrap_or_default()),
+            Some('}') if !name.is_empty() && !has_colon => Ok(value.unwrap_or_default()),
             Some('-') if !name.is_empty() => {
                 let mut default = String::new();
                 loop {

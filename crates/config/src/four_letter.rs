@@ -101,7 +101,7 @@ impl Command {
     /// length of a request.
     const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
-    /// Returns the command in the first four bytes of a connection. Only lower case counts.
+    /// Returns the command in the first four bytes of a connection. It must be lower case.
     pub fn parse(bytes: &[u8; 4]) -> Option<Command> {
         if *bytes == Self::TELNET_CLOSE {
             return Some(Command::TelnetClose);
@@ -195,11 +195,13 @@ impl Whitelist {
                     (name == "*" && !command.transfers_leadership()) || name == command.name();
             }
         };
+
         allow("srvr");
         allow("hlth");
         if read_only_mode {
             allow("isro");
         }
+
         for name in property.unwrap_or_default().split(',') {
             // Java's `trim` removes all characters up to the blank.
             allow(name.trim_matches(|character| character <= ' '));

@@ -211,7 +211,7 @@ impl SnapshotCompression {
     }
 }
 
-/// The client port, their sessions, and the limits for them. Each field is an option of
+/// The client port, sessions, and their limits. Each field is an option of
 /// [`table::rows`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClientOptions {
@@ -452,7 +452,7 @@ pub struct ServerConfig {
     pub jute_max_buffer_bytes: u32,
     /// jute.maxbuffer.extrasize, at least 1024.
     pub jute_max_buffer_extra_bytes: u32,
-    /// The client port, and the limits for them.
+    /// The client port, sessions, and their limits.
     pub clients: ClientOptions,
     /// Logs and snapshots.
     pub storage: StorageOptions,
@@ -508,13 +508,16 @@ impl ServerConfig {
     /// their parents.
     #[must_use]
     pub fn missing_directories(&self) -> Vec<PathBuf> {
-        let (log, snap) = (self.log_dir(), self.snap_dir());
+        let log = self.log_dir();
+        let snap = self.snap_dir();
+
         let missing = |directory: &&Path| !directory.as_os_str().is_empty() && !directory.exists();
         let mut found: Vec<PathBuf> = [&log, &snap]
             .into_iter()
             .flat_map(|directory| directory.ancestors().take_while(missing))
             .map(Path::to_owned)
             .collect();
+
         found.sort_by_key(|directory| std::cmp::Reverse(directory.components().count()));
         found.dedup();
         found
@@ -525,10 +528,8 @@ impl ServerConfig {
     /// # Errors
     /// As [`Self::check_directories`].
     pub fn prepare_directories(&self) -> Result<(), ConfigError> {
-        for (option, directory) in
-            self.named_directories().into_iter().filter(|(_, directory)| !directory.exists())
-        {
-            if self.storage.data_dir_autocreate {
+        for (option, directory) in self.named_directories() {
+            if self.storage.data_dir_autocreate && !directory.exists() {
                 std::fs::create_dir_all(&directory).map_err(|error| {
                     unusable(&format!("cannot create {} ({option}): {error}", directory.display()))
                 })?;
@@ -537,8 +538,8 @@ impl ServerConfig {
         self.check_directories()
     }
 
-    /// Makes Java's checks of the directories, and changes nothing. One that is missing is right if
-    /// a start can make it.
+    /// Checks the directories as ZooKeeper does, and changes nothing. A missing one is accepted if
+    /// the server can create it at startup.
     ///
     /// # Errors
     /// Exit code 3: a directory is missing, cannot be created or written to, or contains files that
@@ -565,21 +566,28 @@ impl ServerConfig {
                 })?;
             }
         }
+
         if self.data_dir != self.data_log_dir {
-            for (directory, prefix, kind, option) in [
-                (self.log_dir(), "snapshot.", "snapshots", "dataLogDir"),
-                (self.snap_dir(), "log.", "transaction logs", "dataDir"),
-            ] {
-                let path = directory.display();
-                if directory.exists()
-                    && has_file_with_prefix(&directory, prefix)
-                        .map_err(|error| unusable(&format!("{path} cannot be read: {error}")))?
-                {
-                    return Err(unusable(&format!(
-                        "{path} ({option}) contains {kind}; check whether dataDir and dataLogDir \
-                         were changed or swapped, and move the files to the correct directory"
-                    )));
-                }
+            self.check_not_swapped()?;
+        }
+        Ok(())
+    }
+
+    /// Rejects snapshots in `dataLogDir` and transaction logs in `dataDir`.
+    fn check_not_swapped(&self) -> Result<(), ConfigError> {
+        for (directory, prefix, kind, option) in [
+            (self.log_dir(), "snapshot.", "snapshots", "dataLogDir"),
+            (self.snap_dir(), "log.", "transaction logs", "dataDir"),
+        ] {
+            let path = directory.display();
+            if directory.exists()
+                && has_file_with_prefix(&directory, prefix)
+                    .map_err(|error| unusable(&format!("{path} cannot be read: {error}")))?
+            {
+                return Err(unusable(&format!(
+                    "{path} ({option}) contains {kind}; check whether dataDir and dataLogDir were \
+                     changed or swapped, and move the files to the correct directory"
+                )));
             }
         }
         Ok(())

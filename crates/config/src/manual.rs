@@ -147,10 +147,12 @@ fn write_page(page: &mut String) -> fmt::Result {
             write_section(page, SYNTAX_TITLE, SYNTAX.trim_end())?;
         }
     }
+
     write_section(page, COMMANDS_TITLE, COMMANDS)?;
     for command in Command::ALL {
         writeln!(page, "| `{}` | {} |", command.name(), command.description())?;
     }
+
     for Appendix { title, introduction, has, write } in APPENDICES {
         write_section(page, title, introduction)?;
         let rows: Vec<_> = table::rows().filter(|row| has(row.status)).collect();

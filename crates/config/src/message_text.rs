@@ -14,6 +14,7 @@ pub fn repair_utf8(text: &str) -> String {
         }
         bytes.clear();
     };
+
     for character in text.chars() {
         if let Ok(byte) = u8::try_from(character) {
             bytes.push(byte);
@@ -22,6 +23,7 @@ pub fn repair_utf8(text: &str) -> String {
             output.push(character);
         }
     }
+
     flush(&mut bytes, &mut output);
     output
 }

@@ -20,6 +20,8 @@ const MAX_RULES: usize = 1000;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Longer tokens are truncated in messages.
 const MAX_SHOWN_CHARS: usize = 80;
+/// The length of the prefix `::ffff:0:0/96`.
+const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
 const UNITS: [(&str, u64); 7] = [
     ("b", 1),
     ("kb", 1000),
@@ -65,6 +67,7 @@ pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(error(None, "is larger than 1 MiB; check the path".to_owned()));
     }
+
     parse(&encoding::decode(&bytes)).map_err(|(line, problem)| error(Some(line), problem))
 }
 
@@ -77,6 +80,7 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
             continue;
         }
         let rule = rule(&words).map_err(fail)?;
+
         let is_same = |other: &Rule| {
             (&other.subject, other.is_count_only) == (&rule.subject, rule.is_count_only)
         };
@@ -89,6 +93,7 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
         if rules.len() == MAX_RULES {
             return Err(fail(format!("there are more than {MAX_RULES} rules; combine some")));
         }
+
         rules.push(rule);
     }
     Ok(rules)
@@ -97,9 +102,11 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
 /// Splits a line at blanks outside of double quotes, and around `=`. A word that begins with `#`
 /// ends it. The subject is the second word, and may contain `=`.
 fn words(line: &str) -> Result<Vec<String>, String> {
-    let (mut words, mut rest) = (Vec::new(), line.trim_start());
+    let mut words = Vec::new();
+    let mut rest = line.trim_start();
     while !rest.is_empty() && !rest.starts_with('#') {
-        let (is_setting, mut is_quoted) = (words.len() >= 2, false);
+        let is_setting = words.len() >= 2;
+        let mut is_quoted = false;
         let is_end = |c: char| {
             is_quoted ^= c == '"';
             !is_quoted && (c.is_whitespace() || (is_setting && c == '='))
@@ -111,6 +118,7 @@ fn words(line: &str) -> Result<Vec<String>, String> {
         words.push(rest[..end].replace('"', ""));
         rest = rest[end..].trim_start();
     }
+
     match words.iter().any(|word| word.contains(char::REPLACEMENT_CHARACTER)) {
         true => Err("invalid UTF-8; save the file as UTF-8".to_owned()),
         false => Ok(words),
@@ -131,6 +139,7 @@ fn rule(words: &[String]) -> Result<Rule, String> {
             ));
         }
     };
+
     let mut rule = Rule { subject, reads: None, writes: None, bytes: None, is_count_only: false };
     let mut seen = Vec::new();
     for setting in words[2..].chunks(3) {
@@ -159,6 +168,7 @@ fn rule(words: &[String]) -> Result<Rule, String> {
         }
         seen.push(key);
     }
+
     match rule.reads.or(rule.writes).or(rule.bytes) {
         Some(_) => Ok(rule),
         None => Err("the rule has no rate; add reads=N, writes=N or bytes=N".to_owned()),
@@ -186,14 +196,17 @@ fn address(text: &str) -> Result<Subject, String> {
         let address: IpAddr = host.trim_start_matches('[').trim_end_matches(']').parse().ok()?;
         let length: u8 = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.map_or(Some(length), |bits| bits.parse().ok().filter(|n| *n <= length))?;
+
         // On a dual-stack port, IPv4 clients have IPv4-mapped addresses and are treated as IPv4.
         Some(match address.to_canonical() {
-            mapped if mapped != address => {
-                Subject::Address { address: mapped, bits: bits.checked_sub(96)? }
-            }
+            mapped if mapped != address => Subject::Address {
+                address: mapped,
+                bits: bits.checked_sub(IPV4_MAPPED_PREFIX_BITS)?,
+            },
             _ => Subject::Address { address, bits },
         })
     };
+
     parsed().ok_or_else(|| {
         format!(
             "invalid address {}; use an IP address or CIDR range without a port, such as \
@@ -223,6 +236,7 @@ fn rate(key: &str, text: &str, units: &[(&str, u64)]) -> Result<NonZeroU64, Stri
         "" => Some(1),
         _ => units.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor),
     };
+
     let rate = || NonZeroU64::new(digits.parse::<u64>().ok()?.checked_mul(factor?)?);
     rate().ok_or_else(|| {
         let unit =

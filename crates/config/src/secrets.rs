@@ -13,7 +13,7 @@ const MASK: &str = "***";
 const SECRET_KEYWORDS: [&str; 6] = ["pass", "pwd", "secret", "superdigest", "credential", "token"];
 
 /// Prefixes of the JVM's own properties.
-const JVM: [&str; 10] =
+const JVM_PREFIXES: [&str; 10] =
     ["com.sun.", "file.", "java.", "jdk.", "line.", "log4j", "logback.", "os.", "sun.", "user."];
 
 /// Returns a value, or `***` if it may be a secret.
@@ -30,8 +30,9 @@ pub fn is_secret(key: &str) -> bool {
     if let Some(row) = table::find(name) {
         return row.kind == Kind::Secret;
     }
+
     let lower = name.to_ascii_lowercase();
-    let is_jvm_property = || JVM.iter().any(|prefix| key.starts_with(prefix));
+    let is_jvm_property = || JVM_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     // Options beside a secret differ from it by a few letters.
     let is_harmless = || {
         table::closest_option(name)
@@ -49,6 +50,7 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
     if table::find(name).is_some() || !is_secret(name) {
         return key;
     }
+
     let common = |secret: &OptionRow| {
         let same = secret
             .name
@@ -58,6 +60,7 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
         (same.count(), secret.name.len())
     };
     let (same, whole) = secrets().map(common).max().unwrap_or_default();
+
     // The secret may end with `=`, as Base64 does.
     let has_value = !value.trim_start_matches('=').is_empty();
     match same {
@@ -70,13 +73,15 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
 /// Returns the text of a zoo.cfg with masked secrets, also of those in comments.
 #[must_use]
 pub fn mask_config(text: &str) -> String {
-    let (mut out, mut rest) = (String::with_capacity(text.len()), text);
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
+
     while !rest.is_empty() {
         let (entry, remainder) = rest.split_at(end_of_entry(rest));
         rest = remainder;
         let end = &entry[entry.trim_end_matches(['\r', '\n']).len()..];
         match masked_entry(entry) {
-            Some(mask_config) => out.extend([&mask_config, end]),
+            Some(masked) => out.extend([&masked, end]),
             None => out.push_str(entry),
         }
     }
@@ -111,9 +116,11 @@ fn masked_entry(entry: &str) -> Option<String> {
             entries.iter().find(|entry| is_meant(&entry.key) && is_secret(trim(&entry.key)))?;
         Some(format!("{begin}{}={MASK}", mask_key(trim(&secret.key), trim(&secret.value))))
     };
+
     if !entry.trim_start().starts_with(['#', '!']) {
         return mask("", entry, &|_| true);
     }
+
     // Most words of a comment are no keys.
     let begins_word = |at: usize| {
         entry[..at].ends_with([' ', '\t', '#', '!'])

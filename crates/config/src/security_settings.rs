@@ -64,6 +64,7 @@ impl SecuritySetting {
         let name =
             if name == "requireClientAuthScheme" { rows::REQUIRE_CLIENT_SASL.name } else { name };
         let option = options().find(|option| *option == name)?;
+
         let word = text.split('#').next().unwrap_or(text).trim().trim_matches(['"', '\'']);
         let is_no = ["false", "no", "off", "0"].iter().any(|no| word.eq_ignore_ascii_case(no));
         let enables = match table::find(option).and_then(|row| row.secure_when) {
@@ -76,7 +77,7 @@ impl SecuritySetting {
         enables.then(|| Self { option, location: location.to_owned() })
     }
 
-    /// Says what is missing.
+    /// Describes the setting and where it was requested.
     #[must_use]
     pub fn description(&self) -> String {
         format!(
@@ -85,7 +86,7 @@ impl SecuritySetting {
         )
     }
 
-    /// Says what to do about it.
+    /// Tells the operator how to enforce or remove the setting.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self.option {
@@ -102,7 +103,7 @@ impl SecuritySetting {
         }
     }
 
-    /// Returns whether it is one for a JVM.
+    /// Returns whether this is a JVM property, which has no effect here.
     pub(super) fn is_for_jvm(&self) -> bool {
         JVM_PROPERTIES.contains(&self.option)
     }
@@ -127,7 +128,7 @@ impl SecuritySetting {
     }
 }
 
-/// Returns the names of all options and properties that can protect.
+/// Returns the names of all options and JVM properties that are security settings.
 fn options() -> impl Iterator<Item = &'static str> {
     table::rows().filter(|row| row.secure_when.is_some()).map(|row| row.name).chain(JVM_PROPERTIES)
 }
@@ -140,7 +141,9 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
     let image_variables = image_variables
         .filter(|name| VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
     let known = FLAG_VARIABLES.into_iter().chain(ALIASES.map(|(name, _)| name)).map(str::to_owned);
+
     let mut security_settings = Vec::new();
+
     // Bitnami's image does not start with this unless clients log in.
     if variable("ALLOW_ANONYMOUS_LOGIN")
         .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
@@ -151,8 +154,10 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
             "ALLOW_ANONYMOUS_LOGIN",
         ));
     }
+
     for name in known.chain(image_variables).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
+
         let rest =
             VARIABLE_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).map(normalize);
         let spelled = options()
@@ -164,6 +169,7 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
                 .or(spelled)
                 .and_then(|option| SecuritySetting::from_option(option, &value, &name)),
         );
+
         let mut words = split_flags(&name, &value);
         words.extend(words_in_files(&words));
         for word in words {

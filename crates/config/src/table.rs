@@ -177,16 +177,17 @@ pub fn closest_match(
         letters.sort_unstable();
         letters
     };
+
     known
         // The distance is at least the difference of the lengths, which is much cheaper to find.
         .filter(|known| known.chars().count().abs_diff(length) <= allowed)
         .map(|known| (edit_distance(&lower, &known.to_ascii_lowercase()), known))
-        // Two exchanged letters are one mistake, though a distance of two.
+        // Two transposed letters are one mistake, though a distance of two.
         .filter(|&(distance, known)| {
             distance <= allowed || (distance == 2 && letters(known) == letters(name))
         })
         .min()
-        .map(|(_, closest_option)| closest_option)
+        .map(|(_, known)| known)
 }
 
 /// Returns Levenshtein's distance.

@@ -18,17 +18,18 @@ impl Loader {
         my_id: Option<i64>,
     ) -> (Option<u16>, Option<SocketAddr>) {
         let port = self.get(rows::CLIENT_PORT).and_then(|port| u16::try_from(port).ok());
-        let set = self.is_set_explicitly(rows::CLIENT_PORT);
+        let is_port_set = self.is_set_explicitly(rows::CLIENT_PORT);
         let host = self.get(rows::CLIENT_PORT_ADDRESS);
         let address = host.and_then(|host| {
             let origin = self.origin(rows::CLIENT_PORT_ADDRESS);
-            if !set {
+            if !is_port_set {
                 self.problems
                     .push(format!("{origin}: clientPortAddress is set but clientPort is not"));
                 return None;
             }
             self.resolve(&origin, rows::CLIENT_PORT_ADDRESS.name, &host)
         });
+
         let Some(HostPort { host: own_host, port: own_port }) =
             own.and_then(|own| own.client.as_ref())
         else {
@@ -38,6 +39,7 @@ impl Loader {
         let line = self.quorum_lines.iter().find(|(line, _)| **line == key);
         let origin = line.map_or(Origin::Default, |(_, (_, origin))| origin.clone());
         let own_address = self.resolve(&origin, &key, own_host);
+
         // The remaining part of Java's check: an address in the file must be that of the line.
         if port.is_some_and(|port| port != *own_port)
             || (address.is_some() && address != own_address)
@@ -65,6 +67,7 @@ impl Loader {
             Some(host) => self.resolve(&origin, rows::SECURE_CLIENT_PORT_ADDRESS.name, &host),
             None => None,
         };
+
         let mut address =
             address.unwrap_or_else(|| SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0));
         address.set_port(port?);
@@ -83,10 +86,12 @@ impl Loader {
         }) else {
             return;
         };
+
         if address.is_none_or(|address| {
             secure_address.ip().is_unspecified() || address.ip() == secure_address.ip()
         }) {
-            let (origin, port) = (self.origin(rows::SECURE_CLIENT_PORT), secure_address.port());
+            let origin = self.origin(rows::SECURE_CLIENT_PORT);
+            let port = secure_address.port();
             self.unexpected = Some(format!(
                 "{origin}: secureClientPort={port} is the same as clientPort: change one of them, \
                  or replace secureClientPort with client.portUnification=true to accept TLS and \
@@ -97,7 +102,8 @@ impl Loader {
 
     /// Resolves an option that names a host. A wildcard becomes `None`.
     pub(super) fn resolve_host(&mut self, key: Key<String>) -> Option<IpAddr> {
-        let (origin, host) = (self.origin(key), self.get(key));
+        let origin = self.origin(key);
+        let host = self.get(key);
         self.resolve(&origin, key.name, &host).map(|address| address.ip())
     }
 
@@ -107,8 +113,9 @@ impl Loader {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let found: Vec<SocketAddr> = match (bare, 0).to_socket_addrs() {
             Ok(addresses) => addresses.collect(),
-            Err(_) => zoned(bare).into_iter().collect(),
+            Err(_) => parse_with_zone(bare).into_iter().collect(),
         };
+
         let chosen = oxkeeper_net::listen_address(&found);
         if chosen.is_none() {
             self.problems.push(format!("{origin}: {name}: cannot resolve host {host}"));
@@ -120,11 +127,13 @@ impl Loader {
 /// Reads an IPv6 address with the name of a zone, such as `::1%lo`. Java accepts zones behind any
 /// address, the system only behind link-local ones; so the number of the zone is read from such an
 /// address.
-fn zoned(host: &str) -> Option<SocketAddr> {
+fn parse_with_zone(host: &str) -> Option<SocketAddr> {
     let (address, zone) = host.split_once('%')?;
     let address: Ipv6Addr = address.parse().ok()?;
     match (format!("fe80::1%{zone}"), 0).to_socket_addrs().ok()?.next()? {
-        SocketAddr::V6(there) => Some(SocketAddrV6::new(address, 0, 0, there.scope_id()).into()),
+        SocketAddr::V6(link_local) => {
+            Some(SocketAddrV6::new(address, 0, 0, link_local.scope_id()).into())
+        }
         SocketAddr::V4(_) => None,
     }
 }

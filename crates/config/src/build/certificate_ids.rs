@@ -10,12 +10,13 @@ use crate::rows;
 use crate::security_settings::SecuritySetting;
 
 impl Loader {
-    /// Returns `None` if the subject is the identity, or if `problems` has a new one.
+    /// Returns `None` if the subject is the identity, or after reporting an invalid option.
     pub(super) fn certificate_id(&mut self) -> Option<SanIdentity> {
         if self.get(rows::CERTIFICATE_ID_TYPE) != "SAN" {
             self.warn_of_unused_names();
             return None;
         }
+
         let number = self.get(rows::CERTIFICATE_ID_KIND);
         let kind = NameKind::from_number(number);
         if kind.is_none() {
@@ -25,6 +26,7 @@ impl Loader {
                 rows::CERTIFICATE_ID_KIND.name
             ));
         }
+
         let match_pattern = self.pattern(rows::CERTIFICATE_ID_MATCH);
         let extract_pattern = self.pattern(rows::CERTIFICATE_ID_EXTRACT)?;
         let group = usize::try_from(self.get(rows::CERTIFICATE_ID_GROUP)).unwrap_or(usize::MAX);
@@ -37,6 +39,7 @@ impl Loader {
                 extract_pattern.groups()
             ));
         }
+
         Some(SanIdentity { kind: kind?, match_pattern: match_pattern?, extract_pattern, group })
     }
 

@@ -10,11 +10,13 @@ impl Loader {
     /// not do its job without it. No security setting is changed.
     pub(super) fn restrict_to_version(&mut self, config: &mut ServerConfig) {
         let Some(version) = config.compatible_with else { return };
+
         let storage = &mut config.storage;
         let mut disabled = Vec::new();
         let mut disable = |name: &'static str, is_on: &mut bool| {
             disabled.extend(std::mem::take(is_on).then_some(name));
         };
+
         if version < V3_9 && !config.nodes.digest_enabled {
             // Older versions take the first trailer of a snapshot for the digest, and reject the
             // snapshot if it is another one.
@@ -36,6 +38,7 @@ impl Loader {
                 ensemble.options.is_compatible_with_3_4 = true;
             }
         }
+
         let reason = format!("oxkeeper.compatibleWith={version}");
         for name in disabled {
             if self.values.contains_key(name) {
@@ -45,6 +48,7 @@ impl Loader {
                 ));
             }
         }
+
         for (key, since) in [(rows::AUTO_RECONFIG, V3_5), (rows::MULTI_ADDRESS_ENABLED, V3_6)] {
             if version < since && self.get(key) {
                 self.problems.push(format!(
@@ -55,6 +59,7 @@ impl Loader {
                 ));
             }
         }
+
         if version < V3_5 && self.get(rows::SSL_QUORUM) {
             self.warn(format!(
                 "{}: ZooKeeper {version} has no sslQuorum, so it cannot join this ensemble \

@@ -5,18 +5,27 @@ use crate::key::Key;
 use crate::value::clamp;
 use crate::{ServerConfig, rate_limits, rows};
 
+// ZooKeeper raises smaller values to these.
+const MIN_SNAP_COUNT: u32 = 2;
+const MIN_SNAP_RETAIN_COUNT: u32 = 3;
+const MIN_EXTRA_BYTES: u32 = 1024;
+
 impl Loader {
     /// Sets the limits that depend on each other or have a minimum.
     pub(super) fn apply_limits(&mut self, config: &mut ServerConfig) {
-        (config.clients.min_session_timeout_ms, config.clients.max_session_timeout_ms) =
-            self.session_timeouts();
-        config.storage.snap_count = self.at_least(rows::SNAP_COUNT, 2);
-        config.storage.autopurge_snap_retain_count = self.at_least(rows::SNAP_RETAIN_COUNT, 3);
+        let (min_ms, max_ms) = self.session_timeouts();
+        config.clients.min_session_timeout_ms = min_ms;
+        config.clients.max_session_timeout_ms = max_ms;
+
+        config.storage.snap_count = self.at_least(rows::SNAP_COUNT, MIN_SNAP_COUNT);
+        config.storage.autopurge_snap_retain_count =
+            self.at_least(rows::SNAP_RETAIN_COUNT, MIN_SNAP_RETAIN_COUNT);
         config.jute_max_buffer_extra_bytes = match self.get(rows::JUTE_MAX_BUFFER_EXTRA) {
-            Some(bytes) => self.raised(rows::JUTE_MAX_BUFFER_EXTRA, bytes, 1024),
-            None => config.jute_max_buffer_bytes.max(1024),
+            Some(bytes) => self.raised(rows::JUTE_MAX_BUFFER_EXTRA, bytes, MIN_EXTRA_BYTES),
+            None => config.jute_max_buffer_bytes.max(MIN_EXTRA_BYTES),
         };
         self.check_limits();
+
         config.clients.rate_limits_file = self.get(rows::RATE_LIMITS_FILE);
         match config.clients.rate_limits_file.as_deref().map(rate_limits::read) {
             None => {}
@@ -37,12 +46,14 @@ impl Loader {
                  zero); allowed: a positive number, or a negative one for no limit"
             ));
         }
+
         if self.get(rows::MAX_CNXNS) < 0 {
             self.warn(format!(
                 "{}: maxCnxns is negative; using 0 (no limit)",
                 self.origin(rows::MAX_CNXNS)
             ));
         }
+
         let threshold = self.get(rows::LARGE_REQUEST_THRESHOLD);
         if threshold == 0 || threshold < -1 {
             let origin = self.origin(rows::LARGE_REQUEST_THRESHOLD);
@@ -74,7 +85,8 @@ impl Loader {
 
     fn raised<T>(&mut self, key: Key<T>, value: i64, minimum: u32) -> u32 {
         if value < i64::from(minimum) {
-            let (origin, name) = (self.origin(key), key.name);
+            let origin = self.origin(key);
+            let name = key.name;
             self.warn(format!("{origin}: {name}={value} is too small; raised to {minimum}"));
         }
         clamp(value).max(minimum)

@@ -13,17 +13,49 @@ use crate::{EnsembleConfig, MemberOptions, dynamic, ensemble, rows};
 
 /// Session ids begin with the server's id. 255 marks the owners of TTL nodes.
 const MAX_EXTENDED_ID: i64 = 254;
+/// ZooKeeper raises a smaller `commitLogCount` to this.
+const MIN_COMMIT_LOG_COUNT: u32 = 500;
 
 impl Loader {
     /// Reads members, groups and weights. Returns `None` after adding to `problems` if a line is
     /// wrong.
     pub(super) fn read_members(&mut self) -> Option<Config> {
+        let problems = self.server_line_problems();
+        if !problems.is_empty() {
+            self.problems.extend(problems);
+            return None;
+        }
+
+        let entries =
+            self.quorum_lines.iter().map(|(key, (text, _))| (key.as_str(), text.as_str()));
+        match Config::from_entries(entries) {
+            Ok(config) => {
+                let version = self.dynamic_file.as_deref().map_or(0, ensemble::version_of);
+                Some(Config { version, ..config })
+            }
+            Err(error) => {
+                // Groups and weights are checked together, so the last of their lines is named.
+                let last_line =
+                    self.quorum_lines.iter().rfind(|(key, _)| !rows::SERVERS.matches_prefix(key));
+                let problem = match last_line {
+                    Some((_, (_, origin))) => format!("{origin}: {error}"),
+                    None => error.to_string(),
+                };
+                self.problems.push(problem);
+                None
+            }
+        }
+    }
+
+    /// Returns a message for each invalid `server.N` line.
+    fn server_line_problems(&self) -> Vec<String> {
         let is_multi_address = self.get(rows::MULTI_ADDRESS_ENABLED);
         let mut problems = Vec::new();
         for (key, (text, origin)) in &self.quorum_lines {
             let Some(number) = key.strip_prefix(rows::SERVERS.prefix()) else {
                 continue;
             };
+
             match number.parse().map(|sid| Member::parse(Sid(sid), text)) {
                 Ok(Ok(member)) if is_multi_address || member.addresses.len() == 1 => {}
                 Ok(Ok(_)) => problems.push(format!(
@@ -36,32 +68,7 @@ impl Loader {
                 )),
             }
         }
-        if problems.is_empty() {
-            match Config::from_entries(
-                self.quorum_lines.iter().map(|(key, (text, _))| (key.as_str(), text.as_str())),
-            ) {
-                Ok(config) => {
-                    let version = self.dynamic_file.as_deref().map_or(0, ensemble::version_of);
-                    return Some(Config { version, ..config });
-                }
-                // Groups and weights are checked together, so the last of their lines is named.
-                Err(error) => {
-                    let origin = self
-                        .quorum_lines
-                        .iter()
-                        .rfind(|(key, _)| !rows::SERVERS.matches_prefix(key))
-                        .map(|(_, (_, origin))| origin);
-                    problems.push(
-                        origin.map_or_else(
-                            || error.to_string(),
-                            |origin| format!("{origin}: {error}"),
-                        ),
-                    );
-                }
-            }
-        }
-        self.problems.append(&mut problems);
-        None
+        problems
     }
 
     /// Returns the members in the files next to zoo.cfg, or in the copy in the data directory if
@@ -73,8 +80,8 @@ impl Loader {
         config_file: &Path,
         data_dir: &Path,
     ) -> Config {
-        let (version, files_directory) =
-            (files.version, dynamic::directory_of(config_file).to_owned());
+        let version = files.version;
+        let files_directory = dynamic::directory_of(config_file).to_owned();
         let path = data_dir.join("version-2").join(MembershipRecord::NAME);
         let copy = dynamic::read_recorded_membership(&path).unwrap_or_else(|reason| {
             self.warn(format!(
@@ -84,8 +91,10 @@ impl Loader {
             ));
             None
         });
+
         let had_client_port = files.members.get(&me).is_some_and(|own| own.client.is_some());
         let known = MembershipRecord::begin(me, files, self.last_seen.take(), copy);
+
         if known.is_from_record {
             self.warn(format!(
                 "{} has the outdated configuration version {version:x}; using the newer one in \
@@ -101,6 +110,7 @@ impl Loader {
                 path.display()
             ));
         }
+
         if !dynamic::is_writable(&files_directory) {
             self.warn(format!(
                 "{} is not writable: reconfigurations are saved only in {}, and Apache ZooKeeper \
@@ -109,6 +119,7 @@ impl Loader {
                 path.display()
             ));
         }
+
         let active = known.active.clone();
         let is_port_replaced =
             |own: &Member| own.client.is_some() || (had_client_port && own.secure_client.is_some());
@@ -130,14 +141,17 @@ impl Loader {
                  has only a TLS port; remove the option if that is not intended"
             ));
         }
+
         self.known = Some(known);
         active
     }
 
     /// Returns whether the members form an ensemble, with Java's checks of their list.
     pub(super) fn is_distributed(&mut self, members: &Config) -> bool {
-        let (voters, observers) = (members.voters().count(), members.observers().count());
+        let voters = members.voters().count();
+        let observers = members.observers().count();
         let standalone_enabled = self.get(rows::STANDALONE_ENABLED);
+
         if voters == 0 && !standalone_enabled {
             self.problems
                 .push("standaloneEnabled=false requires at least one voting server.N".to_owned());
@@ -149,12 +163,13 @@ impl Loader {
             self.warn("only one server.N line: ignoring it and running standalone".to_owned());
         } else if voters == 1 || voters == 2 {
             self.warn(format!("{voters} voting servers tolerate no failure; use at least 3"));
-        } else if voters > 0 && voters % 2 == 0 {
+        } else if voters > 0 && voters.is_multiple_of(2) {
             self.warn(format!(
                 "{voters} voting servers tolerate no more failures than {}; use an odd number",
                 voters - 1
             ));
         }
+
         voters > 1 || (voters == 1 && !standalone_enabled)
     }
 
@@ -166,61 +181,18 @@ impl Loader {
         my_id: Option<i64>,
         options: MemberOptions,
     ) -> Option<EnsembleConfig> {
-        let init_limit = self.limit(rows::INIT_LIMIT);
-        let sync_limit = self.limit(rows::SYNC_LIMIT);
-        let Some(my_id) = my_id else {
-            // A wrong file has been reported already.
-            if !self.problems.iter().any(|problem| problem.contains("myid")) {
-                let path = self.get(rows::DATA_DIR).unwrap_or_default().join("myid");
-                let numbers: Vec<String> = config.members.keys().map(Sid::to_string).collect();
-                self.problems.push(format!(
-                    "myid file is missing: write this server's id, the N of its server.N line \
-                     ({}), into {}",
-                    numbers.join(", "),
-                    path.display()
-                ));
-            }
+        let init_limit = self.required_ticks(rows::INIT_LIMIT);
+        let sync_limit = self.required_ticks(rows::SYNC_LIMIT);
+        let Some(my_id) = my_id.map(Sid) else {
+            self.report_missing_my_id(&config);
             return None;
         };
-        let my_id = Sid(my_id);
-        if !config.members.contains_key(&my_id) {
-            self.unexpected = Some(format!(
-                "My id {my_id} not in the peer list: {}",
-                config.to_text().replace('\n', ", ")
-            ));
-        }
-        if my_id.0 > MAX_EXTENDED_ID && self.get(rows::EXTENDED_TYPES_ENABLED) {
-            self.problems.push(format!(
-                "extendedTypesEnabled is true but Server ID is too large: myid is {my_id}. Cannot \
-                 be larger than {MAX_EXTENDED_ID}: its ephemeral nodes would be mistaken for \
-                 TTL nodes. Change the id in myid and in server.N"
-            ));
-        } else if !(0..=255).contains(&my_id.0) {
-            self.warn(format!(
-                "myid {my_id} is not from 0 to 255: session ids of different servers may collide"
-            ));
-        }
-        let wildcard = config
-            .members
-            .get(&my_id)
-            .and_then(|own| own.addresses.iter().find(|address| address.is_wildcard()));
-        if let Some(wildcard) = wildcard.filter(|_| self.get(rows::RECONFIG_ENABLED)) {
-            self.warn(format!(
-                "server.{my_id} has the wildcard {}: with reconfigEnabled this line can propagate \
-                 to all servers. ZooKeeper servers, and servers that never knew the real address, \
-                 then cannot follow this one. Write the real address, and set \
-                 quorumListenOnAllIPs=true if it cannot be bound",
-                wildcard.host
-            ));
-        }
+
+        self.check_my_id(&config, my_id);
+        self.warn_of_wildcard(&config, my_id);
         let is_observer = config.observers().any(|sid| sid == my_id);
-        let peer_type = self.get(rows::PEER_TYPE);
-        if (peer_type == "observer") != is_observer {
-            let role = if is_observer { "observer" } else { "participant" };
-            self.warn(format!(
-                "peerType={peer_type} conflicts with the server list; using the listed role, {role}"
-            ));
-        }
+        self.check_peer_type(is_observer);
+
         let tick_time_ms = clamp(self.get(rows::TICK_TIME));
         let election_port_bind_retry = u32::try_from(self.get(rows::ELECTION_PORT_BIND_RETRY))
             .unwrap_or_else(|_| {
@@ -234,6 +206,7 @@ impl Loader {
                 "{origin}: oraclePath has no effect with groups; it applies to two voters"
             ));
         }
+
         let known = self.known.take().unwrap_or_else(|| {
             MembershipRecord::begin(my_id, config.clone(), self.last_seen.take(), None)
         });
@@ -257,7 +230,7 @@ impl Loader {
                 quorum_cnxn_timeout_ms: self
                     .positive(rows::QUORUM_CNXN_TIMEOUT)
                     .unwrap_or_else(|| tick_time_ms.saturating_mul(sync_limit)),
-                commit_log_count: self.at_least(rows::COMMIT_LOG_COUNT, 500),
+                commit_log_count: self.at_least(rows::COMMIT_LOG_COUNT, MIN_COMMIT_LOG_COUNT),
                 message_tracker_size: if self.get(rows::MESSAGE_TRACKER_ENABLED) {
                     self.positive(rows::MESSAGE_TRACKER_SIZE)
                 } else {
@@ -268,9 +241,74 @@ impl Loader {
         })
     }
 
+    fn report_missing_my_id(&mut self, config: &Config) {
+        // An invalid file has been reported already.
+        if self.problems.iter().any(|problem| problem.contains("myid")) {
+            return;
+        }
+
+        let path = self.get(rows::DATA_DIR).unwrap_or_default().join("myid");
+        let numbers: Vec<String> = config.members.keys().map(Sid::to_string).collect();
+        self.problems.push(format!(
+            "myid file is missing: write this server's id, the N of its server.N line ({}), \
+             into {}",
+            numbers.join(", "),
+            path.display()
+        ));
+    }
+
+    /// Checks that the id is listed, and that it fits into the first byte of a session id.
+    fn check_my_id(&mut self, config: &Config, my_id: Sid) {
+        if !config.members.contains_key(&my_id) {
+            self.unexpected = Some(format!(
+                "My id {my_id} not in the peer list: {}",
+                config.to_text().replace('\n', ", ")
+            ));
+        }
+
+        if my_id.0 > MAX_EXTENDED_ID && self.get(rows::EXTENDED_TYPES_ENABLED) {
+            self.problems.push(format!(
+                "extendedTypesEnabled is true but Server ID is too large: myid is {my_id}. Cannot \
+                 be larger than {MAX_EXTENDED_ID}: its ephemeral nodes would be mistaken for \
+                 TTL nodes. Change the id in myid and in server.N"
+            ));
+        } else if !(0..=255).contains(&my_id.0) {
+            self.warn(format!(
+                "myid {my_id} is not from 0 to 255: session ids of different servers may collide"
+            ));
+        }
+    }
+
+    fn warn_of_wildcard(&mut self, config: &Config, my_id: Sid) {
+        if self.get(rows::RECONFIG_ENABLED)
+            && let Some(own) = config.members.get(&my_id)
+            && let Some(wildcard) = own.addresses.iter().find(|address| address.is_wildcard())
+        {
+            self.warn(format!(
+                "server.{my_id} has the wildcard {}: with reconfigEnabled this line can propagate \
+                 to all servers. ZooKeeper servers, and servers that never knew the real address, \
+                 then cannot follow this one. Write the real address, and set \
+                 quorumListenOnAllIPs=true if it cannot be bound",
+                wildcard.host
+            ));
+        }
+    }
+
+    fn check_peer_type(&mut self, is_observer: bool) {
+        let peer_type = self.get(rows::PEER_TYPE);
+        if (peer_type == "observer") != is_observer {
+            let role = if is_observer { "observer" } else { "participant" };
+            self.warn(format!(
+                "peerType={peer_type} conflicts with the server list; using the listed role, {role}"
+            ));
+        }
+    }
+
     /// Returns initLimit or syncLimit, which a member must set.
-    fn limit(&mut self, key: Key<i64>) -> u32 {
-        let (name, ticks) = (key.name, self.positive(key));
+    fn required_ticks(&mut self, key: Key<i64>) -> u32 {
+        let name = key.name;
+        let ticks = self.positive(key);
+
         // A wrong value has been reported already.
         if ticks.is_none() && self.has_value(key) == self.is_set_explicitly(key) {
             self.report_missing(
@@ -294,18 +332,17 @@ impl Loader {
                 return None;
             }
         };
+
         let text = String::from_utf8_lossy(&bytes);
         let first_line = text.split(['\n', '\r']).next().unwrap_or_default();
         let my_id = first_line.parse().ok();
         if my_id.is_none() {
-            let encoding_hint = match () {
-                () if properties::is_utf16(&bytes) => {
-                    "; the file is saved as UTF-16: save it as ASCII"
-                }
-                () if text.starts_with('\u{feff}') => {
-                    "; the file begins with a byte order mark: save it without one"
-                }
-                () => "",
+            let encoding_hint = if properties::is_utf16(&bytes) {
+                "; the file is saved as UTF-16: save it as ASCII"
+            } else if text.starts_with('\u{feff}') {
+                "; the file begins with a byte order mark: save it without one"
+            } else {
+                ""
             };
             self.problems.push(format!(
                 "{}:1: {first_line:?} is invalid; allowed: only a number on the \

@@ -14,9 +14,10 @@ impl Loader {
     /// Sets the options for operators that have no setter in their row.
     pub(super) fn apply_operator_options(&mut self, config: &mut OperatorConfig) {
         match &mut config.admin {
-            Some(admin) if self.get(rows::ADMIN_ENABLE_SERVER) => self.admin(admin),
+            Some(admin) if self.get(rows::ADMIN_ENABLE_SERVER) => self.apply_admin_options(admin),
             _ => config.admin = None,
         }
+
         let log_dir = self.get(rows::LOG_DIR);
         config.audit_file = self.get(rows::AUDIT_LOG_FILE).map(|file| log_dir.join(file));
         config.metrics = self.metrics_provider();
@@ -25,7 +26,7 @@ impl Loader {
         config.log_file_bytes = self.file_size(rows::LOG_MAX_FILE_SIZE);
     }
 
-    fn admin(&mut self, config: &mut AdminConfig) {
+    fn apply_admin_options(&mut self, config: &mut AdminConfig) {
         let command_url = self.get(rows::ADMIN_COMMAND_URL);
         config.command_url = command_url.trim_end_matches('/').to_owned();
         if !config.command_url.starts_with('/') || config.command_url.contains(['?', '#', '%', '*'])
@@ -36,6 +37,7 @@ impl Loader {
                  /commands"
             ));
         }
+
         config.address = self.resolve_host(rows::ADMIN_ADDRESS);
         config.host_names = self.get(rows::ADMIN_HOST_NAMES).unwrap_or_default();
     }
@@ -84,7 +86,9 @@ impl Loader {
 
     /// Returns a size in bytes, which may be given with KB, MB or GB, as in logback.
     fn file_size(&mut self, key: Key<String>) -> u64 {
-        let (name, text) = (key.name, self.get(key));
+        let name = key.name;
+        let text = self.get(key);
+
         let upper = text.to_ascii_uppercase();
         let (digits, factor) = [("KB", 1u64 << 10), ("MB", 1 << 20), ("GB", 1 << 30)]
             .into_iter()
@@ -95,6 +99,7 @@ impl Loader {
             .ok()
             .and_then(|count| count.checked_mul(factor))
             .filter(|bytes| *bytes > 0);
+
         bytes.unwrap_or_else(|| {
             let origin = self.origin(key);
             self.problems.push(format!(
@@ -113,7 +118,8 @@ impl Loader {
             .filter(|command| *command != "*" && Command::find(command).is_none())
             .collect();
         for command in unknown {
-            let (origin, name) = (self.origin(key), key.name);
+            let origin = self.origin(key);
+            let name = key.name;
             self.warn(format!("{origin}: {name}: unknown four-letter command {command}"));
         }
         Whitelist::new(Some(&listed.join(",")), self.get(rows::READ_ONLY_MODE_ENABLED))

@@ -76,6 +76,7 @@ impl PartialConfig {
                 ..error
             });
         }
+
         loader.read_values();
         let data_dir = loader.get(rows::DATA_DIR);
         let my_id = data_dir.as_deref().and_then(|data_dir| loader.read_my_id(data_dir));
@@ -88,6 +89,7 @@ impl PartialConfig {
             .unwrap_or_default();
         let secure_client_port =
             loader.port_of_options(PortSource::SecureClientPort).or(own.secure);
+
         Ok(Self {
             data_log_dir: loader.get(rows::DATA_LOG_DIR),
             data_dir,
@@ -113,10 +115,10 @@ impl Loader {
     /// Returns `secureClientPort` or `clientPort`, with its address.
     fn port_of_options(&self, source: PortSource) -> Option<ClientPort> {
         let is_secure = source == PortSource::SecureClientPort;
-        let (port, address) = match is_secure {
-            true => (rows::SECURE_CLIENT_PORT, rows::SECURE_CLIENT_PORT_ADDRESS),
-            false => (rows::CLIENT_PORT, rows::CLIENT_PORT_ADDRESS),
-        };
+        let port = if is_secure { rows::SECURE_CLIENT_PORT } else { rows::CLIENT_PORT };
+        let address =
+            if is_secure { rows::SECURE_CLIENT_PORT_ADDRESS } else { rows::CLIENT_PORT_ADDRESS };
+
         let port = u16::try_from(self.get(port)?).ok()?;
         let host = self.get(address).as_deref().map(without_brackets);
         Some(ClientPort { host, port, source, is_secure })

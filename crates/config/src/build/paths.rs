@@ -22,6 +22,7 @@ impl Loader {
             .flatten()
             .collect();
         let path = choose(text, head, &others);
+
         let setting = format!("{origin}: {name}={}", repair_utf8(text));
         let has_comment = strip_inline_comment(text).is_some();
         if has_comment && strip_inline_comment(path).is_none() {
@@ -32,6 +33,7 @@ impl Loader {
                  part of the path"
             ));
         }
+
         for other in others.iter().filter(|other| *other != path && is_in_use(other)) {
             self.warn(format!(
                 "{setting}: using {path}, but {other} also contains server data. If that is the \
@@ -44,6 +46,7 @@ impl Loader {
         if path.starts_with('~') || path.contains('$') {
             self.warn(format!("{setting}: ~ and $ are not expanded; use the full path"));
         }
+
         if let Some(intended) = as_utf8(path) {
             self.warn(format!(
                 "{setting}: the file is read as ISO-8859-1, as in Java, so the path is {path}; to \

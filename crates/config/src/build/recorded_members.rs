@@ -8,7 +8,7 @@ use super::Loader;
 use crate::{auto_reconfig, rows};
 
 impl Loader {
-    /// Returns the members that this server has recorded, or the `listed` ones if no record counts.
+    /// Returns the recorded members, or the `listed` ones if there is no valid record.
     pub(super) fn recorded_members(&mut self, listed: Config, me: Sid, data_dir: &Path) -> Config {
         if listed.is_hierarchical() || self.dynamic_file.is_some() {
             let origin = self.origin(rows::AUTO_RECONFIG);
@@ -17,6 +17,7 @@ impl Loader {
                  groups, weights or dynamicConfigFile: remove those or this option"
             ));
         }
+
         let snap_dir = data_dir.join("version-2");
         let discarded = self.discarded_version();
         let copy = auto_reconfig::load_membership(me, &listed, &snap_dir, discarded)
@@ -25,6 +26,7 @@ impl Loader {
                 self.warn(format!("{}: {reason}; using the server.N lines", path.display()));
                 None
             });
+
         let known = MembershipRecord::begin(me, listed, None, copy);
         let active = known.active.clone();
         // With `is_from_record`, the server would bring zoo.cfg up to date. An edit of zoo.cfg only

@@ -11,7 +11,7 @@ impl Loader {
         let expects_secure_line = expects_secure_line(server);
         let needs_x509 = self.needs_x509_for_lines(server);
         let config = &mut server.security;
-        config.tls = self.tls_texts();
+        config.tls = self.tls_properties();
         config.sasl.super_users = self
             .values
             .iter()
@@ -22,9 +22,11 @@ impl Loader {
             .collect();
         config.ensemble_names = self.get(rows::ENSEMBLE_AUTH_NAME).map(|names| names.join(","));
         config.x509_san_identity = self.certificate_id();
+
         config.providers = self.auth_providers();
         config.providers.x509 |= needs_x509;
         config.secure_line_refusal = self.secure_line_refusal();
+
         if config.requires_client_tls() {
             self.problems.extend(self.unknown_tls_auth_provider());
             config.providers.x509 = true;
@@ -38,6 +40,7 @@ impl Loader {
                  client.portUnification=true"
             ));
         }
+
         if config.ensemble_names.is_some() && !config.providers.ensemble {
             let origin = self.origin(rows::ENSEMBLE_AUTH_NAME);
             self.warn(format!(
@@ -69,6 +72,7 @@ impl Loader {
     fn auth_providers(&mut self) -> AuthProviders {
         let mut providers = AuthProviders::default();
         let mut problems = Vec::new();
+
         for (name, value) in
             self.values.iter().filter(|(name, _)| rows::AUTH_PROVIDERS.matches_prefix(name))
         {
@@ -116,6 +120,7 @@ impl Loader {
             }
             return None;
         };
+
         for scheme in &schemes {
             let (is_known, class) = match scheme.as_str() {
                 "ip" => (true, "IP"),
@@ -141,8 +146,8 @@ impl Loader {
         Some(schemes)
     }
 
-    /// Returns the options of TLS for all ports as texts, which the crate for TLS reads.
-    fn tls_texts(&self) -> EffectiveProperties {
+    /// Returns the TLS options of all ports as text, for `oxkeeper_tls` to parse.
+    fn tls_properties(&self) -> EffectiveProperties {
         let texts = self
             .values
             .iter()
@@ -154,7 +159,8 @@ impl Loader {
     pub(super) fn super_digest(&mut self) -> Option<Secret> {
         let digest = self.get(rows::SUPER_DIGEST)?;
         if !digest.contains(':') {
-            let (origin, name) = (self.origin(rows::SUPER_DIGEST), rows::SUPER_DIGEST.name);
+            let origin = self.origin(rows::SUPER_DIGEST);
+            let name = rows::SUPER_DIGEST.name;
             self.warn(format!(
                 "{origin}: {name} is not in the form user:hash, so superuser authentication \
                  cannot succeed"
@@ -172,6 +178,7 @@ impl Loader {
             && self.get(rows::TLS_CLIENT_AUTH).eq_ignore_ascii_case("need");
         let is_open =
             needs_auth || needs_certificate && !(admin.force_https && admin.need_client_auth);
+
         for (name, is_enabled) in
             [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)]
         {

@@ -42,58 +42,65 @@ impl Loader {
                 last.insert(&definition.key, (&definition.value, definition.origin));
             }
         }
+
         for (&key, &(text, origin)) in &last {
-            let text = trim(text);
-            let location = Origin::Definition(origin);
-            self.record_security_setting(key, text, &location, key.starts_with("zookeeper."));
-            let (name, prefixed) = match key.strip_prefix("zookeeper.") {
-                Some(name) => (name, true),
-                None => (key, false),
-            };
-            match table::find(name) {
-                Some(row) if prefixed => match row.scope {
-                    Scope::FileOrProperty | Scope::FileOrEitherProperty => {
-                        self.insert(name, row, text, location, key);
-                    }
-                    Scope::File => {
-                        self.warn_no_effect(
-                            Some(name),
-                            text,
-                            format!(
-                                "{location}: {key} has no effect: {name} is read from zoo.cfg only"
-                            ),
-                        );
-                    }
-                    Scope::BareProperty => {
-                        self.warn(format!("{location}: {key} has no effect: use -D{name}"))
-                    }
-                },
-                None if prefixed => self.warn_unknown(&location, key, name, text),
-                Some(row) if row.scope == Scope::BareProperty => {
+            let is_overridden = last.contains_key(format!("zookeeper.{key}").as_str());
+            self.add_definition(key, trim(text), Origin::Definition(origin), is_overridden);
+        }
+    }
+
+    /// Adds one `-D` flag. `is_overridden` says that `zookeeper.<key>` is defined too.
+    fn add_definition(&mut self, key: &str, text: &str, location: Origin, is_overridden: bool) {
+        self.record_security_setting(key, text, &location, key.starts_with("zookeeper."));
+
+        let (name, prefixed) = match key.strip_prefix("zookeeper.") {
+            Some(name) => (name, true),
+            None => (key, false),
+        };
+
+        match table::find(name) {
+            Some(row) if prefixed => match row.scope {
+                Scope::FileOrProperty | Scope::FileOrEitherProperty => {
                     self.insert(name, row, text, location, key);
                 }
-                Some(row) if row.scope == Scope::FileOrEitherProperty => {
-                    if !last.contains_key(format!("zookeeper.{name}").as_str()) {
-                        self.insert(name, row, text, location, key);
-                    }
-                }
-                Some(row) if row.scope == Scope::FileOrProperty && !row.name.ends_with('*') => {
+                Scope::File => {
                     self.warn_no_effect(
                         Some(name),
                         text,
-                        format!("{location}: {key} has no effect: use -Dzookeeper.{name}"),
+                        format!(
+                            "{location}: {key} has no effect: {name} is read from zoo.cfg only"
+                        ),
                     );
                 }
-                Some(row) if row.scope == Scope::File && !row.name.ends_with('*') => {
-                    self.warn_no_effect(
-                        Some(name),
-                        text,
-                        format!("{location}: {key} has no effect: it is read from zoo.cfg only"),
-                    );
+                Scope::BareProperty => {
+                    self.warn(format!("{location}: {key} has no effect: use -D{name}"))
                 }
-                // Properties of the JVM or of other programs.
-                Some(_) | None => {}
+            },
+            None if prefixed => self.warn_unknown(&location, key, name, text),
+            Some(row) if row.scope == Scope::BareProperty => {
+                self.insert(name, row, text, location, key);
             }
+            Some(row) if row.scope == Scope::FileOrEitherProperty => {
+                if !is_overridden {
+                    self.insert(name, row, text, location, key);
+                }
+            }
+            Some(row) if row.scope == Scope::FileOrProperty && !row.name.ends_with('*') => {
+                self.warn_no_effect(
+                    Some(name),
+                    text,
+                    format!("{location}: {key} has no effect: use -Dzookeeper.{name}"),
+                );
+            }
+            Some(row) if row.scope == Scope::File && !row.name.ends_with('*') => {
+                self.warn_no_effect(
+                    Some(name),
+                    text,
+                    format!("{location}: {key} has no effect: it is read from zoo.cfg only"),
+                );
+            }
+            // Properties of the JVM or of other programs.
+            Some(_) | None => {}
         }
     }
 
@@ -121,6 +128,7 @@ impl Loader {
             self.warn(format!("{location}: unknown option {readable}...{remedy}"));
             return;
         }
+
         let nearest = table::closest_option(name);
         let suggestion =
             nearest.map_or_else(String::new, |nearest| format!("; did you mean {nearest}?"));
@@ -139,11 +147,13 @@ impl Loader {
                 path.display()
             ));
         }
+
         let (bytes, entries) = read_properties(path, content)?;
         self.warn_of_bom(path, &entries);
         let mut last: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
         for entry in &entries {
-            let (key, text) = (trim(&entry.key), trim(&entry.value));
+            let key = trim(&entry.key);
+            let text = trim(&entry.value);
             if let Some((earlier, line)) = last.insert(key, (text, entry.line))
                 && earlier != text
             {
@@ -155,6 +165,7 @@ impl Loader {
                 ));
             }
         }
+
         let dynamic =
             last.get(rows::DYNAMIC_CONFIG_FILE.name).map(|&(text, _)| PathBuf::from(text));
         for (&key, &(text, line)) in &last {
@@ -165,6 +176,7 @@ impl Loader {
                 dynamic.is_some(),
             );
         }
+
         if let Some(dynamic) = dynamic {
             self.add_dynamic_file(&dynamic)?;
             self.dynamic_file = Some(dynamic);
@@ -201,6 +213,7 @@ impl Loader {
             }
             return;
         }
+
         match table::find(key) {
             Some(row) if row.scope == Scope::File => {
                 self.settings.insert(
@@ -251,8 +264,10 @@ impl Loader {
         if entries.is_empty() {
             self.warn(format!("{} is empty: no ensemble members are configured", path.display()));
         }
+
         for entry in entries {
-            let (key, text) = (trim(&entry.key), trim(&entry.value));
+            let key = trim(&entry.key);
+            let text = trim(&entry.value);
             let origin = Origin::File { path: path.to_owned(), line: entry.line };
             if is_quorum_key(key) {
                 self.quorum_lines.insert(key.to_owned(), (text.to_owned(), origin));
@@ -323,12 +338,14 @@ fn read_properties(
     let bytes = content
         .map_or_else(|| std::fs::read(path), |content| Ok(content.to_vec()))
         .map_err(|error| refuse(format!("{} cannot be read: {error}", path.display())))?;
+
     if properties::is_utf16(&bytes) {
         return Err(refuse(format!(
             "{} is saved as UTF-16 and cannot be read: save it as UTF-8 without a byte order mark",
             path.display()
         )));
     }
+
     let entries = properties::parse(&bytes)
         .map_err(|error| refuse(format!("{}:{}: {error}", path.display(), error.line)))?;
     Ok((bytes, entries))

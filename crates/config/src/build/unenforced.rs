@@ -51,7 +51,9 @@ impl Loader {
         may_be_misspelled: bool,
     ) {
         let key = key.trim_start_matches(properties::BYTE_ORDER_MARK);
-        let (name, location) = (key.strip_prefix("zookeeper.").unwrap_or(key), origin.to_string());
+        let name = key.strip_prefix("zookeeper.").unwrap_or(key);
+        let location = origin.to_string();
+
         let intended = || {
             table::closest_option(name).filter(|_| may_be_misspelled && table::find(name).is_none())
         };
@@ -67,10 +69,10 @@ impl Loader {
         request: &Request,
         config: &ServerConfig,
     ) -> Vec<SecuritySetting> {
-        let has_links = config.ensemble.as_ref().is_some_and(|ensemble| {
+        let has_quorum_tls = config.ensemble.as_ref().is_some_and(|ensemble| {
             ensemble.options.tls.ssl_quorum || ensemble.options.tls.port_unification
         });
-        let has_tls = has_links
+        let has_tls = has_quorum_tls
             || config.security.accepts_tls_clients()
             || config.operator.metrics_tls.is_some()
             || config
@@ -78,6 +80,7 @@ impl Loader {
                 .admin
                 .as_ref()
                 .is_some_and(|admin| admin.force_https || admin.port_unification);
+
         let enforcing = [
             rows::ENFORCE_AUTH_SCHEMES.name,
             rows::ENFORCE_AUTH_ENABLED.name,
@@ -89,34 +92,19 @@ impl Loader {
             option if enforcing.contains(&option) => config.security.enforced_schemes.is_none(),
             option
                 if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
-                    && has_links
+                    && has_quorum_tls
                     && self.is_unchecked_by_default(config) =>
             {
                 true
             }
             option => !requested.is_enforced_by(self.values.get(option)),
         };
-        // A valid value may override an earlier one, as a line of zoo.cfg overrides a property.
-        let is_overridden = |requested: &&SecuritySetting| {
-            let option = if requested.option == rows::ENFORCE_AUTH_SCHEMES.name {
-                rows::ENFORCE_AUTH_ENABLED.name
-            } else {
-                requested.option
-            };
-            let is_valid = self
-                .settings
-                .get(option)
-                .is_some_and(|setting| setting.row.kind.parse(&setting.text).is_some());
-            is_valid
-                && (option != requested.option
-                    || !requested.is_enforced_by(self.values.get(option)))
-        };
-        let (unapplied, own) = (
-            request.unapplied_security_settings(),
-            self.security_settings.iter().filter(|requested| !is_overridden(requested)),
-        );
+
+        let unapplied = request.unapplied_security_settings();
+        let own = self.security_settings.iter().filter(|requested| !self.is_overridden(requested));
         let mut unenforced: Vec<SecuritySetting> =
             own.chain(&unapplied).filter(is_unenforced).cloned().collect();
+
         // The packaged scripts pass `JAVA_OPTS` on the command line, which is already checked.
         let is_new = |requested: &&SecuritySetting| {
             !request
@@ -132,6 +120,7 @@ impl Loader {
             .filter(is_unenforced)
             .cloned()
             .collect();
+
         let is_silent = |requested: &&SecuritySetting| {
             requested.is_for_jvm()
                 || requested.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
@@ -141,6 +130,23 @@ impl Loader {
         }
         unenforced.extend(from_environment);
         unenforced
+    }
+
+    /// Returns whether a valid value has overridden the requested one, as a line of zoo.cfg
+    /// overrides a property.
+    fn is_overridden(&self, requested: &SecuritySetting) -> bool {
+        let option = if requested.option == rows::ENFORCE_AUTH_SCHEMES.name {
+            rows::ENFORCE_AUTH_ENABLED.name
+        } else {
+            requested.option
+        };
+
+        let is_valid = self
+            .settings
+            .get(option)
+            .is_some_and(|setting| setting.row.kind.parse(&setting.text).is_some());
+        is_valid
+            && (option != requested.option || !requested.is_enforced_by(self.values.get(option)))
     }
 
     /// Returns whether members check no host names only because `ssl.quorum.hostnameVerification`

@@ -22,29 +22,9 @@ impl Loader {
     fn read_value(&mut self, name: &str, setting: &Setting) -> Option<Value> {
         let Setting { row, text, origin, property } = setting;
         if text.is_empty() && (row.scope != Scope::File || row.kind == Kind::Host) {
-            let read = row.kind.parse(text);
-            return match row.kind {
-                // As InetAddress.getByName.
-                Kind::Host => {
-                    self.warn(format!(
-                        "{origin}: {name} is empty; using 127.0.0.1, as ZooKeeper does, so remote \
-                         hosts cannot connect"
-                    ));
-                    Some(Value::Text("127.0.0.1".to_owned()))
-                }
-                // As Boolean.getBoolean and Boolean.parseBoolean, where everything but "true" is
-                // false.
-                Kind::Bool => {
-                    self.warn(format!("{origin}: {name} is empty; using false, as ZooKeeper does"));
-                    Some(Value::Bool(false))
-                }
-                _ if read.is_some() => read,
-                _ => {
-                    self.warn(format!("{origin}: {name} is empty; using the default"));
-                    None
-                }
-            };
+            return self.read_empty_value(name, setting);
         }
+
         let path = (row.kind == Kind::Path).then(|| self.read_path(origin, name, text));
         let head = value::strip_inline_comment(text).filter(|_| row.kind.allows_inline_comment());
         if let Some(head) = head {
@@ -54,30 +34,73 @@ impl Loader {
                 mask_value(name, head)
             ));
         }
+
         let effective = path.as_deref().or(head).unwrap_or(text);
         if let Some(property) = property.as_ref().filter(|_| effective != text) {
             self.raw.insert(property.clone(), effective.to_owned());
         }
+
         let read = row.kind.parse(effective);
         if read.is_some() {
             return read;
         }
-        let (masked_value, allowed) = (mask_value(name, text), row.kind.describe_allowed());
+        self.read_invalid_value(name, setting, effective)
+    }
+
+    fn read_empty_value(&mut self, name: &str, setting: &Setting) -> Option<Value> {
+        let Setting { row, text, origin, .. } = setting;
+        let read = row.kind.parse(text);
+
+        match row.kind {
+            // As InetAddress.getByName.
+            Kind::Host => {
+                self.warn(format!(
+                    "{origin}: {name} is empty; using 127.0.0.1, as ZooKeeper does, so remote \
+                     hosts cannot connect"
+                ));
+                Some(Value::Text("127.0.0.1".to_owned()))
+            }
+            // As Boolean.getBoolean and Boolean.parseBoolean, where everything but "true" is false.
+            Kind::Bool => {
+                self.warn(format!("{origin}: {name} is empty; using false, as ZooKeeper does"));
+                Some(Value::Bool(false))
+            }
+            _ if read.is_some() => read,
+            _ => {
+                self.warn(format!("{origin}: {name} is empty; using the default"));
+                None
+            }
+        }
+    }
+
+    /// Returns the value that ZooKeeper silently uses for an invalid one, or reports a problem.
+    fn read_invalid_value(
+        &mut self,
+        name: &str,
+        setting: &Setting,
+        effective: &str,
+    ) -> Option<Value> {
+        let Setting { row, text, origin, .. } = setting;
+        let masked_value = mask_value(name, text);
+        let allowed = row.kind.describe_allowed();
+
         // A server must not start without a requested security setting. A member with a
         // jute.maxbuffer that is too small cannot read what the others write.
         let is_strict = matches!(row.status, Status::UnsupportedSecurity(_))
             || row.secure_when == Some(SecureWhen::TrueStrictly)
             || name == rows::JUTE_MAX_BUFFER.name;
+
         if let Some(fallback) =
             row.kind.java_fallback(effective, row.default).filter(|_| !is_strict)
         {
-            let counts = if fallback.is_empty() { "the default" } else { fallback };
+            let used = if fallback.is_empty() { "the default" } else { fallback };
             self.warn(format!(
-                "{origin}: {name}={masked_value} is invalid; using {counts}, as ZooKeeper does; \
+                "{origin}: {name}={masked_value} is invalid; using {used}, as ZooKeeper does; \
                  allowed: {allowed}"
             ));
             return row.kind.parse(fallback);
         }
+
         let unit = unit_hint(row);
         self.problems.push(format!(
             "{origin}: {name}={masked_value} is invalid; allowed: {allowed}{unit}{}",
@@ -92,6 +115,7 @@ impl Loader {
         let no_tls_clients =
             !self.has_value(rows::SECURE_CLIENT_PORT) && !self.get(rows::CLIENT_PORT_UNIFICATION);
         let mut notices = Vec::new();
+
         for (name, setting) in &self.settings {
             let Some(value) = self.values.get(name) else {
                 continue;
@@ -126,6 +150,7 @@ impl Loader {
                 _ => {}
             }
         }
+
         for message in notices {
             self.warn(message);
         }
@@ -149,7 +174,9 @@ impl Loader {
 
     /// Applies the setter of each row to its value, or to its default.
     pub(super) fn apply_setters(&self) -> (ServerConfig, MemberOptions) {
-        let (mut config, mut member) = (ServerConfig::default(), MemberOptions::default());
+        let mut config = ServerConfig::default();
+        let mut member = MemberOptions::default();
+
         for row in table::rows().filter(|row| !row.name.ends_with('*')) {
             let Some(value) =
                 self.values.get(row.name).cloned().or_else(|| row.kind.parse(row.default))
@@ -180,15 +207,14 @@ fn enables_security(name: &str, value: &Value) -> bool {
 
 /// Returns the probable cause of a wrong value that looks right.
 pub(super) fn likely_cause(text: &str) -> &'static str {
-    match () {
-        () if text.starts_with(['"', '\'']) => {
-            "; remove the quotes, which are read as part of the value"
-        }
-        () if value::strip_inline_comment(text).is_some() => "; inline comments are not supported",
-        () if !text.is_ascii() => {
-            "; the value contains a non-ASCII character, such as a no-break space"
-        }
-        () => "",
+    if text.starts_with(['"', '\'']) {
+        "; remove the quotes, which are read as part of the value"
+    } else if value::strip_inline_comment(text).is_some() {
+        "; inline comments are not supported"
+    } else if !text.is_ascii() {
+        "; the value contains a non-ASCII character, such as a no-break space"
+    } else {
+        ""
     }
 }
 
