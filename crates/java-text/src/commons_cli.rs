@@ -198,7 +198,7 @@ pub enum ParseError {
 }
 
 impl ParseError {
-    /// Returns the message behind the class of the exception, as zkCli prints it.
+    /// Returns the message after the exception's class name, as zkCli prints it.
     pub fn as_exception(&self) -> String {
         let class = match self {
             Self::Unrecognized(_) => "UnrecognizedOption",
@@ -225,10 +225,12 @@ impl Parser<'_> {
             self.value(without_quotes(token));
             return Ok(());
         }
+
         let Some(rest) = token.strip_prefix('-').filter(|rest| !rest.is_empty()) else {
             self.parsed.operands.push(token.to_owned());
             return Ok(());
         };
+
         let (name, value) =
             rest.split_once('=').map_or((rest, None), |(name, value)| (name, Some(value)));
         let found = match name.strip_prefix('-') {
@@ -240,6 +242,7 @@ impl Parser<'_> {
                 None => self.table.long_matches(name),
             },
         };
+
         match (found.as_slice(), value) {
             ([row], None) => self.option(row),
             ([row], Some(value)) if row.has_value() => {

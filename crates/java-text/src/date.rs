@@ -43,11 +43,10 @@ pub struct CivilDateTime {
 impl CivilDateTime {
     /// Converts from seconds since 1970-01-01 00:00.
     pub fn from_epoch_seconds(seconds: i64) -> Self {
-        let (cycles, rest) = (
-            seconds.div_euclid(GREGORIAN_CYCLE_SECONDS),
-            seconds.rem_euclid(GREGORIAN_CYCLE_SECONDS),
-        );
+        let cycles = seconds.div_euclid(GREGORIAN_CYCLE_SECONDS);
+        let rest = seconds.rem_euclid(GREGORIAN_CYCLE_SECONDS);
         let time = Offset::UTC.to_datetime(Timestamp::from_second(rest).expect("before 2370"));
+
         Self {
             year: i64::from(time.year()) + 400 * cycles,
             month: time.month() as u32,
@@ -74,7 +73,9 @@ impl fmt::Display for JavaDate<'_> {
         let (offset_seconds, name) = self.zone.at(seconds);
         let CivilDateTime { year, month, day, hour, minute, second, weekday } =
             CivilDateTime::from_epoch_seconds(seconds + i64::from(offset_seconds));
-        let (weekday, month) = (WEEKDAYS[weekday as usize], MONTHS[month as usize - 1]);
+
+        let weekday = WEEKDAYS[weekday as usize];
+        let month = MONTHS[month as usize - 1];
         write!(f, "{weekday} {month} {day:02} {hour:02}:{minute:02}:{second:02} {name} {year}")
     }
 }
@@ -94,8 +95,11 @@ impl fmt::Display for JavaDateTime<'_> {
         let local = seconds + i64::from(self.zone.offset_seconds(seconds));
         let CivilDateTime { year, month, day, hour, minute, second, .. } =
             CivilDateTime::from_epoch_seconds(local);
-        let (month, half) = (MONTHS[month as usize - 1], if hour < 12 { "AM" } else { "PM" });
-        write!(f, "{month} {day}, {year}, {}:{minute:02}:{second:02} {half}", (hour + 11) % 12 + 1)
+
+        let month = MONTHS[month as usize - 1];
+        let half = if hour < 12 { "AM" } else { "PM" };
+        let hour = (hour + 11) % 12 + 1;
+        write!(f, "{month} {day}, {year}, {hour}:{minute:02}:{second:02} {half}")
     }
 }
 

@@ -14,6 +14,7 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
     if !is_utf16(bytes) {
         return String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes));
     }
+
     let is_big_endian = matches!(bytes, [0xfe, 0xff, ..] | [0, ..]);
     let units = bytes.chunks(2).map(|pair| match *pair {
         [high, low] if is_big_endian => u16::from_be_bytes([high, low]),

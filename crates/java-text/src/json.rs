@@ -8,16 +8,19 @@ pub struct Escaped<'a>(pub &'a str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|character| match character {
-            '"' | '\\' => write!(f, "\\{character}"),
-            '\u{8}' => f.write_str("\\b"),
-            '\t' => f.write_str("\\t"),
-            '\n' => f.write_str("\\n"),
-            '\u{c}' => f.write_str("\\f"),
-            '\r' => f.write_str("\\r"),
-            '\0'..='\u{1f}' => write!(f, "\\u{:04X}", u32::from(character)),
-            _ => f.write_char(character),
-        })
+        for character in self.0.chars() {
+            match character {
+                '"' | '\\' => write!(f, "\\{character}"),
+                '\u{8}' => f.write_str("\\b"),
+                '\t' => f.write_str("\\t"),
+                '\n' => f.write_str("\\n"),
+                '\u{c}' => f.write_str("\\f"),
+                '\r' => f.write_str("\\r"),
+                '\0'..='\u{1f}' => write!(f, "\\u{:04X}", u32::from(character)),
+                _ => f.write_char(character),
+            }?;
+        }
+        Ok(())
     }
 }
 

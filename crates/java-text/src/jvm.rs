@@ -77,6 +77,7 @@ pub fn expand_argument_files_with(
         // `@@` stands for a literal `@`.
         (!file.starts_with('@')).then(|| read(file).map(|text| split(&text, Syntax::ArgumentFile)))
     })?;
+
     expand(arguments, |argument| {
         let file = argument.strip_prefix("-XX:VMOptionsFile=")?;
         Some(read(file).map(|text| split(&text, Syntax::OptionsFile)))
@@ -136,7 +137,10 @@ enum Syntax {
 
 fn split(text: &str, syntax: Syntax) -> Vec<String> {
     let is_argument_file = syntax == Syntax::ArgumentFile;
-    let (mut arguments, mut argument, mut quote) = (Vec::new(), None::<String>, None);
+    let mut arguments = Vec::new();
+    let mut argument: Option<String> = None;
+    let mut quote = None;
+
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
         match (quote, character) {
@@ -171,6 +175,7 @@ fn split(text: &str, syntax: Syntax) -> Vec<String> {
             _ => argument.get_or_insert_default().push(character),
         }
     }
+
     arguments.extend(argument);
     arguments
 }

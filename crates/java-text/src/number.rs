@@ -37,6 +37,7 @@ pub fn decode<T: TryFrom<i128>>(text: &str) -> Result<T, NumberError> {
     if text.is_empty() {
         return Err(NumberError::Empty);
     }
+
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let hexadecimal = ["0x", "0X", "#"].iter().find_map(|prefix| unsigned.strip_prefix(prefix));
     let octal = unsigned.strip_prefix('0').filter(|digits| !digits.is_empty());
@@ -45,6 +46,7 @@ pub fn decode<T: TryFrom<i128>>(text: &str) -> Result<T, NumberError> {
         (None, Some(digits)) => (digits, 8),
         (None, None) => (unsigned, 10),
     };
+
     if digits.starts_with(['-', '+']) {
         return Err(NumberError::MisplacedSign);
     }

@@ -9,6 +9,7 @@ mod translation;
 
 use fancy_regex::{Captures, Regex, RegexBuilder};
 use std::fmt;
+use std::str::Chars;
 
 /// Bounds the time of a match, since clients choose the texts. It allows some milliseconds.
 const MAX_BACKTRACKS: usize = 100_000;
@@ -59,6 +60,7 @@ impl Pattern {
                 .build();
             built.map_err(|_| PatternError::Unsupported(source.to_owned()))
         };
+
         Ok(Self {
             source: source.to_owned(),
             anywhere: compile(&translated)?,
@@ -86,7 +88,10 @@ impl Pattern {
 
     /// Replaces the first match, or each one.
     pub fn replace(&self, text: &str, to: &str, replaces_all: bool) -> Result<String, MatchError> {
-        let (mut changed, mut copied, mut from) = (String::new(), 0, Some(0));
+        let mut changed = String::new();
+        let mut copied = 0;
+        let mut from = Some(0);
+
         while let Some(start) = from
             && let Some(groups) = self.search(text, start)?
             && let Some(found) = groups.get(0)
@@ -94,13 +99,15 @@ impl Pattern {
             changed.push_str(&text[copied..found.start()]);
             self.substitute(to, &groups, &mut changed).ok_or(MatchError::Replacement)?;
             copied = found.end();
-            // Unlike Rust's iterators, Java finds an empty match right behind another match.
+
+            // Unlike Rust's iterators, Java finds an empty match right after another match.
             from = match text[copied..].chars().next() {
                 _ if !replaces_all => None,
                 _ if found.start() < found.end() => Some(copied),
                 next => next.map(|next| copied + next.len_utf8()),
             };
         }
+
         Ok(changed + &text[copied..])
     }
 
@@ -112,36 +119,42 @@ impl Pattern {
         self.anywhere.captures_from_pos(text, from).map_err(|_| MatchError::TooCostly)
     }
 
-    /// Appends a replacement. In it `${name}` and `$1` are groups, where further digits count while
-    /// there is such a group, and a backslash takes the next character as it is.
+    /// Appends a replacement, in which `${name}` and `$1` refer to groups and a backslash escapes
+    /// the next character.
     fn substitute(&self, to: &str, groups: &Captures<'_, str>, changed: &mut String) -> Option<()> {
-        let digit = |text: &str| Some(text.chars().next()?.to_digit(10)? as usize);
         let mut to = to.chars();
         while let Some(c) = to.next() {
             match c {
                 '\\' => changed.push(to.next()?),
                 '$' => {
-                    let mut group;
-                    if let Some(named) = to.as_str().strip_prefix('{') {
-                        let (name, rest) = named.split_once('}').filter(|cut| !cut.0.is_empty())?;
-                        group = 1 + self.names.iter().position(|known| known == name)?;
-                        to = rest.chars();
-                    } else {
-                        group = digit(to.as_str()).filter(|&group| group <= self.groups())?;
-                        to.next();
-                        while let Some(longer) = digit(to.as_str()).map(|last| group * 10 + last)
-                            && longer <= self.groups()
-                        {
-                            group = longer;
-                            to.next();
-                        }
-                    }
+                    let group = self.group_reference(&mut to)?;
                     changed.push_str(groups.get(group).map_or("", |found| found.as_str()));
                 }
                 _ => changed.push(c),
             }
         }
         Some(())
+    }
+
+    /// Reads the group name or number after a `$`. As in Java, further digits belong to the number
+    /// as long as such a group exists.
+    fn group_reference(&self, rest: &mut Chars<'_>) -> Option<usize> {
+        if let Some(named) = rest.as_str().strip_prefix('{') {
+            let (name, after) = named.split_once('}').filter(|(name, _)| !name.is_empty())?;
+            *rest = after.chars();
+            return Some(1 + self.names.iter().position(|known| known == name)?);
+        }
+
+        let digit = |text: &str| Some(text.chars().next()?.to_digit(10)? as usize);
+        let mut group = digit(rest.as_str()).filter(|&group| group <= self.groups())?;
+        rest.next();
+        while let Some(longer) = digit(rest.as_str()).map(|last| group * 10 + last)
+            && longer <= self.groups()
+        {
+            group = longer;
+            rest.next();
+        }
+        Some(group)
     }
 }
 

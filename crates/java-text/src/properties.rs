@@ -48,7 +48,9 @@ pub fn parse(text: &[u8]) -> Result<Vec<Entry>, PropertiesError> {
 /// # Errors
 /// A `\u` escape without four hexadecimal digits.
 pub fn parse_text(text: &str) -> Result<Vec<Entry>, PropertiesError> {
-    let (mut bytes, mut after_backslash) = (Vec::with_capacity(text.len()), false);
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut after_backslash = false;
+
     for unit in text.encode_utf16() {
         match u8::try_from(unit) {
             Ok(byte) => bytes.push(byte),
@@ -116,6 +118,7 @@ impl LogicalLines<'_> {
         let mut continued = false;
         let mut after_backslash = false;
         let mut first_line = self.line;
+
         while let Some(&byte) = self.text.get(self.position) {
             self.position += 1;
             let last_byte = self.position == self.text.len();
@@ -125,6 +128,7 @@ impl LogicalLines<'_> {
                 }
                 self.line += 1;
             }
+
             if skip_blanks {
                 if matches!(byte, b' ' | b'\t' | b'\x0c') {
                     continue;
@@ -135,6 +139,7 @@ impl LogicalLines<'_> {
                 skip_blanks = false;
                 continued = false;
             }
+
             if logical.is_empty() {
                 if matches!(byte, b'#' | b'!') {
                     self.skip_comment();
@@ -143,6 +148,7 @@ impl LogicalLines<'_> {
                 }
                 first_line = self.line;
             }
+
             if byte != b'\n' && byte != b'\r' {
                 logical.push(byte);
                 after_backslash = byte == b'\\' && !after_backslash;
@@ -162,6 +168,7 @@ impl LogicalLines<'_> {
                 return Some(first_line);
             }
         }
+
         if logical.is_empty() {
             return None;
         }
@@ -198,6 +205,7 @@ fn split(logical: &[u8]) -> (usize, usize) {
         }
         after_backslash = byte == b'\\' && !after_backslash;
     }
+
     let mut value_start = key_end;
     let mut separated = false;
     while let Some(&byte) = logical.get(value_start) {
@@ -216,6 +224,7 @@ fn unescape(escaped: &[u8]) -> Option<String> {
     if !escaped.contains(&b'\\') {
         return Some(escaped.iter().map(|&byte| char::from(byte)).collect());
     }
+
     let mut units: Vec<u16> = Vec::with_capacity(escaped.len());
     let mut bytes = escaped.iter().copied();
     while let Some(byte) = bytes.next() {

@@ -1,13 +1,18 @@
 //! The system properties that a JVM sets by itself, which files may name as `${user.home}`.
 
+// The fields of a line in `/etc/passwd`.
+const NAME_FIELD: usize = 0;
+const UID_FIELD: usize = 2;
+const HOME_FIELD: usize = 5;
+
 /// Returns the value that a JVM would give a property on this machine.
 #[must_use]
 pub fn property(name: &str) -> Option<String> {
     let variable = |name| std::env::var(name).ok();
     let fixed = match name {
         // Java asks the user database, and a service often has neither variable.
-        "user.name" => return account(0).or_else(|| variable("USER")),
-        "user.home" => return account(5).or_else(|| variable("HOME")),
+        "user.name" => return account(NAME_FIELD).or_else(|| variable("USER")),
+        "user.home" => return account(HOME_FIELD).or_else(|| variable("HOME")),
         "user.dir" => return Some(std::env::current_dir().ok()?.display().to_string()),
         "java.home" => return variable("JAVA_HOME"),
         "java.io.tmpdir" => "/tmp",
@@ -28,6 +33,6 @@ pub fn property(name: &str) -> Option<String> {
 fn account(field: usize) -> Option<String> {
     let user = rustix::process::geteuid().as_raw().to_string();
     let accounts = std::fs::read_to_string("/etc/passwd").ok()?;
-    let line = accounts.lines().find(|line| line.split(':').nth(2) == Some(&user))?;
+    let line = accounts.lines().find(|line| line.split(':').nth(UID_FIELD) == Some(&user))?;
     line.split(':').nth(field).map(str::to_owned)
 }

@@ -38,20 +38,22 @@ impl Zone {
         let Some(offset) = name.strip_prefix("GMT").filter(|offset| !offset.is_empty()) else {
             return Self::named(name);
         };
-        let (east, digits) = match offset.split_at_checked(1)? {
+        let (sign, digits) = match offset.split_at_checked(1)? {
             ("+", digits) => (1, digits),
             ("-", digits) => (-1, digits),
             _ => return None,
         };
+
         let (hours, minutes) = match digits.split_once(':') {
             Some(parts) => parts,
             None if digits.len() > 2 => digits.split_at_checked(digits.len() - 2)?,
             None => (digits, "0"),
         };
+
         let number = |text: &str, max: i32| {
             text.parse::<i32>().ok().filter(|number| (0..=max).contains(number))
         };
-        let offset_seconds = east * (number(hours, 23)? * 3600 + number(minutes, 59)? * 60);
+        let offset_seconds = sign * (number(hours, 23)? * 3600 + number(minutes, 59)? * 60);
         let rules = TimeZone::fixed(Offset::from_seconds(offset_seconds).ok()?);
         Some(Self { rules, name: Some(name.to_owned()) })
     }
@@ -264,7 +266,7 @@ mod tests {
             for time in times {
                 bytes.extend(&time.to_be_bytes()[8 - time_size..]);
             }
-            (0..times.len()).for_each(|_| bytes.push(1));
+            bytes.extend(std::iter::repeat_n(1, times.len()));
             for (offset, name) in kinds {
                 bytes.extend(offset.to_be_bytes());
                 bytes.extend([0, *name]);

@@ -71,6 +71,7 @@ pub(super) fn property_class(name: &str, is_unicode: bool, ignores_case: bool) -
         let is_java_class = is_plain && (is_category || unprefixed.is_some() || name.contains('='));
         (is_java_class && fancy_regex::Regex::new(&members).is_ok()).then_some(members)?
     };
+
     Some(match members.as_str() {
         "a-z" | "A-Z" if ignores_case => "a-zA-Z".to_owned(),
         r"\p{Ll}" | r"\p{Lu}" | r"\p{Lt}" if ignores_case => r"\p{LC}".to_owned(),

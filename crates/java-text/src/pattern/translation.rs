@@ -30,13 +30,15 @@ pub(super) fn translate(source: &str) -> Translated<(String, Vec<String>)> {
 
 /// Replaces `\Q...\E` by escapes of single characters. Java does this first, too.
 fn unquoted(source: &str) -> String {
-    let (mut text, mut rest) = (String::new(), source.chars());
+    let mut text = String::new();
+    let mut rest = source.chars();
+
     while let Some(c) = rest.next() {
         if c == '\\'
             && let Some(quoted) = rest.as_str().strip_prefix('Q')
         {
             let (quoted, after) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
-            text.extend(quoted.chars().map(code));
+            text.extend(quoted.chars().map(hex_escape));
             rest = after.chars();
         } else {
             text.push(c);
@@ -48,14 +50,14 @@ fn unquoted(source: &str) -> String {
     text
 }
 
-fn code(c: char) -> String {
+fn hex_escape(c: char) -> String {
     format!(r"\x{{{:x}}}", u32::from(c))
 }
 
 /// Java's flags. Each is the bit of its position here.
 const FLAGS: &str = "idmsuxU";
 
-/// What a backslash and the text behind it stand for, inside brackets or outside.
+/// What a backslash and the text after it stand for, inside brackets or outside.
 enum Escape {
     Character(char),
     /// A class with its brackets.
@@ -79,7 +81,7 @@ impl Parser<'_> {
         &self.text[self.at..]
     }
 
-    /// Returns the next character, behind the blanks and comments that the flag `x` allows.
+    /// Returns the next character, after the blanks and comments that the flag `x` allows.
     fn peek(&mut self) -> Option<char> {
         while self.has('x') {
             match self.rest().chars().next()? {
@@ -155,6 +157,7 @@ impl Parser<'_> {
                 }
                 continue;
             }
+
             let atom = match c {
                 '|' => {
                     translated.push('|');
@@ -174,6 +177,7 @@ impl Parser<'_> {
                 '\\' => self.escaped_atom(from)?,
                 _ => self.literal(c),
             };
+
             translated += &atom;
             translated.extend(self.quantifier()?.map(|(_, written)| written));
         }
@@ -203,11 +207,12 @@ impl Parser<'_> {
         })
     }
 
-    /// Takes a quantifier if there is one. Returns the least number of repetitions, and its text.
+    /// Takes a quantifier if there is one. Returns the minimum number of repetitions, and its text.
     fn quantifier(&mut self) -> Translated<Option<(u32, String)>> {
         let Some(c @ ('*' | '+' | '?' | '{')) = self.peek() else { return Ok(None) };
         let from = self.at;
         self.take();
+
         let (min, mut written) = if c == '{' {
             let counts = self.until('}').and_then(|counts| {
                 let number = |text: &str| text.parse::<u32>().ok().filter(|_| !text.contains('+'));
@@ -219,6 +224,7 @@ impl Parser<'_> {
         } else {
             (u32::from(c == '+'), c.to_string())
         };
+
         if min > MAX_REPETITIONS {
             return Err(self.unsupported(from));
         }
@@ -228,7 +234,7 @@ impl Parser<'_> {
         Ok(Some((min, written)))
     }
 
-    /// Reads a group behind its `(`. Returns `None` if it only sets flags, which then hold up to
+    /// Reads a group after its `(`. Returns `None` if it only sets flags, which then hold up to
     /// the end of the group around it.
     fn group(&mut self, from: usize) -> Translated<Option<String>> {
         let outer_flags = self.flags;
@@ -254,6 +260,7 @@ impl Parser<'_> {
             self.names.push(String::new());
             ""
         };
+
         let inner = self.nested(from, Self::alternatives)?;
         if !self.skip(")") {
             return Err(self.malformed(from, "is not closed"));
@@ -288,12 +295,12 @@ impl Parser<'_> {
     }
 
     fn literal(&self, c: char) -> String {
-        if self.has('i') { self.folded(format!("[{}]", self.range(c, c))) } else { code(c) }
+        if self.has('i') { self.folded(format!("[{}]", self.range(c, c))) } else { hex_escape(c) }
     }
 
     /// Returns members of a class. With the flag `i`, letters of ASCII bring their other case.
     fn range(&self, first: char, last: char) -> String {
-        let mut members = format!("{}-{}", code(first), code(last));
+        let mut members = format!("{}-{}", hex_escape(first), hex_escape(last));
         if self.has('i') {
             let letters = (first..=last.min('z')).filter(char::is_ascii_alphabetic);
             members.extend(letters.map(|letter| char::from(letter as u8 ^ 0x20)));
@@ -301,11 +308,13 @@ impl Parser<'_> {
         members
     }
 
-    /// Reads a class behind its `[`.
+    /// Reads a class after its `[`.
     fn class(&mut self, from: usize) -> Translated {
         let negation = if self.skip("^") { "^" } else { "" };
         // The sides of `&&`.
-        let (mut sides, mut side) = (Vec::new(), String::new());
+        let mut sides = Vec::new();
+        let mut side = String::new();
+
         loop {
             self.peek();
             let start = self.at;
@@ -327,6 +336,7 @@ impl Parser<'_> {
                 }
             };
         }
+
         sides.push(side);
         sides.retain(|side| !side.is_empty());
         if sides.is_empty() {
@@ -379,6 +389,7 @@ impl Parser<'_> {
                 Escape::Class(class) => class,
             });
         };
+
         // The engine has one way to ignore case in all references, and that is ASCII's.
         if group > self.names.len() || self.folds_unicode() {
             return Err(self.unsupported(from));
@@ -394,10 +405,12 @@ impl Parser<'_> {
             let negation = if letter.is_ascii_uppercase() { "^" } else { "" };
             Ok(Escape::Class(format!("[{negation}{members}]")))
         };
+
         if let Some(members) = classes::shorthand_class(letter.to_ascii_lowercase(), self.has('U'))
         {
             return class(members);
         }
+
         let value = match letter {
             'p' | 'P' => {
                 let name =
@@ -409,12 +422,12 @@ impl Parser<'_> {
             'N' if self.skip("{") && self.until('}').is_some() => {
                 return Err(self.unsupported(from));
             }
-            'a' => Some(7),
-            't' => Some(9),
-            'n' => Some(10),
-            'f' => Some(12),
-            'r' => Some(13),
-            'e' => Some(27),
+            'a' => Some(0x07),
+            't' => Some(u32::from('\t')),
+            'n' => Some(u32::from('\n')),
+            'f' => Some(0x0c),
+            'r' => Some(u32::from('\r')),
+            'e' => Some(0x1b),
             'c' => self.take().map(|c| u32::from(c) ^ 64),
             '0' => {
                 let max = if self.rest().starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
@@ -423,6 +436,7 @@ impl Parser<'_> {
             'x' if self.skip("{") => self.digits(16, 1, 8).filter(|_| self.skip("}")),
             'x' => self.digits(16, 2, 2),
             'u' => match self.digits(16, 4, 4) {
+                // A surrogate pair is one character.
                 Some(high @ 0xd800..0xdc00) if self.skip(r"\u") => {
                     let low = self.digits(16, 4, 4).filter(|low| (0xdc00..0xe000).contains(low));
                     low.map(|low| 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00))
@@ -431,6 +445,7 @@ impl Parser<'_> {
             },
             _ => (!letter.is_ascii_alphanumeric()).then(|| letter.into()),
         };
+
         let value = value.ok_or_else(|| self.malformed(from, "is not a valid escape sequence"))?;
         char::from_u32(value).map(Escape::Character).ok_or_else(|| self.unsupported(from))
     }
