@@ -78,7 +78,7 @@ pub struct Watcher {
     pub kind: String,
 }
 
-/// Who is at the other end of a connection.
+/// The client at the other end of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Connection {
@@ -100,7 +100,7 @@ pub struct ClosedConnections {
     pub ending: Option<TerminationStatus>,
 }
 
-/// How far the closing of a session is.
+/// The progress of closing a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TerminationStatus {
     pub session: Session,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct Clients {
     pub connection_count: u64,
     pub sort: String,
-    /// The heaviest by each measure.
+    /// The top clients by each measure.
     pub clients: Vec<Usage>,
     pub addresses: Vec<Host>,
 }

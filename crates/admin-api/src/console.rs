@@ -108,7 +108,7 @@ pub struct Member {
     pub is_self: bool,
 }
 
-/// What elections have cost since the start.
+/// Election statistics since the server started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Elections {
@@ -166,7 +166,7 @@ pub struct Timeline {
 /// A time, and a number for each of [`Timeline::columns`].
 pub type Sample = (i64, f64, f64, f64, f64, f64, f64, f64);
 
-/// An election, or something that was wrong.
+/// An election, or a problem.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Incident {
     pub at_ms: i64,

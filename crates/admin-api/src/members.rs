@@ -93,7 +93,7 @@ pub struct Disconnect {
     /// A session whose connection stays.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub except: Option<i64>,
-    /// For so long the session cannot be resumed.
+    /// How long the session is banned from resuming.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bar_ms: Option<u64>,
 }
