@@ -24,6 +24,7 @@ impl<'a> Envelope<'a> {
             let envelope = Self { writer: None, payload: data };
             return envelope.message().and(Some(envelope));
         };
+
         let (length, rest) = rest.split_first_chunk()?;
         let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
         let (metadata, payload) = rest.split_at_checked(length)?;

@@ -15,6 +15,7 @@ pub fn write(out: &mut Output, data: &[u8], depth: usize) -> fmt::Result {
             write!(digits, "{gap}{byte:02x} ")?;
             characters.push(if matches!(byte, b' '..=b'~') { char::from(byte) } else { '.' });
         }
+
         out.line(depth, format_args!("{:08x}  {digits:49} |{characters}|", index * ROW_BYTES))?;
     }
     Ok(())

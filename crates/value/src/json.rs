@@ -34,12 +34,14 @@ pub fn write(out: &mut Output, document: &str) -> fmt::Result {
     let mut tokens = Tokens(document);
     let mut depth = 0;
     let mut is_inline = false;
+
     while let Some(token) = tokens.next() {
         if matches!(token, "}" | "]") && !is_inline {
             depth -= 1;
             out.newline(depth)?;
         }
         out.push(token)?;
+
         match token {
             "{" | "[" if fits_one_line(tokens.clone()) => is_inline = true,
             "{" | "[" => {

@@ -77,6 +77,7 @@ pub fn decode_with_limit(data: &[u8], max_output_bytes: usize) -> View {
     } else {
         write_detected(&mut out, data)
     };
+
     View { format, text: out.finish(), is_truncated: is_oversized || written.is_err() }
 }
 

@@ -32,7 +32,10 @@ impl Output {
     }
 
     fn indent(&mut self, depth: usize) -> fmt::Result {
-        (0..depth).try_for_each(|_| self.buffer.write_str("  "))
+        for _ in 0..depth {
+            self.buffer.write_str("  ")?;
+        }
+        Ok(())
     }
 
     /// Returns the text without its final newline.

@@ -10,6 +10,14 @@ use std::fmt;
 const MAX_FIELD_NUMBER: u64 = (1 << 29) - 1;
 const MAX_VARINT_BYTES: usize = 10;
 
+// A tag has the wire type in its low bits, and the field number above them.
+const WIRE_TYPE_BITS: u32 = 3;
+const WIRE_TYPE_MASK: u64 = (1 << WIRE_TYPE_BITS) - 1;
+const WIRE_VARINT: u64 = 0;
+const WIRE_FIXED64: u64 = 1;
+const WIRE_DELIMITED: u64 = 2;
+const WIRE_FIXED32: u64 = 5;
+
 enum Value<'a> {
     Varint(u64),
     Fixed32(u32),
@@ -25,17 +33,18 @@ impl<'a> Reader<'a> {
     /// Reads a field number and value. Returns `None` at the end, or if the field is invalid.
     fn field(&mut self) -> Option<(u64, Value<'a>)> {
         let tag = self.varint()?;
-        let value = match tag & 7 {
-            0 => Value::Varint(self.varint()?),
-            1 => Value::Fixed64(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
-            2 => {
+        let value = match tag & WIRE_TYPE_MASK {
+            WIRE_VARINT => Value::Varint(self.varint()?),
+            WIRE_FIXED64 => Value::Fixed64(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
+            WIRE_DELIMITED => {
                 let length = usize::try_from(self.varint()?).ok()?;
                 Value::Delimited(self.take(length)?)
             }
-            5 => Value::Fixed32(u32::from_le_bytes(self.take(4)?.try_into().ok()?)),
+            WIRE_FIXED32 => Value::Fixed32(u32::from_le_bytes(self.take(4)?.try_into().ok()?)),
             _ => return None,
         };
-        let number = tag >> 3;
+
+        let number = tag >> WIRE_TYPE_BITS;
         (1..=MAX_FIELD_NUMBER).contains(&number).then_some((number, value))
     }
 
@@ -81,6 +90,7 @@ pub fn write(out: &mut Output, message: &[u8], depth: usize) -> fmt::Result {
                 continue;
             }
         };
+
         out.line(depth, format_args!("{number}: {scalar}"))?;
     }
     Ok(())

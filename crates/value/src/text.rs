@@ -25,5 +25,8 @@ pub fn quoted(text: &str) -> String {
 
 /// Writes the lines of a text, which may end in LF or CRLF.
 pub fn write(out: &mut Output, text: &str) -> fmt::Result {
-    text.lines().try_for_each(|line| out.line(0, line))
+    for line in text.lines() {
+        out.line(0, line)?;
+    }
+    Ok(())
 }
