@@ -26,9 +26,9 @@ pub fn is_valid(expression: &str) -> bool {
 /// Returns whether the address of a client matches the expression of an ACL. Both must be IPv4, or
 /// both IPv6.
 pub fn matches(client: &str, expression: &str) -> bool {
-    let (Some(prefix), Some(address)) = (Prefix::parse(expression), Address::parse(client)) else {
-        return false;
-    };
+    let Some(prefix) = Prefix::parse(expression) else { return false };
+    let Some(address) = Address::parse(client) else { return false };
+
     prefix.address.length == address.length
         && (address.bits ^ prefix.address.bits) & prefix.mask() == 0
 }
@@ -84,14 +84,17 @@ impl Address {
 
     fn parse_v6(text: &str) -> Option<Self> {
         let mut halves = text.split("::");
-        let (head, tail) = (halves.next()?, halves.next());
+        let head = halves.next()?;
+        let tail = halves.next();
         if halves.next().is_some() {
             return None;
         }
+
         let Some(tail) = tail else {
             let (bits, groups) = groups(head)?;
             return (groups == 8).then_some(Self { bits, length: 128 });
         };
+
         let (head, head_groups) = groups_or_none(head)?;
         let (tail, tail_groups) = groups_or_none(tail)?;
         // A "::" stands for at least one group.
@@ -110,7 +113,9 @@ fn groups_or_none(text: &str) -> Option<(u128, u32)> {
 /// Parses groups between colons into the low bits of a number, and counts them. `None` for more
 /// than eight.
 fn groups(text: &str) -> Option<(u128, u32)> {
-    let (mut bits, mut count) = (0_u128, 0);
+    let mut bits = 0_u128;
+    let mut count = 0;
+
     for group in text.split(':') {
         if group.is_empty() || group.encode_utf16().count() > 4 || count == 8 {
             return None;

@@ -9,6 +9,9 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 use std::str::FromStr;
 
+/// The length of the longest hash, 64 bytes, in base64.
+const MAX_ENCODED_HASH_BYTES: usize = 88;
+
 /// The hash function of digest ids, with Java's names for `digestAlg` in any case. All servers of
 /// an ensemble must use the same.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,9 +86,10 @@ impl DigestAlgorithm {
     pub fn digest_id(self, user_and_password: &[u8]) -> String {
         let text = java_string::decode(user_and_password);
         let user = text.split(':').next().unwrap_or_default();
-        let mut id = String::with_capacity(user.len() + 1 + 88);
+        let mut id = String::with_capacity(user.len() + 1 + MAX_ENCODED_HASH_BYTES);
         id.push_str(user);
         id.push(':');
+
         match self {
             Self::Md5 => append::<Md5>(&text, &mut id),
             Self::Sha1 => append::<Sha1>(&text, &mut id),
@@ -118,7 +122,9 @@ pub fn is_valid(id: &str) -> bool {
 
 /// Compares in a time that does not depend on where the texts differ.
 pub fn constant_time_eq(left: &str, right: &str) -> bool {
-    let (left, right) = (left.as_bytes(), right.as_bytes());
+    let left = left.as_bytes();
+    let right = right.as_bytes();
+
     // `black_box` keeps the compiler from ending the loop at the first difference.
     left.len() == right.len()
         && std::hint::black_box(

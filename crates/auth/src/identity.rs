@@ -11,7 +11,7 @@ pub const MAX_TOTAL_IDENTITY_BYTES: usize = 1 << 20;
 /// Bound on the length of one of them.
 pub const MAX_IDENTITY_BYTES: usize = 64 << 10;
 
-/// An identity that a connection has proven. It keeps all of them until its end.
+/// An identity that a connection has proven. The connection keeps it until it is closed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Identity {
     /// Authentication scheme, such as `ip`, `digest` or `super`.
@@ -60,6 +60,7 @@ pub fn add_identity(ids: &mut Vec<Identity>, identity: Identity) {
     if ids.contains(&identity) {
         return;
     }
+
     let bins = bins_for(ids.len() + 1);
     if bins != bins_for(ids.len()) {
         // The sort is stable, and keeps identities of the same bin in order.
@@ -89,6 +90,7 @@ pub fn user_name(identity: &Identity) -> &str {
     }
 }
 
+/// Returns the bin of an identity in Java's hash table, from `Id.hashCode`.
 fn bin(identity: &Identity, bins: usize) -> usize {
     let hash = 17_i32.wrapping_mul(37).wrapping_add(java_hash(&identity.scheme));
     let hash = hash.wrapping_mul(37).wrapping_add(java_hash(&identity.id)) as u32;

@@ -52,7 +52,7 @@ impl PermissionCache {
 }
 
 /// The positions in a list of identities. Only digests can be many: a connection has one address,
-/// one login and one certificate.
+/// one SASL identity and one certificate.
 pub(crate) struct IdentityIndex {
     is_super: bool,
     /// Sorted by a seeded hash, so that the time of a search tells nothing about a secret.
@@ -69,6 +69,7 @@ impl IdentityIndex {
             others: Vec::new(),
             hasher: SeededState::default(),
         };
+
         for (at, identity) in ids.iter().enumerate() {
             match &*identity.scheme {
                 "super" => index.is_super = true,
@@ -98,6 +99,7 @@ impl IdentityIndex {
                 .take_while(|(hash, _)| *hash == wanted)
                 .any(|(_, at)| schemes.matches(&ids[*at], entry))
         };
+
         self.is_super || acl.iter().filter(|entry| entry.perms & perm != 0).any(applies)
     }
 }

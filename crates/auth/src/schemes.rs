@@ -215,7 +215,7 @@ impl Schemes {
             .is_some_and(|schemes| schemes.iter().any(|enforced| **enforced == *scheme))
     }
 
-    fn external_schemes(&self, scheme: &str) -> Option<&dyn ExternalScheme> {
+    fn external_scheme(&self, scheme: &str) -> Option<&dyn ExternalScheme> {
         self.external_schemes.iter().find(|(name, _)| *name == scheme).map(|(_, scheme)| &**scheme)
     }
 
@@ -237,9 +237,11 @@ impl Schemes {
                 let Some(algorithm) = self.digest else { return AuthOutcome::UnknownScheme };
                 let Some(data) = data else { return AuthOutcome::Failed };
                 let identity = Identity::new("digest", &algorithm.digest_id(data));
+
                 if !is_within_limits(ids, &identity) {
                     return AuthOutcome::TooMany;
                 }
+
                 if self
                     .super_digest
                     .as_deref()
@@ -277,62 +279,42 @@ impl Schemes {
         if oxkeeper_proto::acl::is_same(&open, acl) {
             return Ok(open);
         }
-        let (mut kept, mut seen) = (Vec::with_capacity(acl.len()), BTreeSet::new());
-        for entry in acl {
-            if acl.len() == 1 || is_new(entry, &mut seen)? {
-                kept.push(entry);
-            }
-        }
+
+        let kept = without_duplicates(acl)?;
         if kept.is_empty() {
             return Err(ErrorCode::INVALID_ACL);
         }
+
         let is_auth = |entry: &Acl<'_>| entry.id.scheme.as_deref() == Some("auth");
         let ids = if acl.iter().any(is_auth) { ids } else { &[] };
-        let external_schemes: Vec<&Identity> =
+        let proven: Vec<&Identity> =
             ids.iter().filter(|identity| self.is_authenticating_scheme(&identity.scheme)).collect();
         let proven_bytes: usize =
-            external_schemes.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
+            proven.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
+
         let mut bytes = 0_usize;
         for entry in &kept {
             let scheme = entry.id.scheme.as_deref().ok_or(ErrorCode::INVALID_ACL)?;
             if scheme == "auth" {
-                if external_schemes.is_empty() {
+                if proven.is_empty() {
                     return Err(ErrorCode::INVALID_ACL);
                 }
                 bytes = bytes.saturating_add(proven_bytes);
                 continue;
             }
-            // As in Java, an unknown scheme is an error before a null id.
-            let is_known = match scheme {
-                "world" | "ip" => true,
-                "digest" => self.digest.is_some(),
-                _ => self.external_schemes(scheme).is_some(),
-            };
-            if !is_known {
-                return Err(ErrorCode::INVALID_ACL);
-            }
-            let id = entry.id.id.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
-            let is_valid = match scheme {
-                "world" => id == "anyone",
-                "ip" => address::is_valid(id),
-                "digest" => digest::is_valid(id),
-                _ => self
-                    .external_schemes(scheme)
-                    .is_some_and(|external_schemes| external_schemes.is_valid(id)),
-            };
-            if !is_valid {
-                return Err(ErrorCode::INVALID_ACL);
-            }
+
+            let id = self.validate_id(scheme, entry.id.id.as_deref())?;
             bytes = bytes.saturating_add(3 * size_of::<i32>() + scheme.len() + id.len());
         }
         if bytes > self.max_length_bytes {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
+
         let mut fixed = Vec::with_capacity(kept.len());
         for entry in kept {
             let (perms, scheme, id) = key(entry);
             if is_auth(entry) {
-                fixed.extend(external_schemes.iter().map(|identity| AclEntry {
+                fixed.extend(proven.iter().map(|identity| AclEntry {
                     perms,
                     scheme: identity.scheme.clone(),
                     id: identity.id.clone(),
@@ -346,6 +328,28 @@ impl Schemes {
             }
         }
         Ok(fixed.into())
+    }
+
+    /// Returns the id of an ACL entry if its scheme is known and accepts it.
+    fn validate_id<'a>(&self, scheme: &str, id: Option<&'a str>) -> Result<&'a str, ErrorCode> {
+        // As in Java, an unknown scheme is an error before a null id.
+        let is_known = match scheme {
+            "world" | "ip" => true,
+            "digest" => self.digest.is_some(),
+            _ => self.external_scheme(scheme).is_some(),
+        };
+        if !is_known {
+            return Err(ErrorCode::INVALID_ACL);
+        }
+
+        let id = id.ok_or(ErrorCode::MARSHALLING_ERROR)?;
+        let is_valid = match scheme {
+            "world" => id == "anyone",
+            "ip" => address::is_valid(id),
+            "digest" => digest::is_valid(id),
+            _ => self.external_scheme(scheme).is_some_and(|external| external.is_valid(id)),
+        };
+        if is_valid { Ok(id) } else { Err(ErrorCode::INVALID_ACL) }
     }
 
     /// Returns whether an ACL gives one of these identities at least one of the permissions in
@@ -365,9 +369,11 @@ impl Schemes {
         if self.skips_acl_check(acl) {
             return true;
         }
+
         if acl.len().min(ids.len()) > MAX_LINEAR_SCAN {
             return IdentityIndex::new(ids).permits(self, acl, perm, ids);
         }
+
         ids.iter().any(|identity| &*identity.scheme == "super")
             || acl.iter().filter(|entry| entry.perms & perm != 0).any(|entry| {
                 is_anyone(entry) || ids.iter().any(|identity| self.matches(identity, entry))
@@ -399,7 +405,7 @@ impl Schemes {
 
     /// Returns whether `auth` in an ACL stands for the identities of this scheme.
     fn is_authenticating_scheme(&self, scheme: &str) -> bool {
-        (scheme == "digest" && self.digest.is_some()) || self.external_schemes(scheme).is_some()
+        (scheme == "digest" && self.digest.is_some()) || self.external_scheme(scheme).is_some()
     }
 
     pub(crate) fn matches(&self, identity: &Identity, entry: &AclEntry) -> bool {
@@ -410,7 +416,7 @@ impl Schemes {
                     self.digest.is_some() && digest::constant_time_eq(&identity.id, &entry.id)
                 }
                 scheme => self
-                    .external_schemes(scheme)
+                    .external_scheme(scheme)
                     .is_some_and(|scheme| scheme.matches(&identity.id, &entry.id)),
             }
     }
@@ -426,6 +432,19 @@ type Key<'a> = (i32, Option<&'a str>, Option<&'a str>);
 
 fn key<'a>(entry: &'a Acl<'_>) -> Key<'a> {
     (entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref())
+}
+
+/// Returns the first occurrence of each entry.
+fn without_duplicates<'a, 'b>(acl: &'a [Acl<'b>]) -> Result<Vec<&'a Acl<'b>>, ErrorCode> {
+    let mut kept = Vec::with_capacity(acl.len());
+    let mut seen = BTreeSet::new();
+
+    for entry in acl {
+        if acl.len() == 1 || is_new(entry, &mut seen)? {
+            kept.push(entry);
+        }
+    }
+    Ok(kept)
 }
 
 /// Adds an entry to the set, and returns whether it was missing. Java compares it with the earlier
