@@ -1,5 +1,7 @@
 //! Attributes history events to clients. Uses the recorded session metadata to find the address and
 //! identities behind a change, and who closed a session.
+//!
+//! A *note* is an entry of a server's session log ([`SessionLogEntry`]).
 
 use crate::entry::TxnPosition;
 use crate::error::Error;
@@ -27,8 +29,15 @@ pub(crate) struct Clients {
     horizons: Vec<Zxid>,
     /// Directories whose notes cannot be read, with the reason.
     read_errors: Vec<String>,
-    /// The decoded sessions, and the number of them and their connections.
-    cache: RefCell<(BTreeMap<SessionId, Rc<SessionClients>>, usize)>,
+    cache: RefCell<SessionCache>,
+}
+
+/// The sessions whose notes are decoded already.
+#[derive(Default)]
+struct SessionCache {
+    sessions: BTreeMap<SessionId, Rc<SessionClients>>,
+    /// The number of sessions and of their clients, which [`MAX_CACHED`] bounds.
+    count: usize,
 }
 
 /// The notes of one session.
@@ -56,8 +65,8 @@ impl History<'_> {
             let source = &self.source;
             // They are beside the logs, unless those were moved to another directory.
             let mut directories = vec![(&source.snapshots, NO_HORIZON), (&source.logs, NO_HORIZON)];
-            let (mut index, mut horizons, mut read_errors) =
-                (SessionLogIndex::default(), Vec::new(), Vec::new());
+
+            let mut read_errors = Vec::new();
             for directory in &source.notes {
                 let other = Source::new(directory.clone(), directory.clone());
                 let last = History::open(&other, self.budget).and_then(|other| other.last_zxid());
@@ -68,15 +77,20 @@ impl History<'_> {
                 }
                 directories.push((directory, last.unwrap_or_default()));
             }
+
             // A note that several copies have counts for the first, which must be the newest.
             directories.sort_by_key(|(_, horizon)| Reverse(*horizon));
             directories.dedup_by_key(|(directory, _)| *directory);
+
+            let mut index = SessionLogIndex::default();
+            let mut horizons = Vec::new();
             for (directory, horizon) in directories {
                 if let Err(error) = index.add_directory(&self.disk, directory) {
                     read_errors.push(format!("{}: {error}", directory.display()));
                 }
                 horizons.resize(index.file_count(), horizon);
             }
+
             Clients { index, horizons, read_errors, cache: RefCell::default() }
         })
     }
@@ -94,13 +108,16 @@ impl Clients {
     }
 
     pub fn for_session(&self, session: SessionId) -> Rc<SessionClients> {
-        let (sessions, count) = &mut *self.cache.borrow_mut();
+        let SessionCache { sessions, count } = &mut *self.cache.borrow_mut();
         if let Some(known) = sessions.get(&session) {
             return known.clone();
         }
+
         if *count > MAX_CACHED {
-            (*sessions, *count) = Default::default();
+            sessions.clear();
+            *count = 0;
         }
+
         let notes = self.index.entries_with_files(session).into_iter();
         let known =
             Rc::new(SessionClients::new(notes.map(|(note, file)| (note, self.horizons[file]))));
@@ -158,9 +175,11 @@ impl SessionClients {
         let latest_ms = time_ms.saturating_add(CLOCK_TOLERANCE_MS);
         let started_count = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
         let connection = &self.connections[started_count.checked_sub(1)?];
+
         // Rounding can also put a transaction one millisecond after the end of its connection.
         let is_open = (connection.end_ms)
             .map_or(zxid <= connection.horizon, |end_ms| time_ms <= end_ms.saturating_add(1));
+
         // An identity of the same millisecond may have been added after the transaction.
         let authenticated = connection.clients.iter().rfind(|(from_ms, _)| *from_ms < time_ms);
         let (_, client) = authenticated.unwrap_or(&connection.clients[0]);

@@ -25,15 +25,19 @@ pub enum Line<'a> {
 /// Compares two values. Equal ones have no lines, and `None` means that one of them is no text.
 /// Values with more than 50,000 lines are removed and added as a whole.
 pub fn difference<'a>(before: &'a [u8], after: &'a [u8]) -> Option<Vec<Line<'a>>> {
-    let (before, after) = (str::from_utf8(before).ok()?, str::from_utf8(after).ok()?);
+    let before = str::from_utf8(before).ok()?;
+    let after = str::from_utf8(after).ok()?;
     if before == after {
         return Some(Vec::new());
     }
+
     let split = |text: &'a str| text.split_inclusive('\n').take(MAX_LINES + 1).collect::<Vec<_>>();
-    let (old, new) = (split(before), split(after));
+    let old = split(before);
+    let new = split(after);
     if old.len().max(new.len()) > MAX_LINES {
         return Some(vec![Line::Removed(before), Line::Added(after)]);
     }
+
     let compared = TextDiff::configure().timeout(MAX_SEARCH).diff_slices(&old, &new);
     let mut lines = Vec::new();
     for group in compared.grouped_ops(CONTEXT_LINES) {

@@ -5,6 +5,9 @@ use oxkeeper_store::session_log::{Client, SessionLogEntry};
 use std::fmt;
 use std::sync::Arc;
 
+/// The memory of an ACL entry without its scheme and id, roughly.
+const ACL_ENTRY_BYTES: usize = 72;
+
 /// One finding of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
@@ -70,9 +73,9 @@ pub enum Action {
     },
     /// A client has deleted it.
     Delete,
-    /// The server has deleted an empty container, or a znode whose time to live was over.
+    /// The server has deleted an empty container or an expired TTL node.
     Reap,
-    /// An ephemeral znode went with its session.
+    /// An ephemeral znode was deleted with its session.
     DeleteWithSession(CloseReason),
     /// A session was opened.
     Open {
@@ -107,11 +110,11 @@ impl Action {
 pub enum Kind {
     /// It stays until a client deletes it.
     Persistent,
-    /// It goes after its last child.
+    /// It is deleted after its last child.
     Container,
     /// It has this time to live, in milliseconds.
     Ttl(i64),
-    /// It goes with this session.
+    /// It is deleted with this session.
     Ephemeral(SessionId),
 }
 
@@ -129,7 +132,7 @@ pub enum CloseReason {
 }
 
 impl CloseReason {
-    /// Returns a word for it.
+    /// Returns its name in JSON output.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Closed | Self::ClosedAfterResume => "closed",
@@ -179,7 +182,8 @@ impl Value {
     /// Estimates the memory that it holds, as if nothing were shared.
     pub(crate) fn memory_bytes(&self) -> usize {
         let entries = self.acl.iter().flat_map(|acl| acl.iter());
-        let acl_bytes: usize = entries.map(|entry| 72 + entry.scheme.len() + entry.id.len()).sum();
+        let acl_bytes: usize =
+            entries.map(|entry| ACL_ENTRY_BYTES + entry.scheme.len() + entry.id.len()).sum();
         self.data.bytes().map_or(0, <[u8]>::len) + acl_bytes
     }
 }
@@ -189,7 +193,7 @@ impl Value {
 pub struct Gap {
     /// The last zxid before it.
     pub after: Zxid,
-    /// The first transaction behind it; `None` if no log has one.
+    /// The first transaction after it; `None` if no log has one.
     pub before: Option<Zxid>,
     /// The time of `after`, if a log has that transaction.
     pub after_ms: Option<i64>,
@@ -225,6 +229,7 @@ impl fmt::Display for Gap {
             }
             None => write!(f, "Gap in the history after zxid {}: ", self.after),
         }?;
+
         match &self.cause {
             Cause::Missing => {
                 f.write_str(

@@ -54,10 +54,12 @@ impl History<'_> {
             Point::Before(zxid) => Zxid(zxid.0.saturating_sub(1)),
             Point::Time(time_ms) => self.zxid_at(time_ms)?,
         };
+
         let scope = Scope::subtree(path);
         let blank = Subtree::new(&scope, Retention::All, self.budget.memory_bytes);
         let RebuiltSubtree { subtree, zxid, time_ms, next } =
             self.rebuild(&blank, Zxid::ZERO..=target, None)?;
+
         let missing = match point {
             Point::End => None,
             Point::Before(wanted) => (next != Some(wanted)).then_some(wanted),
@@ -70,6 +72,7 @@ impl History<'_> {
         if let Some(wanted) = missing {
             return Err(Error::NoSuchZxid { wanted, below: zxid, above: next });
         }
+
         let Subtree { nodes, inconsistent_zxid, .. } = subtree;
         if !nodes.contains_key(path) {
             return Err(Error::NoNode(path.to_owned(), zxid));
@@ -84,12 +87,13 @@ impl History<'_> {
     /// back anywhere in them.
     fn zxid_at(&self, time_ms: i64) -> Result<Zxid, Error> {
         let mut last: Option<Zxid> = None;
-        // The gap behind `last`, if there is no transaction between them.
+        // The gap after `last`, if there is no transaction between them.
         let mut gap: Option<Gap> = None;
-        // The latest time of the transactions behind `last`.
+        // The latest time of the transactions after `last`.
         let mut latest_ms: Option<i64> = None;
-        // An earlier answer, after which the clock had gone on.
+        // An earlier match, after which the clock had advanced and was then set back.
         let mut ambiguous_zxid = None;
+
         self.walk(self.base_zxid(), |step| {
             match step {
                 Step::Gap(found) if last == Some(found.after) => gap = Some(found),
@@ -102,11 +106,13 @@ impl History<'_> {
                     {
                         ambiguous_zxid = ambiguous_zxid.or(last);
                     }
-                    (last, gap) = (Some(at.zxid), None);
+                    last = Some(at.zxid);
+                    gap = None;
                 }
             }
             Ok(ControlFlow::Continue(()))
         })?;
+
         match (last, ambiguous_zxid, gap) {
             (None, ..) => Err(Error::BeforeHistory),
             (Some(last), Some(ambiguous_zxid), _) => {

@@ -89,6 +89,7 @@ impl<'a> History<'a> {
     pub fn open(source: &Source, budget: Budget<'a>) -> Result<Self, Error> {
         let disk = RealDisk::shared();
         let mut aside = BTreeSet::new();
+
         let mut list = |directory: &Path, parse: fn(&str) -> Option<Zxid>| {
             let entries = disk.list(directory);
             let entries =
@@ -107,6 +108,7 @@ impl<'a> History<'a> {
             found.sort();
             Ok(found.into_iter())
         };
+
         // Snapshots come first. One that a running server wrote after the logs were listed would
         // show transactions that no log seems to have.
         let snapshots: Vec<Snapshot> = list(&source.snapshots, |name| {
@@ -122,6 +124,7 @@ impl<'a> History<'a> {
         if snapshots.is_empty() && logs.is_empty() {
             return Err(Error::Empty(source.snapshots.clone()));
         }
+
         let record = disk.read(&source.snapshots.join(names::EPOCH_RECORD)).ok();
         let record = record.filter(|_| source.aside.is_none());
         Ok(Self {
@@ -203,7 +206,7 @@ impl<'a> History<'a> {
             || self.snapshots.last().is_some_and(|snapshot| zxid <= snapshot.zxid)
     }
 
-    /// Returns the zxid behind which the logs should have everything.
+    /// Returns the zxid after which the logs should have everything.
     pub(crate) fn base_zxid(&self) -> Zxid {
         let log_zxid = self.logs.first().map(|log| Zxid(log.zxid.0 - 1));
         let snapshot_zxid = self.snapshots.first().map(|snapshot| snapshot.zxid);

@@ -26,7 +26,7 @@ pub struct Page {
 struct Newest {
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// The zxid of the last entry that has had to go.
+    /// The zxid of the last entry that was evicted.
     dropped: Option<Zxid>,
 }
 
@@ -42,24 +42,28 @@ impl History<'_> {
             if let Some(Bound::Zxid(until)) = query.until { until } else { END_OF_HISTORY };
         let mut free_bytes = self.budget.memory_bytes / 2;
         let logs = self.logs.partition_point(|log| log.zxid <= until).max(1);
+
         for index in (0..logs).rev() {
             // The search of the first log begins with the gap before it, if there is one.
             let since = (index > 0).then(|| self.logs[index].zxid);
-            let room = (max_entries.max(1) - page.entries.len(), free_bytes);
+            let free_entries = max_entries.max(1) - page.entries.len();
             let Newest { mut entries, bytes, dropped } =
-                match self.newest(query, since, until, room) {
+                match self.newest(query, since, until, free_entries, free_bytes) {
                     Err(Error::Stopped | Error::TooLarge) if index + 1 < logs => {
                         return Ok(Page { older: Some(until), ..page });
                     }
                     found => found?,
                 };
+
             if let Some(dropped) = dropped {
+                // A transaction moves to the next page whole, unless it fills this one alone.
                 let is_alone = page.entries.is_empty()
                     && entries.iter().all(|entry| zxid_of(entry) == dropped);
                 entries.retain(|entry| is_alone || zxid_of(entry) != dropped);
                 page.older = Some(if is_alone { Zxid(dropped.0 - 1) } else { dropped });
             }
             page.entries.extend(entries.into_iter().rev());
+
             let Some(since) = since.filter(|_| dropped.is_none()) else { break };
             if matches!(query.since, Some(Bound::Zxid(wanted)) if wanted >= since) {
                 break;
@@ -80,9 +84,12 @@ impl History<'_> {
         query: &Query,
         since: Option<Zxid>,
         until: Zxid,
-        (max_entries, max_bytes): (usize, usize),
+        max_entries: usize,
+        max_bytes: usize,
     ) -> Result<Newest, Error> {
-        let (since, until) = (since.map(Bound::Zxid), Some(Bound::Zxid(until)));
+        let since = since.map(Bound::Zxid);
+        let until = Some(Bound::Zxid(until));
+
         let mut newest = Newest { entries: VecDeque::new(), bytes: 0, dropped: None };
         self.search(&Query { since, until, ..query.clone() }, |entry| {
             let is_wanted = match &entry {
@@ -96,6 +103,7 @@ impl History<'_> {
                 newest.bytes += memory_bytes(&entry);
                 newest.entries.push_back(entry);
             }
+
             while newest.entries.len() > if newest.bytes > max_bytes { 1 } else { max_entries } {
                 let oldest = newest.entries.pop_front().expect("there are several");
                 newest.bytes -= memory_bytes(&oldest);

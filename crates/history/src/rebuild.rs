@@ -24,7 +24,7 @@ pub(crate) struct RebuiltSubtree<'s> {
 
 impl History<'_> {
     /// Rebuilds a subtree after all transactions up to the end of `snapshots`, from the newest
-    /// usable snapshot in that range. If the caller knows that nothing behind `last_change` has
+    /// usable snapshot in that range. If the caller knows that nothing after `last_change` has
     /// touched the scope, the log is read only that far.
     pub(crate) fn rebuild<'s>(
         &self,
@@ -41,6 +41,7 @@ impl History<'_> {
                 Some(Err(reason)) => Err(reason.clone()),
                 _ => self.read_snapshot(file, &mut subtree)?,
             };
+
             let exact_from = match coverage {
                 Ok(coverage) => coverage.exact_from,
                 Err(reason) => {
@@ -48,6 +49,7 @@ impl History<'_> {
                     continue;
                 }
             };
+
             if exact_from <= target {
                 let mut rebuilt =
                     RebuiltSubtree { subtree, zxid: file.zxid, time_ms: None, next: None };
@@ -56,10 +58,8 @@ impl History<'_> {
                 }
                 // The logs may end before the last transaction of which the snapshot has a part.
                 if rebuilt.zxid >= exact_from || rebuilt.next.is_some() || last_change.is_some() {
-                    rebuilt
-                        .subtree
-                        .inconsistent_zxid
-                        .take_if(|inconsistent_zxid| *inconsistent_zxid <= exact_from);
+                    // Replay over a fuzzy snapshot is expected to conflict up to `exact_from`.
+                    rebuilt.subtree.inconsistent_zxid.take_if(|zxid| *zxid <= exact_from);
                     return Ok(rebuilt);
                 }
             }
@@ -89,7 +89,8 @@ impl History<'_> {
                 if let Some(logged) = rebuilt.subtree.decode(at.zxid, payload, None)? {
                     rebuilt.subtree.apply(&logged, &mut |_| {})?;
                 }
-                (rebuilt.zxid, rebuilt.time_ms) = (at.zxid, Some(at.time_ms));
+                rebuilt.zxid = at.zxid;
+                rebuilt.time_ms = Some(at.time_ms);
                 Ok(ControlFlow::Continue(()))
             }
         })

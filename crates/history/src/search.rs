@@ -62,6 +62,7 @@ impl History<'_> {
         } else {
             self.base_zxid()
         };
+
         let keep = match query.detail {
             Detail::Differences => Retention::All,
             Detail::Changes | Detail::Values => Retention::Ephemerals(query.session),
@@ -71,6 +72,7 @@ impl History<'_> {
         subtree.reports_values = query.detail != Detail::Changes;
         let session = query.session.filter(|_| query.with_clients);
         let notes = session.map(|session| self.clients().notes(session)).unwrap_or_default();
+
         let mut search = Search {
             history: self,
             query,
@@ -82,10 +84,12 @@ impl History<'_> {
             searched: SearchSummary { has_session: !notes.is_empty(), ..SearchSummary::default() },
             notes: notes.into(),
         };
+
         self.walk(after, |step| match step {
             Step::Record(at, payload) => search.record(at, payload),
             Step::Gap(gap) => Ok(search.gap(gap)),
         })?;
+
         search.report_notes(search.searched.last.map_or(after, |last| last.zxid), i64::MAX);
         Ok(search.searched)
     }
@@ -98,6 +102,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             self.notes.retain(|note| note.time_ms < at.time_ms);
             return Ok(ControlFlow::Break(()));
         }
+
         self.searched.last = Some(at);
         self.searched.has_txn_in_range = self.searched.has_txn_in_range || self.query.covers(at);
         if let Some(logged) = self.subtree.decode(at.zxid, payload, self.query.session)? {
@@ -110,10 +115,11 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
         let session = SessionId(logged.header.client_id);
         let is_asked_for = self.query.session == Some(session);
         let is_shown = (is_asked_for || self.query.session.is_none()) && self.query.covers(at);
+
         if is_asked_for {
             self.searched.has_session = true;
             if matches!(logged.txn, Txn::CloseSession(_)) {
-                // The event has what these say.
+                // The event of the close reports the same as these notes.
                 self.notes.retain(|note| {
                     !matches!(
                         note.activity,
@@ -125,6 +131,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
                 self.report_notes(at.zxid, at.time_ms);
             }
         }
+
         if is_shown && self.subtree.needs_snapshot_for(&logged.txn) {
             self.complete_before(at.zxid)?;
         }
@@ -139,6 +146,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             if !is_shown || flow.is_break() {
                 return;
             }
+
             let known = query.with_clients.then(|| history.clients().for_session(session));
             if let Action::End(ending) | Action::DeleteWithSession(ending) = &mut action
                 && let Some(operator) = known.as_ref().and_then(|known| known.ended_by.clone())
@@ -164,6 +172,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             }));
         };
         subtree.apply(logged, &mut report)?;
+
         let session_action = match &logged.txn {
             _ if !is_asked_for => None,
             Txn::CreateSession(txn) => Some(Action::Open { timeout_ms: txn.time_out }),
@@ -210,6 +219,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             }
             _ => note.time_ms < until_ms,
         };
+
         while self.notes.front().is_some_and(is_due) {
             let note = self.notes.pop_front().expect("it has a front");
             if self.flow.is_continue()

@@ -18,11 +18,13 @@ const OPEN_ACL: i64 = -1;
 /// `ephemeralOwner` of a container, and the bits in which that of a TTL znode has its time to live.
 const CONTAINER: i64 = i64::MIN;
 const TTL_MASK: i64 = (1 << 40) - 1;
+/// The serialised length of a [`StatPersisted`].
+const STAT_BYTES: usize = 60;
 
 /// Which transactions a snapshot contains.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Coverage {
-    /// It has no effect of a transaction behind this one. Java writes a snapshot while transactions
+    /// It has no effect of a transaction after this one. Java writes a snapshot while transactions
     /// continue, so the state is exact only once the log is replayed up to here.
     pub exact_from: Zxid,
     /// The last transaction up to the zxid in its name of which it has a trace.
@@ -108,15 +110,19 @@ impl History<'_> {
         body.sessions(|id| like_ttl.extend(is_like_ttl(id).then_some(id)))?;
         // The table of ACLs may be as large as the tree. It is read when the wanted ids are known.
         body.acls(|_| false, |_, _| Ok(()))?;
+
         let mut paths_by_acl: BTreeMap<i64, Vec<String>> = BTreeMap::new();
         let mut coverage = Coverage { exact_from: file.zxid, last_change: Zxid::ZERO };
-        let mut note = |zxid: Zxid| {
+
+        let mut observe = |zxid: Zxid| {
             coverage.exact_from = coverage.exact_from.max(zxid);
             if zxid <= file.zxid && zxid.counter() != 0 {
                 coverage.last_change = coverage.last_change.max(zxid);
             }
         };
-        let (mut name, mut data) = (Vec::new(), Vec::new());
+
+        let mut name = Vec::new();
+        let mut data = Vec::new();
         // The root has the empty path, and "/" ends the znodes.
         while body.text(&mut name)? != b"/" {
             let path: &[u8] = if name.is_empty() { b"/" } else { &name };
@@ -127,15 +133,18 @@ impl History<'_> {
                 subtree.check_budget(length.unwrap_or(0))?;
             }
             body.bytes(length.unwrap_or(0), has_value.then_some(&mut data))?;
+
             let acl = i64::from_be_bytes(body.array()?);
-            let stat = StatPersisted::read(&mut Reader::new(&body.array::<60>()?))
+            let stat = StatPersisted::read(&mut Reader::new(&body.array::<STAT_BYTES>()?))
                 .expect("a Stat has this length");
+
             // Members write their configuration there without a transaction, under its version.
             if path != path::CONFIG.as_bytes() {
                 for zxid in [stat.czxid, stat.mzxid, stat.pzxid] {
-                    note(Zxid(zxid));
+                    observe(Zxid(zxid));
                 }
             }
+
             let kind = match stat.ephemeral_owner {
                 0 => Kind::Persistent,
                 CONTAINER => Kind::Container,
@@ -145,6 +154,7 @@ impl History<'_> {
             if !is_wanted || !subtree.retains(kind) {
                 continue;
             }
+
             let path = java_string::decode(path);
             let mut value = Value::default();
             if has_value {
@@ -157,8 +167,12 @@ impl History<'_> {
             subtree.insert(&path, Node { value, kind, next_sequence: stat.cversion });
             subtree.check_budget(0)?;
         }
+
         let end = body.reader.finish()?;
-        end.last_zxid.into_iter().chain(end.digest.map(|digest| digest.zxid)).for_each(note);
+        for zxid in end.last_zxid.into_iter().chain(end.digest.map(|digest| digest.zxid)) {
+            observe(zxid);
+        }
+
         if !paths_by_acl.is_empty() {
             self.read_acls(file, &paths_by_acl, subtree)?;
         }
@@ -202,6 +216,7 @@ impl Body<'_> {
     fn sessions(&mut self, mut visit: impl FnMut(i64)) -> Result<(), Failure> {
         for _ in 0..self.length()?.unwrap_or(0) {
             visit(i64::from_be_bytes(self.array()?));
+            // Skips the session timeout.
             self.array::<4>()?;
         }
         Ok(())
@@ -212,19 +227,26 @@ impl Body<'_> {
         is_wanted: impl Fn(i64) -> bool,
         mut visit: impl FnMut(i64, Vec<AclEntry>) -> Result<(), Error>,
     ) -> Result<(), Failure> {
-        let (mut scheme, mut name) = (Vec::new(), Vec::new());
+        let mut scheme = Vec::new();
+        let mut name = Vec::new();
+
         for _ in 0..self.length()?.unwrap_or(0) {
             let id = i64::from_be_bytes(self.array()?);
             let mut entries = is_wanted(id).then(Vec::new);
             for _ in 0..self.length()?.unwrap_or(0) {
                 let perms = i32::from_be_bytes(self.array()?);
-                let (scheme, name) = (self.text(&mut scheme)?, self.text(&mut name)?);
+                let scheme = self.text(&mut scheme)?;
+                let name = self.text(&mut name)?;
                 if let Some(entries) = &mut entries {
-                    let [scheme, id] = [scheme, name].map(|text| java_string::decode(text).into());
+                    let scheme = java_string::decode(scheme).into();
+                    let id = java_string::decode(name).into();
                     entries.push(AclEntry { perms, scheme, id });
                 }
             }
-            entries.map_or(Ok(()), |entries| visit(id, entries))?;
+
+            if let Some(entries) = entries {
+                visit(id, entries)?;
+            }
         }
         Ok(())
     }
@@ -262,6 +284,7 @@ impl Body<'_> {
         if let Some(buffer) = &mut buffer {
             buffer.clear();
         }
+
         while left > 0 {
             let ready = self.reader.fill_buf()?;
             let count = ready.len().min(left);

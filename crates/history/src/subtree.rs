@@ -154,13 +154,15 @@ impl<'a> Subtree<'a> {
         let mut is_wanted = session == Some(SessionId(header.client_id))
             || op == OpCode::CLOSE_SESSION
             || op.kind().is_none();
+
         for part in parts {
-            // The full decoder has the last word on a part that cannot be outlined.
+            // If a part cannot be summarised, the full decoder decides.
             is_wanted = is_wanted || part.map_or(true, |part| self.scope.contains(part.path));
             if is_wanted {
                 break;
             }
         }
+
         if !is_wanted {
             return Ok(None);
         }
@@ -176,6 +178,7 @@ impl<'a> Subtree<'a> {
                 && self.scope.contains(text(path).as_bytes())
                 && !self.nodes.get(text(path)).is_some_and(is_whole)
         };
+
         !self.is_complete
             && match txn {
                 Txn::CloseSession(None) => true,
@@ -212,7 +215,9 @@ impl<'a> Subtree<'a> {
         txn: &Txn<'_>,
         report: &mut impl FnMut(Change<'_>),
     ) {
-        let (session, zxid) = (SessionId(header.client_id), Zxid(header.zxid));
+        let session = SessionId(header.client_id);
+        let zxid = Zxid(header.zxid);
+
         let creation = |path, data, acl: Option<_>, kind, parent_sequence| Creation {
             path: text(path),
             data,
@@ -220,6 +225,7 @@ impl<'a> Subtree<'a> {
             kind,
             parent_sequence,
         };
+
         match txn {
             Txn::Create(t) | Txn::Create2(t) => {
                 let kind = if t.ephemeral { Kind::Ephemeral(session) } else { Kind::Persistent };
@@ -243,23 +249,25 @@ impl<'a> Subtree<'a> {
                     Txn::Reconfig(_) => Action::Reconfig,
                     _ => Action::SetData { version: t.version },
                 };
-                let (size, reports_values) = (t.data.map_or(0, <[u8]>::len), self.reports_values);
+                let size = t.data.map_or(0, <[u8]>::len);
+                let reports_values = self.reports_values;
                 let set = |value: &mut Value| {
                     value.data = if reports_values { Data::of(t.data) } else { Data::Unknown };
                 };
-                self.set(zxid, text(&t.path), (action, Some(size)), set, report);
+                self.set(zxid, text(&t.path), action, Some(size), set, report);
             }
             Txn::SetAcl(t) => {
                 let action = Action::SetAcl { version: t.version };
                 let records = t.acl.as_deref().unwrap_or_default();
                 let set = |value: &mut Value| value.acl = Some(acl_of(records));
-                self.set(zxid, text(&t.path), (action, None), set, report);
+                self.set(zxid, text(&t.path), action, None, set, report);
             }
             Txn::CloseSession(listed) => {
                 let action = Action::DeleteWithSession(session_end_reason(header));
                 for path in listed.iter().flat_map(|t| t.paths2_delete.iter().flatten()) {
                     self.delete(zxid, text(path), action.clone(), report);
                 }
+
                 let owned = self.ephemerals.range((session, String::new())..);
                 let owned = owned.take_while(|(owner, _)| *owner == session);
                 for path in owned.map(|(_, path)| path.clone()).collect::<Vec<_>>() {
@@ -280,6 +288,7 @@ impl<'a> Subtree<'a> {
         if !self.scope.contains(path.as_bytes()) {
             return;
         }
+
         let parent = path::split(path).map_or("/", |(parent, _)| parent);
         let parent = if parent.is_empty() { "/" } else { parent };
         match self.nodes.get_mut(parent) {
@@ -291,9 +300,11 @@ impl<'a> Subtree<'a> {
             None if self.scope.contains(parent.as_bytes()) => self.inconsistent_zxid = Some(zxid),
             None => {}
         }
+
         if self.remove_with_descendants(path).is_some() {
             self.inconsistent_zxid = Some(zxid);
         }
+
         let value = match self.reports_values {
             true => Value { data: Data::of(data), acl: Some(acl_of(new.acl)) },
             false => Value::default(),
@@ -302,6 +313,7 @@ impl<'a> Subtree<'a> {
             let value = if self.keep == Retention::All { value.clone() } else { Value::default() };
             self.insert(path, Node { value, kind, next_sequence: 0 });
         }
+
         let size = Some(data.map_or(0, <[u8]>::len));
         report(Change {
             action: Action::Create(kind),
@@ -316,18 +328,21 @@ impl<'a> Subtree<'a> {
         &mut self,
         zxid: Zxid,
         path: &str,
-        (action, size): (Action, Option<usize>),
+        action: Action,
+        size: Option<usize>,
         set: impl Fn(&mut Value),
         report: &mut impl FnMut(Change<'_>),
     ) {
         if !self.scope.contains(path.as_bytes()) {
             return;
         }
+
         if self.keep == Retention::All
             && let Some([before, after]) = self.change(path, &set)
         {
             return report(Change { action, path, size, before: Some(before), after: Some(after) });
         }
+
         let mut value = Value::default();
         set(&mut value);
         if self.is_complete {
@@ -349,6 +364,7 @@ impl<'a> Subtree<'a> {
         if !self.scope.contains(path.as_bytes()) {
             return;
         }
+
         let removed = self.remove_with_descendants(path);
         // Java may list an ephemeral znode of a session that a client has just deleted.
         if removed.is_none() && !matches!(action, Action::DeleteWithSession(_)) {

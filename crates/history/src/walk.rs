@@ -40,7 +40,7 @@ struct Walk<'a, V> {
 }
 
 impl History<'_> {
-    /// Passes everything behind a zxid to `visit`, until that breaks.
+    /// Passes everything after a zxid to `visit`, until that breaks.
     pub(crate) fn walk(
         &self,
         after: Zxid,
@@ -55,6 +55,7 @@ impl History<'_> {
             pending_gap_cause: None,
             flow: Ok(ControlFlow::Continue(())),
         };
+
         let started_count =
             self.logs.partition_point(|log| log.zxid.0 <= after.0.saturating_add(1));
         for log in &self.logs[started_count.saturating_sub(1)..] {
@@ -70,6 +71,7 @@ impl History<'_> {
                 }
             }
         }
+
         walk.finish()
     }
 
@@ -142,7 +144,8 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
         let Some(mut scan) = self.scan(log, open()?.bytes_with_read_ahead())? else {
             return Ok(false);
         };
-        // A record that was read while the server wrote it looks corrupt, with whole ones behind
+
+        // A record that was read while the server wrote it looks corrupt, with valid ones after
         // it. So corruption counts only if a second reading finds it at the same place.
         while let Some(reason) = corruption(&scan) {
             let offset = scan.has_header.then_some(scan.valid_end as u64);
@@ -170,6 +173,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
         self.history.charge_bytes(record.payload.len())?;
         let time_ms = log_format::time_of(record.payload).expect("records have a header");
         let at = TxnPosition { zxid: record.zxid, time_ms };
+
         if record.zxid.0 != self.last.0.wrapping_add(1) {
             let cause = if record.zxid > self.last {
                 self.cause_before(record)?
@@ -185,7 +189,10 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
                 return Ok(ControlFlow::Break(()));
             }
         }
-        (self.last, self.last_ms, self.pending_gap_cause) = (at.zxid, Some(time_ms), None);
+
+        self.last = at.zxid;
+        self.last_ms = Some(time_ms);
+        self.pending_gap_cause = None;
         self.latest_ms = self.latest_ms.max(Some(time_ms));
         (self.visit)(Step::Record(at, record.payload))
     }
@@ -204,7 +211,7 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
 
     fn finish(mut self) -> Result<(), Error> {
         let cause = match self.pending_gap_cause.take() {
-            Some(pending_gap_cause) => pending_gap_cause,
+            Some(cause) => cause,
             None if self.history.has_snapshot_between(self.last, Zxid(i64::MAX))? => Cause::Missing,
             None => return Ok(()),
         };
