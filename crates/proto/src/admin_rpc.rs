@@ -3,7 +3,7 @@
 //!
 //! An admin request is a `whoAmI` request with a body: [`MAGIC`], then a JSON object. The reply has
 //! the same form. An operation of our own would make other servers close the connection, whereas
-//! they ignore this body and list the caller's identities, which never begin with the mark.
+//! they ignore this body and list the caller's identities, which never begin with [`MAGIC`].
 //!
 //! Until the reply has come, the client sends nothing but pings. The reply to a later write could
 //! overtake it.

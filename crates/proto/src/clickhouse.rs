@@ -51,10 +51,10 @@ impl Features {
     /// Parts of a `multiRead` set watches.
     pub const MULTI_WATCHES: Self = Self(0x04);
 
-    /// Those that a server can keep by itself.
+    /// The features that a server can provide without the leader.
     pub const READS: Self =
         Self(Self::FILTERED_LIST.0 | Self::MULTI_READ.0 | Self::MULTI_WATCHES.0);
-    /// Those that need a leader which knows them.
+    /// The features that need a leader which supports them.
     pub const WRITES: Self =
         Self(Self::CHECK_NOT_EXISTS.0 | Self::CREATE_IF_NOT_EXISTS.0 | Self::REMOVE_RECURSIVE.0);
     /// All that Oxkeeper has.

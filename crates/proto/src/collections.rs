@@ -67,6 +67,7 @@ impl Hasher for SeededHasher {
         for chunk in &mut chunks {
             self.fold(u64::from_le_bytes(chunk.try_into().expect("eight bytes")));
         }
+
         let rest = chunks.remainder();
         let mut last = [0u8; 8];
         last[..rest.len()].copy_from_slice(rest);

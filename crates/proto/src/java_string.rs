@@ -24,10 +24,12 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
 pub fn is_ascii(bytes: &[u8]) -> bool {
     const HIGH: u64 = 0x8080_8080_8080_8080;
     let Some(last) = bytes.last_chunk::<8>() else { return bytes.is_ascii() };
+
     // The last word may contain bytes of the one before it.
     let (words, _) = bytes.as_chunks::<8>();
-    words.iter().fold(u64::from_ne_bytes(*last), |all, word| all | u64::from_ne_bytes(*word)) & HIGH
-        == 0
+    let all_bits =
+        words.iter().fold(u64::from_ne_bytes(*last), |all, word| all | u64::from_ne_bytes(*word));
+    all_bits & HIGH == 0
 }
 
 /// Encodes a string as ZooKeeper does.
@@ -37,6 +39,7 @@ pub fn encode(text: &str) -> Cow<'_, [u8]> {
     if text.is_ascii() || text.bytes().all(|b| b < 0xf0) {
         return Cow::Borrowed(text.as_bytes());
     }
+
     let mut out = Vec::with_capacity(text.len() * 3 / 2);
     let mut units = [0; 2];
     for c in text.chars() {
@@ -44,6 +47,7 @@ pub fn encode(text: &str) -> Cow<'_, [u8]> {
             out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
         } else {
             for unit in c.encode_utf16(&mut units) {
+                // Each surrogate becomes a three-byte sequence.
                 out.push(0xe0 | (*unit >> 12) as u8);
                 out.push(0x80 | (*unit >> 6 & 0x3f) as u8);
                 out.push(0x80 | (*unit & 0x3f) as u8);

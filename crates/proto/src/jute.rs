@@ -165,6 +165,7 @@ impl<'a> Reader<'a> {
         if count == -1 {
             return Ok(None);
         }
+
         let mut elements = Vec::with_capacity(count.clamp(0, 4) as usize);
         for _ in 0..count {
             elements.push(element(self)?);

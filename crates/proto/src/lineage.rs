@@ -155,8 +155,9 @@ impl EpochStarts {
     #[must_use]
     pub fn joined(mut self, snapshot: Zxid, log: Self) -> Self {
         self.cut(snapshot);
-        let is_origin = |begin: &Milestone| begin.zxid == Zxid::ZERO;
+        let is_origin = |start: &Milestone| start.zxid == Zxid::ZERO;
         let is_log_complete = log.0.first().is_some_and(is_origin);
+
         // If the record ends before the snapshot's epoch, other software has written the epochs in
         // between. A joined list would report them as absent, and a leader would turn away every
         // learner that has one of them.
@@ -177,16 +178,17 @@ impl EpochStarts {
         if log.0.len() >= Self::MAX_ENTRIES {
             return None;
         }
+
         let is_expected = |zxid: Zxid| zxid > snapshot && zxid <= through;
-        let is_in_log = |zxid: Zxid| log.0.iter().any(|begin| begin.zxid == zxid);
-        self.0.iter().map(|begin| begin.zxid).find(|zxid| is_expected(*zxid) && !is_in_log(*zxid))
+        let is_in_log = |zxid: Zxid| log.0.iter().any(|start| start.zxid == zxid);
+        self.0.iter().map(|start| start.zxid).find(|zxid| is_expected(*zxid) && !is_in_log(*zxid))
     }
 
     /// Adds the epochs of another list that are later than all here.
     #[must_use]
     pub fn extended(mut self, later: &Self) -> Self {
         let known = self.0.last().map_or(Zxid(-1), |last| last.zxid);
-        self.0.extend(later.0.iter().filter(|begin| begin.zxid > known));
+        self.0.extend(later.0.iter().filter(|start| start.zxid > known));
         let surplus = self.0.len().saturating_sub(Self::MAX_ENTRIES);
         self.0.drain(..surplus);
         self
@@ -194,7 +196,7 @@ impl EpochStarts {
 
     /// Removes what is behind this zxid, since the history was truncated there.
     pub fn cut(&mut self, zxid: Zxid) {
-        self.0.retain(|begin| begin.zxid <= zxid);
+        self.0.retain(|start| start.zxid <= zxid);
     }
 
     /// Returns the beginning of an epoch.
@@ -203,8 +205,8 @@ impl EpochStarts {
             return EpochStart::Unknown;
         }
         let of_epoch =
-            self.0.iter().find(|begin| begin.zxid.epoch() == epoch && begin.zxid != Zxid::ZERO);
-        of_epoch.map_or(EpochStart::Absent, |begin| EpochStart::At(*begin))
+            self.0.iter().find(|start| start.zxid.epoch() == epoch && start.zxid != Zxid::ZERO);
+        of_epoch.map_or(EpochStart::Absent, |start| EpochStart::At(*start))
     }
 }
 

@@ -39,6 +39,7 @@ impl LockNodeName {
     /// Reads the name of a child. The Stat of its parent must not be older than the child.
     pub fn of(name: &str, parent: &Stat) -> Self {
         let Some((stem, number)) = split(name) else { return Self::default() };
+
         // Clients see a `cversion` of twice the counter, less the children.
         let counter = parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2;
         // The counter stops at its maximum. Later names have that number, or the one after it.
@@ -46,6 +47,7 @@ impl LockNodeName {
         if number >= end.into() {
             return Self::default();
         }
+
         let is_unambiguous = has_word(stem, &UNAMBIGUOUS) || is_accumulo(stem);
         Self { sequence: Some(number), mode: mode_of(stem), is_unambiguous }
     }
@@ -75,7 +77,7 @@ fn split(name: &str) -> Option<(&str, u64)> {
 }
 
 /// Whole words only: ClickHouse's `block-` is no lock, and a `thread-` is no reader.
-fn ends_with(text: &str, word: &str) -> bool {
+fn ends_with_word(text: &str, word: &str) -> bool {
     let parts = text.len().checked_sub(word.len()).and_then(|at| text.split_at_checked(at));
     parts.is_some_and(|(before, end)| {
         end.eq_ignore_ascii_case(word)
@@ -84,7 +86,7 @@ fn ends_with(text: &str, word: &str) -> bool {
 }
 
 fn has_word(stem: &str, words: &[&str]) -> bool {
-    words.iter().any(|word| ends_with(stem.trim_end_matches(['-', '_']), word))
+    words.iter().any(|word| ends_with_word(stem.trim_end_matches(['-', '_']), word))
 }
 
 /// Accumulo names its locks `zlock-`, and from 2.1 on `zlock#UUID#`.
@@ -99,7 +101,8 @@ fn mode_of(stem: &str) -> Option<Mode> {
         let id = rest.trim_matches('-');
         id.chars().all(|digit| digit.is_digit(if id.len() == 16 { 16 } else { 10 }))
     };
-    let is_apache = stem.strip_prefix("x-").is_some_and(is_session) || ends_with(stem, "n_");
+    let is_apache = stem.strip_prefix("x-").is_some_and(is_session) || ends_with_word(stem, "n_");
+
     if is_apache || is_accumulo(stem) || has_word(stem, &EXCLUSIVE) {
         Some(Mode::Exclusive)
     } else {
@@ -119,22 +122,25 @@ pub struct LockRoles {
 
 impl LockRoles {
     /// Returns `holder` or `waiter`, or `owner` if the names support neither.
-    pub fn next(&mut self, ticket: LockNodeName, owner: Option<SessionId>) -> &'static str {
-        let Some(mode) = ticket.mode else {
+    pub fn next(&mut self, name: LockNodeName, owner: Option<SessionId>) -> &'static str {
+        let Some(mode) = name.mode else {
             self.has_unknown = true;
             return "owner";
         };
+
         // Curator downgrades a lock with a reader that has the number of its own writer.
-        let place = Some((ticket.sequence, owner));
+        let place = Some((name.sequence, owner));
         let waits = match mode {
             Mode::Shared => self.has_writer && self.writer != place,
             Mode::Exclusive => self.has_writer || self.has_reader,
         };
+
         if mode == Mode::Exclusive && !waits {
             self.writer = place;
         }
         self.has_reader |= mode == Mode::Shared;
         self.has_writer |= mode == Mode::Exclusive;
+
         match (waits, self.has_unknown) {
             (true, _) => "waiter",
             // Curator would wait for the earlier znode with an unknown name, and kazoo would not.

@@ -26,9 +26,9 @@ macro_rules! mutant {
 /// A bug that can be put back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// A learner with a tail of its own gets DIFF instead of TRUNC.
+    /// A learner with a diverged tail gets DIFF instead of TRUNC.
     TailNotCut,
-    /// A cut log's new end is not fsynced.
+    /// A truncated log's new end is not fsynced.
     CutNotSynced,
     /// The log gets ahead of `currentEpoch` without an announcement.
     EpochNotAnnounced,
@@ -44,19 +44,19 @@ pub enum Mutant {
     NewLeaderNotAwaited,
     /// `currentEpoch` is written before the history.
     EpochBeforeHistory,
-    /// What the log has reported of an earlier role counts for what is written again after a cut.
+    /// A durability report from an earlier role counts for what is rewritten after a truncation.
     StaleReportCounts,
     /// What is committed at the end of a catch-up is left out of the memory for learners.
     HoleInMemory,
-    /// The tree stays ahead of a log that was cut.
+    /// The tree stays ahead of a truncated log.
     TreeNotCut,
-    /// A snapshot newer than the cut stays.
+    /// A snapshot newer than the truncation point stays.
     SnapshotNotCut,
     /// Proposals that are not committed are sent to a learner as if they were.
     UncommittedServed,
     /// An empty learner gets what memory holds instead of a snapshot.
     EmptyGetsDiff,
-    /// A cut that fails is taken for done.
+    /// A failed truncation is treated as successful.
     FailedCutIgnored,
     /// Old files stay beside a history that took their place.
     OldFilesStay,
@@ -76,7 +76,7 @@ pub enum Mutant {
     LogNotAwaited,
     /// A member continues after the last counter of its epoch.
     CounterRunsOver,
-    /// The end of a session overlooks ephemerals that are on their way.
+    /// Closing a session overlooks ephemerals that are proposed but not committed.
     PendingEphemeralsOverlooked,
     /// Groups and weights are read and shown, and more than half of the voters decide.
     WeightsIgnored,
@@ -106,7 +106,7 @@ pub enum Mutant {
     SyncsShareNoRound,
     /// A leader answers syncs without a confirmation until its next PINGs are due.
     SyncTrustsClock,
-    /// A TTL node or container that was found due is reaped though it was set or made again since.
+    /// An expired TTL node or container is deleted although it was set or recreated since.
     DueNotAskedAgain,
     /// A new member's promise counts whoever is missing (`newcomer-waits`).
     NewcomerCounts,
@@ -118,17 +118,17 @@ pub enum Mutant {
     HistoriesMixed,
     /// An established leader resigns for every later promise (`foreign-server-forces-no-election`).
     StrangerDeposes,
-    /// A leader forgets through whom a session spoke when that connection ends.
+    /// A leader forgets which server owns a session when that connection closes.
     OwnerForgotten,
-    /// A client that comes back reads before what it had asked for is executed.
+    /// A reconnected client reads before its earlier requests are executed.
     ReturnNotAwaited,
-    /// A learner's front tells once a tick who was heard, whatever was reported since.
+    /// A learner reports active sessions only once a tick, whatever was reported since.
     HeardOnceATick,
     /// A session's timeout runs while it is being opened.
     OpeningCounts,
-    /// A leader that stood still lets sessions live longer by whole ticks.
+    /// A leader that was paused extends sessions by whole ticks.
     PostponedByTicks,
-    /// A server that stood still takes that time for the silence of others.
+    /// A server that was paused counts that time as the silence of others.
     StandstillCounts,
     /// A follower leaves a silent leader without asking the others.
     LeftAlone,
@@ -285,15 +285,15 @@ impl Mutant {
         (Self::WrongLeaderKept, "observer-gets-lease"),
     ];
 
-    /// Those that members with files of another history show, which the simulator seldom makes:
-    /// conversations of `zab` find them.
+    /// The mutants that need members with files of another history, which the simulator seldom
+    /// creates. The protocol tests of `zab` find them.
     pub const DIVERGED_HISTORY_MUTANTS: &[(Self, &str)] = &[
         (Self::CommittedGivenUp, "committed-stays"),
         (Self::HistoriesMixed, "one-history"),
         (Self::StrangerDeposes, "foreign-server-forces-no-election"),
     ];
 
-    /// Those that need a client's request in one certain place at the moment of an election:
+    /// The mutants that need a client's request in a particular place during an election:
     /// `tests/replica/elections.rs` of `replica` finds them.
     pub const FAILOVER_MUTANTS: &[(Self, &str)] = &[
         (Self::SettledEarly, "resubmit-after-uptodate"),
@@ -303,7 +303,7 @@ impl Mutant {
         (Self::ProposedDuringTransfer, "commit-before-transfer, kept clients"),
     ];
 
-    /// Those that need a standstill of all members at once, or a fault in the moment after an
+    /// The mutants that need a pause of all members at once, or a fault in the moment after an
     /// election: `tests/zab/failure_detection.rs` of `zab` finds them.
     pub const TIMER_MUTANTS: &[(Self, &str)] = &[
         (Self::StandstillCounts, "own-pause-restarts-timeout"),
@@ -312,7 +312,7 @@ impl Mutant {
         (Self::OutageDeposesLeader, "outage-elects-nobody"),
     ];
 
-    /// Those that need syncs and replies in one certain order, or only cost a round trip:
+    /// The mutants that need syncs and replies in a particular order, or only cost a round trip:
     /// `tests/zab/protocol/syncs.rs` of `zab` finds them.
     pub const SYNC_MUTANTS: &[(Self, &str)] = &[
         (Self::ForwarderNotCounted, "sync-confirmed, the forwarder's vote"),
@@ -328,7 +328,7 @@ impl Mutant {
         (Self::SyncTrustsClock, "sync-confirmed, no clock"),
     ];
 
-    /// Those that need an operator who restores servers or resizes the ensemble:
+    /// The mutants that need an operator who restores servers or resizes the ensemble:
     /// `tests/zab/operator_mutants.rs` of `zab` finds them.
     pub const OPERATOR_MUTANTS: &[(Self, &str)] = &[
         (Self::RestoredOutranksMembers, "restored-votes-lowest"),
@@ -343,20 +343,20 @@ thread_local! {
     static SELECTED: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
 }
 
-/// Whether this bug is to be there.
+/// Returns whether this thread has selected the mutant.
 #[cfg(debug_assertions)]
 pub fn is(mutant: Mutant) -> bool {
     SELECTED.get() == Some(mutant)
 }
 
-/// Whether this bug is to be there: never in this build.
+/// Returns `false`: this build has no mutants.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn is(_: Mutant) -> bool {
     false
 }
 
-/// Puts a bug into whatever this thread runs from here on, or takes it out.
+/// Selects the mutant for this thread. `None` restores the correct behaviour.
 #[cfg(debug_assertions)]
 pub fn select(mutant: Option<Mutant>) {
     SELECTED.set(mutant);

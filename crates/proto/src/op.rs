@@ -37,17 +37,17 @@ macro_rules! is_keepers {
 }
 
 /// Lowest code of an operation. [`KINDS`] begins with it.
-const LOWEST: i32 = -11;
+const MIN_CODE: i32 = -11;
 /// Highest code of an operation.
-const HIGHEST: i32 = 503;
-const CODES: usize = (HIGHEST - LOWEST + 1) as usize;
+const MAX_CODE: i32 = 503;
+const CODES: usize = (MAX_CODE - MIN_CODE + 1) as usize;
 
 /// The kinds of all codes between those two. Each request looks its code up several times.
 const KINDS: [Option<OpKind>; CODES] = {
     let mut kinds = [None; CODES];
     let mut index = 0;
     while index < kinds.len() {
-        kinds[index] = OpCode(index as i32 + LOWEST).find_kind();
+        kinds[index] = OpCode(index as i32 + MIN_CODE).find_kind();
         index += 1;
     }
     kinds
@@ -57,7 +57,7 @@ impl OpCode {
     /// Returns the operation, if it is a known one.
     #[inline]
     pub const fn kind(self) -> Option<OpKind> {
-        let index = self.0.wrapping_sub(LOWEST) as u32 as usize;
+        let index = self.0.wrapping_sub(MIN_CODE) as u32 as usize;
         if index < KINDS.len() { KINDS[index] } else { None }
     }
 }
@@ -82,7 +82,7 @@ macro_rules! operations {
         )*
 
         const _: () = {
-            $($(assert!(OpCode($code).kind().is_some(), "a code is beyond LOWEST or HIGHEST");)*)*
+            $($(assert!(OpCode($code).kind().is_some(), "a code is beyond MIN_CODE or MAX_CODE");)*)*
         };
 
         impl OpCode {

@@ -46,6 +46,8 @@ fn validate_by_character(path: &str) -> Result<(), PathError> {
     if path.ends_with('/') {
         return Err(PathError::EndsWithSlash);
     }
+
+    // ZooKeeper checks UTF-16 code units and rejects surrogates, so nothing above U+FFFF is valid.
     for (at, c) in path.char_indices() {
         let forbidden = matches!(c,
             '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..);
@@ -53,6 +55,7 @@ fn validate_by_character(path: &str) -> Result<(), PathError> {
             return Err(PathError::BadCharacter(at));
         }
     }
+
     let mut at = 1;
     for component in path[1..].split('/') {
         match component {
@@ -70,13 +73,17 @@ fn is_plain(path: &[u8]) -> bool {
     if path.len() < 2 || path[0] != b'/' || path[path.len() - 1] == b'/' {
         return false;
     }
+
     let Some(last) = path.last_chunk::<8>() else {
+        // Padded with a letter, which is valid anywhere.
         let mut word = [b'a'; 8];
         word[..path.len()].copy_from_slice(path);
         return invalid_bits(word) & HIGH == 0;
     };
+
     // The words overlap by a byte, so that each pair of neighbours is in one of them.
-    let (mut all, mut rest) = (invalid_bits(*last), path);
+    let mut all = invalid_bits(*last);
+    let mut rest = path;
     while let Some(word) = rest.first_chunk::<8>() {
         all |= invalid_bits(*word);
         rest = &rest[7..];
@@ -96,11 +103,12 @@ fn invalid_bits(bytes: [u8; 8]) -> u64 {
     // If all bytes are ASCII, no sum reaches the next byte. Otherwise `word` has a high bit.
     let is_visible = word.wrapping_add(0x60 * ONES);
     let is_delete = word.wrapping_add(ONES);
-    let is_no = |difference: u64| difference.wrapping_add(0x7f * ONES);
+    let is_nonzero = |difference: u64| difference.wrapping_add(0x7f * ONES);
+
     // A dot is a slash but for the last bit.
     let from_slash = word ^ (u64::from(b'/') * ONES);
-    let is_no_pair = is_no(from_slash) << 8 | is_no(from_slash & !ONES) | 0x80;
-    word | is_delete | !(is_visible & is_no_pair)
+    let is_allowed_pair = is_nonzero(from_slash) << 8 | is_nonzero(from_slash & !ONES) | 0x80;
+    word | is_delete | !(is_visible & is_allowed_pair)
 }
 
 /// Splits a path into the parent's path and the last component. The parent of `/a` is the empty

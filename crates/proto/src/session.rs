@@ -36,11 +36,13 @@ impl SessionId {
     pub fn password(self) -> [u8; 16] {
         const SALT: i64 = 0xB341_5C00;
         const MULTIPLIER: u64 = 0x5_DEEC_E66D;
+        const INCREMENT: u64 = 0xB;
         const MASK: u64 = (1 << 48) - 1;
+
         let mut state = ((self.0 ^ SALT) as u64 ^ MULTIPLIER) & MASK;
         let mut password = [0; 16];
         for word in password.chunks_exact_mut(4) {
-            state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
+            state = state.wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & MASK;
             word.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
         }
         password

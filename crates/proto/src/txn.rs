@@ -307,6 +307,7 @@ impl<'a> OpSummary<'a> {
             )
             | None => Effect::Other,
         };
+
         let (path, data) = match effect {
             Effect::Create | Effect::SetData | Effect::Reconfig => (r.buffer()?, r.buffer()?),
             Effect::Delete | Effect::SetAcl => (r.buffer()?, None),
@@ -373,17 +374,19 @@ impl<'a> OpSummary<'a> {
             | Effect::SetAcl
             | Effect::Other => self.op,
         };
+
         // A `MultiHeader` without an error.
         let mut header = [0; 9];
         header[..4].copy_from_slice(&kind.0.to_be_bytes());
         out.extend_from_slice(&header);
+
         if let Some(stat) = stat {
             self.write_reply(out, kind, stat);
         }
     }
 }
 
-/// Reads the header of a transaction, and what outlines its parts.
+/// Reads the header of a transaction, and returns it with an iterator over its parts.
 ///
 /// # Errors
 /// The bytes are no transaction.
@@ -396,7 +399,7 @@ pub fn summarize(payload: &[u8]) -> Result<(TxnHeader, OpSummaries<'_>), JuteErr
     Ok((header, OpSummaries { op, r, left }))
 }
 
-/// Outlines the parts of a transaction, one by one. One that is no multi has a single part.
+/// Summarises the parts of a transaction, one by one. Only a multi can have more than one.
 #[derive(Clone, Debug)]
 pub struct OpSummaries<'a> {
     /// Type of the transaction.
@@ -433,8 +436,11 @@ impl<'a> Iterator for OpSummaries<'a> {
 impl<'a> OpSummaries<'a> {
     #[inline(always)]
     fn next_part(&mut self) -> Result<OpSummary<'a>, JuteError> {
-        let head = self.r.long()?;
-        let (op, length) = (OpCode((head >> 32) as i32), head as i32);
+        // The type and the length of the part, with one bounds check.
+        let header = self.r.long()?;
+        let op = OpCode((header >> 32) as i32);
+        let length = header as i32;
+
         let body = match length {
             0.. => self.r.bytes(length as usize)?,
             -1 => &[],
@@ -489,7 +495,7 @@ pub fn write_digest(out: &mut Vec<u8>, digest: Option<u64>) {
 }
 
 /// Length of the type and the length in front of a part of a multi.
-const PART_HEAD_BYTES: usize = 8;
+const PART_HEADER_BYTES: usize = 8;
 
 /// Begins a part of a multi. Its body follows.
 #[inline]
@@ -500,17 +506,18 @@ pub fn begin_part(out: &mut Vec<u8>, op: OpCode) {
 /// Ends the part of a multi that begins at `start`: writes its length.
 #[inline]
 pub fn end_part(out: &mut [u8], start: usize) {
-    let length = (out.len() - start - PART_HEAD_BYTES) as i32;
-    out[start + 4..start + PART_HEAD_BYTES].copy_from_slice(&length.to_be_bytes());
+    let length = (out.len() - start - PART_HEADER_BYTES) as i32;
+    out[start + 4..start + PART_HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
 }
 
 /// Decodes a `create`. Releases before 3.4 do not write the parent's counter.
 fn read_create<'a>(r: &mut Reader<'a>) -> Result<CreateTxn<'a>, JuteError> {
-    let mut whole = r.clone();
-    if let Ok(txn) = CreateTxn::read(&mut whole) {
-        *r = whole;
+    let mut attempt = r.clone();
+    if let Ok(txn) = CreateTxn::read(&mut attempt) {
+        *r = attempt;
         return Ok(txn);
     }
+
     let CreateTxnV0 { path, data, acl, ephemeral } = CreateTxnV0::read(r)?;
     Ok(CreateTxn { path, data, acl, ephemeral, parent_c_version: -1 })
 }
@@ -518,17 +525,17 @@ fn read_create<'a>(r: &mut Reader<'a>) -> Result<CreateTxn<'a>, JuteError> {
 /// Decodes the body of a `closeSession`. The body may be missing, and a digest may follow in both
 /// cases, so the length decides.
 fn read_close_session<'a>(r: &mut Reader<'a>) -> Option<CloseSessionTxn<'a>> {
-    let mut whole = r.clone();
-    let body = CloseSessionTxn::read(&mut whole).ok()?;
-    match whole.rest().len() {
+    let mut attempt = r.clone();
+    let body = CloseSessionTxn::read(&mut attempt).ok()?;
+    match attempt.rest().len() {
         0 | DIGEST_LENGTH => {
-            *r = whole;
+            *r = attempt;
             Some(body)
         }
         // A digest alone also looks like a list: its version 2 as the count, and then two strings.
         _ if r.rest().len() == DIGEST_LENGTH => None,
         _ => {
-            *r = whole;
+            *r = attempt;
             Some(body)
         }
     }
@@ -541,6 +548,7 @@ fn read_multi<'a>(r: &mut Reader<'a>) -> Result<Vec<Txn<'a>>, TxnError> {
         let kind = r.int()?;
         let body = r.buffer()?.unwrap_or_default();
         let mut r = Reader::with_max_length(body, i32::MAX);
+
         txns.push(match OpCode(kind).kind() {
             Some(OpKind::Internal(InternalKind::Check)) => {
                 Txn::Check(CheckVersionTxn::read(&mut r)?)

@@ -67,9 +67,10 @@ impl ZooKeeperVersion {
     /// the fields that they know: the digest, and the paths in a `closeSession`.
     pub fn can_read(self, payload: &[u8]) -> bool {
         let Ok((header, parts)) = txn::summarize(payload) else { return true };
-        match parts.is_multi() {
-            true => parts.map_while(Result::ok).all(|part| self.has_multi_part(part.op)),
-            false => self.has_txn(OpCode(header.kind)),
+        if parts.is_multi() {
+            parts.map_while(Result::ok).all(|part| self.has_multi_part(part.op))
+        } else {
+            self.has_txn(OpCode(header.kind))
         }
     }
 }
