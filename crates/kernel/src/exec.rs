@@ -24,17 +24,22 @@ pub fn execve(
     variables: &[OsString],
     kept: &[RawFd],
 ) -> io::Error {
-    let text = |text: &OsStr| CString::new(text.as_bytes());
-    let all = |texts: &[OsString]| texts.iter().map(|one| text(one)).collect::<Result<Vec<_>, _>>();
+    let to_c_string = |text: &OsStr| CString::new(text.as_bytes());
+    let to_c_strings = |texts: &[OsString]| {
+        texts.iter().map(|text| to_c_string(text)).collect::<Result<Vec<_>, _>>()
+    };
     let (Ok(program), Ok(arguments), Ok(variables)) =
-        (text(program.as_os_str()), all(arguments), all(variables))
+        (to_c_string(program.as_os_str()), to_c_strings(arguments), to_c_strings(variables))
     else {
         return io::ErrorKind::InvalidInput.into();
     };
+
     let pointers = |texts: &[CString]| -> Vec<*const libc::c_char> {
         texts.iter().map(|text| text.as_ptr()).chain([std::ptr::null()]).collect()
     };
-    let (argv, envp) = (pointers(&arguments), pointers(&variables));
+    let argv = pointers(&arguments);
+    let envp = pointers(&variables);
+
     let error = match kept.iter().try_for_each(|number| set_flags(*number, 0)) {
         Ok(()) => {
             // SAFETY: the texts end with a zero and the lists with a null pointer, and all of them
@@ -44,6 +49,8 @@ pub fn execve(
         }
         Err(error) => error,
     };
+
+    // The exec has failed, and child processes must not inherit these descriptors.
     for number in kept {
         let _ = set_flags(*number, libc::FD_CLOEXEC);
     }
@@ -52,8 +59,8 @@ pub fn execve(
 
 fn set_flags(number: RawFd, flags: libc::c_int) -> io::Result<()> {
     // SAFETY: the call takes numbers, and only changes what an exec does with the descriptor.
-    let done = unsafe { libc::fcntl(number, libc::F_SETFD, flags) };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    let status = unsafe { libc::fcntl(number, libc::F_SETFD, flags) };
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Takes a descriptor that [`execve`] has kept. From now on no child inherits it. Call
@@ -133,6 +140,7 @@ pub fn set_process_name(name: &OsStr) {
 fn address_of(process: u32) -> io::Result<SocketAddr> {
     use std::os::linux::net::SocketAddrExt as _;
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    // `starttime` is field 22 in proc(5), and the fields after the name begin with field 3.
     let start_ticks = stat.rsplit_once(')').and_then(|(_, rest)| rest.split_whitespace().nth(19));
     SocketAddr::from_abstract_name(format!(
         "oxkeeper-reload-{process}-{}",
@@ -182,11 +190,13 @@ pub struct Peer {
 pub fn peer_credentials(stream: &UnixStream) -> io::Result<Peer> {
     let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
     let mut length = size_of::<libc::ucred>() as libc::socklen_t;
-    let (socket, into) = (stream.as_raw_fd(), (&raw mut peer).cast());
+    let socket = stream.as_raw_fd();
+    let into = (&raw mut peer).cast();
     // SAFETY: the kernel writes at most `length` bytes.
-    let done =
+    let status =
         unsafe { libc::getsockopt(socket, libc::SOL_SOCKET, libc::SO_PEERCRED, into, &mut length) };
-    if done != 0 {
+
+    if status != 0 {
         return Err(io::Error::last_os_error());
     }
     Ok(Peer { process: peer.pid.unsigned_abs(), user: peer.uid })

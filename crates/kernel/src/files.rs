@@ -71,8 +71,10 @@ mod calls {
         if range.is_empty() {
             return Ok(());
         }
+
         let flags = libc::SYNC_FILE_RANGE_WRITE | if waits { WAIT } else { 0 };
-        let (offset, length) = (range.start.cast_signed(), (range.end - range.start).cast_signed());
+        let offset = range.start.cast_signed();
+        let length = (range.end - range.start).cast_signed();
         // SAFETY: the call takes a descriptor, which `file` keeps open, and numbers.
         match unsafe { libc::sync_file_range(file.as_raw_fd(), offset, length, flags) } {
             0 => Ok(()),
@@ -95,6 +97,7 @@ mod calls {
         *ANSWER
     }
 
+    /// Returns whether a kernel release is 4.13 or later, which added `errseq_t`.
     pub(super) fn has_errseq(release: &str) -> bool {
         let numbers = release.split(|c: char| !c.is_ascii_digit());
         numbers.map_while(|number| number.parse::<u32>().ok()).ge([4, 13])
@@ -267,7 +270,11 @@ mod tests {
         let path = directory.path().join("file");
         let file = File::create(&path).unwrap();
         std::thread::scope(|scope| {
-            let opener = scope.spawn(|| (0..20_000).for_each(|_| drop(File::open(&path).unwrap())));
+            let opener = scope.spawn(|| {
+                for _ in 0..20_000 {
+                    drop(File::open(&path).unwrap());
+                }
+            });
             while !opener.is_finished() {
                 is_only_open_handle(&file);
             }

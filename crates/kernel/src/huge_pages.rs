@@ -20,31 +20,35 @@ const SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
 const MIN_RESIDENT_BYTES: u64 = 128 << 20;
 /// Threads wait for the copy of a huge page. Where small pages have 16 or 64 KiB, huge ones have 32
 /// or 512 MiB, and that pause would be too long.
-const LARGEST_BLOCK_BYTES: usize = 4 << 20;
+const MAX_BLOCK_BYTES: usize = 4 << 20;
 const INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(16);
 /// The sleep after each block, as a multiple of the time that the block took.
 const SLEEP_FACTOR: u32 = 2;
 /// After this many rounds all blocks are tried again: some may have been freed and allocated again.
-const ROUNDS: u32 = 300;
+const RETRY_ROUNDS: u32 = 300;
+/// The size of an entry of `/proc/self/pagemap`, which describes one page.
+const PAGEMAP_ENTRY_BYTES: usize = 8;
 
 /// Runs until the other end of the channel has been dropped. Returns at once on a system without
 /// suitable huge pages.
 pub fn run(end: &Receiver<()>) {
     let Some(block_bytes) = block_bytes() else { return };
-    let mut done = HashSet::new();
+    let mut collapsed = HashSet::new();
     let mut interval = INTERVAL;
+
     for round in 1_u32.. {
-        if pause(end, interval) {
+        if sleep_or_stop(end, interval) {
             return;
         }
-        if round.is_multiple_of(ROUNDS) {
-            done.clear();
+        if round.is_multiple_of(RETRY_ROUNDS) {
+            collapsed.clear();
         }
         if process::resident_bytes().is_none_or(|bytes| bytes < MIN_RESIDENT_BYTES) {
             continue;
         }
-        match move_all(block_bytes, &mut done, end) {
+
+        match move_all(block_bytes, &mut collapsed, end) {
             Ok(()) => interval = INTERVAL,
             // There may be no free huge page now, and searching for one is expensive.
             Err(error)
@@ -64,8 +68,8 @@ pub fn run(end: &Receiver<()>) {
     }
 }
 
-/// Sleeps. Returns whether the thread has to end.
-fn pause(end: &Receiver<()>, time: Duration) -> bool {
+/// Sleeps. Returns whether the thread has to exit.
+fn sleep_or_stop(end: &Receiver<()>, time: Duration) -> bool {
     end.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
 }
 
@@ -75,29 +79,35 @@ fn block_bytes() -> Option<usize> {
         return None;
     }
     let bytes: usize = linux_file(SIZE)?.trim().parse().ok()?;
-    (bytes.is_power_of_two() && bytes > page_size() && bytes <= LARGEST_BLOCK_BYTES)
-        .then_some(bytes)
+    (bytes.is_power_of_two() && bytes > page_size() && bytes <= MAX_BLOCK_BYTES).then_some(bytes)
 }
 
-fn move_all(block_bytes: usize, done: &mut HashSet<usize>, end: &Receiver<()>) -> io::Result<()> {
+fn move_all(
+    block_bytes: usize,
+    collapsed: &mut HashSet<usize>,
+    end: &Receiver<()>,
+) -> io::Result<()> {
     let maps = fs::read_to_string("/proc/self/maps")?;
     let pages = File::open("/proc/self/pagemap")?;
+
     for (start, stop) in maps.lines().filter_map(writable_memory) {
         let first = start.next_multiple_of(block_bytes);
         for block in (first..stop.saturating_sub(block_bytes - 1)).step_by(block_bytes) {
-            if done.contains(&block) || !is_whole(&pages, block, block_bytes)? {
+            if collapsed.contains(&block) || !is_fully_resident(&pages, block, block_bytes)? {
                 continue;
             }
+
             let started = Instant::now();
             match collapse_to_huge_pages(block, block_bytes) {
                 Ok(()) => {
-                    done.insert(block);
+                    collapsed.insert(block);
                 }
                 // Some kinds of memory cannot be moved.
-                Err(error) if error.kind() == ErrorKind::InvalidInput && !done.is_empty() => {}
+                Err(error) if error.kind() == ErrorKind::InvalidInput && !collapsed.is_empty() => {}
                 Err(error) => return Err(error),
             }
-            if pause(end, started.elapsed() * SLEEP_FACTOR) {
+
+            if sleep_or_stop(end, started.elapsed() * SLEEP_FACTOR) {
                 return Ok(());
             }
         }
@@ -108,7 +118,8 @@ fn move_all(block_bytes: usize, done: &mut HashSet<usize>, end: &Receiver<()>) -
 /// Returns the bounds of a line of `maps` if it describes private, writable memory.
 fn writable_memory(line: &str) -> Option<(usize, usize)> {
     let mut fields = line.split_ascii_whitespace();
-    let (bounds, permissions) = (fields.next()?, fields.next()?);
+    let bounds = fields.next()?;
+    let permissions = fields.next()?;
     let inode = fields.nth(2)?;
     let (start, stop) = bounds.split_once('-')?;
     let bound = |text: &str| usize::from_str_radix(text, 16).ok();
@@ -116,10 +127,12 @@ fn writable_memory(line: &str) -> Option<(usize, usize)> {
 }
 
 /// Returns whether all pages of a block are in memory.
-fn is_whole(pages: &File, block: usize, block_bytes: usize) -> io::Result<bool> {
-    let mut entries = vec![0; block_bytes / page_size() * 8];
-    pages.read_exact_at(&mut entries, (block / page_size() * 8) as u64)?;
-    Ok(entries.chunks_exact(8).all(|entry| entry[7] & 0x80 != 0))
+fn is_fully_resident(pages: &File, block: usize, block_bytes: usize) -> io::Result<bool> {
+    let mut entries = vec![0; block_bytes / page_size() * PAGEMAP_ENTRY_BYTES];
+    pages.read_exact_at(&mut entries, (block / page_size() * PAGEMAP_ENTRY_BYTES) as u64)?;
+
+    // Bit 63 of an entry says that the page is present.
+    Ok(entries.chunks_exact(PAGEMAP_ENTRY_BYTES).all(|entry| entry[7] & 0x80 != 0))
 }
 
 #[cfg(test)]
@@ -168,6 +181,6 @@ mod tests {
         let memory: Vec<u8> = Vec::with_capacity(8 * block_bytes + (64 << 20));
         let block = memory.as_ptr().addr().next_multiple_of(block_bytes) + block_bytes;
         let pages = File::open("/proc/self/pagemap").unwrap();
-        assert!(!is_whole(&pages, block, block_bytes).unwrap());
+        assert!(!is_fully_resident(&pages, block, block_bytes).unwrap());
     }
 }

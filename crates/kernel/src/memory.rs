@@ -16,24 +16,26 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// temporary, for instance that there is no free huge page.
 pub(crate) fn collapse_to_huge_pages(start: usize, bytes: usize) -> io::Result<()> {
     // SAFETY: the kernel checks the range, and changes neither its content nor its permissions.
-    let done =
+    let status =
         unsafe { libc::madvise(std::ptr::without_provenance_mut(start), bytes, MADV_COLLAPSE) };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Has the system provide pages for a part of an allocation, huge ones if there are some, so that
-/// its first use does not wait for them. Does nothing on kernels before 5.14.
+/// Faults in the pages of a part of an allocation, huge ones if available, so that its first use
+/// does not wait for them. Does nothing on kernels before 5.14.
 #[cfg(linux_calls)]
 pub fn prefault_pages(part: &Range<usize>, allocation: &Range<usize>) {
     let page = rustix::param::page_size();
     let advise = |range: &Range<usize>, advice| {
-        let (start, end) = (range.start.next_multiple_of(page), range.end / page * page);
+        let start = range.start.next_multiple_of(page);
+        let end = range.end / page * page;
         if start < end {
             // SAFETY: the kernel checks the range, and changes neither its content nor its
             // permissions.
             unsafe { libc::madvise(std::ptr::without_provenance_mut(start), end - start, advice) };
         }
     };
+
     advise(allocation, libc::MADV_HUGEPAGE);
     advise(part, libc::MADV_POPULATE_WRITE);
 }

@@ -22,7 +22,8 @@ pub fn start_time() -> Option<Duration> {
 fn start_time_of(process: &str) -> Option<Duration> {
     let machine = linux_file("/proc/stat")?;
     let boot_s = machine.lines().find_map(|line| line.strip_prefix("btime ")?.parse().ok())?;
-    let ticks = Stat::parse(&linux_file(format!("/proc/{process}/stat"))?)?.number(22)?;
+    let stat = linux_file(format!("/proc/{process}/stat"))?;
+    let ticks = Stat::parse(&stat)?.number(Stat::START_TIME)?;
     Some(Duration::from_secs(boot_s) + ticks_to_duration(ticks))
 }
 
@@ -148,6 +149,12 @@ pub(crate) struct Stat<'a> {
 }
 
 impl<'a> Stat<'a> {
+    // The numbers of fields in proc(5).
+    pub const STATE: usize = 3;
+    pub const USER_TIME: usize = 14;
+    pub const SYSTEM_TIME: usize = 15;
+    const START_TIME: usize = 22;
+
     pub fn parse(text: &'a str) -> Option<Self> {
         // The name is in parentheses, and may contain some itself, and blanks.
         let (head, rest) = text.rsplit_once(')')?;

@@ -37,20 +37,21 @@ pub struct Disk {
     pub inodes: Option<ResourceUsage>,
 }
 
-/// Looks at the file system of a directory. This waits for as long as a remote one does not answer.
+/// Returns the usage of a directory's file system. Blocks while a remote one does not answer.
 pub fn disk(directory: &Path) -> Option<Disk> {
     let stat = rustix::fs::statvfs(directory).ok()?;
-    let share = |all: u64, free: u64, available: u64, unit: u64| {
+    let usage = |all: u64, free: u64, available: u64, unit: u64| {
         let used = all.saturating_sub(free);
         ResourceUsage::new(
             used.saturating_mul(unit),
             used.saturating_add(available).saturating_mul(unit),
         )
     };
+
     Some(Disk {
         device: fs::metadata(directory).ok()?.dev(),
-        bytes: share(stat.f_blocks, stat.f_bfree, stat.f_bavail, stat.f_frsize),
-        inodes: share(stat.f_files, stat.f_ffree, stat.f_favail, 1),
+        bytes: usage(stat.f_blocks, stat.f_bfree, stat.f_bavail, stat.f_frsize),
+        inodes: usage(stat.f_files, stat.f_ffree, stat.f_favail, 1),
     })
 }
 
@@ -67,8 +68,10 @@ pub fn open_descriptors() -> Option<u64> {
     if size > 0 {
         return Some(size);
     }
+
     match fs::read_dir(DIRECTORY) {
         Ok(entries) => Some(entries.count() as u64),
+        // Listing needs a descriptor too, so this error means that all are in use.
         Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => {
             getrlimit(Resource::Nofile).current
         }

@@ -48,7 +48,8 @@ mod calls {
     }
 
     fn set_tcp_option(socket: impl AsFd, option: libc::c_int, value: u32) -> io::Result<()> {
-        let (fd, length) = (socket.as_fd().as_raw_fd(), size_of_val(&value) as libc::socklen_t);
+        let fd = socket.as_fd().as_raw_fd();
+        let length = size_of_val(&value) as libc::socklen_t;
         // SAFETY: the descriptor is borrowed, and the call only reads the bytes of `value`.
         let result = unsafe {
             libc::setsockopt(fd, libc::IPPROTO_TCP, option, (&raw const value).cast(), length)
@@ -63,7 +64,8 @@ mod calls {
         // of it. If the call fails, they stay 0.
         let micros = unsafe {
             let mut info: libc::tcp_info = std::mem::zeroed();
-            let (fd, value) = (socket.as_fd().as_raw_fd(), (&raw mut info).cast());
+            let fd = socket.as_fd().as_raw_fd();
+            let value = (&raw mut info).cast();
             libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, value, &raw mut length);
             info.tcpi_rtt
         };

@@ -79,13 +79,14 @@ pub fn lower_priority(steps: i32) -> io::Result<()> {
 /// Reads the files `stat` and `syscall` of a thread.
 fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
     let stat = Stat::parse(stat)?;
-    let state = match stat.field(3)? {
+    let state = match stat.field(Stat::STATE)? {
         "R" => "running",
         "S" => "sleeping",
         "D" => "blocked on I/O",
         "T" | "t" => "stopped",
         _ => "exiting",
     };
+
     let number =
         call.split_whitespace().next().and_then(|field| field.parse::<libc::c_long>().ok());
     let activity = match number.filter(|number| *number >= 0) {
@@ -95,7 +96,9 @@ fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
         },
         None => state.to_owned(),
     };
-    let cpu_time = ticks_to_duration(stat.number(14)? + stat.number(15)?);
+
+    let ticks = stat.number(Stat::USER_TIME)? + stat.number(Stat::SYSTEM_TIME)?;
+    let cpu_time = ticks_to_duration(ticks);
     Some(Thread { id, name: stat.name.to_owned(), cpu_time, activity })
 }
 
