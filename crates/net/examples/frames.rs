@@ -38,7 +38,10 @@ fn main() {
             bytes.resize(bytes.len() + frame_bytes, 7);
         }
         let mut source = Endless { bytes: &bytes, at: 0, segment, left: bytes.len() * 50 };
-        let (mut input, mut frames, mut sum) = (ReadBuffer::default(), 0_u64, 0_usize);
+
+        let mut input = ReadBuffer::default();
+        let mut frames = 0_u64;
+        let mut sum = 0_usize;
         let start = Instant::now();
         while source.left > 0 {
             let each = |frame: &[u8]| {
@@ -51,6 +54,7 @@ fn main() {
                 .expect("no socket, no error");
             assert!(matches!(outcome, ReadOutcome::WouldBlock | ReadOutcome::More));
         }
+
         let seconds = start.elapsed().as_secs_f64();
         println!(
             "frames of {frame_bytes:>7} B in segments of {segment:>6} B: {:>7.2} M frames/s, \

@@ -23,7 +23,7 @@ use std::{fmt, io};
 /// warns, at 80 %, before a client is refused.
 const RESERVE_DIVISOR: u64 = 6;
 const MAX_RESERVE: u64 = 1024;
-/// So many strangers may be on a port, however low the limit is, until descriptors are exhausted.
+/// A port admits this many unidentified connections under any limit, until descriptors run out.
 const MIN_UNIDENTIFIED: u64 = 4;
 
 /// The lowest number that an accepted socket has had: about as many are the server's own.
@@ -39,7 +39,7 @@ pub struct DescriptorHeadroom {
 }
 
 impl DescriptorHeadroom {
-    /// Judges by a socket that has just been accepted.
+    /// Derives the headroom from the number of a socket that has just been accepted.
     pub fn at(socket: impl AsFd) -> Self {
         let number = u64::from(socket.as_fd().as_raw_fd().unsigned_abs());
         let own = LOWEST_ACCEPTED.fetch_min(number, Ordering::Relaxed).min(number);
@@ -99,14 +99,14 @@ pub fn peek(socket: impl AsFd, into: &mut [u8]) -> Option<usize> {
     }
 }
 
-/// Lets reads of a socket return the end behind the bytes that have arrived, as if the peer had
-/// closed its side.
+/// Makes reads return end of file after the bytes that have arrived, as if the peer had closed its
+/// side.
 pub fn shutdown_read(socket: impl AsFd) {
     // It fails only if the connection has ended.
     let _ = rustix::net::shutdown(socket, Shutdown::Read);
 }
 
-/// The table takes 8 bytes of the kernel's memory for each.
+/// The descriptor table takes 8 bytes of kernel memory for each entry.
 const TABLE_SIZE: u64 = 1 << 16;
 
 /// Grows the table to 65,536 descriptors, or to the hard limit of open files. Call this before the
@@ -118,6 +118,7 @@ const TABLE_SIZE: u64 = 1 << 16;
 pub fn reserve_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     let count = limit.maximum.map_or(TABLE_SIZE, |max| max.min(TABLE_SIZE));
+
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     // The table does not shrink when the descriptor is closed.
     let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), count as i32 - 1);

@@ -7,12 +7,12 @@
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 
-/// The longest record: 16 KB with a header, padding and what proves that it is genuine.
-const MAX_RECORD: usize = 5 + 16_384 + 2048;
-/// Data that are encrypted for one call of the socket.
-const MAX_SEALED: usize = 256 * 1024;
+/// The longest record: a header, 16 KiB of data, padding and the authentication tag.
+const MAX_RECORD_BYTES: usize = 5 + 16_384 + 2048;
+/// The most plaintext that is encrypted for one write to the socket.
+const MAX_SEALED_BYTES: usize = 256 * 1024;
 /// Data in a full record.
-const RECORD_DATA: usize = 16_384;
+const RECORD_DATA_BYTES: usize = 16_384;
 /// Larger buffers are freed when they are empty.
 const KEPT_CAPACITY: usize = 512;
 
@@ -21,16 +21,16 @@ pub trait RecordLayer: Send {
     /// Decrypts the complete records in place, and moves their data to the beginning.
     ///
     /// # Errors
-    /// The peer has broken the rules. The connection has to end.
+    /// The peer has violated the protocol. The connection must be closed.
     fn open(&mut self, bytes: &mut [u8]) -> io::Result<Decrypted>;
 
     /// Encrypts data, and appends the records.
     ///
     /// # Errors
-    /// The keys are worn out. The connection has to end.
+    /// The keys have reached their usage limit. The connection must be closed.
     fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()>;
 
-    /// Appends the message that nothing more will be sent.
+    /// Appends a `close_notify` alert.
     fn seal_close_notify(&mut self, records: &mut Vec<u8>);
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct Encrypted {
     sent: usize,
     /// The plaintext bytes that `sealed` encrypts. They count as written when the socket has
     /// taken all of these.
-    promised: usize,
+    pending_plaintext: usize,
     has_ended: bool,
 }
 
@@ -74,7 +74,7 @@ impl Encrypted {
             ready,
             sealed: Vec::new(),
             sent: 0,
-            promised: 0,
+            pending_plaintext: 0,
             has_ended: false,
         }
     }
@@ -90,9 +90,9 @@ impl Encrypted {
         let mut filled = self.take_ready(into);
         while filled < into.len() && !self.has_ended {
             let rest = &mut into[filled..];
-            let needs_scratch = rest.len() < MAX_RECORD;
+            let needs_scratch = rest.len() < MAX_RECORD_BYTES;
             let received = if needs_scratch {
-                let mut scratch = vec![0; MAX_RECORD];
+                let mut scratch = vec![0; MAX_RECORD_BYTES];
                 let received = self.receive(socket, &mut scratch);
                 self.ready.extend_from_slice(
                     &scratch[..received.as_ref().map_or(0, |received| received.data)],
@@ -101,11 +101,13 @@ impl Encrypted {
             } else {
                 self.receive(socket, rest)
             };
+
             let Received { data, is_drained } = match received {
                 Ok(received) => received,
                 Err(error) if filled > 0 && error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             };
+
             filled += if needs_scratch { self.take_ready(&mut into[filled..]) } else { data };
             if is_drained && filled > 0 {
                 break;
@@ -129,11 +131,13 @@ impl Encrypted {
         let kept = self.incomplete.len();
         buffer[..kept].copy_from_slice(&self.incomplete);
         let count = socket.read(&mut buffer[kept..])?;
-        // The end of the stream without a farewell is common among clients.
+        // Many clients close the connection without a `close_notify`.
         self.has_ended = count == 0;
+
         let received = &mut buffer[..kept + count];
         let Decrypted { data, incomplete, has_ended } = self.record_layer.open(received)?;
         self.has_ended |= has_ended;
+
         self.incomplete.clear();
         if incomplete > 0 {
             self.incomplete.extend_from_slice(&received[received.len() - incomplete..]);
@@ -151,10 +155,11 @@ impl Encrypted {
     /// bytes: the next call that succeeds returns the number of those that were encrypted before,
     /// however many it is given.
     pub fn write(&mut self, socket: &mut impl Write, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        let is_new = self.promised == 0;
+        let is_new = self.pending_plaintext == 0;
         if is_new {
-            self.promised = self.seal(slices)?;
+            self.pending_plaintext = self.seal(slices)?;
         }
+
         if let Err(error) = self.send(socket) {
             // Thousands of slow connections may wait like this, so each keeps only what is left.
             if is_new {
@@ -162,26 +167,30 @@ impl Encrypted {
             }
             return Err(error);
         }
-        Ok(std::mem::take(&mut self.promised))
+        Ok(std::mem::take(&mut self.pending_plaintext))
     }
 
-    /// Encrypts the first [`MAX_SEALED`] bytes, and returns their number. The ends of slices are
+    /// Encrypts the first [`MAX_SEALED_BYTES`], and returns their number. The ends of slices are
     /// joined, so that a header does not take a record of its own.
     fn seal(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         if let [data] = slices {
-            let data = &data[..data.len().min(MAX_SEALED)];
+            let data = &data[..data.len().min(MAX_SEALED_BYTES)];
             return self.record_layer.seal(data, &mut self.sealed).map(|()| data.len());
         }
-        let (mut count, mut joined) = (0, Vec::new());
+
+        let mut count = 0;
+        let mut joined = Vec::new();
         for slice in slices {
-            let mut data = &slice[..slice.len().min(MAX_SEALED - count)];
+            let mut data = &slice[..slice.len().min(MAX_SEALED_BYTES - count)];
             count += data.len();
-            if joined.len() + data.len() >= RECORD_DATA {
-                let (filling, rest) = data.split_at(RECORD_DATA - joined.len());
+            if joined.len() + data.len() >= RECORD_DATA_BYTES {
+                let (filling, rest) = data.split_at(RECORD_DATA_BYTES - joined.len());
                 joined.extend_from_slice(filling);
                 self.record_layer.seal(&joined, &mut self.sealed)?;
                 joined.clear();
-                let (records, rest) = rest.split_at(rest.len() / RECORD_DATA * RECORD_DATA);
+
+                let (records, rest) =
+                    rest.split_at(rest.len() / RECORD_DATA_BYTES * RECORD_DATA_BYTES);
                 if !records.is_empty() {
                     self.record_layer.seal(records, &mut self.sealed)?;
                 }
@@ -189,13 +198,14 @@ impl Encrypted {
             }
             joined.extend_from_slice(data);
         }
+
         if !joined.is_empty() {
             self.record_layer.seal(&joined, &mut self.sealed)?;
         }
         Ok(count)
     }
 
-    /// Tells the peer that nothing more will be sent, if the socket takes that at once.
+    /// Sends `close_notify`, if the socket takes it without blocking.
     pub fn end(&mut self, socket: &mut impl Write) {
         if self.sealed.is_empty() {
             self.record_layer.seal_close_notify(&mut self.sealed);
@@ -211,6 +221,7 @@ impl Encrypted {
                 count => self.sent += count,
             }
         }
+
         self.sent = 0;
         self.sealed.clear();
         release(&mut self.sealed);
@@ -224,6 +235,7 @@ struct Received {
     is_drained: bool,
 }
 
+/// Frees the memory of a large buffer if it is empty.
 fn release(buffer: &mut Vec<u8>) {
     if buffer.is_empty() && buffer.capacity() > KEPT_CAPACITY {
         *buffer = Vec::new();
@@ -243,7 +255,9 @@ mod tests {
         }
 
         fn seal(&mut self, data: &[u8], records: &mut Vec<u8>) -> io::Result<()> {
-            data.chunks(RECORD_DATA).for_each(|data| records.extend([data, b"|"].concat()));
+            for data in data.chunks(RECORD_DATA_BYTES) {
+                records.extend([data, b"|"].concat());
+            }
             Ok(())
         }
 

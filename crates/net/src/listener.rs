@@ -28,8 +28,8 @@ pub fn is_ipv4_only() -> bool {
     IS_IPV4_ONLY.load(Ordering::Relaxed)
 }
 
-/// Changes the length of a listener's queue. -1 is the default, and the system cuts a number that
-/// is too large. Connections that wait already stay.
+/// Changes a listener's backlog. -1 is the default, and the system caps a number that is too large.
+/// Connections that are already waiting stay.
 pub fn set_backlog(listener: impl AsFd, backlog: i32) {
     // It fails only for a socket that does not listen.
     let _ = SockRef::from(&listener).listen(if backlog < 0 { BACKLOG } else { backlog });
@@ -64,12 +64,14 @@ impl Listener {
             };
             return Self::bind_one(address, backlog);
         }
+
         let ipv4 = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), address.port());
         if is_ipv4_only() {
             return Self::bind_one(ipv4, backlog);
         }
-        let both = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), address.port());
-        match Self::bind_one(both, backlog) {
+
+        let dual_stack = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), address.port());
+        match Self::bind_one(dual_stack, backlog) {
             Err(error) if lacks_ipv6(&error) => Self::bind_one(ipv4, backlog),
             outcome => outcome,
         }

@@ -119,6 +119,7 @@ impl<T> Queue<T> {
         if batch.is_empty() {
             return Ok(());
         }
+
         let mut items = self.lock();
         if items.len() + batch.len() > self.bound {
             return Err(Full(()));

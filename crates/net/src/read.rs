@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
 
 /// Bytes of the length before a frame.
-const PREFIX: usize = 4;
+const LENGTH_BYTES: usize = 4;
 
 /// Larger buffers are freed when they are empty.
 const KEPT_CAPACITY: usize = 512;
@@ -50,6 +50,7 @@ pub enum Prefix {
     Closed,
 }
 
+/// Why splitting bytes into frames has stopped.
 enum Parsed {
     /// All input has been passed on or kept.
     All,
@@ -78,6 +79,7 @@ impl ReadBuffer {
     /// of the first frame.
     pub fn read_prefix(&mut self, stream: &mut impl Read, wanted: usize) -> io::Result<Prefix> {
         assert_eq!(self.start, 0, "a prefix is read before any frame");
+
         let mut small = [0; 16];
         while self.kept.len() < wanted {
             let max = small.len().min(wanted - self.kept.len());
@@ -120,17 +122,20 @@ impl ReadBuffer {
             Parsed::Stopped => return Ok(ReadOutcome::Stopped),
             Parsed::BadLength(length) => return Ok(ReadOutcome::BadLength(length)),
         }
+
         for _ in 0..READS_PER_TURN {
             let count = match read_some(stream, shared)? {
                 None => return Ok(ReadOutcome::WouldBlock),
                 Some(0) => return Ok(ReadOutcome::Closed),
                 Some(count) => count,
             };
+
             match self.take_bytes(&shared[..count], max_frame, &mut each) {
                 Parsed::All => {}
                 Parsed::Stopped => return Ok(ReadOutcome::Stopped),
                 Parsed::BadLength(length) => return Ok(ReadOutcome::BadLength(length)),
             }
+
             // A short read has emptied the socket, so epoll(7) allows to omit the read that would
             // confirm it.
             if count < shared.len() && !peer_closed {
@@ -149,15 +154,17 @@ impl ReadBuffer {
         if self.kept.is_empty() {
             return Parsed::All;
         }
+
         let (used, parsed) = split(&self.kept[self.start..], max_frame, each);
         self.start += used;
         if self.start == self.kept.len() {
             self.start = 0;
-            self.empty();
+            self.clear_or_free();
         } else if matches!(parsed, Parsed::All) && self.start > 0 {
             // Only an incomplete frame is left, which is short compared with what was kept.
             let rest = self.kept[self.start..].to_vec();
-            (self.kept, self.start) = (rest, 0);
+            self.kept = rest;
+            self.start = 0;
         }
         parsed
     }
@@ -176,25 +183,30 @@ impl ReadBuffer {
                 Some(Err(length)) => return Parsed::BadLength(length),
                 Some(Ok(length)) => length,
             };
-            let (more, rest) = bytes.split_at(bytes.len().min(PREFIX + length - self.kept.len()));
-            self.keep(more, PREFIX + length);
-            if self.kept.len() < PREFIX + length {
+
+            let (more, rest) =
+                bytes.split_at(bytes.len().min(LENGTH_BYTES + length - self.kept.len()));
+            self.keep(more, LENGTH_BYTES + length);
+            if self.kept.len() < LENGTH_BYTES + length {
                 return Parsed::All;
             }
-            let flow = each(&self.kept[PREFIX..]);
-            self.empty();
+
+            let flow = each(&self.kept[LENGTH_BYTES..]);
+            self.clear_or_free();
             bytes = rest;
             if flow.is_break() {
                 self.kept.extend_from_slice(bytes);
                 return Parsed::Stopped;
             }
         }
+
         let (used, parsed) = split(bytes, max_frame, each);
         let rest = &bytes[used..];
         if !rest.is_empty() && !matches!(parsed, Parsed::BadLength(_)) {
             // Room for the next read of a long frame saves copying its beginning again.
             let frame_length = length_at(rest, max_frame).and_then(Result::ok).unwrap_or(0);
-            self.kept.reserve_exact((PREFIX + frame_length).clamp(rest.len(), 2 * rest.len()));
+            self.kept
+                .reserve_exact((LENGTH_BYTES + frame_length).clamp(rest.len(), 2 * rest.len()));
             self.kept.extend_from_slice(rest);
         }
         parsed
@@ -202,22 +214,22 @@ impl ReadBuffer {
 
     /// Moves the missing bytes of the length to the kept ones. Returns the rest.
     fn complete_length<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
-        let missing = PREFIX.saturating_sub(self.kept.len()).min(bytes.len());
+        let missing = LENGTH_BYTES.saturating_sub(self.kept.len()).min(bytes.len());
         self.kept.extend_from_slice(&bytes[..missing]);
         &bytes[missing..]
     }
 
     /// Keeps more bytes. The memory doubles, but not beyond the length of the frame.
-    fn keep(&mut self, more: &[u8], whole: usize) {
+    fn keep(&mut self, more: &[u8], frame_bytes: usize) {
         let needed = self.kept.len() + more.len();
         if needed > self.kept.capacity() {
-            let capacity = needed.max((self.kept.capacity() * 2).min(whole));
+            let capacity = needed.max((self.kept.capacity() * 2).min(frame_bytes));
             self.kept.reserve_exact(capacity - self.kept.len());
         }
         self.kept.extend_from_slice(more);
     }
 
-    fn empty(&mut self) {
+    fn clear_or_free(&mut self) {
         self.kept.clear();
         if self.kept.capacity() > KEPT_CAPACITY {
             self.kept = Vec::new();
@@ -239,8 +251,11 @@ fn split(
             Some(Err(length)) => return (used, Parsed::BadLength(length)),
             Some(Ok(length)) => length,
         };
-        let Some(frame) = rest.get(PREFIX..PREFIX + length) else { return (used, Parsed::All) };
-        used += PREFIX + length;
+
+        let Some(frame) = rest.get(LENGTH_BYTES..LENGTH_BYTES + length) else {
+            return (used, Parsed::All);
+        };
+        used += LENGTH_BYTES + length;
         if each(frame).is_break() {
             return (used, Parsed::Stopped);
         }
@@ -251,7 +266,7 @@ fn split(
 /// incomplete.
 #[inline]
 fn length_at(bytes: &[u8], max_frame: usize) -> Option<Result<usize, i32>> {
-    let announced = i32::from_be_bytes(*bytes.first_chunk::<PREFIX>()?);
+    let announced = i32::from_be_bytes(*bytes.first_chunk::<LENGTH_BYTES>()?);
     Some(usize::try_from(announced).ok().filter(|length| *length <= max_frame).ok_or(announced))
 }
 

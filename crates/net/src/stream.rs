@@ -11,6 +11,9 @@ use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
+/// About how long Linux retransmits by default before it closes a connection.
+const SYSTEM_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
 /// A TCP connection.
 #[derive(Debug)]
 pub struct Stream {
@@ -20,9 +23,8 @@ pub struct Stream {
 
 /// The socket of a connection.
 ///
-/// Reads and writes with one system call each, and nothing around it: the functions of the C
-/// library are points at which a thread may be cancelled, which costs as much as some steps of a
-/// request.
+/// Reads and writes are direct system calls. The wrappers of the C library are thread cancellation
+/// points, which costs as much as some steps of a request.
 #[derive(Debug)]
 pub(crate) struct Socket(mio::net::TcpStream);
 
@@ -101,8 +103,8 @@ impl Stream {
         }
     }
 
-    /// Tells the peer of an encrypted connection that nothing more will be sent. Without it a peer
-    /// may suspect that somebody else has cut the connection. Costs a plain one nothing.
+    /// Sends `close_notify` on an encrypted connection, without which the peer may suspect a
+    /// truncation attack. Does nothing on a plain one.
     pub fn end(&mut self) {
         if let Stage::Encrypted(encrypted) = &mut self.stage {
             encrypted.end(&mut self.socket);
@@ -142,7 +144,7 @@ impl Stream {
     pub fn limit_backoff(&self) -> io::Result<()> {
         match limit_backoff(&self.socket.0) {
             // Faster retries must not break the connection sooner than the system's default does.
-            Ok(()) => self.set_user_timeout(Duration::from_secs(15 * 60)),
+            Ok(()) => self.set_user_timeout(SYSTEM_RETRANSMIT_TIMEOUT),
             Err(_) => Ok(()),
         }
     }

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Write};
 const KEPT_CAPACITY: usize = 4096;
 
 /// Sent bytes are removed when there are this many and they are half of the buffer.
-const COMPACT_FROM: usize = 64 * 1024;
+const MIN_COMPACT_BYTES: usize = 64 * 1024;
 
 /// The output of one connection. The caller limits it by [`Self::pending_bytes`].
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ impl WriteBuffer {
                 Ok(count) => self.sent += count,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    if self.sent >= COMPACT_FROM && self.sent * 2 >= self.bytes.len() {
+                    if self.sent >= MIN_COMPACT_BYTES && self.sent * 2 >= self.bytes.len() {
                         self.bytes.drain(..self.sent);
                         self.sent = 0;
                     }
@@ -82,6 +82,7 @@ impl WriteBuffer {
                 Err(error) => return Err(error),
             }
         }
+
         self.bytes.clear();
         self.sent = 0;
         if self.bytes.capacity() > KEPT_CAPACITY.max(self.kept_capacity) {
