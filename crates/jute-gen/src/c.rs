@@ -1,5 +1,5 @@
-//! C: the header `zookeeper.jute.h`, the same structures in Rust with their allocators, and the
-//! functions that carry them through archives. What an archive is belongs to `capi/archive`.
+//! Generates the C side: the header `zookeeper.jute.h`, the same structures in Rust with their
+//! allocators, and their serialisation functions. `capi/archive` defines the archives.
 
 use crate::{Class, JuteFile, Kind};
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ enum Item<'a> {
     Record(&'a Class),
 }
 
-/// `zookeeper.jute.h`.
+/// Generates `zookeeper.jute.h`.
 pub fn header(file: &JuteFile) -> String {
     let mut out = String::from(
         "/*\n * The records of ZooKeeper's protocol and files as C structures.\n * Written by \
@@ -23,27 +23,32 @@ pub fn header(file: &JuteFile) -> String {
          __ZOOKEEPER_JUTE__\n#define __ZOOKEEPER_JUTE__\n\n#include \"recordio.h\"\n\n#ifdef \
          __cplusplus\nextern \"C\" {\n#endif\n",
     );
+
     for item in items(file) {
         let name = item.name();
-        line(&mut out, format_args!("\nstruct {name} {{"));
+        push_line(&mut out, format_args!("\nstruct {name} {{"));
         match &item {
             Item::Vector(element) => {
-                line(&mut out, format_args!("    int32_t count;\n    {}*data;", c_type(element)));
+                push_line(
+                    &mut out,
+                    format_args!("    int32_t count;\n    {}*data;", c_type(element)),
+                );
             }
             Item::Record(class) => {
                 for field in &class.fields {
-                    line(&mut out, format_args!("    {}{};", c_type(&field.kind), field.name));
+                    push_line(&mut out, format_args!("    {}{};", c_type(&field.kind), field.name));
                 }
             }
         }
-        line(&mut out, format_args!("}};"));
-        line(
+        push_line(&mut out, format_args!("}};"));
+
+        push_line(
             &mut out,
             format_args!(
                 "int serialize_{name}(struct oarchive *out, const char *tag, struct {name} *v);"
             ),
         );
-        line(
+        push_line(
             &mut out,
             format_args!(
                 "int deserialize_{name}(struct iarchive *in, const char *tag, struct {name} *v);"
@@ -51,19 +56,23 @@ pub fn header(file: &JuteFile) -> String {
         );
         match item {
             Item::Vector(_) => {
-                line(&mut out, format_args!("int allocate_{name}(struct {name} *v, int32_t len);"));
-                line(&mut out, format_args!("int deallocate_{name}(struct {name} *v);"));
+                push_line(
+                    &mut out,
+                    format_args!("int allocate_{name}(struct {name} *v, int32_t len);"),
+                );
+                push_line(&mut out, format_args!("int deallocate_{name}(struct {name} *v);"));
             }
             Item::Record(_) => {
-                line(&mut out, format_args!("void deallocate_{name}(struct {name} *v);"))
+                push_line(&mut out, format_args!("void deallocate_{name}(struct {name} *v);"))
             }
         }
     }
+
     out.push_str("\n#ifdef __cplusplus\n}\n#endif\n\n#endif\n");
     out
 }
 
-/// The structures in Rust with the functions that give and take back their memory, as calls of the
+/// Generates the structures in Rust with the functions that allocate and free them, as calls of the
 /// macros in `capi/src/memory.rs`.
 pub fn rust_structures(file: &JuteFile) -> String {
     let mut out = String::from(
@@ -71,10 +80,11 @@ pub fn rust_structures(file: &JuteFile) -> String {
          structures.\n\nuse crate::memory::{Buffer, deallocate_Buffer, deallocate_String};\nuse \
          std::ffi::c_char;\n",
     );
+
     for item in items(file) {
         let name = item.name();
         match item {
-            Item::Vector(element) => line(
+            Item::Vector(element) => push_line(
                 &mut out,
                 format_args!(
                     "\nvector!({name} of {}, allocate_{name}, deallocate_{name}, {});",
@@ -83,12 +93,12 @@ pub fn rust_structures(file: &JuteFile) -> String {
                 ),
             ),
             Item::Record(class) => {
-                line(&mut out, format_args!("\nrecord!({name}, deallocate_{name} {{"));
+                push_line(&mut out, format_args!("\nrecord!({name}, deallocate_{name} {{"));
                 for field in &class.fields {
                     let free = deallocator(&field.kind)
                         .map(|free| format!(" => {free}"))
                         .unwrap_or_default();
-                    line(
+                    push_line(
                         &mut out,
                         format_args!(
                             "    {}: {}{free},",
@@ -97,24 +107,25 @@ pub fn rust_structures(file: &JuteFile) -> String {
                         ),
                     );
                 }
-                line(&mut out, format_args!("}});"));
+                push_line(&mut out, format_args!("}});"));
             }
         }
     }
     out
 }
 
-/// The functions that carry the structures through archives, as calls of the macros in
+/// Generates the functions that serialise and deserialise the structures, as calls of the macros in
 /// `capi/archive/src/lib.rs`.
 pub fn rust_archive(file: &JuteFile) -> String {
     let mut out = String::from(
         "//! Written by `cargo xtask jute` from `zookeeper.jute`: the records in archives.\n\nuse \
          oxkeeper_capi::records::*;\n",
     );
+
     for item in items(file) {
         let name = item.name();
         match item {
-            Item::Vector(element) => line(
+            Item::Vector(element) => push_line(
                 &mut out,
                 format_args!(
                     "\nvector!({name}, serialize_{name}, deserialize_{name}, allocate_{name}, {});",
@@ -122,24 +133,24 @@ pub fn rust_archive(file: &JuteFile) -> String {
                 ),
             ),
             Item::Record(class) => {
-                line(
+                push_line(
                     &mut out,
                     format_args!("\nrecord!({name}, serialize_{name}, deserialize_{name} {{"),
                 );
                 for field in &class.fields {
-                    line(
+                    push_line(
                         &mut out,
                         format_args!("    {} {},", archive_kind(&field.kind), rust_field(field)),
                     );
                 }
-                line(&mut out, format_args!("}});"));
+                push_line(&mut out, format_args!("}});"));
             }
         }
     }
     out
 }
 
-/// The archive's member for a primitive, the pair of functions for all else.
+/// Returns the archive's member for a primitive, and the pair of functions for any other type.
 fn archive_kind(kind: &Kind) -> String {
     match kind {
         Kind::Boolean => "boolean".to_owned(),
@@ -195,7 +206,7 @@ fn c_name(kind: &Kind) -> String {
     }
 }
 
-/// The type with what stands between it and the member's name.
+/// Returns the C type, including the space or `*` before the member's name.
 fn c_type(kind: &Kind) -> String {
     match kind {
         Kind::Boolean | Kind::Int => "int32_t ".to_owned(),
@@ -223,7 +234,7 @@ fn deallocator(kind: &Kind) -> Option<String> {
     }
 }
 
-fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
+fn push_line(out: &mut String, text: std::fmt::Arguments<'_>) {
     writeln!(out, "{text}").expect("a string takes all");
 }
 

@@ -78,7 +78,7 @@ impl fmt::Display for JuteSyntaxError {
 /// Reads the text of a `.jute` file.
 ///
 /// # Errors
-/// The place and the reason of the first thing that is not jute.
+/// The position and the reason of the first syntax error.
 pub fn parse(text: &str) -> Result<JuteFile, JuteSyntaxError> {
     syn::parse_str(text).map_err(JuteSyntaxError)
 }
@@ -92,6 +92,7 @@ pub fn rust_records(file: &JuteFile) -> String {
             items.extend(rust_record(module, class, &borrows));
         }
     }
+
     let file = syn::parse2(quote! {
         use crate::jute::{JuteError, Reader, Record, Write};
         use std::borrow::Cow;
@@ -135,6 +136,7 @@ fn rust_record(module: &Module, class: &Class, borrows: &BTreeMap<String, bool>)
         .then(|| quote!(Copy,));
     // Where the length of the input is known, one check is then enough for all fields.
     let inline = copy.as_ref().map(|_| quote!(#[inline]));
+
     let summary = format!(" `{}.{}` of the IDL.", module.name, class.name);
     let fields = class.fields.iter().map(|f| {
         let field = field_name(&f.name);
@@ -151,6 +153,7 @@ fn rust_record(module: &Module, class: &Class, borrows: &BTreeMap<String, bool>)
         let field = field_name(&f.name);
         write_statement(&f.kind, quote!(self.#field))
     });
+
     quote! {
         #[doc = #summary]
         #[derive(Clone, #copy Debug, Default, PartialEq, Eq)]
@@ -252,6 +255,7 @@ fn rust_name(name: &Ident) -> Ident {
     format_ident!("{out}")
 }
 
+/// Converts a field name to snake case. `type`, a Rust keyword, becomes `kind`.
 fn field_name(name: &Ident) -> Ident {
     let mut out = String::new();
     for c in name.to_string().chars() {
@@ -262,6 +266,7 @@ fn field_name(name: &Ident) -> Ident {
             out.push(c);
         }
     }
+
     match out.as_str() {
         "type" => format_ident!("kind"),
         _ => format_ident!("{out}"),
@@ -282,6 +287,7 @@ impl Parse for Module {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         keyword(input, "module")?;
         let name = input.parse()?;
+
         let body;
         braced!(body in input);
         let mut classes = Vec::new();
@@ -314,8 +320,8 @@ impl Parse for Field {
 
 impl Parse for Kind {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
-        let word: Ident = input.parse()?;
-        Ok(match word.to_string().as_str() {
+        let identifier: Ident = input.parse()?;
+        Ok(match identifier.to_string().as_str() {
             "boolean" => Kind::Boolean,
             "int" => Kind::Int,
             "long" => Kind::Long,
@@ -327,18 +333,18 @@ impl Parse for Kind {
                 input.parse::<Token![>]>()?;
                 Kind::Vector(Box::new(element))
             }
-            first if first.starts_with(char::is_uppercase) => Kind::Record(word),
-            _ => return Err(syn::Error::new(word.span(), "not a jute type")),
+            first if first.starts_with(char::is_uppercase) => Kind::Record(identifier),
+            _ => return Err(syn::Error::new(identifier.span(), "not a jute type")),
         })
     }
 }
 
 fn keyword(input: ParseStream<'_>, expected: &str) -> syn::Result<()> {
-    let word: Ident = input.parse()?;
-    if word == expected {
+    let identifier: Ident = input.parse()?;
+    if identifier == expected {
         Ok(())
     } else {
-        Err(syn::Error::new(word.span(), format!("expected `{expected}`")))
+        Err(syn::Error::new(identifier.span(), format!("expected `{expected}`")))
     }
 }
 
