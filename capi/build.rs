@@ -6,6 +6,7 @@ fn main() {
     for file in SOURCES.iter().chain(&["src/linked.h"]) {
         println!("cargo::rerun-if-changed={file}");
     }
+
     cc::Build::new()
         .files(SOURCES)
         // A log callback may throw.

@@ -58,6 +58,7 @@ pub unsafe fn acl<'a>(acl: *const ACL_vector) -> Option<Vec<AclRef<'a>>> {
     if count > 0 && acl.data.is_null() {
         return None;
     }
+
     let mut entries = Vec::with_capacity(count);
     for i in 0..count {
         // SAFETY: within the count. A null scheme or id becomes an empty one, which servers refuse.

@@ -84,7 +84,7 @@ pub enum Callback {
     String(StringFn),
     StringStat(StringStatFn),
     Acl(AclFn),
-    /// The plan writes the results of the multi before the function is called.
+    /// The results of the multi are written to the targets before the function is called.
     Multi(VoidFn, Box<ResultTargets>),
     ClientInfo(ClientInfoFn),
     Number(NumberFn),
@@ -209,6 +209,7 @@ unsafe fn with_vector<V>(
             unsafe { (self.1)(self.0) };
         }
     }
+
     let status = make(&mut vector);
     let guard = VectorGuard(&raw mut vector, deallocate);
     function(status, if status == ZOK { guard.0 } else { ptr::null_mut() });

@@ -60,9 +60,9 @@ pub enum Decoding {
 pub enum BlockingTask {
     /// Resolves the hosts.
     Resolve(Vec<HostPort>),
-    /// Begins a login to the named host. The addresses are ours and the server's.
+    /// Begins authentication to the named host. The addresses are ours and the server's.
     StartSasl(Arc<SaslClient>, String, [SocketAddr; 2]),
-    /// Continues a login with the server's token.
+    /// Continues authentication with the server's token.
     ContinueSasl(Arc<SaslClient>, Vec<u8>),
 }
 
@@ -71,7 +71,7 @@ pub enum BlockingTask {
 pub enum TaskResult {
     /// The addresses of each host.
     Addresses(Vec<Vec<SocketAddr>>),
-    /// The next step of a login.
+    /// The next step of SASL authentication.
     Sasl(SaslOutcome),
 }
 
@@ -129,7 +129,7 @@ impl Link {
         self.tls.as_mut().map_or(Ok(()), |tls| tls.flush(&mut self.stream))
     }
 
-    /// Returns whether the server and we still exchange certificates.
+    /// Returns whether the TLS handshake is still in progress.
     fn is_in_handshake(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| !tls.is_open())
     }
@@ -138,11 +138,13 @@ impl Link {
 impl Connection {
     /// Creates a connection, which stays idle until the first [`Input::Tick`].
     pub fn new(options: StartOptions, decoding: Decoding) -> Self {
-        let (hosts, settings) = (options.client.hosts.clone(), options.settings);
+        let hosts = options.client.hosts.clone();
+        let settings = options.settings;
         let mut client = Client::new(now_ms(), options.client);
         client.set_resolved_servers(now_ms(), hosts, options.addresses);
         client.set_client_side_expiry(settings.has_client_side_expiry);
         client.set_request_timeout_ms(settings.request_timeout_ms);
+
         Self {
             client,
             has_tls_failed: false,
@@ -199,8 +201,14 @@ impl Connection {
     ) -> Result<(), SubmitError> {
         self.client.remove_watches(now_ms(), tag, path, which, watcher, is_local)?;
         if is_local {
-            let (op, error) = (OpCode::CHECK_WATCHES, ErrorCode::OK);
-            let completion = Completion { tag, op, xid: 0, error, zxid: -1, body: &[] };
+            let completion = Completion {
+                tag,
+                op: OpCode::CHECK_WATCHES,
+                xid: 0,
+                error: ErrorCode::OK,
+                zxid: -1,
+                body: &[],
+            };
             self.deliveries.push(Delivery::Completed(completion));
         }
         Ok(())
@@ -266,8 +274,8 @@ impl Connection {
     fn execute_outputs(&mut self, mut decodes_one: bool) {
         loop {
             let decodes = std::mem::take(&mut decodes_one) || self.decoding != Decoding::Stepwise;
-            let output = match if decodes { self.client.poll() } else { self.client.poll_decoded() }
-            {
+            let polled = if decodes { self.client.poll() } else { self.client.poll_decoded() };
+            let output = match polled {
                 None => return,
                 Some(Output::Watch(_) | Output::Session(_))
                     if self.decoding == Decoding::Closing =>
@@ -277,6 +285,7 @@ impl Connection {
                 Some(Output::Completed(completion))
                     if completion.body.len() >= MIN_LARGE_FRAME_BYTES =>
                 {
+                    // The frame's buffer moves to the delivery, which saves copying it.
                     let body_bytes = completion.body.len();
                     let Completion { tag, op, xid, error, zxid, .. } = completion;
                     let completion = Completion { tag, op, xid, error, zxid, body: &[] };
@@ -286,54 +295,21 @@ impl Connection {
                 }
                 Some(output) => output,
             };
+
             let Some(output) = self.deliveries.take_output(output) else { continue };
             match output {
                 Output::Resolve(hosts) => {
                     self.blocking_tasks.push(BlockingTask::Resolve(hosts.to_vec()))
                 }
-                Output::Connect(address) => {
-                    self.has_tls_failed = false;
-                    match connect(address) {
-                        Ok(stream) => {
-                            self.link = Some(Link { stream, is_connecting: true, tls: None })
-                        }
-                        Err(error) => self.report_link_down(&error),
-                    }
-                }
-                Output::Disconnect => {
-                    // Not when a link is merely dropped: after a fork the parent continues with the
-                    // same connection.
-                    if let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link {
-                        tls.close(stream);
-                    }
-                    self.drop_link();
-                }
-                Output::Probe(address) => {
-                    let host = self.client.host_of(address);
-                    self.probe = Probe::start(address, &host, self.settings.tls.as_ref()).ok();
-                    if self.probe.is_none() {
-                        self.client.handle(now_ms(), Input::Probed { is_read_write: false });
-                    }
-                }
+                Output::Connect(address) => self.start_connecting(address),
+                Output::Disconnect => self.disconnect(),
+                Output::Probe(address) => self.start_probe(address),
                 Output::Log(level, text) => {
                     self.lines.push((level, log_format::function_name(&text), text))
                 }
                 Output::Closed => self.is_closed = true,
                 Output::StartTls(server) => self.start_tls(server),
-                Output::SaslStart(server) => {
-                    let own = self
-                        .link
-                        .as_ref()
-                        .and_then(|link| link.stream.local_addr().ok())
-                        .unwrap_or(server);
-                    if let Some(client) = &self.settings.sasl {
-                        self.blocking_tasks.push(BlockingTask::StartSasl(
-                            client.clone(),
-                            self.client.host_of(server),
-                            [own, server],
-                        ));
-                    }
-                }
+                Output::SaslStart(server) => self.start_sasl(server),
                 Output::SaslToken(token) => {
                     if let Some(client) = &self.settings.sasl {
                         self.blocking_tasks
@@ -343,6 +319,42 @@ impl Connection {
                 // Taken by `take_output`.
                 Output::Completed(_) | Output::Watch(_) | Output::Session(_) => {}
             }
+        }
+    }
+
+    fn start_connecting(&mut self, address: SocketAddr) {
+        self.has_tls_failed = false;
+        match connect(address) {
+            Ok(stream) => self.link = Some(Link { stream, is_connecting: true, tls: None }),
+            Err(error) => self.report_link_down(&error),
+        }
+    }
+
+    /// Sends TLS's `close_notify` and closes the sockets. [`Self::drop_link`] must not send it:
+    /// after a fork the parent continues with the same connection.
+    fn disconnect(&mut self) {
+        if let Some(Link { stream, tls: Some(tls), .. }) = &mut self.link {
+            tls.close(stream);
+        }
+        self.drop_link();
+    }
+
+    /// Asks a server whether it accepts writes. One that cannot be asked counts as read-only.
+    fn start_probe(&mut self, address: SocketAddr) {
+        let host = self.client.host_of(address);
+        self.probe = Probe::start(address, &host, self.settings.tls.as_ref()).ok();
+        if self.probe.is_none() {
+            self.client.handle(now_ms(), Input::Probed { is_read_write: false });
+        }
+    }
+
+    /// Queues the first step of SASL authentication, which may block.
+    fn start_sasl(&mut self, server: SocketAddr) {
+        let local = self.link.as_ref().and_then(|link| link.stream.local_addr().ok());
+        let addresses = [local.unwrap_or(server), server];
+        if let Some(client) = &self.settings.sasl {
+            let host = self.client.host_of(server);
+            self.blocking_tasks.push(BlockingTask::StartSasl(client.clone(), host, addresses));
         }
     }
 
@@ -361,11 +373,13 @@ impl Connection {
         self.drop_link();
         self.has_tls_failed = tls::is_tls_error(error);
         let errno = error.raw_os_error().unwrap_or(0);
+
         // Apache's C client logs the text of `strerror`, without the suffix that Rust adds.
         let mut reason = error.to_string();
         if let Some(end) = reason.find(" (os error ") {
             reason.truncate(end);
         }
+
         self.client
             .handle(now_ms(), Input::LinkDown { errno, reason: &reason, tls: self.has_tls_failed });
     }
@@ -401,6 +415,7 @@ impl Connection {
         let Some(link) = self.link.as_mut().filter(|link| !link.is_connecting) else {
             return false;
         };
+
         while !self.client.unsent().is_empty() {
             match link.write(self.client.unsent()) {
                 Ok(count) => self.client.sent(now_ms(), count),
@@ -408,6 +423,7 @@ impl Connection {
                 Err(_) => return false,
             }
         }
+
         link.tls.as_ref().is_none_or(|tls| !tls.has_unsent())
     }
 
@@ -418,6 +434,7 @@ impl Connection {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
             Err(error) => self.link_down(&error),
         }
+
         while let Some(link) = self.link.as_mut().filter(|link| !link.is_connecting)
             && !self.client.unsent().is_empty()
         {
@@ -503,22 +520,25 @@ impl Connection {
             let _ = tls.flush(stream);
             return self.link_down(&error);
         }
+
         let has_ended = tls.has_ended();
         if !was_open {
             let progress = if tls.is_open() { Input::TlsUp } else { Input::Received(&[]) };
             self.handle(progress);
         }
+
         if !plain.is_empty() {
             self.receive_decrypted(&plain);
         }
+
         self.flush();
         if has_ended && self.link.is_some() {
             self.link_down(&closed_by_server());
         }
     }
 
-    /// Completes a large frame before it passes on the next one. If the frame is decoded at once, its
-    /// buffer can then be taken.
+    /// Completes a large frame before it passes on the next one. If the frame is decoded at once,
+    /// its buffer can then be taken.
     fn receive_decrypted(&mut self, mut plain: &[u8]) {
         if let Some(PartialFrame { bytes, missing_bytes }) = self.client.partial_frame() {
             let (part, rest) = plain.split_at(missing_bytes.min(plain.len()));
@@ -541,7 +561,9 @@ impl Connection {
             self.settings.request_timeout_ms.map(|timeout_ms| timeout_ms.get().into()),
         ];
         let wait_ms = limits_ms.into_iter().flatten().min().unwrap_or(u32::MAX.into());
+
         let Some(link) = &self.link else { return Interest { descriptor: -1, events: 0, wait_ms } };
+
         let has_encrypted = link.tls.as_ref().is_some_and(|tls| tls.has_unsent());
         let writes = link.is_connecting
             || has_encrypted

@@ -2,6 +2,7 @@
 //! equal those of Apache's C client, and mutable ones must always be read through the symbol.
 
 use crate::records::{ACL, ACL_vector, Id};
+use oxkeeper_proto::perms;
 use std::cell::UnsafeCell;
 use std::ffi::{c_char, c_int};
 use std::sync::atomic::AtomicI32;
@@ -71,9 +72,9 @@ const fn entry(perms: i32, id: Id) -> CGlobal<ACL> {
 const ANYONE: Id = id(c"world".as_ptr(), c"anyone".as_ptr());
 const AUTHENTICATED: Id = id(c"auth".as_ptr(), c"".as_ptr());
 
-static OPEN_ACL: CGlobal<ACL> = entry(31, ANYONE);
-static READ_ACL: CGlobal<ACL> = entry(1, ANYONE);
-static CREATOR_ACL: CGlobal<ACL> = entry(31, AUTHENTICATED);
+static OPEN_ACL: CGlobal<ACL> = entry(perms::ALL, ANYONE);
+static READ_ACL: CGlobal<ACL> = entry(perms::READ, ANYONE);
+static CREATOR_ACL: CGlobal<ACL> = entry(perms::ALL, AUTHENTICATED);
 
 /// The identity `world:anyone`.
 #[unsafe(no_mangle)]

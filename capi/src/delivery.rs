@@ -21,7 +21,8 @@ impl Handle {
             Delivery::Completed(completion) => {
                 if completion.tag != 0 && completion.tag & SYNCHRONOUS == 0 {
                     let xid = Hex(completion.xid.into());
-                    let (rc, failed) = (completion.error.0, i32::from(completion.error.0 != 0));
+                    let rc = completion.error.0;
+                    let failed = i32::from(rc != 0);
                     log!(
                         self.common.log(),
                         Debug,
@@ -29,11 +30,12 @@ impl Handle {
                         "Calling COMPLETION_{} for xid={xid} failed={failed} rc={rc}",
                         log_format::completion_type(completion.op).1
                     );
+
                     // SAFETY: the tag of an asynchronous request, which completes once.
                     unsafe {
                         Pending::from_tag(completion.tag).call(
                             &self.chroot,
-                            completion.error.0,
+                            rc,
                             completion.body,
                             scratch,
                         )
@@ -85,12 +87,12 @@ impl Handle {
 /// # Safety
 /// All tags were created by this library.
 pub unsafe fn finish_sync_calls(common: &SharedState, batch: &Batch) -> bool {
-    let mut is_more = false;
+    let mut has_callbacks = false;
     for delivery in batch.iter() {
         match delivery {
             Delivery::Completed(completion) if completion.tag & SYNCHRONOUS != 0 => {
-                let ((number, _), xid) =
-                    (log_format::completion_type(completion.op), Hex(completion.xid.into()));
+                let (number, _) = log_format::completion_type(completion.op);
+                let xid = Hex(completion.xid.into());
                 log!(
                     common.log(),
                     Debug,
@@ -98,13 +100,14 @@ pub unsafe fn finish_sync_calls(common: &SharedState, batch: &Batch) -> bool {
                     "Processing sync_completion with type={number} xid={xid} rc={}",
                     completion.error.0
                 );
+
                 // SAFETY: the caller is blocked until the call is finished, which happens once.
                 unsafe { SyncCall::finish(completion.tag, completion.error.0, completion.body) };
             }
-            Delivery::Completed(completion) => is_more |= completion.tag != 0,
-            Delivery::Session(_) | Delivery::Watch(_) => is_more = true,
+            Delivery::Completed(completion) => has_callbacks |= completion.tag != 0,
+            Delivery::Session(_) | Delivery::Watch(_) => has_callbacks = true,
             Delivery::Closed => {}
         }
     }
-    is_more
+    has_callbacks
 }

@@ -9,6 +9,7 @@ pub fn log(log: Log) {
     if !Log::is_enabled(crate::log::Level::Info) {
         return;
     }
+
     // SAFETY: all of its members may be zero.
     let mut system: libc::utsname = unsafe { std::mem::zeroed() };
     // SAFETY: a valid structure.
@@ -18,6 +19,7 @@ pub fn log(log: Log) {
         let bytes = unsafe { std::slice::from_raw_parts(field.as_ptr().cast::<u8>(), field.len()) };
         CStr::from_bytes_until_nul(bytes).unwrap_or_default().to_string_lossy().into_owned()
     };
+
     let lines = [
         ("zookeeper.version", format!("zookeeper C client {}", VERSION.to_string_lossy())),
         ("host.name", text(&system.nodename)),
@@ -65,6 +67,7 @@ fn home() -> Option<String> {
     if failed || found.is_null() || entry.pw_dir.is_null() {
         return None;
     }
+
     // SAFETY: a string within `memory`.
     Some(unsafe { CStr::from_ptr(entry.pw_dir) }.to_string_lossy().into_owned())
 }

@@ -34,7 +34,8 @@ pub struct SharedState {
 
 impl SharedState {
     pub(crate) fn new(log: Log, status: Status) -> Self {
-        let (log_callback, lifecycle) = (AtomicPtr::default(), Lifecycle::open());
+        let log_callback = AtomicPtr::default();
+        let lifecycle = Lifecycle::open();
         let common = Self { log_callback, threaded: log.threaded, lifecycle, status };
         common.set_log_callback(log.callback);
         common
@@ -96,8 +97,10 @@ impl Handle {
         if !self.common.lifecycle.finish_close() {
             return;
         }
+
         // SAFETY: `init` gave this reference to the application, and the transition happens once.
         unsafe { Arc::decrement_strong_count(Arc::as_ptr(self)) };
+
         // In a forked child, a thread of the parent may have left the log locked.
         if self.common.lifecycle.is_owner() {
             // SAFETY: the engine has stopped, so nothing writes the id.
@@ -271,6 +274,7 @@ pub unsafe extern "C-unwind" fn zoo_set_servers(zh: *mut Handle, hosts: *const c
     else {
         return ZBADARGUMENTS;
     };
+
     let log = zh.common.log();
     let hosts: Vec<HostPort> = match ConnectString::hosts_like_c(hosts) {
         Ok(hosts) => hosts,
@@ -279,6 +283,7 @@ pub unsafe extern "C-unwind" fn zoo_set_servers(zh: *mut Handle, hosts: *const c
             return ZBADARGUMENTS;
         }
     };
+
     match resolve::resolve_hosts(&hosts, log) {
         Ok(addresses) => zh.engine.set_servers(hosts, addresses),
         Err(_) => ZSYSTEMERROR,
@@ -328,9 +333,11 @@ pub unsafe extern "C-unwind" fn zoo_get_current_server(zh: *mut Handle) -> *cons
     thread_local! {
         static TEXT: RefCell<[u8; ADDRESS_TEXT_BYTES]> = const { RefCell::new([0; ADDRESS_TEXT_BYTES]) };
     }
+
     // SAFETY: the caller's promise.
     let server = unsafe { handle(zh) }.and_then(|zh| zh.engine.server());
     let text = server.map_or_else(|| ":0".to_owned(), |server| server.to_string());
+
     TEXT.try_with(|buffer| {
         let mut buffer = buffer.borrow_mut();
         let length = text.len().min(ADDRESS_TEXT_BYTES - 1);
@@ -357,6 +364,7 @@ pub unsafe extern "C-unwind" fn zookeeper_get_connected_host(
     if addr.is_null() || addr_len.is_null() || zh.common.status.state() != ZOO_CONNECTED_STATE {
         return ptr::null_mut();
     }
+
     let Some(server) = zh.engine.server() else { return ptr::null_mut() };
     // SAFETY: the caller's promise; `write_address` writes at most `addr_len` bytes.
     unsafe { resolve::write_address(server, addr, &mut *addr_len) };
@@ -392,11 +400,12 @@ pub unsafe extern "C-unwind" fn zookeeper_interest(
     else {
         return ZBADARGUMENTS;
     };
-    let (rc, wanted) = zh.engine.interest(&zh);
-    *fd = wanted.descriptor;
-    *interest = wanted.events;
-    tv.tv_sec = libc::time_t::try_from(wanted.wait_ms / 1000).unwrap_or(libc::time_t::MAX);
-    tv.tv_usec = libc::suseconds_t::try_from(wanted.wait_ms % 1000 * 1000).unwrap_or(0);
+
+    let (rc, next_wait) = zh.engine.interest(&zh);
+    *fd = next_wait.descriptor;
+    *interest = next_wait.events;
+    tv.tv_sec = libc::time_t::try_from(next_wait.wait_ms / 1000).unwrap_or(libc::time_t::MAX);
+    tv.tv_usec = libc::suseconds_t::try_from(next_wait.wait_ms % 1000 * 1000).unwrap_or(0);
     rc
 }
 

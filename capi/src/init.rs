@@ -64,7 +64,11 @@ static IS_ORDER_DETERMINISTIC: AtomicBool = AtomicBool::new(false);
 ///
 /// # Safety
 /// The pointers are null or valid.
-pub unsafe fn init(arguments: &InitArguments, threaded: bool, make: MakeEngine) -> *mut Handle {
+pub unsafe fn init(
+    arguments: &InitArguments,
+    threaded: bool,
+    new_engine: MakeEngine,
+) -> *mut Handle {
     // SAFETY: the caller's promise.
     let log = Log { callback: unsafe { arguments.initialiser.log_callback() }, threaded };
     let report = |text: &str| {
@@ -74,11 +78,13 @@ pub unsafe fn init(arguments: &InitArguments, threaded: bool, make: MakeEngine) 
         }
     };
     report("");
+
     if threaded {
         static_program::forbid_loading();
     }
+
     // SAFETY: the caller's promise.
-    unsafe { create(arguments, log, make) }.and_then(start).unwrap_or_else(|error| {
+    unsafe { create(arguments, log, new_engine) }.and_then(start).unwrap_or_else(|error| {
         log!(log, Error, c"zookeeper_init_internal", "{}", error.text);
         report(&error.text);
         set_errno(error.errno);
@@ -105,13 +111,14 @@ fn start(handle: Arc<Handle>) -> Result<*mut Handle, InitError> {
 unsafe fn create(
     arguments: &InitArguments,
     log: Log,
-    make: MakeEngine,
+    new_engine: MakeEngine,
 ) -> Result<Arc<Handle>, InitError> {
     // SAFETY: the caller's promise.
     let client_id = unsafe { arguments.client_id.as_ref() };
     if arguments.flags & NO_ENVIRONMENT_FLAG == 0 {
         crate::environment::log(log);
     }
+
     // SAFETY: the caller's promise.
     let host = unsafe { arguments::string(arguments.host) };
     let session = client_id.map_or(0, |id| id.client_id);
@@ -129,23 +136,26 @@ unsafe fn create(
         Pointer(arguments.context.cast_const()),
         arguments.flags,
     );
+
     let host = host.unwrap_or_default();
     let no_server = || InitError::invalid("host", "no server specified");
-    let first = *host.first().ok_or_else(no_server)?;
+    let first_byte = *host.first().ok_or_else(no_server)?;
     let servers = ConnectString::parse_like_c(host).map_err(|error| {
         log!(log, Error, c"resolve_hosts", "{error}");
         InitError::invalid("host", error)
     })?;
     // Apache's C client accepts a chroot without hosts, but not a list of commas.
-    if servers.hosts.is_empty() && first != b'/' {
+    if servers.hosts.is_empty() && first_byte != b'/' {
         return Err(no_server());
     }
+
     // SAFETY: the caller's promise.
     let settings = unsafe { arguments.initialiser.settings() }?;
     let addresses = resolve::resolve_hosts(&servers.hosts, log).map_err(|errno| InitError {
         errno,
         text: "host: cannot resolve any of the host names".to_owned(),
     })?;
+
     let default_watcher = DefaultWatcher::new(arguments.watcher, arguments.context);
     let mut client =
         Options::new(servers.hosts, servers.chroot.clone(), arguments.timeout_ms, seed());
@@ -157,9 +167,10 @@ unsafe fn create(
     client.default_watcher = default_watcher.id();
     client.tls = settings.tls.is_some();
     client.sasl = settings.sasl.is_some();
+
     let status = Status::new(client_id.copied().unwrap_or_default(), arguments.timeout_ms);
     let common = Arc::new(SharedState::new(log, status));
-    let engine = make(StartOptions { client, addresses, common: common.clone(), settings })?;
+    let engine = new_engine(StartOptions { client, addresses, common: common.clone(), settings })?;
     Ok(Arc::new(Handle { common, engine, chroot: servers.chroot, default_watcher }))
 }
 

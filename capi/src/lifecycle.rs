@@ -47,6 +47,7 @@ impl Lifecycle {
         {
             IS_COUNTING.store(true, Ordering::Release);
         }
+
         Self {
             stage: AtomicU8::new(Stage::Open as u8),
             owner_forks: AtomicU32::new(FORKS.load(Ordering::Relaxed)),

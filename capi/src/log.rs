@@ -65,6 +65,7 @@ impl Log {
         if !Self::is_enabled(level) {
             return;
         }
+
         let text = CString::new(text.replace('\0', "?")).unwrap_or_default();
         let write = if self.threaded { oxkeeper_log_message_mt } else { oxkeeper_log_message_st };
         let line = c_int::try_from(line).unwrap_or(0);

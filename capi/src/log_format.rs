@@ -37,12 +37,9 @@ pub fn function_name(text: &str) -> &'static CStr {
 /// The function name for requests that Apache's C client lacks.
 const EXTENSION_FUNCTION: &CStr = c"zoo_arequest";
 
-/// Returns the function name and the log line for a submitted request.
-pub fn describe_request(
-    request: &NotedRequest,
-    server: Option<SocketAddr>,
-) -> (&'static CStr, String) {
-    let function = match request.op.kind() {
+/// Returns the function that logs a submitted request in Apache's C client.
+fn request_function(request: &NotedRequest) -> &'static CStr {
+    match request.op.kind() {
         Some(OpKind::Read(kind)) => match kind {
             ReadKind::GetData if request.path == path::CONFIG.as_bytes() => c"zoo_awgetconfig",
             ReadKind::GetData => c"zoo_awget",
@@ -84,11 +81,16 @@ pub fn describe_request(
             | OpKind::Internal(_),
         )
         | None => EXTENSION_FUNCTION,
-    };
-    let (xid, server) = (
-        Hex(request.xid.into()),
-        server.map_or_else(|| ":0".to_owned(), |server| server.to_string()),
-    );
+    }
+}
+
+/// Returns the function name and the log line for a submitted request.
+pub fn describe_request(
+    request: &NotedRequest,
+    server: Option<SocketAddr>,
+) -> (&'static CStr, String) {
+    let xid = Hex(request.xid.into());
+    let server = server.map_or_else(|| ":0".to_owned(), |server| server.to_string());
     let text = match request.op {
         OpCode::MULTI => format!("Sending multi request xid={xid} to {server}"),
         OpCode::RECONFIG => format!("Sending Reconfig request xid={xid} to {server}"),
@@ -97,7 +99,7 @@ pub fn describe_request(
             String::from_utf8_lossy(&request.path)
         ),
     };
-    (function, text)
+    (request_function(request), text)
 }
 
 /// Returns the number and the name of the completion type of an operation.

@@ -53,14 +53,15 @@ pub extern "C" fn zoo_htonll(v: i64) -> i64 {
 pub(crate) fn allocate_elements<T>(count: &mut i32, data: &mut *mut T, len: i32) -> c_int {
     *count = 0;
     *data = ptr::null_mut();
+
     if let Ok(elements) = usize::try_from(len)
         && elements > 0
     {
         // SAFETY: calloc checks the product for overflow.
-        let capacity = unsafe { libc::calloc(elements, size_of::<T>()) }.cast::<T>();
-        if !capacity.is_null() {
+        let memory = unsafe { libc::calloc(elements, size_of::<T>()) }.cast::<T>();
+        if !memory.is_null() {
             *count = len;
-            *data = capacity;
+            *data = memory;
         }
     }
     0
@@ -92,12 +93,12 @@ pub(crate) unsafe fn deallocate_elements<T>(
 pub fn copy_string(bytes: &[u8]) -> *mut c_char {
     // SAFETY: the allocation has room for the bytes and the NUL.
     unsafe {
-        let capacity = libc::malloc(bytes.len() + 1).cast::<u8>();
-        if !capacity.is_null() {
-            ptr::copy_nonoverlapping(bytes.as_ptr(), capacity, bytes.len());
-            *capacity.add(bytes.len()) = 0;
+        let memory = libc::malloc(bytes.len() + 1).cast::<u8>();
+        if !memory.is_null() {
+            ptr::copy_nonoverlapping(bytes.as_ptr(), memory, bytes.len());
+            *memory.add(bytes.len()) = 0;
         }
-        capacity.cast()
+        memory.cast()
     }
 }
 

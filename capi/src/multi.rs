@@ -154,6 +154,7 @@ where
     if count > 0 && (ops.is_null() || results.is_null()) {
         return Err(InvalidMulti::BadArguments);
     }
+
     // SAFETY: the caller's promise; not null.
     let ops = if count == 0 { &[] } else { unsafe { std::slice::from_raw_parts(ops, count) } };
     for op in ops {
@@ -161,6 +162,8 @@ where
             return Err(InvalidMulti::Unimplemented(op.kind));
         }
     }
+
+    // The operations borrow their ACLs, so all of those are converted first.
     for op in ops {
         acls.push(match member(op.kind) {
             Some(Member::Version | Member::Set) | None => Vec::new(),
@@ -170,6 +173,7 @@ where
             },
         });
     }
+
     let acls: &'b [Vec<AclRef<'a>>] = acls;
     let mut slots = Vec::with_capacity(count);
     let mut operations = Vec::with_capacity(count);
@@ -203,9 +207,11 @@ where
                     let path = crate::arguments::string(path).ok_or(InvalidMulti::BadArguments)?;
                     let data = crate::arguments::data(data, datalen)
                         .map_err(|_| InvalidMulti::BadArguments)?;
+
                     let mode = CreateMode(flags);
                     (*result).value = buf;
                     (*result).valuelen = buflen;
+
                     let with_stat = op.kind == OpCode::CREATE2.0;
                     let ttl_ms = if mode.is_ttl() { ttl } else { -1 };
                     let slot =
@@ -217,6 +223,7 @@ where
         operations.push(operation);
         slots.push(slot);
     }
+
     Ok((operations, ResultTargets { results, slots: slots.into() }))
 }
 
@@ -227,9 +234,9 @@ impl ResultTargets {
     /// # Safety
     /// The results are still valid, as the header requires.
     pub unsafe fn finish(&self, chroot: &Chroot, rc: c_int, body: &[u8]) -> c_int {
-        let read =
+        let decoded =
             if rc == ZOK { reply::multi(body).map_err(|_| ZMARSHALLINGERROR) } else { Err(rc) };
-        let results = match read {
+        let results = match decoded {
             Ok(results) if results.len() == self.slots.len() => results,
             // Without a result for each operation, all of them get the return code of the request.
             other => {
@@ -241,15 +248,16 @@ impl ResultTargets {
                 return rc;
             }
         };
-        let mut whole = ZOK;
+
+        let mut multi_rc = ZOK;
         for (i, result) in results.iter().enumerate() {
             // SAFETY: the caller's promise; within the count.
             unsafe {
                 let to = &mut *self.results.add(i);
                 match (self.slots[i], result) {
                     (_, MultiResult::Error(code)) => {
-                        if whole == ZOK && code.0 != ZRUNTIMEINCONSISTENCY {
-                            whole = code.0;
+                        if multi_rc == ZOK && code.0 != ZRUNTIMEINCONSISTENCY {
+                            multi_rc = code.0;
                         }
                         self.fail(i, code.0);
                     }
@@ -275,13 +283,13 @@ impl ResultTargets {
                     }
                     (Slot::Nothing, MultiResult::Deleted | MultiResult::Checked) => to.err = ZOK,
                     _ => {
-                        whole = ZMARSHALLINGERROR;
-                        self.fail(i, whole);
+                        multi_rc = ZMARSHALLINGERROR;
+                        self.fail(i, multi_rc);
                     }
                 }
             }
         }
-        whole
+        multi_rc
     }
 
     /// # Safety
@@ -293,12 +301,16 @@ impl ResultTargets {
         match self.slots[i] {
             Slot::Path => to.value = ptr::null_mut(),
             Slot::Stat => to.stat = ptr::null_mut(),
-            Slot::PathAndStat => (to.value, to.stat) = (ptr::null_mut(), ptr::null_mut()),
+            Slot::PathAndStat => {
+                to.value = ptr::null_mut();
+                to.stat = ptr::null_mut();
+            }
             Slot::Nothing => {}
         }
     }
 }
 
+/// Returns the opcode for a create mode. Only container and TTL nodes have their own.
 fn create_op(mode: c_int, ordinary: OpCode) -> OpCode {
     match CreateMode(mode) {
         CreateMode::CONTAINER => OpCode::CREATE_CONTAINER,
@@ -307,8 +319,10 @@ fn create_op(mode: c_int, ordinary: OpCode) -> OpCode {
     }
 }
 
+/// Writes the type of an operation and the matching member of its union.
+///
 /// # Safety
-/// `op` is null or points to an operation.
+/// `to` is null or points to an operation.
 unsafe fn init(to: *mut Op, op: OpCode, body: OpBody) {
     if !to.is_null() {
         // SAFETY: the caller's promise. Only the member in use is written, which leaves the rest of

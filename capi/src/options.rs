@@ -137,6 +137,7 @@ impl ExtOptions {
                 format!("invalid value {size}; set it to sizeof(zoo_options_t)"),
             ));
         }
+
         // SAFETY: within the size.
         let unknown =
             (size_of::<Self>()..size).find(|at| unsafe { *options.cast::<u8>().add(*at) } != 0);
@@ -155,6 +156,7 @@ impl ExtOptions {
     unsafe fn settings(&self) -> Result<Settings, InitError> {
         let timeout_ms = u32::try_from(self.request_timeout_ms)
             .map_err(|_| InitError::invalid("request_timeout_ms", "must not be negative"))?;
+
         // SAFETY: the caller's promise.
         unsafe {
             if self
@@ -179,6 +181,7 @@ impl ExtOptions {
         let tls = ("tls", self.tls != 0);
         let ca = ("tls_ca_file", !self.tls_ca_file.is_null());
         let cert = ("tls_cert_file", !self.tls_cert_file.is_null());
+        // Each option, and the option that it needs.
         let dependencies = [
             (tls, ca),
             (ca, tls),
@@ -188,6 +191,7 @@ impl ExtOptions {
             (("tls_server_name", !self.tls_server_name.is_null()), tls),
             (("tls_skip_hostname_verification", self.tls_skip_hostname_verification != 0), tls),
         ];
+
         for ((option, is_set), (needed, is_given)) in dependencies {
             if is_set && !is_given {
                 return Err(InitError::invalid(option, format!("needs {needed}")));
@@ -203,9 +207,11 @@ impl ExtOptions {
         let skips_name =
             flag("tls_skip_hostname_verification", self.tls_skip_hostname_verification)?;
         self.check_tls_dependencies()?;
+
         // SAFETY: the caller's promise.
         let text = |text| unsafe { owned_string(text) };
         let Some(ca_file) = text(self.tls_ca_file) else { return Ok(None) };
+
         let server_name =
             text(self.tls_server_name).map(|name| name.to_string_lossy().into_owned());
         if let Some(name) = server_name.as_ref().filter(|name| !is_host(name)) {
@@ -214,6 +220,7 @@ impl ExtOptions {
                 format!("{name:?} is not a host name or an IP address"),
             ));
         }
+
         let client_identity = text(self.tls_cert_file).map(|certificate| {
             let key = text(self.tls_key_file).unwrap_or_else(|| certificate.clone());
             [certificate, key, text(self.tls_key_password).unwrap_or_default()]
@@ -221,6 +228,7 @@ impl ExtOptions {
         let verification =
             if skips_name { Verification::Chain } else { Verification::ChainAndName };
         let config = TlsConfig { ca_file, client_identity, verification, server_name };
+
         load_openssl()?;
         // A trial without a socket. A bad file would otherwise fail every connection attempt.
         TlsLayer::connect(&config, "localhost")

@@ -49,6 +49,7 @@ impl Probe {
             (Err(error), _) if error.kind() == ErrorKind::WouldBlock => {}
             (Err(error), _) => return Err(error),
         }
+
         let sent = match &mut self.tls {
             Some(tls) if !tls.is_open() || self.unsent.is_empty() => {
                 return tls.flush(&mut self.stream);

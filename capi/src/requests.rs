@@ -228,12 +228,8 @@ pub unsafe extern "C-unwind" fn zoo_aexists(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::Exists { path, watch: default_watcher_if(zh, watch) },
-        Callback::Stat(completion),
-        data,
-    )
+    let operation = Operation::Exists { path, watch: default_watcher_if(zh, watch) };
+    start(zh, &operation, Callback::Stat(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -253,12 +249,8 @@ pub unsafe extern "C-unwind" fn zoo_awexists(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::Exists { path, watch: watcher_id(watcher, context) },
-        Callback::Stat(completion),
-        data,
-    )
+    let operation = Operation::Exists { path, watch: watcher_id(watcher, context) };
+    start(zh, &operation, Callback::Stat(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -277,12 +269,8 @@ pub unsafe extern "C-unwind" fn zoo_aget(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::GetData { path, watch: default_watcher_if(zh, watch) },
-        Callback::Data(completion),
-        data,
-    )
+    let operation = Operation::GetData { path, watch: default_watcher_if(zh, watch) };
+    start(zh, &operation, Callback::Data(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -302,12 +290,8 @@ pub unsafe extern "C-unwind" fn zoo_awget(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::GetData { path, watch: watcher_id(watcher, context) },
-        Callback::Data(completion),
-        data,
-    )
+    let operation = Operation::GetData { path, watch: watcher_id(watcher, context) };
+    start(zh, &operation, Callback::Data(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -326,12 +310,9 @@ pub unsafe extern "C-unwind" fn zoo_aget_children(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: false },
-        Callback::Strings(completion),
-        data,
-    )
+    let watch = default_watcher_if(zh, watch);
+    let operation = Operation::GetChildren { path, watch, with_stat: false };
+    start(zh, &operation, Callback::Strings(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -351,12 +332,9 @@ pub unsafe extern "C-unwind" fn zoo_awget_children(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: false },
-        Callback::Strings(completion),
-        data,
-    )
+    let watch = watcher_id(watcher, context);
+    let operation = Operation::GetChildren { path, watch, with_stat: false };
+    start(zh, &operation, Callback::Strings(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -375,12 +353,9 @@ pub unsafe extern "C-unwind" fn zoo_aget_children2(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: true },
-        Callback::StringsStat(completion),
-        data,
-    )
+    let watch = default_watcher_if(zh, watch);
+    let operation = Operation::GetChildren { path, watch, with_stat: true };
+    start(zh, &operation, Callback::StringsStat(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -400,12 +375,9 @@ pub unsafe extern "C-unwind" fn zoo_awget_children2(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: true },
-        Callback::StringsStat(completion),
-        data,
-    )
+    let watch = watcher_id(watcher, context);
+    let operation = Operation::GetChildren { path, watch, with_stat: true };
+    start(zh, &operation, Callback::StringsStat(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -421,12 +393,8 @@ pub unsafe extern "C-unwind" fn zoo_agetconfig(
 ) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
-    start(
-        zh,
-        &Operation::GetConfig { watch: default_watcher_if(zh, watch) },
-        Callback::Data(completion),
-        data,
-    )
+    let operation = Operation::GetConfig { watch: default_watcher_if(zh, watch) };
+    start(zh, &operation, Callback::Data(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -443,12 +411,8 @@ pub unsafe extern "C-unwind" fn zoo_awgetconfig(
 ) -> c_int {
     // SAFETY: the caller's promise.
     let Some(zh) = (unsafe { handle(zh) }) else { return ZBADARGUMENTS };
-    start(
-        zh,
-        &Operation::GetConfig { watch: watcher_id(watcher, context) },
-        Callback::Data(completion),
-        data,
-    )
+    let operation = Operation::GetConfig { watch: watcher_id(watcher, context) };
+    start(zh, &operation, Callback::Data(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -471,12 +435,8 @@ pub unsafe extern "C-unwind" fn zoo_areconfig(
     else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::Reconfig { joining, leaving, members, from_config: version },
-        Callback::Data(completion),
-        data,
-    )
+    let operation = Operation::Reconfig { joining, leaving, members, from_config: version };
+    start(zh, &operation, Callback::Data(completion), data)
 }
 
 /// See `zookeeper.h`.
@@ -556,15 +516,11 @@ pub unsafe extern "C-unwind" fn zoo_aset_acl(
     else {
         return ZBADARGUMENTS;
     };
-    start(
-        zh,
-        &Operation::SetAcl { path, acl: Some(&acl), version },
-        Callback::Void(completion),
-        data,
-    )
+    let operation = Operation::SetAcl { path, acl: Some(&acl), version };
+    start(zh, &operation, Callback::Void(completion), data)
 }
 
-/// Converts the operations of a multi and passes them to `submit`, with the plan for their results.
+/// Converts the operations of a multi and passes them to `submit`, with their result targets.
 ///
 /// # Safety
 /// As the header says of `zoo_multi`.
@@ -632,12 +588,14 @@ pub unsafe extern "C-unwind" fn zoo_add_auth(
     let (Some(zh), Some(scheme)) = (unsafe { (handle(zh), string(scheme)) }) else {
         return ZBADARGUMENTS;
     };
+
     let state = zh.common.status.state();
     // Rejected while disconnected (state 0), as in Apache's C client: applications rely on this to
     // retry (ZOOKEEPER-800).
     if state <= 0 {
         return ZINVALIDSTATE;
     }
+
     let credentials = if cert.is_null() {
         &[][..]
     } else {
@@ -647,6 +605,7 @@ pub unsafe extern "C-unwind" fn zoo_add_auth(
             Err(BadArgument) => return ZBADARGUMENTS,
         }
     };
+
     let pending = Pending { callback: Callback::Void(completion), data };
     submit_with(pending, |tag| zh.engine.add_auth(tag, scheme, credentials))
 }

@@ -27,6 +27,7 @@ pub fn resolve_hosts(hosts: &[HostPort], log: Log) -> Result<Vec<Vec<SocketAddr>
             }
         });
     }
+
     if is_any_known || hosts.is_empty() {
         Ok(addresses)
     } else {
@@ -50,16 +51,20 @@ pub fn resolve_host(host: &HostPort) -> Result<Vec<SocketAddr>, Failure> {
     if let Ok(ip) = host.host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, host.port)]);
     }
+
     let Ok(name) = CString::new(host.host.as_bytes()) else {
         return Err(Failure {
             errno: libc::EINVAL,
             reason: "the host name contains a NUL byte".to_owned(),
         });
     };
+
+    // Some resolvers reject `AI_ADDRCONFIG`.
     let mut status = get_address_info(&name, libc::AI_ADDRCONFIG);
     if matches!(status, Err(libc::EAI_BADFLAGS)) {
         status = get_address_info(&name, 0);
     }
+
     match status {
         Ok(mut addresses) => {
             for address in &mut addresses {
@@ -88,12 +93,14 @@ fn get_address_info(name: &CStr, flags: c_int) -> Result<Vec<SocketAddr>, c_int>
     hints.ai_family = libc::AF_UNSPEC;
     hints.ai_socktype = libc::SOCK_STREAM;
     hints.ai_protocol = libc::IPPROTO_TCP;
+
     let mut list = ptr::null_mut();
     // SAFETY: valid pointers; the list is freed below.
     let code = unsafe { libc::getaddrinfo(name.as_ptr(), ptr::null(), &hints, &mut list) };
     if code != 0 {
         return Err(code);
     }
+
     let mut addresses = Vec::new();
     let mut at = list;
     // SAFETY: `getaddrinfo` made the list; the length of each address follows from its family.

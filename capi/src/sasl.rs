@@ -28,7 +28,7 @@ const GET_PASSWORD: c_ulong = 0x4004;
 const GET_REALM: c_ulong = 0x4008;
 
 /// The longest password that is read, as in Apache's C client.
-const MAX_PASSWORD: usize = 1023;
+const MAX_PASSWORD_BYTES: usize = 1023;
 
 type Pointer = *mut c_void;
 
@@ -94,14 +94,14 @@ struct Secret {
 /// A failed step's lines for the log, each with the function that writes it in Apache's C client.
 pub type FailureLines = Vec<(&'static CStr, String)>;
 
-/// What to do after a step of a login.
+/// What to do after a step of authentication.
 #[derive(Debug)]
 pub enum SaslOutcome {
     /// Send this token, and expect another one.
     Continue(Vec<u8>),
-    /// The login is complete, except for a last token if there is one.
+    /// Authentication is complete, except for a last token if there is one.
     Done(Option<Vec<u8>>),
-    /// The login has failed.
+    /// Authentication has failed.
     Failed(FailureLines),
 }
 
@@ -116,7 +116,7 @@ impl SaslOutcome {
     }
 }
 
-/// How a handle logs in. Its calls may block, since callbacks may ask the user or a KDC.
+/// How a handle authenticates. Its calls may block, since callbacks may ask the user or a KDC.
 pub struct SaslClient {
     cyrus: &'static Cyrus,
     service: Option<CString>,
@@ -158,13 +158,13 @@ impl Drop for SaslClient {
     }
 }
 
-/// Returns a text of C, or a nullpointer.
-fn text(text: &Option<CString>) -> *const c_char {
+/// Returns the pointer to a C string, or null.
+fn c_string_or_null(text: &Option<CString>) -> *const c_char {
     text.as_ref().map_or(ptr::null(), |text| text.as_ptr())
 }
 
 impl SaslClient {
-    /// Copies the texts.
+    /// Loads Cyrus SASL and copies the strings of the parameters.
     ///
     /// # Errors
     /// The library is missing.
@@ -199,24 +199,29 @@ impl SaslClient {
         self
     }
 
-    /// Begins a login on a new connection to the server of this name.
+    /// Begins authentication on a new connection to the server of this name.
     pub fn start(&self, name: &str, local: SocketAddr, remote: SocketAddr) -> SaslOutcome {
         let format_address = |address: SocketAddr| {
             CString::new(format!("{};{}", address.ip(), address.port())).unwrap_or_default()
         };
-        let (local_text, remote_text) = (format_address(local), format_address(remote));
+        let local_text = format_address(local);
+        let remote_text = format_address(remote);
         let server = if self.uses_host_name { name.to_owned() } else { remote.ip().to_string() };
         let server = CString::new(server).unwrap_or_default();
         let host = self.host.as_ref().unwrap_or(&server);
+
         let mut connection = self.connection.lock_for_callbacks();
-        let (mut token, mut length, mut mechanism) = (ptr::null(), 0, ptr::null());
+        let mut token = ptr::null();
+        let mut length = 0;
+        let mut mechanism = ptr::null();
         // SAFETY: all texts end with a NUL; the application's callbacks are valid.
         unsafe {
             if !connection.0.is_null() {
                 (self.cyrus.sasl_dispose)(&mut connection.0);
             }
+
             let status = (self.cyrus.sasl_client_new)(
-                text(&self.service),
+                c_string_or_null(&self.service),
                 host.as_ptr(),
                 local_text.as_ptr(),
                 remote_text.as_ptr(),
@@ -233,9 +238,10 @@ impl SaslClient {
                     ),
                 );
             }
+
             let result = (self.cyrus.sasl_client_start)(
                 connection.0,
-                text(&self.mechanisms),
+                c_string_or_null(&self.mechanisms),
                 ptr::null_mut(),
                 &mut token,
                 &mut length,
@@ -245,10 +251,11 @@ impl SaslClient {
                 && !mechanism.is_null()
                 && CStr::from_ptr(mechanism) == c"DIGEST-MD5"
             {
-                // Java's servers refuse to continue with an earlier login, which this token would
+                // Java's servers refuse to resume an earlier authentication, which this token would
                 // ask for.
                 length = 0;
             }
+
             self.check_result(
                 result,
                 (token, length),
@@ -261,7 +268,8 @@ impl SaslClient {
     /// Continues with a token of the server.
     pub fn step(&self, received: &[u8]) -> SaslOutcome {
         let connection = self.connection.lock_for_callbacks();
-        let (mut token, mut length) = (ptr::null(), 0);
+        let mut token = ptr::null();
+        let mut length = 0;
         // SAFETY: the connection is valid, since each login begins with `start`.
         unsafe {
             let result = (self.cyrus.sasl_client_step)(
@@ -281,6 +289,8 @@ impl SaslClient {
         }
     }
 
+    /// Converts the result of a Cyrus call. `function` and `activity` describe it in the log.
+    ///
     /// # Safety
     /// The connection is valid, and the token has this length.
     unsafe fn check_result(
@@ -288,15 +298,16 @@ impl SaslClient {
         result: c_int,
         (token, length): (*const c_char, c_uint),
         connection: Pointer,
-        (function, doing): (&'static CStr, &str),
+        (function, activity): (&'static CStr, &str),
     ) -> SaslOutcome {
         if result != OK && result != CONTINUE {
             // SAFETY: the caller's promise.
             return failed(
                 function,
-                format!("{doing}: {}", unsafe { self.error(result, connection) }),
+                format!("{activity}: {}", unsafe { self.error(result, connection) }),
             );
         }
+
         let has_token = length > 0 && !token.is_null();
         // SAFETY: the caller's promise.
         let token = if has_token {
@@ -304,6 +315,7 @@ impl SaslClient {
         } else {
             Vec::new()
         };
+
         if result == CONTINUE {
             SaslOutcome::Continue(token)
         } else {
@@ -390,33 +402,37 @@ unsafe extern "C-unwind" fn get_password(
     if connection.is_null() || secret.is_null() || id as c_ulong != GET_PASSWORD {
         return BAD_PARAMETER;
     }
+
     // SAFETY: the context is from `zoo_sasl_make_password_callbacks`, and Cyrus asks one thread at
     // a time.
     let source = unsafe { &mut *context.cast::<PasswordSource>() };
-    let mut password = [0; MAX_PASSWORD + 1];
+    let mut password = [0; MAX_PASSWORD_BYTES + 1];
+
     // SAFETY: as above.
     let outcome = match unsafe { read_password(source, &mut password) } {
         Ok(length) => {
             // SAFETY: the memory is null or of `malloc`, and has room for the password with a NUL.
             unsafe {
-                let kept = libc::realloc(source.secret.cast(), size_of::<Secret>() + length)
+                let stored = libc::realloc(source.secret.cast(), size_of::<Secret>() + length)
                     .cast::<Secret>();
-                if kept.is_null() {
+                if stored.is_null() {
                     NO_MEMORY
                 } else {
-                    (*kept).length = length as c_ulong;
+                    (*stored).length = length as c_ulong;
                     ptr::copy_nonoverlapping(
                         password.as_ptr(),
-                        (&raw mut (*kept).data).cast::<u8>(),
+                        (&raw mut (*stored).data).cast::<u8>(),
                         length + 1,
                     );
-                    (source.secret, *secret) = (kept, kept);
+                    source.secret = stored;
+                    *secret = stored;
                     OK
                 }
             }
         }
         Err(code) => code,
     };
+
     wipe(&mut password);
     outcome
 }
@@ -440,7 +456,7 @@ unsafe extern "C" {
 /// The source's pointers are null or valid.
 unsafe fn read_password(
     source: &PasswordSource,
-    password: &mut [u8; MAX_PASSWORD + 1],
+    password: &mut [u8; MAX_PASSWORD_BYTES + 1],
 ) -> Result<usize, c_int> {
     if source.file.is_null() {
         if source.callback.is_some() {
@@ -452,16 +468,18 @@ unsafe fn read_password(
                 std::ptr::NonNull::new(getpass(c"Password: ".as_ptr())).ok_or(FAIL)?.as_ptr();
             std::slice::from_raw_parts_mut(text.cast::<u8>(), libc::strlen(text))
         };
-        let length = typed.len().min(MAX_PASSWORD);
+        let length = typed.len().min(MAX_PASSWORD_BYTES);
         password[..length].copy_from_slice(&typed[..length]);
         wipe(typed);
         return Ok(length);
     }
+
     // SAFETY: the caller's promise.
     let path = OsStr::from_bytes(unsafe { CStr::from_ptr(source.file) }.to_bytes());
-    let mut content = Vec::with_capacity(MAX_PASSWORD + 1);
-    let read =
-        File::open(path).and_then(|file| file.take(MAX_PASSWORD as u64).read_to_end(&mut content));
+    let mut content = Vec::with_capacity(MAX_PASSWORD_BYTES + 1);
+    let read = File::open(path)
+        .and_then(|file| file.take(MAX_PASSWORD_BYTES as u64).read_to_end(&mut content));
+
     let outcome = read.map_err(|_| FAIL).and_then(|_| match source.callback {
         Some(callback) => {
             let mut length = content.len();
@@ -474,12 +492,12 @@ unsafe fn read_password(
                     length,
                     source.context,
                     password.as_mut_ptr().cast(),
-                    MAX_PASSWORD,
+                    MAX_PASSWORD_BYTES,
                     &mut length,
                 )
             };
             match code {
-                OK if length > MAX_PASSWORD => Err(BUFFER_OVERFLOW),
+                OK if length > MAX_PASSWORD_BYTES => Err(BUFFER_OVERFLOW),
                 OK => Ok(length),
                 code => Err(code),
             }
@@ -492,6 +510,7 @@ unsafe fn read_password(
         }
     });
     wipe(&mut content);
+
     let length = outcome?;
     password[length] = 0;
     // A password ends with its first NUL.
@@ -527,6 +546,7 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
     let copy = |text: *const c_char| unsafe {
         text.as_ref().map_or(ptr::null_mut(), |text| copy_string(CStr::from_ptr(text).to_bytes()))
     };
+
     // SAFETY: the caller's promise.
     let Some(password) = (unsafe { password.as_ref() }) else { return ptr::null_mut() };
     let source = PasswordSource {
@@ -535,8 +555,9 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
         callback: password.callback,
         secret: ptr::null_mut(),
     };
-    let (user, source) =
-        (copy(user).cast::<c_void>(), Box::into_raw(Box::new(source)).cast::<c_void>());
+    let user = copy(user).cast::<c_void>();
+    let source = Box::into_raw(Box::new(source)).cast::<c_void>();
+
     // SAFETY: Cyrus calls each function with the arguments that belong to its id.
     let callbacks = unsafe {
         use std::mem::transmute;
@@ -553,12 +574,13 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
             SaslCallback { id: 0, proc: None, context: ptr::null_mut() },
         ]
     };
+
     // SAFETY: room for the array, which the application frees.
     unsafe {
-        let capacity = libc::malloc(size_of_val(&callbacks)).cast::<SaslCallback>();
-        if !capacity.is_null() {
-            ptr::copy_nonoverlapping(callbacks.as_ptr(), capacity, callbacks.len());
+        let array = libc::malloc(size_of_val(&callbacks)).cast::<SaslCallback>();
+        if !array.is_null() {
+            ptr::copy_nonoverlapping(callbacks.as_ptr(), array, callbacks.len());
         }
-        capacity
+        array
     }
 }

@@ -30,6 +30,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The longest time that a close waits for the reply of the server, as in Apache's C client.
 const CLOSE_WAIT_MS: u64 = 4500;
 
+/// A call of `zookeeper_interest` is logged as late after this long, or after a tenth of the
+/// session timeout if that is less.
+const MAX_LATENESS_MS: u64 = 200;
+
 /// The engine without threads.
 pub struct SingleThreadedEngine {
     inner: Mutex<Inner>,
@@ -65,6 +69,7 @@ pub fn new_engine(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let mut connection = Connection::new(options, Decoding::Stepwise);
     // Without a thread, a lookup while connected would hold up pings and timers.
     connection.client.set_resolution_delay_ms(-1);
+
     let inner = Inner { connection, taken: 0, buffer: ReadBuffer::default(), due_ms: None };
     Ok(Box::new(SingleThreadedEngine {
         inner: Mutex::new(inner),
@@ -80,9 +85,10 @@ fn connection_loss_code(connection: &Connection) -> c_int {
         State::AuthFailed => ZAUTHFAILED,
         _ if connection.has_tls_failed => ZSSLCONNECTIONERROR,
         _ => {
-            let is_out_of_order = connection.deliveries.iter().any(
-                |delivery| matches!(delivery, Delivery::Completed(completion) if completion.error == ErrorCode::RUNTIME_INCONSISTENCY),
-            );
+            let is_out_of_order = connection.deliveries.iter().any(|delivery| {
+                matches!(delivery, Delivery::Completed(completion)
+                    if completion.error == ErrorCode::RUNTIME_INCONSISTENCY)
+            });
             if is_out_of_order { ZRUNTIMEINCONSISTENCY } else { ZCONNECTIONLOSS }
         }
     }
@@ -116,12 +122,14 @@ impl Inner {
     /// failed attempt has made callbacks due.
     fn tick(&mut self) -> (c_int, bool) {
         let connection = &mut self.connection;
+        let tenth_ms = connection.client.session_timeout_ms().max(0) as u64 / 10;
         if let Some(late_ms) = self.due_ms.take().and_then(|due| now_ms().checked_sub(due))
-            && late_ms > (connection.client.session_timeout_ms().max(0) as u64 / 10).min(200)
+            && late_ms > tenth_ms.min(MAX_LATENESS_MS)
         {
             let text = format!("Exceeded deadline by {late_ms}ms");
             connection.lines.push((Level::Warn, c"zookeeper_interest", text));
         }
+
         let queued = connection.deliveries.len();
         // Leaving for a read-write server is no timeout.
         connection.poll_probe();
@@ -129,10 +137,12 @@ impl Inner {
         let is_attempt_due =
             !had_link && connection.client.next_timer_ms().is_some_and(|due| due <= now_ms());
         connection.handle(Input::Tick);
+
         if connection.client.take_idle_hint() {
             connection.release_buffers();
             self.buffer = ReadBuffer::default();
         }
+
         let is_lost = had_link && !connection.has_link();
         let has_failed = (had_link || is_attempt_due) && !connection.has_link();
         let rc = match connection.client.state() {
@@ -147,20 +157,23 @@ impl Inner {
     fn interest(&mut self) -> Interest {
         let connection = &mut self.connection;
         connection.flush();
-        let mut wanted = connection.interest();
+        let mut interest = connection.interest();
+
         // As in Apache's C client. The Node addon repeats its last wait after a failure.
         let third_ms = connection.client.session_timeout_ms().max(0) as u64 / 3;
-        wanted.wait_ms = wanted.wait_ms.min(third_ms.max(1));
+        interest.wait_ms = interest.wait_ms.min(third_ms.max(1));
+
         // The socket does not announce messages that have been read from it. It is writable,
         // though, which also wakes a loop that ignores the wait.
         if connection.client.has_message() {
-            wanted.events |= WRITE;
+            interest.events |= WRITE;
         }
         if connection.client.has_message() || !connection.deliveries.is_empty() {
-            wanted.wait_ms = 0;
+            interest.wait_ms = 0;
         }
-        self.due_ms = Some(now_ms() + wanted.wait_ms);
-        wanted
+
+        self.due_ms = Some(now_ms() + interest.wait_ms);
+        interest
     }
 
     /// Writes to and reads from the socket, and returns the code for `zookeeper_process`.
@@ -169,6 +182,7 @@ impl Inner {
         if !connection.has_link() {
             return ZINVALIDSTATE;
         }
+
         let reads = events & READ != 0 && !connection.is_connecting();
         let is_in_tls_handshake = connection.client.state() == State::TlsConnecting;
         if events & WRITE != 0 {
@@ -177,9 +191,11 @@ impl Inner {
             }
             connection.flush();
         }
+
         if reads && !connection.client.has_message() {
             connection.receive(&mut self.buffer);
         }
+
         if !connection.has_link() {
             return connection_loss_code(connection);
         }
@@ -192,14 +208,16 @@ impl Inner {
 }
 
 impl SingleThreadedEngine {
-    /// Runs `act` under the lock, publishes the session, and writes the log lines without the lock.
-    fn with<T>(&self, act: impl FnOnce(&mut Inner) -> T) -> T {
+    /// Runs `action` under the lock, publishes the session, and then logs without the lock.
+    fn with<T>(&self, action: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.inner.lock();
-        let result = act(&mut inner);
+        let result = action(&mut inner);
+
         // A signal handler may have closed the handle meanwhile.
         if self.common.lifecycle.stage() == Stage::Closing && self.common.lifecycle.is_owner() {
             inner.close();
         }
+
         self.common.status.publish(&inner.connection.client);
         if !inner.connection.lines.is_empty() {
             let lines = std::mem::take(&mut inner.connection.lines);
@@ -231,8 +249,10 @@ impl SingleThreadedEngine {
     /// Runs the queued callbacks, and with `decodes` those of all received messages. Returns `rc`,
     /// or the reason why a message has ended the connection.
     fn deliver(&self, handle: &Handle, decodes: bool, mut rc: c_int) -> c_int {
-        let (mut scratch, mut batch) = (Scratch::default(), Batch::default());
+        let mut scratch = Scratch::default();
+        let mut batch = Batch::default();
         let mut is_closed_on_loss = false;
+
         while self.common.lifecycle.stage() != Stage::Closed {
             batch.clear_or_free();
             let has_more = self.with(|inner| {
@@ -250,6 +270,7 @@ impl SingleThreadedEngine {
                 inner.take_delivery(&mut batch);
                 decodes && inner.connection.client.has_message()
             });
+
             let mut delivery = match batch.get(0) {
                 Some(delivery) => delivery,
                 None if has_more => continue,
@@ -261,8 +282,10 @@ impl SingleThreadedEngine {
             {
                 completion.error = SubmitError::CLOSING;
             }
+
             // SAFETY: no lock is held, and the application calls from one thread.
             unsafe { handle.deliver(delivery, &mut scratch) };
+
             // Apache's C client fails the requests of a lost connection only after the watchers
             // have run. That includes their own requests, and their close changes the code.
             if matches!(delivery, Delivery::Session(event) if !event.state.is_connected()) {
@@ -292,11 +315,12 @@ impl SingleThreadedEngine {
 
     /// Runs a function that may invoke callbacks, and tells it whether it is the outermost one.
     /// That one completes a close. After an exception this is left to the next call.
-    fn enter<T>(&self, handle: &Arc<Handle>, act: impl FnOnce(bool) -> T) -> T {
+    fn enter<T>(&self, handle: &Arc<Handle>, action: impl FnOnce(bool) -> T) -> T {
         self.common.lifecycle.adopt();
         let is_outermost = self.depth.fetch_add(1, Ordering::Relaxed) == 0;
         let _depth = DepthGuard(&self.depth);
-        let result = act(is_outermost);
+        let result = action(is_outermost);
+
         if is_outermost && self.common.lifecycle.stage() == Stage::Closing {
             self.with(Inner::close);
             self.await_close_reply();
@@ -307,20 +331,23 @@ impl SingleThreadedEngine {
     }
 
     fn await_close_reply(&self) {
-        let give_up_ms = now_ms() + CLOSE_WAIT_MS;
+        let deadline_ms = now_ms() + CLOSE_WAIT_MS;
         loop {
-            let (is_closed, wanted) =
+            let (is_closed, interest) =
                 self.with(|inner| (inner.connection.is_closed, inner.connection.interest()));
             let now = now_ms();
-            if is_closed || now >= give_up_ms {
+            if is_closed || now >= deadline_ms {
                 return;
             }
-            let mut poll = libc::pollfd { fd: wanted.descriptor, events: libc::POLLIN, revents: 0 };
-            if wanted.events & WRITE != 0 {
+
+            let mut poll =
+                libc::pollfd { fd: interest.descriptor, events: libc::POLLIN, revents: 0 };
+            if interest.events & WRITE != 0 {
                 poll.events |= libc::POLLOUT;
             }
             // SAFETY: one valid structure; a descriptor of -1 is ignored.
-            unsafe { libc::poll(&mut poll, 1, wanted.wait_ms.min(give_up_ms - now) as c_int) };
+            unsafe { libc::poll(&mut poll, 1, interest.wait_ms.min(deadline_ms - now) as c_int) };
+
             self.with(|inner| {
                 inner.transfer(READ | WRITE);
                 inner.connection.handle(Input::Tick);
@@ -356,10 +383,12 @@ impl Engine for SingleThreadedEngine {
         if self.inner.try_lock().is_none() {
             return;
         }
+
         if !self.common.lifecycle.is_owner() {
             self.inner.lock().connection.drop_link();
             return handle.release();
         }
+
         // Sent at once, because a callback that closes may never return.
         self.enter(handle, |_| self.with(Inner::close));
     }
@@ -368,7 +397,7 @@ impl Engine for SingleThreadedEngine {
         self.with(|inner| {
             let connection = &mut inner.connection;
             connection.client.set_resolved_servers(now_ms(), hosts, addresses);
-            // A child must not say goodbye on its parent's TLS connection.
+            // A forked child must not send `close_notify` on its parent's TLS connection.
             if self.common.lifecycle.is_inherited()
                 && connection.client.state() == State::NotConnected
             {
@@ -401,20 +430,20 @@ impl Engine for SingleThreadedEngine {
             } else {
                 self.with(Inner::tick)
             };
+
             // A nested loop may be waiting for them, and without a socket it cannot `process`.
             if is_outermost || are_callbacks_due {
                 self.deliver(handle, false, rc);
             }
             self.run_blocking_tasks(handle);
+
             let is_last_call = is_outermost && self.common.lifecycle.stage() != Stage::Open;
-            (
-                rc,
-                if rc == ZOK && !is_last_call {
-                    self.with(Inner::interest)
-                } else {
-                    Interest::default()
-                },
-            )
+            let interest = if rc == ZOK && !is_last_call {
+                self.with(Inner::interest)
+            } else {
+                Interest::default()
+            };
+            (rc, interest)
         })
     }
 
@@ -422,11 +451,13 @@ impl Engine for SingleThreadedEngine {
         if events != 0 && events & (READ | WRITE) == 0 {
             return ZBADARGUMENTS;
         }
+
         self.enter(handle, |is_outermost| {
             let rc = self.with(|inner| inner.transfer(events));
             if rc == ZINVALIDSTATE && !is_outermost {
                 return rc;
             }
+
             let rc = self.deliver(handle, true, rc);
             self.run_blocking_tasks(handle);
             self.inner.lock().connection.try_write();

@@ -20,6 +20,7 @@ pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     };
     let stream = TcpStream::from(socket);
     stream.set_nodelay(true)?;
+
     // SAFETY: all of its members may be zero.
     let mut raw: libc::sockaddr_storage = unsafe { std::mem::zeroed() };
     let mut length = size_of_val(&raw) as libc::socklen_t;
@@ -28,6 +29,7 @@ pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
         resolve::write_address(address, (&raw mut raw).cast(), &mut length);
         libc::connect(stream.as_raw_fd(), (&raw const raw).cast(), length) != 0
     };
+
     if failed {
         let error = io::Error::last_os_error();
         if error.raw_os_error() != Some(libc::EINPROGRESS) {

@@ -41,6 +41,7 @@ impl Status {
         if state == State::Closed {
             return;
         }
+
         let id = ClientId { client_id: client.session().0, passwd: *client.password() };
         // SAFETY: see `Sync`.
         unsafe {
@@ -48,6 +49,7 @@ impl Status {
                 *self.id.get() = id;
             }
         }
+
         self.timeout_ms.store(client.session_timeout_ms(), Ordering::Relaxed);
         self.state.store(state.code(), Ordering::Release);
     }

@@ -52,20 +52,24 @@ pub fn call(
 ) -> c_int {
     let mut call = SyncCall { finish, rc: 0, done: MaybeUninit::uninit() };
     let call = &raw mut call;
+
     // The thread may be cancelled only here: later the I/O thread holds a pointer into its stack.
     pthread_testcancel();
     let mut cancel_state = 0;
+
     // SAFETY: the call lives until this function returns; `rc` is read only after `done` was
     // posted.
     unsafe {
         pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &mut cancel_state);
         let done = (&raw mut (*call).done).cast();
         libc::sem_init(done, 0, 0);
+
         match submit(call.expose_provenance() as u64 | SYNCHRONOUS) {
             // Only a signal makes the wait fail.
             Ok(()) => while libc::sem_wait(done) != 0 {},
             Err(error) => (*call).rc = error.code().0,
         }
+
         libc::sem_destroy(done);
         pthread_setcancelstate(cancel_state, &mut cancel_state);
         (*call).rc

@@ -25,8 +25,8 @@ const PARTIAL_CHAIN: c_ulong = 0x80000;
 /// Marks codes of OpenSSL 3 that are an errno.
 const SYSTEM_ERROR: c_ulong = 1 << 31;
 
-/// Bytes that are read from a buffer of OpenSSL at a time: a record.
-const PIECE_BYTES: usize = 16 << 10;
+/// The size of a TLS record, which is how much is read from OpenSSL at a time.
+const RECORD_BYTES: usize = 16 << 10;
 
 type Pointer = *mut c_void;
 
@@ -80,6 +80,7 @@ impl OpenSsl {
                 let error = io::Error::from_raw_os_error((code & !SYSTEM_ERROR) as i32).to_string();
                 return error.split(" (os error").next().unwrap_or_default().to_owned();
             }
+
             let text = (self.ERR_reason_error_string)(code);
             text.as_ref().map_or_else(
                 || "unknown reason".to_owned(),
@@ -111,8 +112,8 @@ pub struct TlsConfig {
 }
 
 impl TlsConfig {
-    /// Reads `authorities,certificate,key,password`. All but the first may be missing, as in 3.10;
-    /// empty parts count as missing.
+    /// Parses `ca,certificate,key,password`. All but the first may be missing, as in 3.10; empty
+    /// parts count as missing.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let mut parts = text
             .split(|byte| *byte == b',')
@@ -124,6 +125,7 @@ impl TlsConfig {
             let key = parts.next().unwrap_or_else(|| certificate.clone());
             [certificate, key, parts.next().unwrap_or_default()]
         });
+
         Some(Self {
             ca_file,
             client_identity,
@@ -185,7 +187,7 @@ impl Drop for TlsLayer {
 
 impl TlsLayer {
     /// Reads the files and begins a handshake. They are read for each connection, so that renewed
-    /// ones count.
+    /// certificates take effect.
     ///
     /// # Errors
     /// OpenSSL is missing, or a file cannot be used.
@@ -198,6 +200,7 @@ impl TlsLayer {
             if context.is_null() {
                 return Err(failure(format!("error creating ssl context: {}", openssl.reason())));
             }
+
             let configured = configure(openssl, context, config);
             let ssl = if configured.is_ok() { (openssl.SSL_new)(context) } else { ptr::null_mut() };
             (openssl.SSL_CTX_free)(context);
@@ -207,13 +210,12 @@ impl TlsLayer {
         if ssl.is_null() {
             return Err(failure(format!("error creating ssl context: {}", openssl.reason())));
         }
+
         // SAFETY: the `SSL` takes both buffers. Allocating them fails only without memory, when
         // reads and writes fail, too.
         let (input, output) = unsafe {
-            let (input, output) = (
-                (openssl.BIO_new)((openssl.BIO_s_mem)()),
-                (openssl.BIO_new)((openssl.BIO_s_mem)()),
-            );
+            let input = (openssl.BIO_new)((openssl.BIO_s_mem)());
+            let output = (openssl.BIO_new)((openssl.BIO_s_mem)());
             (openssl.SSL_set_bio)(ssl, input, output);
             (input, output)
         };
@@ -227,12 +229,15 @@ impl TlsLayer {
             unsent: Vec::new(),
             sent: 0,
         };
+
         if config.verification != Verification::Legacy {
             layer.expect_server(
                 config.server_name.as_deref().unwrap_or(host),
                 config.verification,
             )?;
         }
+
+        // Without input, this produces the ClientHello.
         layer.receive(&[], &mut Vec::new())?;
         Ok(layer)
     }
@@ -243,13 +248,16 @@ impl TlsLayer {
         let host = host.split('%').next().unwrap_or(host).trim_matches('.');
         let is_address = host.parse::<IpAddr>().is_ok();
         let name = CString::new(host).unwrap_or_default();
-        let (openssl, ssl) = (self.openssl, self.ssl);
+
+        let openssl = self.openssl;
+        let ssl = self.ssl;
         // SAFETY: `ssl` is valid, and OpenSSL copies the name.
         let is_set = unsafe {
             let minimum = (openssl.SSL_ctrl)(ssl, CTRL_GET_MIN_PROTO_VERSION, 0, ptr::null());
             (openssl.SSL_set_hostflags)(ssl, NO_PARTIAL_WILDCARDS);
             // As in a Java truststore, the given CA need not be a root.
             (openssl.X509_VERIFY_PARAM_set_flags)((openssl.SSL_get0_param)(ssl), PARTIAL_CHAIN);
+
             let verifies = match verification {
                 Verification::Legacy | Verification::Chain => 1,
                 Verification::ChainAndName if is_address => {
@@ -260,12 +268,14 @@ impl TlsLayer {
                 }
                 Verification::ChainAndName => (openssl.SSL_set1_host)(ssl, name.as_ptr()),
             };
+
             let set = |what, number, text| (openssl.SSL_ctrl)(ssl, what, number, text) == 1;
             verifies == 1
                 && set(CTRL_SET_MIN_PROTO_VERSION, minimum.max(TLS1_2_VERSION), ptr::null())
                 // RFC 6066 allows no address in SNI.
                 && (is_address || set(CTRL_SET_TLSEXT_HOSTNAME, 0, name.as_ptr()))
         };
+
         if is_set && !name.is_empty() {
             Ok(())
         } else {
@@ -278,7 +288,7 @@ impl TlsLayer {
         self.is_open
     }
 
-    /// Returns whether the server has said that it sends no more.
+    /// Returns whether the server has sent `close_notify`.
     pub fn has_ended(&self) -> bool {
         self.has_ended
     }
@@ -303,6 +313,7 @@ impl TlsLayer {
         outcome
     }
 
+    /// Continues the handshake, and then decrypts all complete records.
     fn advance(&mut self, plain: &mut Vec<u8>) -> io::Result<()> {
         if !self.is_open {
             // SAFETY: `ssl` is valid.
@@ -312,15 +323,16 @@ impl TlsLayer {
             }
             self.is_open = true;
         }
+
         loop {
             let before = plain.len();
-            plain.resize(before + PIECE_BYTES, 0);
+            plain.resize(before + RECORD_BYTES, 0);
             // SAFETY: there is room for so many bytes.
             let count = unsafe {
                 (self.openssl.SSL_read)(
                     self.ssl,
                     plain[before..].as_mut_ptr().cast(),
-                    PIECE_BYTES as c_int,
+                    RECORD_BYTES as c_int,
                 )
             };
             plain.truncate(before + usize::try_from(count).unwrap_or(0));
@@ -358,16 +370,17 @@ impl TlsLayer {
         }
     }
 
+    /// Moves the bytes that OpenSSL has encrypted to `unsent`.
     fn take_output(&mut self) {
         loop {
             let before = self.unsent.len();
-            self.unsent.resize(before + PIECE_BYTES, 0);
+            self.unsent.resize(before + RECORD_BYTES, 0);
             // SAFETY: there is room for so many bytes.
             let count = unsafe {
                 (self.openssl.BIO_read)(
                     self.output,
                     self.unsent[before..].as_mut_ptr().cast(),
-                    PIECE_BYTES as c_int,
+                    RECORD_BYTES as c_int,
                 )
             };
             self.unsent.truncate(before + usize::try_from(count).unwrap_or(0));
@@ -384,15 +397,17 @@ impl TlsLayer {
     /// [`ErrorKind::WouldBlock`] if earlier bytes still wait, and none of these was taken.
     pub fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
         self.flush(socket)?;
-        let piece = &data[..data.len().min(4 * PIECE_BYTES)];
+
+        let chunk = &data[..data.len().min(4 * RECORD_BYTES)];
         // SAFETY: the data are valid. A buffer in memory takes all of it at once.
         let count = unsafe {
             (self.openssl.ERR_clear_error)();
-            (self.openssl.SSL_write)(self.ssl, piece.as_ptr().cast(), piece.len() as c_int)
+            (self.openssl.SSL_write)(self.ssl, chunk.as_ptr().cast(), chunk.len() as c_int)
         };
         if count <= 0 {
             self.check_result(count)?;
         }
+
         self.take_output();
         match self.flush(socket) {
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
@@ -413,13 +428,14 @@ impl TlsLayer {
                 Err(error) => return Err(error),
             }
         }
+
         self.sent = 0;
         self.unsent.clear();
-        self.unsent.shrink_to(PIECE_BYTES);
+        self.unsent.shrink_to(RECORD_BYTES);
         Ok(())
     }
 
-    /// Tells the server that nothing more will come, as far as the socket takes that at once.
+    /// Sends `close_notify`, as far as the socket takes it without blocking.
     pub fn close(&mut self, socket: &mut impl Write) {
         if self.is_open {
             // SAFETY: `ssl` is valid.
@@ -446,6 +462,7 @@ unsafe fn configure(
             text: format!("{text}{}: {}", file.to_string_lossy(), openssl.reason()),
         }),
     };
+
     // SAFETY: the caller's promise; all texts end with a NUL, and the password outlives the reading
     // of the key.
     unsafe {
@@ -454,6 +471,7 @@ unsafe fn configure(
             VERIFY_PEER | VERIFY_FAIL_IF_NO_PEER_CERT,
             ptr::null(),
         );
+
         let ca_file = &config.ca_file;
         let loaded =
             (openssl.SSL_CTX_load_verify_locations)(context, ca_file.as_ptr(), ptr::null());
@@ -466,6 +484,7 @@ unsafe fn configure(
                 c"",
             )?;
         }
+
         if let Some([certificate, key, password]) = &config.client_identity {
             let loaded =
                 (openssl.SSL_CTX_use_certificate_chain_file)(context, certificate.as_ptr());
@@ -475,6 +494,7 @@ unsafe fn configure(
                 "Failed to load client certificate chain from ",
                 certificate,
             )?;
+
             (openssl.SSL_CTX_set_default_passwd_cb_userdata)(
                 context,
                 password.as_ptr().cast_mut().cast(),
@@ -486,6 +506,7 @@ unsafe fn configure(
                 "Failed to load client private key from ",
                 key,
             )?;
+
             check(
                 "tls_key_file",
                 (openssl.SSL_CTX_check_private_key)(context),

@@ -36,6 +36,7 @@ pub unsafe fn put_strings<'a>(
         if to.count != count {
             return ZSYSTEMERROR;
         }
+
         for (i, text) in strings.take(count as usize).enumerate() {
             let copy = copy_string(text);
             if copy.is_null() {
@@ -61,6 +62,7 @@ pub unsafe fn put_acl(acl: &[reply::AclEntry<'_>], to: *mut ACL_vector) -> c_int
         if to.count != count {
             return ZSYSTEMERROR;
         }
+
         for (i, entry) in acl.iter().take(count as usize).enumerate() {
             let to_entry = &mut *to.data.add(i);
             to_entry.perms = entry.perms;
@@ -88,6 +90,7 @@ pub unsafe fn put_identities(identities: &[(&[u8], &[u8])], to: *mut ClientInfo_
         if to.count != count {
             return ZSYSTEMERROR;
         }
+
         for (i, (scheme, user)) in identities.iter().take(count as usize).enumerate() {
             let entry = &mut *to.data.add(i);
             entry.authScheme = copy_string(scheme);

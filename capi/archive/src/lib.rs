@@ -38,7 +38,7 @@ pub struct OutArchive {
 }
 
 /// Returns from the function if the result is not 0.
-macro_rules! attempt {
+macro_rules! return_on_error {
     ($result:expr) => {
         match $result {
             0 => {}
@@ -50,13 +50,13 @@ macro_rules! attempt {
 /// Serialises or deserialises one member of a record.
 macro_rules! member {
     ([$serialize:ident $deserialize:ident] $_verb:ident serialize $archive:expr, $tag:expr, $value:expr) => {
-        attempt!($serialize($archive, $tag, $value))
+        return_on_error!($serialize($archive, $tag, $value))
     };
     ([$serialize:ident $deserialize:ident] $_verb:ident deserialize $archive:expr, $tag:expr, $value:expr) => {
-        attempt!($deserialize($archive, $tag, $value))
+        return_on_error!($deserialize($archive, $tag, $value))
     };
     ($primitive:ident $_verb:ident $_direction:ident $archive:expr, $tag:expr, $value:expr) => {
-        attempt!(((*$archive).$primitive)($archive, $tag, $value))
+        return_on_error!(((*$archive).$primitive)($archive, $tag, $value))
     };
 }
 
@@ -71,7 +71,7 @@ macro_rules! record {
         pub unsafe extern "C" fn $serialize(out: *mut crate::OutArchive, tag: *const std::ffi::c_char, v: *mut $name) -> std::ffi::c_int {
             // SAFETY: the caller's promise; the archive's functions keep theirs.
             unsafe {
-                attempt!(((*out).start_record)(out, tag));
+                return_on_error!(((*out).start_record)(out, tag));
                 $(member!($kind verb serialize out, concat!(stringify!($field), "\0").as_ptr().cast(), &raw mut (*v).$field);)*
                 ((*out).end_record)(out, tag)
             }
@@ -88,7 +88,7 @@ macro_rules! record {
             // are valid.
             unsafe {
                 std::ptr::write_bytes(v, 0, 1);
-                attempt!(((*input).start_record)(input, tag));
+                return_on_error!(((*input).start_record)(input, tag));
                 $(member!($kind verb deserialize input, concat!(stringify!($field), "\0").as_ptr().cast(), &raw mut (*v).$field);)*
                 ((*input).end_record)(input, tag)
             }
@@ -107,7 +107,7 @@ macro_rules! vector {
         pub unsafe extern "C" fn $serialize(out: *mut crate::OutArchive, tag: *const std::ffi::c_char, v: *mut $name) -> std::ffi::c_int {
             // SAFETY: the caller's promise; the elements are within the count.
             unsafe {
-                attempt!(((*out).start_vector)(out, tag, &raw const (*v).count));
+                return_on_error!(((*out).start_vector)(out, tag, &raw const (*v).count));
                 for i in 0..usize::try_from((*v).count).unwrap_or(0) {
                     member!($kind verb serialize out, c"data".as_ptr(), (*v).data.add(i));
                 }
@@ -126,8 +126,8 @@ macro_rules! vector {
             unsafe {
                 let mut count = 0;
                 std::ptr::write_bytes(v, 0, 1);
-                attempt!(((*input).start_vector)(input, tag, &raw mut count));
-                attempt!(crate::check_count(input, count));
+                return_on_error!(((*input).start_vector)(input, tag, &raw mut count));
+                return_on_error!(crate::check_count(input, count));
                 $allocate(v, count);
                 if (*v).count != count.max(0) {
                     return -libc::ENOMEM;
@@ -154,16 +154,20 @@ struct Bytes {
 /// The initial size of an archive for writing, as in Apache's C client.
 const INITIAL_BYTES: usize = 128;
 
+/// Returns the buffer of an archive for writing.
+///
 /// # Safety
 /// `archive` is from [`create_buffer_oarchive`].
-unsafe fn written<'a>(archive: *mut OutArchive) -> &'a mut Bytes {
+unsafe fn output_bytes<'a>(archive: *mut OutArchive) -> &'a mut Bytes {
     // SAFETY: the caller's promise.
     unsafe { &mut *(*archive).priv_.cast() }
 }
 
+/// Returns the buffer of an archive for reading.
+///
 /// # Safety
 /// `archive` is from [`create_buffer_iarchive`].
-unsafe fn read<'a>(archive: *mut InArchive) -> &'a mut Bytes {
+unsafe fn input_bytes<'a>(archive: *mut InArchive) -> &'a mut Bytes {
     // SAFETY: the caller's promise.
     unsafe { &mut *(*archive).priv_.cast() }
 }
@@ -178,8 +182,10 @@ impl Bytes {
             if grown.is_null() {
                 return -libc::ENOMEM;
             }
-            (self.start, self.length) = (grown.cast(), capacity);
+            self.start = grown.cast();
+            self.length = capacity;
         }
+
         // SAFETY: the buffer has at least `end` bytes.
         unsafe {
             ptr::copy_nonoverlapping(bytes.as_ptr(), self.start.add(self.at).cast(), bytes.len())
@@ -217,13 +223,14 @@ unsafe fn check_count(archive: *mut InArchive, count: i32) -> c_int {
         ) {
             return 0;
         }
-        let bytes = read(archive);
+
+        let bytes = input_bytes(archive);
         bytes.length - bytes.at
     };
     if usize::try_from(count).is_ok_and(|count| count > left) { -libc::E2BIG } else { 0 }
 }
 
-unsafe extern "C" fn out_nothing(_: *mut OutArchive, _: *const c_char) -> c_int {
+unsafe extern "C" fn out_noop(_: *mut OutArchive, _: *const c_char) -> c_int {
     0
 }
 
@@ -233,7 +240,7 @@ unsafe extern "C" fn out_int(
     value: *const i32,
 ) -> c_int {
     // SAFETY: called for archives of this library, with a valid value.
-    unsafe { written(archive).append(&(*value).to_be_bytes()) }
+    unsafe { output_bytes(archive).append(&(*value).to_be_bytes()) }
 }
 
 unsafe extern "C" fn out_long(
@@ -242,7 +249,7 @@ unsafe extern "C" fn out_long(
     value: *const i64,
 ) -> c_int {
     // SAFETY: as above.
-    unsafe { written(archive).append(&(*value).to_be_bytes()) }
+    unsafe { output_bytes(archive).append(&(*value).to_be_bytes()) }
 }
 
 unsafe extern "C" fn out_boolean(
@@ -251,7 +258,7 @@ unsafe extern "C" fn out_boolean(
     value: *const i32,
 ) -> c_int {
     // SAFETY: as above.
-    unsafe { written(archive).append(&[u8::from(*value != 0)]) }
+    unsafe { output_bytes(archive).append(&[u8::from(*value != 0)]) }
 }
 
 unsafe extern "C" fn out_buffer(
@@ -262,12 +269,12 @@ unsafe extern "C" fn out_buffer(
     // SAFETY: as above; the buffer has the given length.
     unsafe {
         let Some(buffer) = value.as_ref() else {
-            return written(archive).append(&(-1_i32).to_be_bytes());
+            return output_bytes(archive).append(&(-1_i32).to_be_bytes());
         };
-        attempt!(written(archive).append(&buffer.len.to_be_bytes()));
+        return_on_error!(output_bytes(archive).append(&buffer.len.to_be_bytes()));
         match usize::try_from(buffer.len) {
             Ok(length) if length > 0 && !buffer.buff.is_null() => {
-                written(archive).append(std::slice::from_raw_parts(buffer.buff.cast(), length))
+                output_bytes(archive).append(std::slice::from_raw_parts(buffer.buff.cast(), length))
             }
             _ => 0,
         }
@@ -282,23 +289,24 @@ unsafe extern "C" fn out_string(
     // SAFETY: as above; the string is null or NUL-terminated.
     unsafe {
         if (*value).is_null() {
-            return written(archive).append(&(-1_i32).to_be_bytes());
+            return output_bytes(archive).append(&(-1_i32).to_be_bytes());
         }
+
         let text = CStr::from_ptr(*value).to_bytes();
         let Ok(length) = i32::try_from(text.len()) else { return -libc::E2BIG };
-        attempt!(written(archive).append(&length.to_be_bytes()));
-        written(archive).append(text)
+        return_on_error!(output_bytes(archive).append(&length.to_be_bytes()));
+        output_bytes(archive).append(text)
     }
 }
 
-unsafe extern "C" fn in_nothing(_: *mut InArchive, _: *const c_char) -> c_int {
+unsafe extern "C" fn in_noop(_: *mut InArchive, _: *const c_char) -> c_int {
     0
 }
 
 unsafe extern "C" fn in_int(archive: *mut InArchive, _: *const c_char, value: *mut i32) -> c_int {
     // SAFETY: called for archives of this library, with a valid destination.
     unsafe {
-        let Some(bytes) = read(archive).array() else { return -libc::E2BIG };
+        let Some(bytes) = input_bytes(archive).array() else { return -libc::E2BIG };
         *value = i32::from_be_bytes(bytes);
     }
     0
@@ -307,7 +315,7 @@ unsafe extern "C" fn in_int(archive: *mut InArchive, _: *const c_char, value: *m
 unsafe extern "C" fn in_long(archive: *mut InArchive, _: *const c_char, value: *mut i64) -> c_int {
     // SAFETY: as above.
     unsafe {
-        let Some(bytes) = read(archive).array() else { return -libc::E2BIG };
+        let Some(bytes) = input_bytes(archive).array() else { return -libc::E2BIG };
         *value = i64::from_be_bytes(bytes);
     }
     0
@@ -320,7 +328,7 @@ unsafe extern "C" fn in_boolean(
 ) -> c_int {
     // SAFETY: as above.
     unsafe {
-        let Some([byte]) = read(archive).array() else { return -libc::E2BIG };
+        let Some([byte]) = input_bytes(archive).array() else { return -libc::E2BIG };
         *value = i32::from(byte as i8);
     }
     0
@@ -332,11 +340,12 @@ unsafe extern "C" fn in_boolean(
 /// `archive` is from [`create_buffer_iarchive`].
 unsafe fn in_bytes(archive: *mut InArchive) -> Result<Option<(i32, *mut c_char)>, c_int> {
     // SAFETY: the caller's promise.
-    let from = unsafe { read(archive) };
+    let from = unsafe { input_bytes(archive) };
     let length = i32::from_be_bytes(from.array().ok_or(-libc::E2BIG)?);
     let Ok(count) = usize::try_from(length) else {
         return if length == -1 { Ok(None) } else { Err(-libc::EINVAL) };
     };
+
     let copy = oxkeeper_capi::memory::copy_string(from.take(count).ok_or(-libc::E2BIG)?);
     if copy.is_null() { Err(-libc::ENOMEM) } else { Ok(Some((length, copy))) }
 }
@@ -382,11 +391,11 @@ unsafe extern "C" fn in_string(
 fn allocate<T>(value: T) -> *mut T {
     // SAFETY: `malloc` aligns for all C types, which these are.
     unsafe {
-        let capacity = libc::malloc(size_of::<T>()).cast::<T>();
-        if !capacity.is_null() {
-            capacity.write(value);
+        let memory = libc::malloc(size_of::<T>()).cast::<T>();
+        if !memory.is_null() {
+            memory.write(value);
         }
-        capacity
+        memory
     }
 }
 
@@ -394,14 +403,14 @@ fn allocate<T>(value: T) -> *mut T {
 #[unsafe(no_mangle)]
 pub extern "C" fn create_buffer_oarchive() -> *mut OutArchive {
     // SAFETY: any size is allowed.
-    let start = unsafe { libc::malloc(INITIAL_BYTES) }.cast();
-    let bytes =
-        allocate(Bytes { start, length: if start.is_null() { 0 } else { INITIAL_BYTES }, at: 0 });
+    let start = unsafe { libc::malloc(INITIAL_BYTES) }.cast::<c_char>();
+    let length = if start.is_null() { 0 } else { INITIAL_BYTES };
+    let bytes = allocate(Bytes { start, length, at: 0 });
     let archive = allocate(OutArchive {
-        start_record: out_nothing,
-        end_record: out_nothing,
+        start_record: out_noop,
+        end_record: out_noop,
         start_vector: out_int,
-        end_vector: out_nothing,
+        end_vector: out_noop,
         boolean: out_boolean,
         int: out_int,
         long: out_long,
@@ -409,6 +418,7 @@ pub extern "C" fn create_buffer_oarchive() -> *mut OutArchive {
         string: out_string,
         priv_: bytes.cast(),
     });
+
     if bytes.is_null() || archive.is_null() {
         // SAFETY: null or memory of `malloc`.
         unsafe {
@@ -418,6 +428,7 @@ pub extern "C" fn create_buffer_oarchive() -> *mut OutArchive {
         }
         return ptr::null_mut();
     }
+
     archive
 }
 
@@ -445,10 +456,10 @@ pub extern "C" fn create_buffer_iarchive(buffer: *mut c_char, len: c_int) -> *mu
     let length = if buffer.is_null() { 0 } else { usize::try_from(len).unwrap_or(0) };
     let bytes = allocate(Bytes { start: buffer, length, at: 0 });
     let archive = allocate(InArchive {
-        start_record: in_nothing,
-        end_record: in_nothing,
+        start_record: in_noop,
+        end_record: in_noop,
         start_vector: in_int,
-        end_vector: in_nothing,
+        end_vector: in_noop,
         boolean: in_boolean,
         int: in_int,
         long: in_long,
@@ -456,6 +467,7 @@ pub extern "C" fn create_buffer_iarchive(buffer: *mut c_char, len: c_int) -> *mu
         string: in_string,
         priv_: bytes.cast(),
     });
+
     if bytes.is_null() || archive.is_null() {
         // SAFETY: null or memory of `malloc`.
         unsafe {
@@ -464,6 +476,7 @@ pub extern "C" fn create_buffer_iarchive(buffer: *mut c_char, len: c_int) -> *mu
         }
         return ptr::null_mut();
     }
+
     archive
 }
 
@@ -488,7 +501,7 @@ pub unsafe extern "C" fn close_buffer_iarchive(archive: *mut *mut InArchive) {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn get_buffer(archive: *mut OutArchive) -> *mut c_char {
     // SAFETY: the caller's promise.
-    unsafe { written(archive).start }
+    unsafe { output_bytes(archive).start }
 }
 
 /// See `recordio.h`.
@@ -498,5 +511,5 @@ pub unsafe extern "C" fn get_buffer(archive: *mut OutArchive) -> *mut c_char {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn get_buffer_len(archive: *mut OutArchive) -> c_int {
     // SAFETY: the caller's promise.
-    c_int::try_from(unsafe { written(archive).at }).unwrap_or(c_int::MAX)
+    c_int::try_from(unsafe { output_bytes(archive).at }).unwrap_or(c_int::MAX)
 }

@@ -20,15 +20,15 @@ use oxkeeper_proto::JuteError;
 use oxkeeper_proto::records as wire;
 use std::ffi::{c_char, c_int, c_void};
 
-/// Submits an operation and blocks until its reply. `found` decodes the reply of a successful
+/// Submits an operation and blocks until its reply. `decode` gets the reply of a successful
 /// request.
 fn call(
     zh: &Handle,
     operation: &Operation<'_>,
-    found: &mut dyn FnMut(&[u8]) -> Result<c_int, JuteError>,
+    decode: &mut dyn FnMut(&[u8]) -> Result<c_int, JuteError>,
 ) -> c_int {
     sync::call(|tag| zh.engine.submit(tag, operation), &mut |rc, body| {
-        if rc == ZOK { found(body).unwrap_or(ZMARSHALLINGERROR) } else { rc }
+        if rc == ZOK { decode(body).unwrap_or(ZMARSHALLINGERROR) } else { rc }
     })
 }
 
@@ -175,6 +175,7 @@ unsafe fn create(zh: *mut Handle, node: &NewNode, to: &CreateOutput) -> c_int {
     let Some(operation) = (unsafe { node.operation(&acl, to.stat.is_some()) }) else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &operation, &mut |body| {
         let (path, found) = reply::created(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -269,6 +270,7 @@ pub unsafe extern "C-unwind" fn zoo_get(
     else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::GetData { path, watch: default_watcher_if(zh, watch) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -300,6 +302,7 @@ pub unsafe extern "C-unwind" fn zoo_wget(
     else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::GetData { path, watch: watcher_id(watcher, context) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -327,6 +330,7 @@ pub unsafe extern "C-unwind" fn zoo_getconfig(
     let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::GetConfig { watch: default_watcher_if(zh, watch) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -355,6 +359,7 @@ pub unsafe extern "C-unwind" fn zoo_wgetconfig(
     let (Some(zh), Some(length)) = (unsafe { (handle(zh), buffer_len.as_mut()) }) else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::GetConfig { watch: watcher_id(watcher, context) }, &mut |body| {
         let (data, found) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -388,19 +393,17 @@ pub unsafe extern "C-unwind" fn zoo_reconfig(
     // SAFETY: the caller's promise.
     let (joining, leaving, members) =
         unsafe { (string(joining), string(leaving), string(members)) };
-    call(
-        zh,
-        &Operation::Reconfig { joining, leaving, members, from_config: version },
-        &mut |body| {
-            let (data, found) = reply::data(body)?;
-            // SAFETY: the caller's promise; the caller is blocked.
-            unsafe {
-                put_data(data, buffer, length);
-                put_stat(stat, &found);
-            }
-            Ok(ZOK)
-        },
-    )
+
+    let operation = Operation::Reconfig { joining, leaving, members, from_config: version };
+    call(zh, &operation, &mut |body| {
+        let (data, found) = reply::data(body)?;
+        // SAFETY: the caller's promise; the caller is blocked.
+        unsafe {
+            put_data(data, buffer, length);
+            put_stat(stat, &found);
+        }
+        Ok(ZOK)
+    })
 }
 
 /// See `zookeeper.h`.
@@ -438,6 +441,7 @@ pub unsafe extern "C-unwind" fn zoo_set2(
     else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::SetData { path, data, version }, &mut |body| {
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe { put_stat(stat, &reply::stat(body)?) };
@@ -460,15 +464,13 @@ pub unsafe extern "C-unwind" fn zoo_get_children(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    call(
-        zh,
-        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: false },
-        &mut |body| {
-            let (names, _) = reply::strings(body)?;
-            // SAFETY: the caller's promise; the caller is blocked.
-            Ok(unsafe { put_strings(names, strings) })
-        },
-    )
+
+    let watch = default_watcher_if(zh, watch);
+    call(zh, &Operation::GetChildren { path, watch, with_stat: false }, &mut |body| {
+        let (names, _) = reply::strings(body)?;
+        // SAFETY: the caller's promise; the caller is blocked.
+        Ok(unsafe { put_strings(names, strings) })
+    })
 }
 
 /// See `zookeeper.h`.
@@ -487,15 +489,13 @@ pub unsafe extern "C-unwind" fn zoo_wget_children(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    call(
-        zh,
-        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: false },
-        &mut |body| {
-            let (names, _) = reply::strings(body)?;
-            // SAFETY: the caller's promise; the caller is blocked.
-            Ok(unsafe { put_strings(names, strings) })
-        },
-    )
+
+    let watch = watcher_id(watcher, context);
+    call(zh, &Operation::GetChildren { path, watch, with_stat: false }, &mut |body| {
+        let (names, _) = reply::strings(body)?;
+        // SAFETY: the caller's promise; the caller is blocked.
+        Ok(unsafe { put_strings(names, strings) })
+    })
 }
 
 /// See `zookeeper.h`.
@@ -514,19 +514,17 @@ pub unsafe extern "C-unwind" fn zoo_get_children2(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    call(
-        zh,
-        &Operation::GetChildren { path, watch: default_watcher_if(zh, watch), with_stat: true },
-        &mut |body| {
-            let (names, found) = reply::strings(body)?;
-            let found = found.ok_or(JuteError::EndOfInput)?;
-            // SAFETY: the caller's promise; the caller is blocked.
-            unsafe {
-                put_stat(stat, &found);
-                Ok(put_strings(names, strings))
-            }
-        },
-    )
+
+    let watch = default_watcher_if(zh, watch);
+    call(zh, &Operation::GetChildren { path, watch, with_stat: true }, &mut |body| {
+        let (names, found) = reply::strings(body)?;
+        let found = found.ok_or(JuteError::EndOfInput)?;
+        // SAFETY: the caller's promise; the caller is blocked.
+        unsafe {
+            put_stat(stat, &found);
+            Ok(put_strings(names, strings))
+        }
+    })
 }
 
 /// See `zookeeper.h`.
@@ -546,19 +544,17 @@ pub unsafe extern "C-unwind" fn zoo_wget_children2(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
-    call(
-        zh,
-        &Operation::GetChildren { path, watch: watcher_id(watcher, context), with_stat: true },
-        &mut |body| {
-            let (names, found) = reply::strings(body)?;
-            let found = found.ok_or(JuteError::EndOfInput)?;
-            // SAFETY: the caller's promise; the caller is blocked.
-            unsafe {
-                put_stat(stat, &found);
-                Ok(put_strings(names, strings))
-            }
-        },
-    )
+
+    let watch = watcher_id(watcher, context);
+    call(zh, &Operation::GetChildren { path, watch, with_stat: true }, &mut |body| {
+        let (names, found) = reply::strings(body)?;
+        let found = found.ok_or(JuteError::EndOfInput)?;
+        // SAFETY: the caller's promise; the caller is blocked.
+        unsafe {
+            put_stat(stat, &found);
+            Ok(put_strings(names, strings))
+        }
+    })
 }
 
 /// See `zookeeper.h`.
@@ -576,6 +572,7 @@ pub unsafe extern "C-unwind" fn zoo_get_acl(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::GetAcl { path }, &mut |body| {
         let (acl, found) = reply::acl(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
@@ -637,6 +634,7 @@ fn remove(
     is_local: bool,
 ) -> c_int {
     let Some(which) = watches_to_remove(kind) else { return ZNOWATCHER };
+
     if is_local {
         return zh
             .engine
@@ -703,6 +701,7 @@ pub unsafe extern "C-unwind" fn zoo_add_watch(
     let (Some(mode), Some(watcher)) = (add_watch_mode(mode), watcher_id(watcher, context)) else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::AddWatch { path, mode, watcher }, &mut |_| Ok(ZOK))
 }
 
@@ -738,6 +737,7 @@ pub unsafe extern "C-unwind" fn zoo_get_ephemerals(
     let (Some(zh), Some(prefix)) = (unsafe { (handle(zh), string(prefix)) }) else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::GetEphemerals { prefix }, &mut |body| {
         let names = client_paths(&zh.chroot, reply::strings(body)?.0);
         // SAFETY: the caller's promise; the caller is blocked.
@@ -759,6 +759,7 @@ pub unsafe extern "C-unwind" fn zoo_get_all_children_number(
     let (Some(zh), Some(path)) = (unsafe { (handle(zh), string(path)) }) else {
         return ZBADARGUMENTS;
     };
+
     call(zh, &Operation::GetAllChildrenNumber { path }, &mut |body| {
         let found = reply::number(body)?;
         if !number.is_null() {

@@ -66,12 +66,14 @@ impl Queue {
     /// Meanwhile it frees the buffers of the callback thread when that is due.
     pub fn take(&self, taken: &mut Vec<Batch>, scratch: &mut Scratch) -> bool {
         scratch.trim();
+
         let mut waiting = self.inner.lock();
         for batch in taken.drain(..) {
             if waiting.spare.len() < SPARE_BATCHES {
                 waiting.spare.push(batch);
             }
         }
+
         while waiting.batches.is_empty() {
             if waiting.is_closed {
                 return false;
@@ -82,10 +84,12 @@ impl Queue {
                 taken.shrink_to_fit();
                 *scratch = Scratch::default();
             }
+
             waiting.is_idle = true;
             self.changed.wait(&mut waiting);
             waiting.is_idle = false;
         }
+
         std::mem::swap(taken, &mut waiting.batches);
         true
     }

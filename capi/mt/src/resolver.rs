@@ -35,6 +35,7 @@ impl Slot {
             return false;
         }
         drop(progress);
+
         // SAFETY: the other side has left.
         drop(unsafe { Box::from_raw(self.0) });
         true
@@ -51,6 +52,7 @@ impl Lookup {
     pub fn start(task: BlockingTask, waker: Arc<Waker>) -> io::Result<Self> {
         let slot = Slot(Box::into_raw(Box::new(Mutex::new(Progress::Running(waker)))));
         let mut lookup = Self { slot, thread: None };
+
         // SAFETY: it is called by the thread, or here if there is none.
         let finish = move |result| _ = unsafe { slot.leave(Progress::Done(result)) };
         let thread = Thread::spawn(move || finish(Some(task.run())));

@@ -28,7 +28,9 @@ impl Thread {
             unsafe { Box::from_raw(work.cast::<F>())() };
             ptr::null_mut()
         }
-        let (mut thread, work) = (MaybeUninit::uninit(), Box::into_raw(Box::new(work)));
+
+        let mut thread = MaybeUninit::uninit();
+        let work = Box::into_raw(Box::new(work));
         // SAFETY: the box goes to the new thread, or is freed here if there is none.
         unsafe {
             match pthread_create(thread.as_mut_ptr(), ptr::null(), run::<F>, work.cast()) {

@@ -83,6 +83,7 @@ impl Shared {
         if lifecycle.is_inherited() || (tag & SYNCHRONOUS != 0 && !lifecycle.is_owner()) {
             return Err(SubmitError::InvalidState);
         }
+
         let mut requests = self.requests.lock();
         // Under the lock, so that no request follows the last batch that the I/O thread takes.
         self.common.check_usable()?;
@@ -90,6 +91,7 @@ impl Shared {
         if !requests.is_asleep {
             return Ok(());
         }
+
         if tag & SYNCHRONOUS != 0
             && let Some(mut connection) = self.connection.try_lock()
             && connection.client.state().is_connected()
@@ -100,6 +102,7 @@ impl Shared {
                 return Ok(());
             }
         }
+
         self.wake_io_thread(requests);
         Ok(())
     }
@@ -107,17 +110,19 @@ impl Shared {
     /// Calls a method of the client after submitting all earlier requests.
     fn with_client(
         &self,
-        act: impl FnOnce(&mut Connection) -> Result<(), SubmitError>,
+        action: impl FnOnce(&mut Connection) -> Result<(), SubmitError>,
     ) -> Result<(), SubmitError> {
         if !self.common.lifecycle.is_owner() {
             return Err(SubmitError::InvalidState);
         }
+
         let mut connection = self.connection.lock();
         let mut requests = self.requests.lock();
         self.common.lifecycle.check_open()?;
         connection.submit_batch(&mut requests.batch);
-        let outcome = act(&mut connection);
+        let outcome = action(&mut connection);
         drop(connection);
+
         // Also after an error, because the requests of other callers have been submitted.
         self.wake_io_thread(requests);
         outcome
@@ -128,6 +133,7 @@ impl Shared {
         if !self.common.lifecycle.is_owner() {
             return ZINVALIDSTATE;
         }
+
         let mut connection = self.connection.lock();
         change(&mut connection.client);
         let requests = self.requests.lock();
@@ -157,6 +163,7 @@ impl Shared {
         if batch.is_empty() {
             return batch;
         }
+
         // SAFETY: all tags were created by this library.
         if unsafe { finish_sync_calls(&self.common, &batch) } {
             return self.queue.push(batch);
@@ -203,6 +210,7 @@ fn run_connection(shared: &Shared) {
     let mut spare = Batch::default();
     let mut ready = Ready::default();
     let mut lookup = None;
+
     loop {
         let mut connection = shared.connection.lock();
         let mut requests = shared.requests.lock();
@@ -210,10 +218,13 @@ fn run_connection(shared: &Shared) {
         requests.has_client_changed = false;
         let is_closing = shared.common.lifecycle.stage() != Stage::Open;
         drop(requests);
+
+        // Requests come first, so that a close also fails the last of them.
         connection.submit_batch(&mut batch);
         if is_closing {
             connection.close();
         }
+
         if ready.can_write && connection.is_connecting() {
             connection.finish_connecting();
         } else if ready.can_read {
@@ -226,49 +237,52 @@ fn run_connection(shared: &Shared) {
         connection.poll_probe();
         connection.handle(Input::Tick);
         connection.flush();
+
+        // Log callbacks and blocking tasks call the application, so they run without the lock.
         shared.publish(&connection.client);
         std::mem::swap(&mut connection.deliveries, &mut spare);
         let lines = std::mem::take(&mut connection.lines);
         let blocking_tasks = std::mem::take(&mut connection.blocking_tasks);
         let is_closed = connection.is_closed;
         let is_idle = connection.client.take_idle_hint();
-        let wanted = connection.interest();
+        let interest = connection.interest();
         drop(connection);
 
         for (level, function, text) in lines {
             shared.common.log_client_line(level, function, &text);
         }
+
         spare = shared.deliver(spare);
         if is_closed {
             shared.connection.lock().drop_link();
             return;
         }
+
         if is_idle {
             buffer = ReadBuffer::default();
             batch = RequestBatch::default();
             spare = Batch::default();
             shared.release_buffers();
         }
+
         if !blocking_tasks.is_empty() {
             for task in blocking_tasks {
                 shared.run_task(task, &mut lookup);
             }
-            let wanted = shared.connection.lock().interest();
+            let interest = shared.connection.lock().interest();
             // The tasks may have taken long. Received bytes are read before the client checks its
             // timeouts.
-            ready = wait(&shared.waker, wanted.descriptor, wanted.events, 0);
+            ready = wait(&shared.waker, interest.descriptor, interest.events, 0);
             continue;
         }
+
+        // Under this lock, a caller has either left its work or will see that it must wake us.
         let mut requests = shared.requests.lock();
         let has_work = !requests.batch.is_empty() || requests.has_client_changed;
         requests.is_asleep = !has_work;
         drop(requests);
-        ready = wait(
-            &shared.waker,
-            wanted.descriptor,
-            wanted.events,
-            if has_work { 0 } else { wanted.wait_ms },
-        );
+        let wait_ms = if has_work { 0 } else { interest.wait_ms };
+        ready = wait(&shared.waker, interest.descriptor, interest.events, wait_ms);
         if !has_work {
             shared.requests.lock().is_asleep = false;
         }
@@ -319,10 +333,14 @@ fn run_callbacks(handle: &Arc<Handle>, shared: &Shared) {
 /// Waits for the threads that end before the calling one, and detaches the rest. The I/O thread,
 /// on which a log callback may close the handle, leaves that to the callback thread.
 fn join_threads(mut running: MutexGuard<'_, Vec<Thread>>) {
-    if !running.first().is_some_and(Thread::is_current) {
-        let threads = std::mem::take(&mut *running);
-        drop(running);
-        threads.into_iter().take_while(|thread| !thread.is_current()).for_each(Thread::join);
+    if running.first().is_some_and(Thread::is_current) {
+        return;
+    }
+
+    let threads = std::mem::take(&mut *running);
+    drop(running);
+    for thread in threads.into_iter().take_while(|thread| !thread.is_current()) {
+        thread.join();
     }
 }
 
@@ -332,7 +350,9 @@ impl Engine for ThreadedEngine {
         let mut running = self.shared.running.lock();
         let shared = self.shared.clone();
         running.push(Thread::spawn(move || run_connection(&shared))?);
-        let (handle, shared) = (handle.clone(), self.shared.clone());
+
+        let handle = handle.clone();
+        let shared = self.shared.clone();
         running.push(Thread::spawn(move || run_callbacks(&handle, &shared))?);
         Ok(())
     }
@@ -371,6 +391,7 @@ impl Engine for ThreadedEngine {
             lifecycle.begin_close();
             return handle.release();
         }
+
         if lock::is_any_held() {
             return self.shared.close_from_signal_handler(handle);
         }

@@ -45,7 +45,7 @@ pub struct Ready {
 
 /// Waits until the socket is ready, the waker is used or the time is over.
 pub fn wait(waker: &Waker, socket: c_int, events: c_int, wait_ms: u64) -> Ready {
-    let mut wanted = [
+    let mut descriptors = [
         libc::pollfd { fd: waker.0.as_raw_fd(), events: libc::POLLIN, revents: 0 },
         libc::pollfd {
             fd: socket,
@@ -53,15 +53,19 @@ pub fn wait(waker: &Waker, socket: c_int, events: c_int, wait_ms: u64) -> Ready 
             revents: 0,
         },
     ];
+
     // SAFETY: two valid structures; a descriptor of -1 is ignored. An error only ends the wait
     // early.
-    unsafe { libc::poll(wanted.as_mut_ptr(), 2, c_int::try_from(wait_ms).unwrap_or(c_int::MAX)) };
-    if wanted[0].revents != 0 {
+    unsafe {
+        libc::poll(descriptors.as_mut_ptr(), 2, c_int::try_from(wait_ms).unwrap_or(c_int::MAX))
+    };
+    if descriptors[0].revents != 0 {
         waker.reset();
     }
+
     let failed = libc::POLLERR | libc::POLLHUP;
     Ready {
-        can_read: wanted[1].revents & (libc::POLLIN | failed) != 0,
-        can_write: wanted[1].revents & (libc::POLLOUT | failed) != 0,
+        can_read: descriptors[1].revents & (libc::POLLIN | failed) != 0,
+        can_write: descriptors[1].revents & (libc::POLLOUT | failed) != 0,
     }
 }
