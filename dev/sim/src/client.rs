@@ -17,7 +17,8 @@ use oxkeeper_proto::{ErrorCode, OpCode, SessionId};
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 
-/// The shortest session timeout, the shortest usual one, and the range above that.
+/// Most session timeouts are `SESSION_TIMEOUT_MS` plus up to the spread. Some are shorter, down to
+/// `SHORT_TIMEOUT_MS`.
 const SHORT_TIMEOUT_MS: u64 = 1000;
 const SESSION_TIMEOUT_MS: u64 = 4000;
 const SESSION_TIMEOUT_SPREAD_MS: u64 = 12_000;
@@ -28,6 +29,9 @@ const MAX_PENDING: usize = 24;
 pub const NUMBERED_DATA_PREFIX: u8 = b'#';
 /// The bytes of a frame's length.
 const PREFIX_BYTES: usize = 4;
+/// The simulator uses Linux's error numbers on every platform.
+const ECONNRESET: i32 = 104;
+const ECONNREFUSED: i32 = 111;
 
 /// A reply or session event that a client has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +57,16 @@ pub enum ConnectionState {
     Connecting { front: usize, slot: u32 },
     /// The session is open.
     Up { front: usize, slot: u32 },
+}
+
+impl ConnectionState {
+    /// Returns the front and the slot of the connection, if there is one.
+    pub fn place(self) -> Option<(usize, u32)> {
+        match self {
+            Self::Down => None,
+            Self::Connecting { front, slot } | Self::Up { front, slot } => Some((front, slot)),
+        }
+    }
 }
 
 /// A request without an answer.
@@ -140,8 +154,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Returns a client without a session, for so many servers. It may also accept servers without
-    /// a leader.
+    /// Returns a client without a session, for an ensemble of `servers` servers.
     pub fn new(index: usize, servers: usize, seed: u64, can_be_read_only: bool) -> Self {
         Self {
             index,
@@ -177,7 +190,7 @@ impl Client {
         }
     }
 
-    /// Lets it speak ClickHouse Keeper's dialect, if it is to in the run of this seed.
+    /// Enables ClickHouse Keeper's dialect if the run of this seed uses it.
     pub fn with_extensions_for_seed(self, seed: u64) -> Self {
         Self { extensions: clickhouse::KeeperClient::draw(seed, self.index), ..self }
     }
@@ -211,6 +224,7 @@ impl Client {
         if let Some(extensions) = &mut self.extensions {
             extensions.begin_connection(&mut self.observations);
         }
+
         let events = self.handle(now_ms, Input::LinkUp);
         assert_eq!(events, [], "a connection alone shows nothing");
     }
@@ -220,7 +234,7 @@ impl Client {
         self.connect_target = None;
         self.handle(
             now_ms,
-            Input::LinkDown { errno: 111, reason: "Connection refused", tls: false },
+            Input::LinkDown { errno: ECONNREFUSED, reason: "Connection refused", tls: false },
         );
     }
 
@@ -240,7 +254,11 @@ impl Client {
             self.connection = ConnectionState::Down;
             self.handle(
                 now_ms,
-                Input::LinkDown { errno: 104, reason: "Connection reset by peer", tls: false },
+                Input::LinkDown {
+                    errno: ECONNRESET,
+                    reason: "Connection reset by peer",
+                    tls: false,
+                },
             );
         }
     }
@@ -265,8 +283,10 @@ impl Client {
     /// Ends the client program without closing the session, and starts another one.
     pub fn restart(&mut self, now_ms: u64) {
         self.pending.clear();
-        (self.session, self.connect_target, self.closed_connection, self.has_ended) =
-            (SessionId::NONE, None, None, false);
+        self.session = SessionId::NONE;
+        self.connect_target = None;
+        self.closed_connection = None;
+        self.has_ended = false;
         self.reset_state_machine(now_ms);
     }
 
@@ -289,6 +309,7 @@ impl Client {
         if let Some(extensions) = &mut self.extensions {
             extensions.receive(bytes, &mut self.observations);
         }
+
         // The state machine gets the bytes in two pieces.
         let (first, second) = bytes.split_at(bytes.len() / 2);
         let mut events = self.handle(now_ms, Input::Received(first));
@@ -297,15 +318,16 @@ impl Client {
         events
     }
 
-    /// The state machine does not tell the zxid of a session's end.
+    /// Finds the reply to `closeSession`, whose zxid the state machine does not report.
     fn find_close_reply(&mut self, mut bytes: &[u8]) -> Option<ClientEvent> {
         let closing = self.closing.filter(|_| !self.is_read_only)?;
         while !bytes.is_empty() {
             let length = u32::from_be_bytes(bytes[..4].try_into().expect("four bytes")) as usize;
             let (frame, rest) = bytes[PREFIX_BYTES..].split_at(length);
             let mut r = oxkeeper_proto::Reader::new(frame);
-            let (xid, zxid, error) =
-                (r.int().expect("xid"), r.long().expect("zxid"), r.int().expect("error"));
+            let xid = r.int().expect("xid");
+            let zxid = r.long().expect("zxid");
+            let error = r.int().expect("error");
             if xid == closing {
                 self.has_ended = error == 0;
                 return Some(ClientEvent::Write {
@@ -366,10 +388,8 @@ impl Client {
                 }
                 Output::Disconnect => {
                     *connect_target = None;
-                    if let ConnectionState::Connecting { front, slot }
-                    | ConnectionState::Up { front, slot } = *connection
-                    {
-                        *closed_connection = Some((front, slot));
+                    if let Some(place) = connection.place() {
+                        *closed_connection = Some(place);
                         *connection = ConnectionState::Down;
                     }
                 }
@@ -389,6 +409,7 @@ impl Client {
                             completion.zxid
                         );
                         *seen_zxid = completion.zxid;
+
                         trace!(
                             "   client {index}: {:?} is answered at {:#x}: {}",
                             request.op, completion.zxid, completion.error.0
@@ -404,6 +425,7 @@ impl Client {
                             );
                             *syncs += 1;
                         }
+
                         *has_been_answered = true;
                         events.push(reply_event(&request, &completion, *session));
                         record_reply(observations, &request, &completion);
@@ -436,10 +458,8 @@ impl Client {
                     State::Connected if *is_read_only => {
                         events.push(ClientEvent::Session(event.session));
                         *session = event.session;
-                        if let ConnectionState::Connecting { front, slot }
-                        | ConnectionState::Up { front, slot } = *connection
-                        {
-                            *closed_connection = Some((front, slot));
+                        if let Some(place) = connection.place() {
+                            *closed_connection = Some(place);
                             *connection = ConnectionState::Down;
                         }
                         pending.clear();
@@ -470,6 +490,7 @@ impl Client {
                 other => panic!("client {index}: nobody asked for {other:?}"),
             }
         }
+
         if is_over {
             self.reset_state_machine(now_ms);
         }
@@ -483,16 +504,20 @@ impl Client {
             "client {}: requests that were never completed",
             self.index
         );
+
         if std::mem::take(&mut self.has_ended) {
             self.session = SessionId::NONE;
         }
         if self.session == SessionId::NONE {
             self.next_xid = 1;
         }
+
         self.closing = None;
-        (self.is_read_only, self.probe_target) = (false, None);
+        self.is_read_only = false;
+        self.probe_target = None;
         self.seen_zxid = 0;
         self.observations.end_watches();
+
         self.seed = self.seed.wrapping_add(1);
         self.machine = machine(
             now_ms,
@@ -516,11 +541,13 @@ fn machine(
     let hosts = (0..servers)
         .map(|at| HostPort { host: Ipv4Addr::LOCALHOST.to_string(), port: FIRST_PORT + at as u16 })
         .collect();
+
     let timeout_ms = match seed % 7 {
         0 => SHORT_TIMEOUT_MS + seed % (SESSION_TIMEOUT_MS - SHORT_TIMEOUT_MS),
         1 => SESSION_TIMEOUT_MS,
         _ => SESSION_TIMEOUT_MS + seed % SESSION_TIMEOUT_SPREAD_MS,
     };
+
     let mut options = Options::new(hosts, Chroot::default(), timeout_ms as i32, seed);
     if session != SessionId::NONE {
         options.session = session;
@@ -576,12 +603,14 @@ fn record_reply(
     completion: &Completion<'_>,
 ) {
     observations.note_reply(completion.zxid);
+
     let Some(PendingRead { path, kind, watch }) = &request.read else { return };
     let exists = match completion.error {
         ErrorCode::OK => true,
         ErrorCode::NO_NODE => false,
         _ => return,
     };
+
     let body = completion.body;
     let answer = match kind {
         ReadKind::AddWatch(mode) => {
@@ -612,14 +641,14 @@ fn record_reply(
         }
     };
     observations.reads.push(Read { zxid: completion.zxid, path: path.clone(), answer });
+
     let watch_kind = match kind {
-        ReadKind::Exists if !exists => Some(WatchKind::Exist),
-        ReadKind::Data | ReadKind::Exists => Some(WatchKind::Node),
-        _ => Some(WatchKind::Child),
+        ReadKind::Exists if !exists => WatchKind::Exist,
+        ReadKind::Data | ReadKind::Exists => WatchKind::Node,
+        _ => WatchKind::Child,
     };
-    if let Some(watch_kind) =
-        watch_kind.filter(|watch_kind| *watch && (exists || *watch_kind == WatchKind::Exist))
-    {
+    // Only `exists` sets a watch on a missing znode.
+    if *watch && (exists || watch_kind == WatchKind::Exist) {
         observations.note_watch(watch_kind, path);
     }
 }

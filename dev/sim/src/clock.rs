@@ -2,7 +2,7 @@
 
 use crate::random::Random;
 
-/// The largest drift, in parts of a million, as crystals have it.
+/// The largest drift in parts per million, which is typical of a quartz oscillator.
 const MAX_DRIFT: u64 = 200;
 const MILLION: i64 = 1_000_000;
 

@@ -340,7 +340,7 @@ impl Cluster {
         Self { fault_log: Some(fault_log.clone()), ..self }
     }
 
-    /// Runs so many steps with faults, then repairs everything and checks that the ensemble
+    /// Runs `steps` steps with faults, then repairs everything and checks that the ensemble
     /// recovers.
     ///
     /// # Panics
@@ -357,28 +357,36 @@ impl Cluster {
                 break;
             }
         }
+
         if self.heal() {
             self.run_quiet_phase();
         }
+
         self.report.virtual_ms = self.now.mono_ms - start_ms;
+        self.collect_counts();
+        self.report.reads_after_writes =
+            self.read_checker.check(|name| self.oracle.zxid_of(name).map(|zxid| zxid.0));
+        self.report
+    }
+
+    /// Copies the counters of the checkers, the members and the clients into the report.
+    fn collect_counts(&mut self) {
         self.report.expiries = self.lease_checker.checked;
         self.report.acknowledged = self.oracle.acknowledged;
         self.report.hierarchical_writes = self.oracle.hierarchical_writes;
         self.report.reconfigurations = self.oracle.reconfigurations;
         self.report.leaders_established = self.oracle.leaders_established;
         self.report.learners_synced = self.oracle.learners_synced;
+
+        for member in self.hosts.iter().filter_map(|host| host.member.as_ref()) {
+            self.report.add_member_counts(member);
+        }
+
         self.report.watch_events = self.clients.iter().map(|client| client.watch_events).sum();
-        self.hosts
-            .iter()
-            .filter_map(|host| host.member.as_ref())
-            .for_each(|member| self.report.add_member_counts(member));
         self.report.read_only_replies =
             self.clients.iter().map(|client| client.read_only_replies).sum();
         self.report.syncs = self.clients.iter().map(|client| client.syncs).sum();
         self.report.client_timeouts = self.clients.iter().map(|client| client.timeouts).sum();
-        self.report.reads_after_writes =
-            self.read_checker.check(|name| self.oracle.zxid_of(name).map(|zxid| zxid.0));
-        self.report
     }
 
     fn hash_event(&mut self, what: u64) {
@@ -422,21 +430,25 @@ impl Cluster {
                 self.start(host);
             }
         }
+
         self.tick_clients();
         self.drain_closed_sockets();
         self.continue_stuck_requests();
         self.run_operator_tasks();
         self.continue_data_loss();
+
         let host = self.random_host();
         self.exchange_heartbeats(host);
         if self.hosts[host].member.is_none() || self.hosts[host].paused_until_ms > self.now.mono_ms
         {
             return;
         }
+
         if self.is_power_cut_after_truncation(host) {
             let power_cut = Some(self.random.bits());
             return self.stop_server(host, power_cut);
         }
+
         if self.hosts[host].is_isolated_leader && self.random.one_in(2) {
             // A member that was partitioned serves clients before it looks at the clock.
             for index in 0..self.scenario.clients {
@@ -446,6 +458,7 @@ impl Cluster {
             }
             return self.process_outputs(host);
         }
+
         self.end_pause(host);
         self.pause_again(host);
         if self.oracle_voter.is_some() {
@@ -456,6 +469,7 @@ impl Cluster {
             }
             self.read_oracle(host);
         }
+
         let outcome = self.run_random_thread(host);
         self.process_outputs(host);
         self.stop_if_failed(host, outcome);
@@ -475,6 +489,7 @@ impl Cluster {
         {
             return false;
         }
+
         *self.report.power_cuts_by_phase.entry("after a cut".to_owned()).or_default() += 1;
         if !self.random.one_in(4) {
             // Otherwise what was truncated seldom comes back.
@@ -490,9 +505,9 @@ impl Cluster {
     fn run_random_thread(&mut self, host: usize) -> Result<(), ExitReason> {
         let now = self.local_now(host);
         let random = self.random.below(100);
-        let Host { member, disk, pending_disk_fault, power_cut_phases, slow_until_ms, .. } =
-            &mut self.hosts[host];
+        let Host { member, slow_until_ms, .. } = &mut self.hosts[host];
         let member = member.as_mut().expect("looked at just now");
+
         match random {
             0..20 => {
                 self.deliver_election(host);
@@ -504,31 +519,8 @@ impl Cluster {
             }
             50..68 if *slow_until_ms > self.now.mono_ms => Ok(()),
             50..68 => {
-                // Truncations are rare, and NEWLEADER usually arrives before the log thread runs.
-                let interrupts_truncation = member.is_truncation_next()
-                    && self.faults.mean_interval(FaultKind::PowerCutAtPoint) > 0
-                    && random < 55;
-                if interrupts_truncation {
-                    member.phase = "TRUNC";
-                }
-                if interrupts_truncation
-                    || (member.has_work() && power_cut_phases.remove(member.phase))
-                {
-                    disk.cut_power_before(self.random.below(3));
-                }
-                match pending_disk_fault.take_if(|_| member.is_disk_step_next()) {
-                    Some(FaultKind::FsyncError) => disk.fail_sync(self.random.below(4)),
-                    Some(FaultKind::WriteError) => disk.fail_write(self.random.below(4)),
-                    Some(_) => disk.cut_power_before(self.random.below(16)),
-                    // Truncations are rare, and one that fails would be rarer still.
-                    None if self.faults.mean_interval(FaultKind::FsyncError) > 0
-                        && member.is_truncation_next()
-                        && self.random.one_in(3) =>
-                    {
-                        disk.fail_sync(self.random.below(3));
-                    }
-                    None => {}
-                }
+                self.arm_disk_faults(host, random < 55);
+                let member = self.hosts[host].member.as_mut().expect("looked at just now");
                 member.run_log_thread(now)
             }
             68..78 => {
@@ -552,6 +544,37 @@ impl Cluster {
                 member.purge();
                 Ok(())
             }
+        }
+    }
+
+    /// Arms the disk faults that are due before a turn of the log thread.
+    fn arm_disk_faults(&mut self, host: usize, may_interrupt_truncation: bool) {
+        let Host { member, disk, pending_disk_fault, power_cut_phases, .. } = &mut self.hosts[host];
+        let member = member.as_mut().expect("the member runs");
+
+        // Truncations are rare, and NEWLEADER usually arrives before the log thread runs.
+        let interrupts_truncation = member.is_truncation_next()
+            && self.faults.mean_interval(FaultKind::PowerCutAtPoint) > 0
+            && may_interrupt_truncation;
+        if interrupts_truncation {
+            member.phase = "TRUNC";
+        }
+        if interrupts_truncation || (member.has_work() && power_cut_phases.remove(member.phase)) {
+            disk.cut_power_before(self.random.below(3));
+        }
+
+        match pending_disk_fault.take_if(|_| member.is_disk_step_next()) {
+            Some(FaultKind::FsyncError) => disk.fail_sync(self.random.below(4)),
+            Some(FaultKind::WriteError) => disk.fail_write(self.random.below(4)),
+            Some(_) => disk.cut_power_before(self.random.below(16)),
+            // Truncations are rare, and one that fails would be rarer still.
+            None if self.faults.mean_interval(FaultKind::FsyncError) > 0
+                && member.is_truncation_next()
+                && self.random.one_in(3) =>
+            {
+                disk.fail_sync(self.random.below(3));
+            }
+            None => {}
         }
     }
 
@@ -580,6 +603,7 @@ impl Cluster {
             self.stop_server(host, power_cut);
             return;
         }
+
         if let Err(exit_reason) = outcome {
             // A truncation, or the end of an installed snapshot, goes back to files that may be
             // corrupt or removed.
@@ -589,9 +613,11 @@ impl Cluster {
                 "seed {}: member {host}: {exit_reason:?}",
                 self.scenario.seed
             );
+
             if std::mem::take(&mut self.hosts[host].is_full) {
                 self.hosts[host].disk.set_capacity(None);
             }
+
             self.report.log_failures += 1;
             let power_cut = self.random.one_in(2).then(|| self.random.bits());
             self.stop_server(host, power_cut);
@@ -607,6 +633,7 @@ impl Cluster {
             // Like the server, which looks at the clock twice in a tick.
             return;
         }
+
         state.total_paused_ms += self.now.mono_ms - since_ms;
         trace!("{host}: goes on after {} ms, at {}", self.now.mono_ms - since_ms, self.now.mono_ms);
         let since_ms = state.clock.local_ms(since_ms);
@@ -624,9 +651,10 @@ impl Cluster {
         {
             return;
         }
+
         state.pauses_left -= 1;
-        let (running_ms, paused_ms) =
-            (tick_ms / 4, tick_ms * 6 / 10 + self.random.below(tick_ms / 10));
+        let running_ms = tick_ms / 4;
+        let paused_ms = tick_ms * 6 / 10 + self.random.below(tick_ms / 10);
         self.advance_clock(running_ms);
         self.hosts[host].paused_since_ms = Some(self.now.mono_ms);
         self.advance_clock(paused_ms);
@@ -664,6 +692,7 @@ impl Cluster {
         if is_busy {
             return 0;
         }
+
         let timers = self
             .hosts
             .iter()
@@ -671,6 +700,7 @@ impl Cluster {
         let restarts =
             self.hosts.iter().filter(|host| host.member.is_none()).map(|host| host.restart_at_ms);
         let clients = self.clients.iter().filter_map(Client::next_timer_ms);
+
         let votes = self.election.iter().map(|((_, to), queue)| (*to, queue.next_ms()));
         let heartbeats = self.heartbeats.iter().map(|((to, _), queue)| (*to, queue.next_ms()));
         let packets = self.links.values().flat_map(|l| {
@@ -680,6 +710,7 @@ impl Cluster {
             .chain(heartbeats)
             .chain(packets)
             .filter_map(|(to, at_ms)| at_ms.filter(|_| !is_paused(to)));
+
         let next = timers
             .chain(restarts)
             .chain(clients)
@@ -702,80 +733,93 @@ impl Cluster {
         let now = self.local_now(host);
         let Some(member) = self.hosts[host].member.as_mut() else { return };
         member.poll_lease(now);
-        let (events, steps) =
-            (std::mem::take(&mut member.events), std::mem::take(&mut member.peer_steps));
+
+        let events = std::mem::take(&mut member.events);
+        let steps = std::mem::take(&mut member.peer_steps);
         let serves = member.is_serving;
         self.report.snapshots += std::mem::take(&mut member.snapshots);
         self.report.released_trees += std::mem::take(&mut member.released_trees);
         self.report.diff_batches += std::mem::take(&mut member.diff_batches);
+
         self.note_disconnect_reasons(host, &events);
         let has_installed = events.iter().any(|event| matches!(event, Event::Installed(..)));
         for event in events {
-            if let Event::Appended(zxid, payload) = &event {
-                self.hash_event(zxid.0 as u64 ^ host as u64);
-                self.check_session_txn(host, serves, true, payload);
-            }
-            if let Event::Applied(_, payload, _) = &event {
-                self.check_session_txn(host, serves, false, payload);
-                self.note_expiry(payload);
-                self.charge_apply_time(host, payload.len());
-            }
-            if matches!(event, Event::Serving(..)) {
-                self.role_count += 1;
-                let running_ms = self.running_ms(host);
-                self.hosts[host].role_id = self.role_count;
-                self.hosts[host].timeout_checker.restart(running_ms);
-            }
-            match event {
-                Event::Installing(_) => self.hosts[host].is_installing_snapshot = true,
-                Event::Abandoned => self.hosts[host].is_installing_snapshot = false,
-                Event::Resumed(session, timeout_ms) => {
-                    let running_ms = self.running_ms(host);
-                    self.hosts[host].timeout_checker.extend_deadline(
-                        session.0,
-                        running_ms,
-                        timeout_ms as u64,
-                    );
-                    self.hosts[host].timeout_checker.note_resumption(session.0, timeout_ms as u64);
-                    self.lease_checker.note_resumption(session.0, timeout_ms as u64);
-                    self.note_resumption(host, session);
-                }
-                _ => {}
-            }
-            if matches!(event, Event::EpochDurable) {
-                let host = &mut self.hosts[host];
-                // Another ensemble may lack what was committed here.
-                let is_retained = !host.has_foreign_files
-                    || !std::mem::take(&mut host.is_installing_snapshot)
-                    || file_faults::has_set_aside_files(&host.disk);
-                assert!(is_retained, "the history of another ensemble is gone without a trace");
-                (host.has_lost_data, host.has_foreign_files, host.has_replaced_files) =
-                    (false, false, false);
-            }
-            self.report.observer_master_syncs += usize::from(
-                matches!(&event, Event::Serving(serving) if serving.role == Role::Observing)
-                    && self.uses_observer_master(host),
-            );
-            self.oracle.handle_event(host, event);
+            self.handle_member_event(host, serves, event);
         }
+
         if !serves {
             self.oracle.note_not_serving(host);
         }
         for step in steps {
             self.execute(host, step);
         }
+
         if has_installed
             && self.scenario.kills_snapshot_senders
             && !self.is_healing
             && self.random.one_in(2)
         {
-            let upstream =
-                self.links.values().find(|link| link.learner.0 == host).map(|link| link.leader.0);
-            if let Some(leader) = upstream {
+            let link = self.links.values().find(|link| link.learner.0 == host);
+            if let Some(leader) = link.map(|link| link.leader.0) {
                 self.stop_server(leader, None);
             }
         }
+
         self.deliver_to_clients(host);
+    }
+
+    /// Updates the checkers and the host's state with one event of a member.
+    fn handle_member_event(&mut self, host: usize, serves: bool, event: Event) {
+        if let Event::Appended(zxid, payload) = &event {
+            self.hash_event(zxid.0 as u64 ^ host as u64);
+            self.check_session_txn(host, serves, true, payload);
+        }
+        if let Event::Applied(_, payload, _) = &event {
+            self.check_session_txn(host, serves, false, payload);
+            self.note_expiry(payload);
+            self.charge_apply_time(host, payload.len());
+        }
+
+        if matches!(event, Event::Serving(..)) {
+            self.role_count += 1;
+            let running_ms = self.running_ms(host);
+            self.hosts[host].role_id = self.role_count;
+            self.hosts[host].timeout_checker.restart(running_ms);
+        }
+        match event {
+            Event::Installing(_) => self.hosts[host].is_installing_snapshot = true,
+            Event::Abandoned => self.hosts[host].is_installing_snapshot = false,
+            Event::Resumed(session, timeout_ms) => {
+                let running_ms = self.running_ms(host);
+                self.hosts[host].timeout_checker.extend_deadline(
+                    session.0,
+                    running_ms,
+                    timeout_ms as u64,
+                );
+                self.hosts[host].timeout_checker.note_resumption(session.0, timeout_ms as u64);
+                self.lease_checker.note_resumption(session.0, timeout_ms as u64);
+                self.note_resumption(host, session);
+            }
+            _ => {}
+        }
+
+        if matches!(event, Event::EpochDurable) {
+            let host = &mut self.hosts[host];
+            // Another ensemble may lack what was committed here.
+            let is_retained = !host.has_foreign_files
+                || !std::mem::take(&mut host.is_installing_snapshot)
+                || file_faults::has_set_aside_files(&host.disk);
+            assert!(is_retained, "the history of another ensemble is gone without a trace");
+            host.has_lost_data = false;
+            host.has_foreign_files = false;
+            host.has_replaced_files = false;
+        }
+
+        self.report.observer_master_syncs += usize::from(
+            matches!(&event, Event::Serving(serving) if serving.role == Role::Observing)
+                && self.uses_observer_master(host),
+        );
+        self.oracle.handle_event(host, event);
     }
 }
 
@@ -822,7 +866,7 @@ fn with_observer(config: &Config, sid: usize) -> Config {
     config
 }
 
-/// `rename log.1a` -> `rename log`.
+/// Removes the zxid from a file name: `rename log.1a` becomes `rename log`.
 fn without_zxid(operation: &str) -> String {
     ["log", "snapshot", "dynamic"].iter().fold(operation.to_owned(), |text, name| {
         match text.find(&format!("{name}.")) {

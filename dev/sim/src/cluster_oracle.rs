@@ -119,6 +119,7 @@ impl MemberState {
             self.durable,
             recovery.last
         );
+
         let (log, base) =
             self.old.as_ref().map_or((&self.log, self.base), |(log, base)| (log, *base));
         for (zxid, payload) in &recovery.records {
@@ -150,8 +151,8 @@ impl MemberState {
 }
 
 impl ClusterOracle {
-    /// Of so many servers whose history ends here without a single transaction, and of which the
-    /// configuration names some. Epochs end before this counter.
+    /// Returns the oracle for `members` servers, some of which `config` names. Their history starts
+    /// empty at `origin`, and each epoch ends before `last_counter`.
     pub fn new(
         members: usize,
         config: Config,
@@ -186,7 +187,7 @@ impl ClusterOracle {
         }
     }
 
-    /// Whether everything that it has logged is committed.
+    /// Returns whether everything that a member has logged is committed.
     pub fn has_nothing_outstanding(&self, member: usize) -> bool {
         self.members[member]
             .log
@@ -194,28 +195,30 @@ impl ClusterOracle {
             .is_none_or(|(last, _)| *last <= self.last_committed())
     }
 
-    /// Whether nobody has led since this one began to.
+    /// Returns whether a member is the leader of the latest epoch.
     pub fn is_last_leader(&self, member: usize) -> bool {
         self.leaders.last_key_value().is_some_and(|(_, last)| *last == member)
     }
 
-    /// The end of the list.
+    /// Returns the zxid of the last committed transaction.
     pub fn last_committed(&self) -> Zxid {
         self.committed.last_key_value().map_or(self.origin, |(zxid, _)| *zxid)
     }
 
-    /// A member has started from its files.
+    /// Checks what a member has recovered from its files at a start.
     pub fn check_start(&mut self, member: usize, recovery: &Recovery) {
         trace!(
             "{member}: starts: snapshot {}, records {:?}",
             recovery.snapshot,
             recovery.records.iter().map(|(z, _)| z.to_string()).collect::<Vec<_>>()
         );
+
         let last_committed = self.last_committed();
         let state = &mut self.members[member];
         if !state.has_replaced_files {
             state.assert_nothing_lost(member, recovery);
         }
+
         let records = recovery.records.iter().cloned();
         // It may have been adopted right before the end.
         state.java_snapshots.extend(state.installing.filter(|_| state.is_adopting));
@@ -224,23 +227,27 @@ impl ClusterOracle {
             && self.java_snapshot_logs.contains_key(&recovery.snapshot);
         let is_java_snapshot = is_copy || state.java_snapshots.contains(&recovery.snapshot);
         if is_java_snapshot {
-            // The log up to there is what it was, even if a cut was asked for that the crash has
-            // forestalled.
+            // The log up to there is unchanged, even if the crash has prevented a requested
+            // truncation.
             (state.log, state.base) = self.java_snapshot_logs[&recovery.snapshot].clone();
             state.log.extend(records);
         } else {
             state.base = recovery.snapshot;
             state.log = records.collect();
         }
-        (state.old, state.installing) = (None, None);
+
+        state.old = None;
+        state.installing = None;
         state.may_return.clear();
         state.is_adopting = false;
+
         // A start makes durable what it reads, before it reads it.
         state.durable = recovery.last;
         let applied = &recovery.records
             [..recovery.records.len() - recovery.tail.as_ref().map_or(0, Vec::len)];
         state.applied = applied.last().map_or(recovery.snapshot, |(zxid, _)| *zxid);
         state.serves = false;
+
         // The content of a snapshot was committed, unless Java has taken it.
         assert!(
             is_java_snapshot || state.has_replaced_files || recovery.snapshot <= last_committed,
@@ -271,10 +278,11 @@ impl ClusterOracle {
     pub fn note_files_replaced(&mut self, member: usize) {
         self.note_wiped(member);
         let state = &mut self.members[member];
-        (state.has_replaced_files, state.had_replaced_files) = (true, true);
+        state.has_replaced_files = true;
+        state.had_replaced_files = true;
     }
 
-    /// Returns whether the list begins late, behind zxid 0.
+    /// Returns whether the list begins after zxid 0.
     pub fn has_nonzero_origin(&self) -> bool {
         self.origin != Zxid::ZERO
     }
@@ -296,7 +304,8 @@ impl ClusterOracle {
             self.check_request_order(*zxid, payload);
         }
         self.has_observer_masters = has_observer_masters;
-        (self.committed, self.origin) = (committed, origin);
+        self.committed = committed;
+        self.origin = origin;
         self.max_seen_zxid = self.last_committed().0;
     }
 
@@ -319,7 +328,8 @@ impl ClusterOracle {
                 state.old.get_or_insert(old);
                 // A leader that is not established may send a snapshot of Java's.
                 if let Some((log, base)) = self.java_snapshot_logs.get(&zxid) {
-                    (state.log, state.base) = (log.clone(), *base);
+                    state.log = log.clone();
+                    state.base = *base;
                     state.installing = Some(zxid);
                 }
             }
@@ -335,7 +345,8 @@ impl ClusterOracle {
             }
             Event::EpochDurable => {
                 let state = &mut self.members[member];
-                (state.is_adopting, state.has_replaced_files) = (false, false);
+                state.is_adopting = false;
+                state.has_replaced_files = false;
                 state.may_return.clear();
                 if state.old.take().is_some() {
                     state.durable = Zxid::ZERO;
@@ -353,7 +364,9 @@ impl ClusterOracle {
             Event::Abandoned => {
                 let state = &mut self.members[member];
                 if let Some((log, base)) = state.old.take() {
-                    (state.log, state.base, state.serves) = (log, base, false);
+                    state.log = log;
+                    state.base = base;
+                    state.serves = false;
                     state.applied = state.log.last_key_value().map_or(base, |(zxid, _)| *zxid);
                 }
             }
@@ -397,6 +410,7 @@ impl ClusterOracle {
             zxid.counter() < self.last_counter,
             "member {member}: {zxid} is appended after the last counter of its epoch"
         );
+
         let header = LoggedTxn::read(&payload).expect("a transaction").header;
         if header.kind == OpCode::CLOSE_SESSION.0 {
             self.proposed_closes.insert(header.client_id);
@@ -410,6 +424,7 @@ impl ClusterOracle {
         let gone = state.log.split_off(&Zxid(to.0 + 1));
         state.truncated_txns = gone.clone();
         state.may_return.extend(gone.clone());
+
         // A proposal may be committed while a learner that has it is truncated, in order to get it
         // again.
         for (zxid, payload) in
@@ -441,6 +456,7 @@ impl ClusterOracle {
         );
         let next = state.log.range(Zxid(state.applied.0 + 1)..).next().map(|(zxid, _)| *zxid);
         assert_eq!(next, Some(zxid), "member {member}: what is applied after {}", state.applied);
+
         state.applied = zxid;
         if state.serves {
             self.commit(member, zxid, payload);
@@ -456,6 +472,7 @@ impl ClusterOracle {
             );
             return;
         }
+
         assert!(
             zxid > self.last_committed(),
             "member {member}: {zxid} is committed behind {}",
@@ -465,6 +482,7 @@ impl ClusterOracle {
         // This must hold even before a client gets a reply or a crash shows it
         // (`fsync-is-never-retried`).
         self.assert_durable_on_quorum(zxid, payload, "committed");
+
         if let Some(config) = configuration(payload) {
             self.activate(config);
             self.assert_durable_on_quorum(zxid, payload, "committed as the new ensemble");
@@ -489,12 +507,14 @@ impl ClusterOracle {
                 request.0
             );
         }
+
         // The leader's own transactions have cxid 0, and requests that were resubmitted have
         // negative ones.
         if request.1 <= 0 {
             self.resubmitted_commits += usize::from(request.1 < 0);
             return;
         }
+
         let is_error = is_session_txn(payload, request.0, OpCode::ERROR);
         let is_new = if is_error {
             self.errors.insert(request)
@@ -507,6 +527,7 @@ impl ClusterOracle {
             request.0,
             request.1
         );
+
         if !(is_error || self.has_observer_masters)
             && let Some(((_, later), at)) =
                 self.write_zxids.range((request.0, request.1 + 1)..=(request.0, i32::MAX)).next()
@@ -542,6 +563,7 @@ impl ClusterOracle {
             "session {:#x}: request {} is carried out twice, at last at {zxid}",
             request.0, request.1
         );
+
         let later = self
             .write_zxids
             .range((request.0, request.1 + 1)..=(request.0, i32::MAX))
@@ -595,9 +617,11 @@ impl ClusterOracle {
         } else {
             self.learners_synced += 1;
         }
+
         let state = &mut self.members[member];
         state.serves = true;
         assert_eq!(state.applied, zxid, "member {member}: where the tree ends");
+
         let history: Vec<(Zxid, Bytes)> =
             state.log.range(..=zxid).map(|(zxid, payload)| (*zxid, payload.clone())).collect();
         let base = state.base;
@@ -624,6 +648,7 @@ impl ClusterOracle {
                 None => uncommitted.push((zxid, payload)),
             }
         }
+
         let missing = expected.next().map(|(zxid, _)| zxid);
         drop(expected);
         if role == Role::Leading {
@@ -632,12 +657,14 @@ impl ClusterOracle {
                 "member {member} leads epoch {epoch} without what was committed"
             );
         }
+
         // Transactions beyond the list are committed now, by the quorum of a new leader or by the
         // leader of a learner.
         for (zxid, payload) in uncommitted {
             self.commit(member, zxid, &payload);
         }
         self.assert_same_digest(member, zxid, digest);
+
         if config.version > self.config.version {
             // A proposed configuration, even if only this server has it, is committed with the
             // epoch, as in Java.
@@ -700,6 +727,7 @@ impl ClusterOracle {
                          ({event:?})"
                     )
                 });
+
                 let request = request_id(payload);
                 let is_own =
                     request == (session.0, xid) || (request.0 == session.0 && request.1 < 0);
@@ -707,6 +735,7 @@ impl ClusterOracle {
                     is_own,
                     "{zxid:#x}, of {request:x?}, was acknowledged to another ({event:?})"
                 );
+
                 self.assert_durable_on_quorum(Zxid(zxid), payload, "acknowledged");
                 if request.1 < 0 {
                     self.check_resubmitted((session.0, xid), Zxid(zxid));
@@ -742,7 +771,8 @@ impl ClusterOracle {
     /// Checks that all members of the ensemble hold the whole list.
     pub fn assert_converged(&self) {
         for sid in self.config.members.keys() {
-            let (member, state) = (sid.0 - 1, &self.members[sid.0 as usize - 1]);
+            let member = sid.0 - 1;
+            let state = &self.members[sid.0 as usize - 1];
             assert_eq!(state.applied, self.last_committed(), "member {member} has not caught up");
         }
     }

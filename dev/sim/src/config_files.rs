@@ -57,6 +57,7 @@ impl ConfigFiles {
             String::from_utf8(disk.read(path).expect("a file that is there")).expect("text")
         };
         let parse = |text: &str| Config::parse(text).expect("a whole configuration");
+
         let first = text(Path::new(CONFIG_FILE));
         let config = match first.strip_prefix(POINTER) {
             Some(name) => Config {
@@ -65,18 +66,21 @@ impl ConfigFiles {
             },
             None => parse(&first),
         };
+
         let next = config_path_with(DynamicConfigFiles::NEXT);
         let last_seen = disk.exists(&next).unwrap_or(false).then(|| parse(&text(&next)));
         let copy = Path::new(SNAPSHOTS).join(MembershipRecord::NAME);
         // Like the server, ignores a corrupt copy.
         let copy =
             disk.read(&copy).ok().and_then(|bytes| std::str::from_utf8(&bytes).ok()?.parse().ok());
+
         let copy = match auto_reconfig {
             true => copy.and_then(|copy| recorded_membership(me, &config, copy, None)),
             false => copy,
         };
         let mut known = MembershipRecord::begin(me, config.clone(), last_seen, copy);
         known.is_edited &= !auto_reconfig;
+
         let (dynamic, first_step) =
             DynamicConfigFiles::new(me, &known.active, known.last_seen.as_ref());
         let is_read_only = disk.exists(Path::new(READ_ONLY)).unwrap_or(false);
@@ -87,6 +91,7 @@ impl ConfigFiles {
             copy: known.copy.clone(),
             is_read_only,
         };
+
         // An old file that remains does no harm.
         let _ = first_step.map(|step| files.execute(step));
         if known.is_from_record && known.copy.was_active(&known.active) {
@@ -117,7 +122,9 @@ impl ConfigFiles {
     }
 
     fn activate_dynamic_file(&mut self, config: &Config) -> io::Result<()> {
-        self.dynamic.activate(config).into_iter().try_for_each(|step| self.execute(step))?;
+        for step in self.dynamic.activate(config) {
+            self.execute(step)?;
+        }
         self.dynamic.activated(config).map_or(Ok(()), |step| self.execute(step))
     }
 

@@ -86,8 +86,8 @@ impl CrashPoint {
 }
 
 impl FaultKind {
-    /// All kinds: the name, the share of runs without it, and the mean number of steps between two.
-    /// The last one occurs in a third of the other runs.
+    /// Each kind with its name, `n` if one run in `n` is without it, and the mean number of steps
+    /// between two faults. Reconfigurations occur in only a third of the remaining runs.
     pub const ALL: [(Self, &'static str, u64, u64); 20] = [
         (Self::PowerCut, "power cuts", 3, 600),
         (Self::PowerCutDuringIo, "power cuts inside", 3, 500),
@@ -124,11 +124,13 @@ impl ClusterFaults {
         let mut drawn = FaultKind::ALL.map(|(_, _, absent, steps)| {
             if random.one_in(absent) { 0 } else { steps / 2 + random.below(steps) }
         });
+
         let (all_others, reconfig) = drawn.split_at_mut(FaultKind::Reconfig as usize);
         let changes = random.one_in(3);
         if !changes {
             reconfig[0] = 0;
         }
+
         // In some runs faults are rarer, so that the ensemble makes progress between them. A
         // reconfiguration needs that more often.
         if random.one_in(if changes { 2 } else { 5 }) {
@@ -147,6 +149,7 @@ impl ClusterFaults {
         if !random.one_in(12) {
             return None;
         }
+
         let mut faults = Self::default();
         let mut add = |kind: FaultKind, random: &mut Random| {
             faults.0[kind as usize] = STEPS[random.below(STEPS.len() as u64) as usize]
@@ -155,6 +158,7 @@ impl ClusterFaults {
             let (kind, ..) = FaultKind::ALL[random.below(FaultKind::COUNT as u64 - 1) as usize];
             add(kind, &mut random);
         }
+
         if random.one_in(2) {
             add(FaultKind::FileReplacement, &mut random);
         }

@@ -44,7 +44,7 @@ pub fn path_of(disk: &dyn Disk, name: &str) -> PathBuf {
     if is_in_log_directory { directories.logs() } else { directories.snapshots() }.join(name)
 }
 
-/// Returns the path of the operator's file `initialize_file`.
+/// Returns the path of the file `initialize`, which an operator creates.
 pub fn initialize_file(disk: &dyn Disk) -> PathBuf {
     directories(disk).log.join("initialize")
 }

@@ -28,7 +28,8 @@ impl RequestTiming {
 
     /// Notes a request.
     pub fn note_request(&mut self, now_ms: u64) {
-        (self.has_paused, self.last_request_ms) = (!self.is_steady(now_ms), now_ms);
+        self.has_paused = !self.is_steady(now_ms);
+        self.last_request_ms = now_ms;
     }
 
     fn is_steady(&self, now_ms: u64) -> bool {
@@ -140,8 +141,9 @@ impl LeaseChecker {
     }
 
     fn check(&self, session: i64) {
-        if let (false, Some(expired_ms), Some(guarantee)) =
-            (self.is_disabled, self.expired_ms.get(&session), self.guarantees.get(&session))
+        if !self.is_disabled
+            && let Some(expired_ms) = self.expired_ms.get(&session)
+            && let Some(guarantee) = self.guarantees.get(&session)
         {
             let Guarantee { until_ms, host, reason, .. } = guarantee;
             assert!(

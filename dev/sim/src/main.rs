@@ -67,6 +67,7 @@ fn parse_options(arguments: impl Iterator<Item = String>) -> Option<Options> {
         clients: Scenario::new(0).clients,
         is_worker: false,
     };
+
     let mut arguments = arguments;
     while let Some(argument) = arguments.next() {
         if argument == "--worker" {
@@ -104,7 +105,9 @@ struct WorkerReport {
 impl WorkerReport {
     fn read(text: &str) -> Self {
         let mut report = Self::default();
-        let (mut violation, mut faults) = (None, Vec::new());
+        let mut violation = None;
+        let mut faults = Vec::new();
+
         for line in text.lines() {
             match line.split('\t').collect::<Vec<_>>()[..] {
                 ["row", name, number] => {
@@ -120,6 +123,7 @@ impl WorkerReport {
                 _ => {}
             }
         }
+
         report.failure = violation.map(|violation| Failure { violation, faults });
         report
     }
@@ -136,11 +140,13 @@ impl WorkerReport {
     }
 }
 
-/// Makes the runs, as a worker.
+/// Runs the seeds in this process, as a worker.
 fn run_seeds(options: &Options) {
     let progress: Arc<Mutex<(u64, ClusterReport)>> = Arc::default();
     let faults: FaultLog = Arc::default();
-    let (hook_progress, hook_faults) = (progress.clone(), faults.clone());
+    let hook_progress = progress.clone();
+    let hook_faults = faults.clone();
+
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         // Only the first panic counts, and nothing here may panic again.
@@ -152,7 +158,9 @@ fn run_seeds(options: &Options) {
                 .or_else(|| payload.downcast_ref::<&str>().copied());
             let place = panic.location().map(ToString::to_string).unwrap_or_default();
             print_progress(&std::mem::take(&mut progress.1));
-            faults.iter().for_each(|(number, text)| println!("fault\t{number}\t{text}"));
+            for (number, text) in faults.iter() {
+                println!("fault\t{number}\t{text}");
+            }
             println!(
                 "violation\t{} ({place})",
                 text.unwrap_or("a panic").replace(['\t', '\n'], " ")
@@ -161,6 +169,7 @@ fn run_seeds(options: &Options) {
         }
         default_hook(panic);
     }));
+
     for seed in options.from..options.from + options.seeds {
         progress.lock().expect("no holder panics").0 = seed;
         faults.lock().expect("no holder panics").clear();
@@ -173,8 +182,12 @@ fn run_seeds(options: &Options) {
 }
 
 fn print_progress(report: &ClusterReport) {
-    report.rows().iter().for_each(|(name, number)| println!("row\t{name}\t{number}"));
-    report.stuck_seeds.iter().for_each(|seed| println!("stuck\t{seed}"));
+    for (name, number) in report.rows() {
+        println!("row\t{name}\t{number}");
+    }
+    for seed in &report.stuck_seeds {
+        println!("stuck\t{seed}");
+    }
     println!("trace\t{}", report.trace);
 }
 
@@ -203,6 +216,7 @@ fn report_failure(
 ) -> std::io::Result<()> {
     println!("seed {seed} fails on commit {commit}: {}", failure.violation);
     println!("  oxkeeper-sim {}", options.arguments(&options.scenario(seed)).join(" "));
+
     let all = failure.faults.len();
     let mut worker_error = None;
     let (scenario, failure) =
@@ -218,13 +232,16 @@ fn report_failure(
     if let Some(error) = worker_error {
         return Err(error);
     }
+
     println!(
         "shrunk from {all} faults to {}, {} clients: {}",
         failure.faults.len(),
         scenario.clients,
         failure.violation
     );
-    failure.faults.iter().for_each(|(_, fault)| println!("  {fault}"));
+    for (_, fault) in &failure.faults {
+        println!("  {fault}");
+    }
     println!("  oxkeeper-sim {}", options.arguments(&scenario).join(" "));
     Ok(())
 }
@@ -236,22 +253,28 @@ fn supervise(options: &Options) -> std::io::Result<bool> {
         |_| "unknown".to_owned(),
         |output| String::from_utf8_lossy(&output.stdout).trim().to_owned(),
     );
+
     let end = options.from + options.seeds;
-    let (mut sum, mut from, mut failures) = (WorkerReport::default(), options.from, 0);
+    let mut sum = WorkerReport::default();
+    let mut from = options.from;
+    let mut failures = 0;
     let mut elapsed = std::time::Duration::ZERO;
     while from < end {
         let at = Instant::now();
         let range = Options { from, seeds: end - from, ..options.clone() };
         let mut arguments = range.arguments(&range.scenario(from));
+        // The value of `--seeds`, which `arguments` has set to 1.
         arguments[3] = range.seeds.to_string();
         let report = run_worker(&arguments)?;
         elapsed += at.elapsed();
         sum.add(&report);
+
         let (Some(seed), Some(failure)) = (report.failed_seed, report.failure) else { break };
         failures += 1;
         report_failure(options, seed, failure, &commit)?;
         from = seed + 1;
     }
+
     println!("commit                                   {commit}");
     println!(
         "seeds                                    {}..{end} of {} steps",
@@ -263,6 +286,11 @@ fn supervise(options: &Options) -> std::io::Result<bool> {
         elapsed.as_secs_f64() * 1000.0 / options.seeds.max(1) as f64,
         started.elapsed().as_secs_f64()
     );
+    print_counts(&sum);
+    Ok(failures == 0)
+}
+
+fn print_counts(sum: &WorkerReport) {
     for (name, number) in &sum.rows {
         match name.as_str() {
             "simulated ms" => println!(
@@ -272,11 +300,11 @@ fn supervise(options: &Options) -> std::io::Result<bool> {
             _ => println!("{name:<40} {number}"),
         }
     }
+
     if !sum.stuck_seeds.is_empty() {
         println!("seeds stuck in a change                  {}", sum.stuck_seeds.join(" "));
     }
     println!("trace                                    {:016x}", sum.trace);
-    Ok(failures == 0)
 }
 
 fn main() -> ExitCode {

@@ -235,6 +235,7 @@ impl Member {
             },
             handoff.and_then(State::applied).map(|at| ReplayTarget { at, may_have_tail: true }),
         )?;
+
         let start = |error: &dyn std::fmt::Display| ExitReason::Recovery(error.to_string());
         let mut durable = oxkeeper_ledger::load_durable_state(&store, sid, false).map_err(
             |error| match error {
@@ -251,10 +252,13 @@ impl Member {
             "{} digests disagree",
             recovery.mismatches
         );
+
         if options.reconfig_enabled {
             restore_proposed_config(sid, &mut known, &tree, durable.current);
         }
-        let (config, last_seen) = (known.active, known.last_seen);
+
+        let config = known.active;
+        let last_seen = known.last_seen;
         let peer_options = PeerOptions {
             // Like Java, a server that the configuration does not name follows as long as the
             // leader takes it.
@@ -265,6 +269,7 @@ impl Member {
             ..options.peer_options(sid)
         };
         let peer = Peer::member(peer_options, config.clone(), durable, now.mono_ms);
+
         files.disk = store.data_directories().clone();
         let store = Arc::new(Mutex::new(store));
         let log = LogOptions {
@@ -275,16 +280,19 @@ impl Member {
         };
         let ledger = Ledger::new(store.clone(), LedgerOptions { tree: tree_options(), log })
             .map_err(|error| start(&error))?;
+
         let schemes = schemes(options.reconfig_enabled);
         if options.reconfig_enabled {
             write_config_znode(sid, &config, known.is_edited, &mut tree, now.wall_ms);
         }
+
         let mut core_options = CoreOptions {
             local_sessions: options.local_sessions,
             read_only_after_ms: options.read_only_after_ms,
             ..core_options(options.tick_ms, sid.0 as u8)
         };
         core_options.prepare.reconfig_enabled = options.reconfig_enabled;
+
         let mut reactors = Reactors::new(
             &schemes,
             &core_options,
@@ -293,6 +301,7 @@ impl Member {
             options.overload.map(Overload::new),
         );
         reactors.set_lease(peer.leases());
+
         let mut core = Core::member(core_options, schemes.clone(), peer, &tree, now);
         reactors.set_keeper_extensions(&mut core, options.clickhouse_enabled);
         core.keep_clients(now, options.keep_clients_ms);
@@ -300,6 +309,7 @@ impl Member {
         if let Some(state) = handoff {
             recovery.adopted = reactors.adopt(now, &tree, &mut core, state, recovery.tail.clone());
         }
+
         let mut member = Self {
             reactors,
             schemes,
@@ -396,7 +406,8 @@ impl Member {
 
     /// Returns whether the log thread is about to change files.
     pub fn is_disk_step_next(&self) -> bool {
-        matches!(self.work.front(), Some(Work::Step(step)) if !matches!(step, DiskStep::Barrier(_) | DiskStep::Resume))
+        let Some(Work::Step(step)) = self.work.front() else { return false };
+        !matches!(step, DiskStep::Barrier(_) | DiskStep::Resume)
     }
 
     /// Returns whether the log thread is about to truncate the log.
@@ -414,7 +425,7 @@ impl Member {
         &mut self.reactors
     }
 
-    /// Returns the longest pause that all its clients bear.
+    /// Returns the longest pause that all its clients tolerate.
     pub fn tolerance_ms(&self) -> Option<u64> {
         self.reactors.tolerance_ms(&self.core, &self.tree)
     }
@@ -543,9 +554,11 @@ impl Member {
                 }
                 self.core.handle(now, &self.tree, input);
             }
+
             self.execute_outputs();
             self.apply_commits();
             self.assert_placeholder_is_unused();
+
             if !std::mem::take(&mut self.catches_up) {
                 return;
             }
@@ -557,6 +570,7 @@ impl Member {
         if self.core.peer().role() == Role::Looking {
             self.phase = "looking";
         }
+
         if let Input::Packet { packet, .. } = input
             && matches!(self.core.peer().role(), Role::Following | Role::Observing)
         {
@@ -569,7 +583,10 @@ impl Member {
                     self.proposed_epoch = i64::from(packet.zxid.epoch());
                 }
                 PacketKind::DIFF => self.phase = "DIFF",
-                PacketKind::TRUNC => (self.phase, self.was_truncated) = ("TRUNC", true),
+                PacketKind::TRUNC => {
+                    self.phase = "TRUNC";
+                    self.was_truncated = true;
+                }
                 PacketKind::SNAP => self.phase = "SNAP",
                 PacketKind::NEWLEADER => self.phase = "NEWLEADER",
                 PacketKind::UPTODATE => self.phase = "following",
@@ -598,6 +615,7 @@ impl Member {
                 "the leader and the tree agree: {:?}",
                 effects.digest_mismatches
             );
+
             if let Some((zxid, payload)) = applied {
                 self.events.push(Event::Applied(zxid, payload, self.tree.digest()));
             }
@@ -634,6 +652,7 @@ impl Member {
         if mutants::is_log_idle(&self.work, self.is_serving) {
             return Ok(());
         }
+
         let mut entries = Vec::new();
         while !matches!(self.work.front(), None | Some(Work::Step(_))) {
             // A failure is logged and otherwise ignored, as in the server.
@@ -650,6 +669,7 @@ impl Member {
                 trace!("   {:?} cannot keep a configuration: {failure}", self.core.peer().me());
             }
         }
+
         if !entries.is_empty() {
             return if self.ledger.is_ignoring_appends() {
                 Ok(())
@@ -657,6 +677,7 @@ impl Member {
                 self.write(now, entries)
             };
         }
+
         match self.work.pop_front() {
             Some(Work::Step(step)) => self.step(now, step),
             _ => Ok(()),
@@ -672,24 +693,26 @@ impl Member {
             Ok(()) => {}
             Err(AppendError::NoSpace | AppendError::NoFile(_)) => {
                 // The batch is tried again when there is space. Nothing is acknowledged meanwhile.
-                entries
-                    .into_iter()
-                    .rev()
-                    .for_each(|entry| self.work.push_front(Work::Append(entry)));
+                for entry in entries.into_iter().rev() {
+                    self.work.push_front(Work::Append(entry));
+                }
                 return Ok(());
             }
             Err(AppendError::Fatal(reason)) => return Err(ExitReason::Log(reason)),
         }
+
         let synced = self.ledger.sync().map_err(|error| ExitReason::Log(error.reason))?;
         let through = synced.through.expect("something was appended");
         debug_assert_eq!(Some(through), entries.last().map(|entry| entry.zxid));
         if !self.ledger.is_staging() {
             self.events.push(Event::Synced(through));
         }
+
         self.handle(
             now,
             vec![Input::Applied { through: self.tree.last_zxid() }, Input::LogSynced { through }],
         );
+
         self.lock().durable_end().record(MAX_UNRECORDED_BYTES);
         if let Some(work) = self.ledger.log().preallocate() {
             let _ = work.run();
@@ -705,6 +728,7 @@ impl Member {
                 usize::from(self.tree.last_zxid() > before && self.peer().role() != Role::Leading);
             return Ok(());
         }
+
         self.repair_files();
         if matches!(
             step,
@@ -713,6 +737,7 @@ impl Member {
         {
             snapshot.abandon(&mut self.tree);
         }
+
         let received =
             if matches!(step, DiskStep::InstallSnapshot(_)) { self.received.take() } else { None };
         // Behind a refused truncation nothing is executed until the core resumes.
@@ -742,6 +767,7 @@ impl Member {
             Ok(StepOutcome::SnapshotRefused { reason, .. }) => return Err(ExitReason::Log(reason)),
             Err(error) => return Err(ExitReason::Log(error.reason)),
         }
+
         if matches!(step, DiskStep::CommitEpoch(_)) && !is_skipped {
             self.events.push(Event::EpochDurable);
         }
@@ -759,7 +785,9 @@ impl Member {
                 now.wall_ms,
             );
         }
-        let (zxid, digest) = (self.tree.last_zxid(), self.tree.digest());
+
+        let zxid = self.tree.last_zxid();
+        let digest = self.tree.digest();
         self.events.push(match step {
             DiskStep::InstallSnapshot(zxid) => Event::Installed(zxid, digest),
             _ => Event::Rebuilt(zxid, digest),
@@ -782,7 +810,7 @@ impl Member {
     /// Does one step of a snapshot: begins it, writes a piece, or finishes it.
     ///
     /// # Errors
-    /// The reason why the process exits. A failed snapshot is none.
+    /// The reason why the process exits. A failed snapshot is not fatal.
     pub fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
         let Some(current) = &mut self.snapshot else {
             // A member that does not serve may have uncommitted transactions in its tree.
@@ -794,6 +822,7 @@ impl Member {
             self.snapshot = Some(SnapshotTask::begin(&mut self.tree, &store, random));
             return Ok(());
         };
+
         if current.write_chunk(&self.tree) {
             let mut store = self.store.lock().expect("one thread");
             let finished =
@@ -819,6 +848,7 @@ impl Member {
     pub fn reap(&mut self, now: Now) {
         self.shrinking = self.tree.shrink(self.shrinking).unwrap_or(ShrinkCursor::FIRST);
         self.core.shrink(&self.tree);
+
         if !self.is_serving || self.core.peer().role() != Role::Leading {
             return;
         }
@@ -876,6 +906,7 @@ impl Effects for Member {
     }
 
     fn peer_step(&mut self, step: PeerStep) {
+        // An ACKEPOCH with epoch -1 repeats an earlier promise.
         if let PeerStep::Send { packet, .. } = &step
             && packet.kind == PacketKind::ACKEPOCH
             && !packet.data.as_ref().is_some_and(|data| data.starts_with(&(-1i32).to_be_bytes()))
@@ -907,15 +938,19 @@ impl Effects for Member {
         if !self.is_serving {
             mutants::end_role(&mut self.work, was_serving);
         }
+
         // Everything that was committed before must be in the tree before a client is served.
         self.apply_commits();
+
         if self.is_serving {
             self.next_record_ms = 0;
             let peer = self.core.peer();
             if peer.role() == Role::Leading {
                 self.phase = "leading";
             }
-            let (role, epoch, config) = (peer.role(), peer.epoch(), peer.config().clone());
+            let role = peer.role();
+            let epoch = peer.epoch();
+            let config = peer.config().clone();
             let serving = Serving {
                 role,
                 epoch,
@@ -925,7 +960,10 @@ impl Effects for Member {
             };
             self.events.push(Event::Serving(Box::new(serving)));
         }
-        (0..self.reactors.count()).for_each(|front| self.reactors.put(front, Item::Serve(service)));
+
+        for front in 0..self.reactors.count() {
+            self.reactors.put(front, Item::Serve(service));
+        }
     }
 
     fn catch_up(&mut self) {

@@ -68,10 +68,12 @@ impl Model {
             clients.iter().flat_map(|h| h.reads.iter().map(|read| (h.client, read))).collect();
         reads.sort_by_key(|(_, read)| read.zxid);
         let mut reads = reads.into_iter().peekable();
+
         let mut exchanges: Vec<&Exchange> = clients.iter().flat_map(|h| &h.exchanges).collect();
         // A write comes before the reads that show it.
         exchanges.sort_by_key(|exchange| (exchange.zxid, op::is_read(exchange.op)));
         let mut exchanges = exchanges.into_iter().peekable();
+
         for (zxid, payload) in txns {
             while let Some((client, read)) = reads.next_if(|(_, read)| read.zxid < zxid) {
                 model.check_read(client, read);
@@ -79,6 +81,7 @@ impl Model {
             while let Some(read) = exchanges.next_if(|read| read.zxid < zxid) {
                 model.check_keeper_read(read);
             }
+
             let logged = LoggedTxn::read(payload).expect("a transaction");
             trace!("model: {logged:?}");
             match exchanges.next_if(|write| write.zxid == zxid && !op::is_read(write.op)) {
@@ -86,16 +89,21 @@ impl Model {
                 None => model.apply(&logged),
             }
         }
-        exchanges.for_each(|read| model.check_keeper_read(read));
-        reads.for_each(|(client, read)| model.check_read(client, read));
+
+        for read in exchanges {
+            model.check_keeper_read(read);
+        }
+        for (client, read) in reads {
+            model.check_read(client, read);
+        }
+
         for observations in clients {
-            observations
-                .watches
-                .iter()
-                .for_each(|watch| model.check_watch(observations.client, watch));
-            observations.persistent_watches.iter().for_each(|persistent| {
-                model.check_persistent_watch(observations.client, persistent)
-            });
+            for watch in &observations.watches {
+                model.check_watch(observations.client, watch);
+            }
+            for persistent in &observations.persistent_watches {
+                model.check_persistent_watch(observations.client, persistent);
+            }
         }
         model
     }
@@ -119,9 +127,11 @@ impl Model {
             }
             // A transaction takes effect as a whole or not at all.
             Txn::Multi(parts) if parts.iter().any(|part| matches!(part, Txn::Error(_))) => {}
-            Txn::Multi(parts) => parts
-                .iter()
-                .for_each(|part| self.change(part, header.client_id, header.zxid, header.time)),
+            Txn::Multi(parts) => {
+                for part in parts {
+                    self.change(part, header.client_id, header.zxid, header.time);
+                }
+            }
             txn => self.change(txn, header.client_id, header.zxid, header.time),
         }
     }
@@ -152,6 +162,7 @@ impl Model {
                     Kind::Container => stat.cversion > 0,
                     Kind::Ttl(ttl_ms) => time - stat.mtime > *ttl_ms,
                 };
+
                 assert!(
                     is_due,
                     "{zxid:#x} at {time} reaps {path}, which is not due: {kind:?} {stat:?}"
@@ -165,12 +176,14 @@ impl Model {
                     .nodes
                     .get_mut(path)
                     .unwrap_or_else(|| panic!("{zxid:#x} sets {path}, which is not there"));
+
                 node.data = t.data.map(<[u8]>::to_vec);
                 let stat = &mut node.stat;
                 stat.version += 1;
                 assert_eq!(stat.version, t.version, "{zxid:#x}: the version of {path}");
-                (stat.mzxid, stat.mtime, stat.data_length) =
-                    (zxid, time, t.data.map_or(0, <[u8]>::len) as i32);
+                stat.mzxid = zxid;
+                stat.mtime = time;
+                stat.data_length = t.data.map_or(0, <[u8]>::len) as i32;
                 self.note_change(zxid, EventType::NodeDataChanged, path);
             }
             Txn::SetAcl(t) => {
@@ -311,6 +324,7 @@ impl Model {
                 && change.zxid <= persistent.until_zxid
                 && (is_below || change.path == persistent.path)
         };
+
         let sorted = |mut events: Vec<(i64, i32, String)>| {
             events.sort();
             events
@@ -321,6 +335,7 @@ impl Model {
             .filter(is_reported)
             .map(|change| (change.zxid, change.kind as i32, change.path.clone()))
             .collect();
+
         // Without a second answer the events are checked as far as they go.
         let event: Vec<_> = persistent
             .events
@@ -335,6 +350,7 @@ impl Model {
             persistent.path,
             persistent.until_zxid
         );
+
         let later = persistent.events.iter().filter(|(zxid, ..)| *zxid > persistent.until_zxid);
         for (zxid, kind, path) in later {
             let matches = |change: &Change| {
@@ -357,6 +373,7 @@ impl Model {
             self.sessions,
             "sessions"
         );
+
         for (session, _) in tree.sessions() {
             let is_own = |node: &Node| node.stat.ephemeral_owner == session.0;
             let own: BTreeSet<&String> =
@@ -364,12 +381,14 @@ impl Model {
             let actual: BTreeSet<String> = tree.ephemerals(session).collect();
             assert!(actual.iter().eq(own), "ephemerals of {session}: {actual:?}");
         }
+
         let names = |node: oxkeeper_tree::Node<'_>| {
             node.children().map(str::to_owned).collect::<BTreeSet<_>>()
         };
         let mut top = names(tree.get("/").expect("the root"));
         top.remove(&SYSTEM_ROOT[1..]);
         assert!(top.iter().eq(&self.children("/")), "{top:?}");
+
         for (path, node) in &self.nodes {
             let Some(actual) = tree.get(path) else { panic!("{path} is missing") };
             assert_eq!(actual.stat(), node.stat, "{path}");
@@ -383,7 +402,7 @@ impl Model {
     }
 }
 
-/// Returns the ACL of a transaction.
+/// The ACL of a transaction.
 type TxnAcl<'a> = Option<Vec<oxkeeper_proto::records::Acl<'a>>>;
 
 fn entries(acl: &TxnAcl<'_>) -> Acl {

@@ -136,6 +136,7 @@ impl Observations {
             }
             _ => &[WatchKind::Node, WatchKind::Exist],
         };
+
         let mut any = false;
         for watch_kind in watch_kinds {
             if let Some(watch) = self.open.remove(&(*watch_kind, path.to_owned())) {
@@ -160,6 +161,7 @@ impl Observations {
             s.is_recursive == is_recursive
                 && if is_recursive { is_below(s) } else { s.path == path }
         });
+
         let mut any = false;
         for persistent in matching {
             any = true;
@@ -186,8 +188,10 @@ impl Observations {
     pub fn note_reconnect(&mut self) {
         for persistent in self.open_persistent.values_mut() {
             self.persistent_watches.push(persistent.clone());
-            (persistent.since_zxid, persistent.events) = (None, Vec::new());
+            persistent.since_zxid = None;
+            persistent.events = Vec::new();
         }
+
         for watch in self.open.values_mut().filter(|watch| watch.watch_kind == WatchKind::Exist) {
             self.watches.push(Watch { until_zxid: self.last, ..watch.clone() });
             watch.since_zxid = None;

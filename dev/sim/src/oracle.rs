@@ -41,7 +41,7 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Returns the knowledge about an empty directory.
+    /// Returns the oracle for a server with an empty directory.
     pub fn new(reference: Tree) -> Self {
         Self {
             history: BTreeMap::new(),
@@ -73,6 +73,7 @@ impl Oracle {
                     "{from} was refused, {:#x} had been shown",
                     self.max_seen_zxid
                 );
+
                 self.names.retain(|_, zxid| *zxid < from.0);
                 let gone = self.history.split_off(&from.0);
                 let headers = gone
@@ -95,6 +96,7 @@ impl Oracle {
         {
             return;
         }
+
         self.names.insert((session, xid), zxid.0);
         let later = self.names.range((session, xid + 1)..=(session, i32::MAX)).next();
         assert_eq!(
@@ -180,6 +182,7 @@ impl Oracle {
             "{:#x} had been shown, the history ends with {last:#x}",
             self.max_seen_zxid
         );
+
         let mut next = start.snapshot;
         for (zxid, payload) in &start.records {
             next = next.next();
@@ -192,11 +195,13 @@ impl Oracle {
             }
         }
         assert_eq!(next, start.last, "the last record is the end of the history");
+
         assert_eq!(
             (start.mismatches, start.has_orphans),
             (0, false),
             "digests agree, and ephemerals have sessions"
         );
+
         let mut lost = self.history.split_off(&(last + 1));
         lost.clear();
         for (zxid, payload) in std::mem::take(&mut self.history) {
@@ -208,10 +213,12 @@ impl Oracle {
                 request.0,
                 request.1
             );
+
             let logged = LoggedTxn::read(&payload).expect("a transaction");
             self.reference.apply(&logged, &mut NoopSink);
             self.transactions.push((zxid, payload));
         }
+
         self.max_seen_zxid = last;
         assert_eq!(self.reference.last_zxid(), Zxid(last), "a history without holes");
         self.compare(tree);
@@ -229,6 +236,7 @@ impl Oracle {
     fn compare(&self, tree: &Tree) {
         assert_eq!(tree.last_zxid(), self.reference.last_zxid());
         assert_eq!(tree.digest(), self.reference.digest(), "the digest at {}", tree.last_zxid());
+
         let sessions = |tree: &Tree| tree.sessions().collect::<BTreeSet<_>>();
         assert_eq!(sessions(tree), sessions(&self.reference));
         for (session, _) in tree.sessions() {
@@ -239,10 +247,11 @@ impl Oracle {
     }
 
     fn compare_node(&self, tree: &Tree, path: &str) {
-        let (expected, actual) = (self.reference.get(path).expect("walked"), tree.get(path));
-        let Some(actual) = actual else { panic!("{path} is missing") };
+        let expected = self.reference.get(path).expect("walked");
+        let Some(actual) = tree.get(path) else { panic!("{path} is missing") };
         assert_eq!(expected.stat(), actual.stat(), "{path}");
         assert_eq!(expected.data(), actual.data(), "{path}");
+
         let names = |node: oxkeeper_tree::Node<'_>| {
             node.children().map(str::to_owned).collect::<BTreeSet<_>>()
         };

@@ -48,6 +48,7 @@ impl Overload {
         let fronts = if random.one_in(50) { 64 } else { [1, 1, 3, 8][random.below(4) as usize] };
         let mut limits = Limits::default();
         limits.unsent = Budget::scaled_down(18 + random.below(4) as u32);
+
         let mut overload = Self {
             random,
             fronts,
@@ -80,7 +81,9 @@ impl Overload {
 
     /// Lifts all limits permanently.
     pub fn end(&mut self) {
-        (self.is_over, self.background_bytes, self.full_sockets) = (true, 0, 0);
+        self.is_over = true;
+        self.background_bytes = 0;
+        self.full_sockets = 0;
         self.limits.rates.replace(&[]);
     }
 
@@ -88,6 +91,7 @@ impl Overload {
         let random = &mut self.random;
         self.background_bytes = self.limits.unsent.max_bytes() * random.below(4) as usize;
         self.full_sockets = random.bits() & random.bits();
+
         let subject = if random.one_in(2) {
             Subject::Path("/".to_owned())
         } else {

@@ -68,6 +68,7 @@ impl Process {
         slices: SliceLimits,
     ) -> Result<(Self, Recovery), ExitReason> {
         let (store, tree, start) = server_parts::open(disk, &OpenOptions::default())?;
+
         let log_options = LogOptions {
             pre_alloc_bytes: PRE_ALLOC_BYTES,
             size_limit_bytes: None,
@@ -77,11 +78,13 @@ impl Process {
         let mut log =
             store.txn_log(log_options).map_err(|error| ExitReason::Recovery(error.to_string()))?;
         let _ = log.create_reserve();
+
         let schemes = schemes(false);
         let core_options = core_options(TICK_MS, 1);
         let reactors = Reactors::new(&schemes, &core_options, false, 1000, None);
         let mut core = Core::standalone(core_options, schemes.clone(), &tree, now);
         core.set_slice_limits(slices);
+
         let process = Self {
             reactors,
             schemes,
@@ -157,6 +160,7 @@ impl Process {
             self.core.handle(now, &self.tree, input);
         }
         self.execute_outputs();
+
         while !self.commits.is_empty() {
             let mut commits = Vec::new();
             self.commits.take(&self.tree, self.slices.slice, &mut commits);
@@ -184,6 +188,7 @@ impl Process {
         if self.waiting.is_empty() {
             return Ok(());
         }
+
         let entries = std::mem::take(&mut self.waiting);
         match self.log.append(&entries) {
             Ok(()) => {}
@@ -198,6 +203,7 @@ impl Process {
             }
             Err(AppendError::Fatal(reason)) => return Err(ExitReason::Log(reason)),
         }
+
         let synced = self.log.sync().map_err(|error| ExitReason::Log(error.0))?;
         let through = synced.through.expect("something was appended");
         self.handle(
@@ -205,13 +211,14 @@ impl Process {
             vec![Input::Applied { through: self.applied }, Input::LogSynced { through }],
         );
         self.applied = through;
+
         if self.zeros.is_none() {
             self.zeros = self.log.preallocate();
         }
         Ok(())
     }
 
-    /// Lets the helper fill space ahead.
+    /// Does the work of the thread that preallocates log space.
     pub fn preallocate_log(&mut self) {
         self.store.durable_end().record(MAX_UNRECORDED_BYTES);
         if let Some(work) = self.zeros.take() {
@@ -228,13 +235,14 @@ impl Process {
     /// Does one step of a snapshot: begins it, writes a piece, or finishes it.
     ///
     /// # Errors
-    /// The reason why the process exits. A failed snapshot is none.
+    /// The reason why the process exits. A failed snapshot is not fatal.
     pub fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
         let Some(current) = &mut self.snapshot else {
             self.log.roll_if_possible().map_err(|error| ExitReason::Log(error.0))?;
             self.snapshot = Some(SnapshotTask::begin(&mut self.tree, &self.store, random));
             return Ok(());
         };
+
         if current.write_chunk(&self.tree) {
             let finished =
                 self.snapshot.take().expect("checked").finish(&mut self.tree, &mut self.store);

@@ -12,7 +12,9 @@ pub fn is_quorum_of(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
     if config.groups.is_empty() {
         return 2 * config.voters().filter(agrees).count() > config.voters().count();
     }
-    let (mut groups, mut won) = (0, 0);
+
+    let mut groups = 0;
+    let mut won = 0;
     for (_, members) in &config.groups {
         let weight_of = |sid: &Sid| config.weights.get(sid).copied().unwrap_or(0);
         let weight: i64 = members.iter().map(weight_of).sum();
@@ -40,6 +42,7 @@ pub fn with_random_groups(config: &Config, random: &mut Random) -> Config {
         }
         config.groups =
             groups.into_iter().map(|(group, members)| (group as i64, members)).collect();
+
         if config.weights.values().any(|weight| *weight > 0) {
             // Parsing puts the members of each group into Java's order.
             return Config::parse(&config.to_text()).expect("voters in groups");

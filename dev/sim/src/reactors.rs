@@ -46,8 +46,14 @@ struct Outputs {
 
 impl Outputs {
     fn new(ledger: OutputAccount) -> Self {
-        let (by_slot, background, closes, resumes, kept_alive) = Default::default();
-        Self { by_slot, background, ledger, closes, resumes, kept_alive }
+        Self {
+            by_slot: Vec::new(),
+            background: Output::default(),
+            ledger,
+            closes: Vec::new(),
+            resumes: Vec::new(),
+            kept_alive: Vec::new(),
+        }
     }
 
     fn output(&mut self, slot: u32) -> (&mut Output, &mut OutputAccount) {
@@ -102,10 +108,12 @@ impl Reactor {
     fn send(&mut self, now: Now, overload: Option<&Overload>, events: &mut Vec<ConnectionEvent>) {
         let Self { front, outputs: Outputs { by_slot, ledger, closes, .. }, .. } = self;
         for (output, slot) in by_slot.iter_mut().zip(0..).filter(|(it, _)| it.pending_bytes() > 0) {
-            let (offered_bytes, is_held) = (output.pending_bytes(), front.is_held(slot));
+            let offered_bytes = output.pending_bytes();
+            let is_held = front.is_held(slot);
             let is_full = overload.is_some_and(|it| it.is_socket_full(slot))
                 && front.is_open(slot)
                 && !closes.contains(&slot);
+
             let mut bytes = Vec::new();
             if is_held || is_full {
                 output.settle(0, ledger);
@@ -113,7 +121,9 @@ impl Reactor {
             } else {
                 output.send(&mut bytes, usize::MAX, usize::MAX, ledger).expect("it is memory");
             }
-            let (sent_bytes, has_progressed) = (bytes.len(), !bytes.is_empty());
+
+            let sent_bytes = bytes.len();
+            let has_progressed = !bytes.is_empty();
             if overload.is_some() && !is_held {
                 front.record_send_attempt(
                     now,
@@ -127,9 +137,11 @@ impl Reactor {
 
     /// Executes a review, and checks the reason of each eviction.
     fn review(&mut self, now: Now, overload: &Overload, events: &mut Vec<ConnectionEvent>) {
-        let (Self { front, outputs, .. }, budget) = (self, &overload.limits.unsent);
+        let Self { front, outputs, .. } = self;
+        let budget = &overload.limits.unsent;
         front.sync_budget(&mut outputs.ledger);
         front.review(now, outputs);
+
         while let Some((slot, action)) = front.poll_action(now) {
             match action {
                 Action::KeepAlive => front.presume_alive(now, slot),
@@ -183,6 +195,7 @@ impl Reactors {
             serves: !is_member,
             local_sessions: core.local_sessions != LocalSessions::Off,
         };
+
         let reactor = |index: usize| {
             let shared = Arc::new(FrontShared::default());
             let mut front = Front::new(
@@ -201,6 +214,7 @@ impl Reactors {
                 outputs: Outputs::new(OutputAccount::new(&options.limits.unsent)),
             }
         };
+
         let count = overload.as_ref().map_or(DEFAULT_FRONTS, |overload| overload.fronts);
         let all: Vec<_> = (0..count).map(reactor).collect();
         FrontShared::index_watches(all.iter().map(|reactor| &reactor.shared));
@@ -214,7 +228,9 @@ impl Reactors {
 
     /// Ends the overload, if there is any.
     pub fn end_overload(&mut self) {
-        self.overload.iter_mut().for_each(Overload::end);
+        if let Some(overload) = &mut self.overload {
+            overload.end();
+        }
     }
 
     /// Does what a reactor does before it reads: it handles its inbox and its backlogs.
@@ -225,8 +241,10 @@ impl Reactors {
             outputs.background.settle(overload.background_bytes, &mut outputs.ledger);
             front.sync_budget(&mut outputs.ledger);
         }
+
         let Reactor { front, outputs, .. } = &mut self.all[front];
         let Some(overload) = &mut self.overload else { return front.drain(now, tree, outputs) };
+
         front.sync_budget(&mut outputs.ledger);
         front.refresh_rate_limits(outputs);
         front.drain(now, tree, outputs);
@@ -321,7 +339,9 @@ impl Reactors {
 
     /// Makes the reactors obey the lease of their member.
     pub fn set_lease(&mut self, leases: &Leases) {
-        self.all.iter_mut().for_each(|reactor| reactor.front.set_lease(leases.lease()));
+        for reactor in &mut self.all {
+            reactor.front.set_lease(leases.lease());
+        }
     }
 
     /// Switches ClickHouse Keeper's dialect on or off, in the reactors and their core.
@@ -331,9 +351,9 @@ impl Reactors {
         is_enabled: bool,
     ) {
         let extensions = Arc::new(oxkeeper_replica::clickhouse::KeeperExtensions::new(is_enabled));
-        self.all
-            .iter_mut()
-            .for_each(|reactor| reactor.front.set_keeper_extensions(extensions.clone()));
+        for reactor in &mut self.all {
+            reactor.front.set_keeper_extensions(extensions.clone());
+        }
         core.set_keeper_extensions(extensions);
     }
 
@@ -367,7 +387,7 @@ impl Reactors {
         }
     }
 
-    /// Returns the longest pause that all clients bear.
+    /// Returns the longest pause that all clients tolerate.
     pub fn tolerance_ms(&self, core: &Core, tree: &Tree) -> Option<u64> {
         let tolerances =
             self.all.iter().filter_map(|reactor| reactor.front.pause_limit(core, tree));
@@ -381,6 +401,7 @@ impl Reactors {
         if self.all.iter().any(|reactor| !reactor.outputs.closes.is_empty()) {
             return None;
         }
+
         let fronts: Vec<&Front> = self.all.iter().map(|reactor| &reactor.front).collect();
         let state = reload::export(now, tree, core, &fronts, |id, connection| {
             if let Some(output) =
@@ -405,6 +426,7 @@ impl Reactors {
     ) -> Vec<Option<ConnId>> {
         let mut fronts: Vec<_> = self.all.iter_mut().map(|reactor| &mut reactor.front).collect();
         let ids = reload::adopt(now, tree, core, &mut fronts, state, tail);
+
         for (id, connection) in ids.iter().zip(&state.connections) {
             if let Some(id) = id {
                 let outputs = &mut self.all[usize::from(id.front)].outputs;

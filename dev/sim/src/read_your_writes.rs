@@ -36,7 +36,9 @@ impl ReadYourWritesChecker {
     ) {
         let Some((xid, op)) = frame.first_chunk::<8>().map(|head| head.split_at(4)) else { return };
         let number = |bytes: &[u8]| i32::from_be_bytes(bytes.try_into().expect("four bytes"));
-        let (xid, op) = (number(xid), OpCode(number(op)));
+        let xid = number(xid);
+        let op = OpCode(number(op));
+
         if op.is_write() {
             self.writes.entry((role_id, session.0)).or_default().push(xid);
         } else if xid > 0

@@ -46,18 +46,18 @@ impl AsRef<[u8]> for Entry {
 #[derive(Debug)]
 pub enum ExitReason {
     /// The directory could not be opened, or the first snapshot not be written.
-    Recovery(#[allow(dead_code, reason = "for the eye")] String),
+    Recovery(#[allow(dead_code, reason = "only shown by Debug")] String),
     /// The directory is corrupt.
     Corrupt(String),
-    /// The log is in doubt.
-    Log(#[allow(dead_code, reason = "for the eye")] String),
+    /// Writing the log has failed, so its content is unknown.
+    Log(#[allow(dead_code, reason = "only shown by Debug")] String),
 }
 
 /// The result of recovery at startup.
 pub struct Recovery {
     /// The zxid of the snapshot that was loaded.
     pub snapshot: Zxid,
-    /// The files show themselves that they have contained more.
+    /// The files show that they once contained more.
     pub is_incomplete: bool,
     /// A corrupt snapshot keeps the member from voting.
     pub has_corrupt_snapshot: bool,
@@ -105,6 +105,7 @@ pub fn open_until(
                 OpenError::Corrupt(corruption) => ExitReason::Corrupt(corruption.to_string()),
                 other => ExitReason::Recovery(other.to_string()),
             })?;
+
     let mut tree = match opened.snapshot {
         Some(snapshot) => {
             let mut tree: Tree = snapshot.state;
@@ -113,6 +114,7 @@ pub fn open_until(
         }
         None => Tree::new(tree_options()),
     };
+
     let found = opened.store.startup_findings();
     let is_incomplete = found.unfinished.or(found.corrupt_snapshot).is_some();
     let mut start = Recovery {
@@ -127,7 +129,9 @@ pub fn open_until(
         last: opened.last_zxid,
         mismatches: 0,
     };
-    let (records, mismatches) = (&mut start.records, &mut start.mismatches);
+
+    let records = &mut start.records;
+    let mismatches = &mut start.mismatches;
     let ReplayOutcome { digests_match, tail } = replay_to(
         &mut tree,
         &opened.store,
@@ -140,8 +144,10 @@ pub fn open_until(
     if tail.is_none() {
         tree.set_last_zxid(opened.last_zxid);
     }
-    (start.digest_matches, start.tail) = (digests_match, tail);
+    start.digest_matches = digests_match;
+    start.tail = tail;
     start.has_orphans = !tree.orphaned_owners().is_empty();
+
     let mut store = opened.store;
     if opened.needs_snapshot {
         write_snapshot(&mut store, &mut tree)
@@ -155,7 +161,8 @@ pub fn open_until(
 /// # Errors
 /// When the disk fails.
 pub fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()> {
-    let (zxid, digest) = (tree.last_zxid(), tree.digest());
+    let zxid = tree.last_zxid();
+    let digest = tree.digest();
     let writer = store.snapshot_writer(zxid, Compression::None)?;
     let file = write_tree_snapshot(tree, writer, end(zxid, digest))?;
     store.mark_verified(&file);
@@ -171,6 +178,7 @@ pub fn initialize_at_zxid(disk: &SimDisk, zxid: Zxid) {
     let (mut store, mut tree, _) = open(&shared, &OpenOptions::default()).expect("an empty disk");
     tree.set_last_zxid(zxid);
     write_snapshot(&mut store, &mut tree).expect("a disk without faults");
+
     let epoch = i64::from(zxid.epoch());
     store
         .epochs()
@@ -239,7 +247,8 @@ pub struct SnapshotTask {
 impl SnapshotTask {
     /// Begins a snapshot of the tree.
     pub fn begin(tree: &mut Tree, store: &Store, random: &mut Random) -> Self {
-        let (zxid, digest) = (tree.last_zxid(), tree.digest());
+        let zxid = tree.last_zxid();
+        let digest = tree.digest();
         let view = tree.begin_view();
         let compression =
             [Compression::None, Compression::Gz, Compression::Snappy][random.below(3) as usize];

@@ -22,7 +22,8 @@ pub fn shrink(
     failure: Failure,
     mut run: impl FnMut(&Scenario) -> Option<Failure>,
 ) -> (Scenario, Failure) {
-    let (mut smallest, mut best) = (scenario, failure);
+    let mut smallest = scenario;
+    let mut best = failure;
     let mut left = MAX_RUNS;
     let mut attempt = |scenario: Scenario, smallest: &mut Scenario, best: &mut Failure| {
         if left == 0 {
@@ -30,9 +31,12 @@ pub fn shrink(
         }
         left -= 1;
         let Some(failure) = run(&scenario) else { return false };
-        (*smallest, *best) = (scenario, failure);
+        *smallest = scenario;
+        *best = failure;
         true
     };
+
+    // Leave out ever shorter ranges of faults, down to single ones.
     let mut length = best.faults.len().div_ceil(2);
     while length > 0 {
         let mut from = 0;
@@ -47,6 +51,7 @@ pub fn shrink(
         }
         length = if length == 1 { 0 } else { length.div_ceil(2) };
     }
+
     while smallest.clients > 1 {
         let fewer = Scenario { clients: smallest.clients - 1, ..smallest.clone() };
         if !attempt(fewer, &mut smallest, &mut best) {

@@ -135,7 +135,7 @@ impl Standalone {
         }
     }
 
-    /// Runs so many steps with faults, then repairs everything and checks that the clients make
+    /// Runs `steps` steps with faults, then repairs everything and checks that the clients make
     /// progress.
     ///
     /// # Panics
@@ -153,12 +153,15 @@ impl Standalone {
     }
 
     fn finish(mut self) -> Report {
-        self.clients.iter_mut().for_each(|client| client.observations.end_watches());
+        for client in &mut self.clients {
+            client.observations.end_watches();
+        }
         if self.report.inconclusive == 0 {
             let clients: Vec<&Observations> =
                 self.clients.iter().map(|client| &client.observations).collect();
             self.report.clickhouse_cases = self.oracle.replay(&clients);
         }
+
         self.read_checker.check(|name| self.oracle.zxid_of(name));
         self.report.acknowledged = self.oracle.acknowledged;
         self.report.refusals = self.oracle.refusals;
@@ -172,6 +175,7 @@ impl Standalone {
         self.disk.set_capacity(None);
         self.is_full = false;
         self.stop_server(None);
+
         let before = self.oracle.acknowledged;
         for _ in 0..400 {
             if !self.step() {
@@ -184,6 +188,7 @@ impl Standalone {
                 self.deliver_replies();
             }
         }
+
         assert!(
             self.oracle.acknowledged > before,
             "seed {}: healed and yet no progress",
@@ -210,12 +215,14 @@ impl Standalone {
             let _ = process.close(self.now);
             self.stop_server(None);
         }
+
         if self.random.one_in(sync) {
             self.disk.fail_sync(self.random.below(6));
         }
         if self.random.one_in(write) {
             self.disk.fail_write(self.random.below(10));
         }
+
         if self.random.one_in(space) {
             self.is_full = !self.is_full;
             let room = self.random.below(24 << 10);
@@ -237,8 +244,11 @@ impl Standalone {
         if let Some(seed) = power_cut {
             self.disk.power_cut(seed);
         }
+
         let now_ms = self.now.mono_ms;
-        self.clients.iter_mut().for_each(|client| client.connection_lost(now_ms));
+        for client in &mut self.clients {
+            client.connection_lost(now_ms);
+        }
     }
 
     /// Starts the server, with several attempts if needed. Returns false if the directory looks
@@ -270,7 +280,8 @@ impl Standalone {
                     assert!(is_faulty, "seed {}: {exit_reason:?}", self.seed);
                     // A disk that stays full would prevent every start.
                     if self.is_full {
-                        (self.is_full, _) = (false, self.disk.set_capacity(None));
+                        self.is_full = false;
+                        self.disk.set_capacity(None);
                     }
                     let power_cut = self.random.one_in(2).then(|| self.random.bits());
                     self.stop_server(power_cut);
@@ -284,12 +295,14 @@ impl Standalone {
         if self.process.is_none() && !self.start() {
             return false;
         }
+
         let passed_ms =
             if self.random.one_in(40) { self.random.below(3000) } else { self.random.below(10) };
         self.now.mono_ms += passed_ms;
         self.now.wall_ms += passed_ms as i64;
         let now = self.now;
         self.tick_clients();
+
         let process = self.process.as_mut().expect("started");
         let outcome = match self.random.below(100) {
             0..50 => {
@@ -321,6 +334,7 @@ impl Standalone {
                 Ok(())
             }
         };
+
         self.deliver_replies();
         if outcome.is_err() {
             self.report.log_failures += 1;
@@ -351,7 +365,8 @@ impl Standalone {
     }
 
     fn client_step(&mut self, index: usize) {
-        let (client, now) = (&mut self.clients[index], self.now);
+        let client = &mut self.clients[index];
+        let now = self.now;
         match client.connection {
             ConnectionState::Down if client.connect_target.is_some() => {
                 let front = self.random.below(DEFAULT_FRONTS as u64) as usize;
@@ -376,13 +391,13 @@ impl Standalone {
 
     /// Gives a client's frames to the server.
     fn send_frames(&mut self, index: usize) {
-        while let ConnectionState::Up { front, slot }
-        | ConnectionState::Connecting { front, slot } = self.clients[index].connection
-        {
+        while let Some((front, slot)) = self.clients[index].connection.place() {
             let Some(frame) = self.clients[index].take_frame(self.now.mono_ms) else { return };
             let process = self.process.as_mut().expect("started");
-            let (oracle, last, incarnation) =
-                (&self.oracle, process.tree().last_zxid().0, self.report.starts as u64);
+
+            let oracle = &self.oracle;
+            let last = process.tree().last_zxid().0;
+            let incarnation = self.report.starts as u64;
             self.read_checker.note_request(
                 incarnation,
                 self.clients[index].session,
@@ -400,10 +415,7 @@ impl Standalone {
             Flow::Pause => self.clients[index].readable = false,
             Flow::Drop | Flow::Close => {
                 self.deliver_replies();
-                if matches!(
-                    self.clients[index].connection,
-                    ConnectionState::Up { .. } | ConnectionState::Connecting { .. }
-                ) {
+                if self.clients[index].connection != ConnectionState::Down {
                     self.process.as_mut().expect("started").close_connection(self.now, front, slot);
                     self.clients[index].connection_lost(self.now.mono_ms);
                 }
@@ -412,18 +424,14 @@ impl Standalone {
     }
 
     fn close_connection(&mut self, index: usize) {
-        if let ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot } =
-            self.clients[index].connection
-        {
+        if let Some((front, slot)) = self.clients[index].connection.place() {
             self.process.as_mut().expect("started").close_connection(self.now, front, slot);
             self.clients[index].connection_lost(self.now.mono_ms);
         }
     }
 
     fn client_at(&self, front: usize, slot: u32) -> Option<usize> {
-        self.clients.iter().position(
-            |client| matches!(client.connection, ConnectionState::Up { front: f, slot: s } | ConnectionState::Connecting { front: f, slot: s } if (f, s) == (front, slot)),
-        )
+        self.clients.iter().position(|client| client.connection.place() == Some((front, slot)))
     }
 
     /// Gives the clients what the reactors have for them.
@@ -432,6 +440,7 @@ impl Standalone {
         for event in process.events.drain(..) {
             self.oracle.handle_event(event);
         }
+
         for front in 0..DEFAULT_FRONTS {
             for output in self.process.as_mut().expect("started").take_events(self.now, front) {
                 match output {
@@ -461,6 +470,7 @@ impl Standalone {
                 }
             }
         }
+
         self.report.snapshots +=
             self.process.as_mut().map_or(0, |process| std::mem::take(&mut process.snapshots));
     }

@@ -26,10 +26,12 @@ pub fn is_torn_checksum(disk: &dyn Disk, reason: &str) -> bool {
 }
 
 fn has_lost_one_byte_with_its_sector(log: &[u8], offset: usize) -> bool {
-    let (found, lost) = (&log[offset..], SECTOR_BYTES - offset % SECTOR_BYTES);
+    let found = &log[offset..];
+    let lost = SECTOR_BYTES - offset % SECTOR_BYTES;
     let length = u32::from_be_bytes(found[CHECKSUM_BYTES..HEAD_BYTES].try_into().expect("four"));
     let mut written = Vec::new();
     write_record(&mut written, &found[HEAD_BYTES..][..length as usize]);
+
     lost <= CHECKSUM_BYTES
         && found[..lost].iter().all(|byte| *byte == 0)
         && written[..lost].iter().filter(|byte| **byte != 0).count() == 1

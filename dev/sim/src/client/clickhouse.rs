@@ -90,6 +90,7 @@ impl KeeperClient {
             Flags::Known(ALL_FLAGS | READ_FLAGS) if self.random.one_in(2) => self.read(),
             Flags::Requested | Flags::Known(_) => return None,
         };
+
         let body = exchange::encode(op, &parts);
         self.pending.insert(xid, (op, parts));
         Some((op, body))
@@ -117,7 +118,8 @@ impl KeeperClient {
     }
 
     fn read_part(&mut self, op: i32) -> SubRequest {
-        let (path, filter) = (self.path(), self.pick(&[0, 1, 2]));
+        let path = self.path();
+        let filter = self.pick(&[0, 1, 2]);
         let filter = if op == op::FILTERED_LIST { filter } else { 0 };
         SubRequest { watch: self.random.one_in(3), ..SubRequest::new(op, path, filter) }
     }
@@ -176,14 +178,18 @@ impl KeeperClient {
         if self.flags == Flags::Unread {
             return;
         }
+
         let mut frames = Reader::with_max_length(bytes, i32::MAX);
         while !frames.rest().is_empty() {
             let frame = frames.buffer().expect("a whole frame").expect("a length");
             let mut r = Reader::new(frame);
-            let (xid, zxid, error) =
-                (r.int().expect("xid"), r.long().expect("zxid"), r.int().expect("error"));
+            let xid = r.int().expect("xid");
+            let zxid = r.long().expect("zxid");
+            let error = r.int().expect("error");
+
             if xid == EVENT_XID {
-                let (kind, _state) = (r.int().expect("kind"), r.int().expect("state"));
+                let kind = r.int().expect("kind");
+                let _state = r.int().expect("state");
                 let path = exchange::read_string(&mut r);
                 if path.starts_with(ROOT) {
                     self.watches.watch_event(kind, &path, zxid);
@@ -195,6 +201,7 @@ impl KeeperClient {
                 }
             }
         }
+
         observations.watches.append(&mut self.watches.watches);
     }
 
@@ -209,9 +216,11 @@ impl KeeperClient {
         if exchange.outcomes.iter().any(|outcome| UNRELATED.contains(&outcome.error)) {
             return;
         }
+
         if let Some(flags) = exchange.flags() {
             self.flags = Flags::Known(flags);
         }
+
         for (part, outcome) in exchange.parts.iter().zip(&exchange.outcomes) {
             let watch_kind = match (part.op, &outcome.answer) {
                 _ if !part.watch => continue,
@@ -222,6 +231,7 @@ impl KeeperClient {
             };
             self.watches.note_watch(watch_kind, &part.path);
         }
+
         observations.exchanges.push(exchange);
     }
 }

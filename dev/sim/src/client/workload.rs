@@ -9,16 +9,20 @@ impl Client {
         if self.is_read_only {
             return self.submit_to_read_only_server(now_ms, random);
         }
+
         self.number += 1;
         let number = self.number;
         if number > 1 && self.submit_extension_request(now_ms) {
             return;
         }
-        let (index, node) = (self.index, random.below(12));
+
+        let index = self.index;
+        let node = random.below(12);
         let own = format!("/client{index}");
         let some = format!("{own}/n{node}");
         let size = [0, 10, 300, 700, 3000][random.below(5) as usize];
         let data = numbered_data(number, size as usize);
+
         match random.below(100) {
             _ if number == 1 => self.create(now_ms, &own, &data, CreateMode::PERSISTENT),
             0..20 => self.create(now_ms, &some, &data, CreateMode::PERSISTENT),
@@ -77,8 +81,8 @@ impl Client {
             }
             _ => self.set(now_ms, &own, &data),
         }
-        let events = self.drain(now_ms);
-        assert_eq!(events, [], "a request alone shows nothing");
+
+        self.drain_after_request(now_ms);
     }
 
     /// Makes a request of ClickHouse Keeper's dialect, and returns whether one was drawn.
@@ -91,6 +95,7 @@ impl Client {
         let request =
             extensions.and_then(|it| it.request(self.next_xid, &numbered_data(self.number, 10)));
         let Some((code, body)) = request else { return false };
+
         let read = PendingRead { path: String::new(), kind: ReadKind::Keeper, watch: false };
         let operation = Operation::Raw { op: OpCode(code), body: &body, watch: None };
         self.submit(
@@ -99,8 +104,7 @@ impl Client {
             OpCode(code),
             clickhouse::op::is_read(code).then_some(read),
         );
-        let events = self.drain(now_ms);
-        assert_eq!(events, [], "a request alone shows nothing");
+        self.drain_after_request(now_ms);
         true
     }
 
@@ -109,6 +113,7 @@ impl Client {
         if self.is_read_only {
             return;
         }
+
         let own = format!("/client{}", self.index);
         match random.below(3) {
             0 => self.set(now_ms, &own, b"errand"),
@@ -120,11 +125,10 @@ impl Client {
             ),
             _ => self.create(now_ms, &own, b"", CreateMode::PERSISTENT),
         }
-        let events = self.drain(now_ms);
-        assert_eq!(events, [], "a request alone shows nothing");
+        self.drain_after_request(now_ms);
     }
 
-    /// Makes one write of so many bytes.
+    /// Makes one write with `bytes` bytes of data.
     pub fn submit_large_write(&mut self, now_ms: u64, bytes: usize) {
         self.number += 1;
         self.create(
@@ -133,8 +137,7 @@ impl Client {
             &numbered_data(self.number, bytes),
             CreateMode::PERSISTENT_SEQUENTIAL,
         );
-        let events = self.drain(now_ms);
-        assert_eq!(events, [], "a request alone shows nothing");
+        self.drain_after_request(now_ms);
     }
 
     /// Starts another client program, which connects to this server.
@@ -149,8 +152,7 @@ impl Client {
             return;
         }
         self.read(now_ms, format!("/client{}", self.index), ReadKind::Children, false, true);
-        let events = self.drain(now_ms);
-        assert_eq!(events, [], "a request alone shows nothing");
+        self.drain_after_request(now_ms);
     }
 
     /// Makes a request to a server without a leader.
@@ -165,15 +167,13 @@ impl Client {
             5 => self.read(now_ms, path, ReadKind::Exists, false, false),
             _ => self.read(now_ms, path, ReadKind::Data, false, false),
         }
-        let events = self.drain(now_ms);
-        assert_eq!(events, [], "a request alone shows nothing");
+        self.drain_after_request(now_ms);
     }
 
     /// Sends a sync, which waits as a frame.
     pub fn submit_sync(&mut self, now_ms: u64, max_seen_zxid: i64) {
         self.sync(now_ms, "/", max_seen_zxid);
-        let events = self.drain(now_ms);
-        assert_eq!(events, [], "a request alone shows nothing");
+        self.drain_after_request(now_ms);
     }
 
     /// Sends a reconfiguration, which waits as a frame.
@@ -189,6 +189,10 @@ impl Client {
             [joining, leaving, members].map(|text| text.map(str::as_bytes));
         let operation = Operation::Reconfig { joining, leaving, members, from_config };
         self.submit(now_ms, &operation, OpCode::RECONFIG, None);
+        self.drain_after_request(now_ms);
+    }
+
+    fn drain_after_request(&mut self, now_ms: u64) {
         let events = self.drain(now_ms);
         assert_eq!(events, [], "a request alone shows nothing");
     }
@@ -198,6 +202,7 @@ impl Client {
         let top = format!("/watched{}", random.below(2));
         let below = format!("{top}/n{}", random.below(3));
         let path = if random.one_in(2) { top.clone() } else { below.clone() };
+
         match random.below(8) {
             0 => self.create(now_ms, &top, data, CreateMode::PERSISTENT),
             1..3 => self.create(
@@ -244,8 +249,10 @@ impl Client {
         own: &str,
         data: &[u8],
     ) {
-        let (container, ttl_node) = (format!("{own}/container"), format!("{own}/outlived"));
+        let container = format!("{own}/container");
+        let ttl_node = format!("{own}/outlived");
         let below = format!("{}/n", if random.one_in(2) { &container } else { &ttl_node });
+
         match random.below(12) {
             0 => self.create(now_ms, &container, data, CreateMode::CONTAINER),
             1..3 => self.create(
@@ -272,7 +279,8 @@ impl Client {
     }
 
     fn read(&mut self, now_ms: u64, path: String, kind: ReadKind, watch: bool, with_stat: bool) {
-        let (named, watcher) = (path.clone(), watch.then_some(ONE_SHOT_WATCHER));
+        let named = path.clone();
+        let watcher = watch.then_some(ONE_SHOT_WATCHER);
         let path = named.as_bytes();
         let (operation, op) = match kind {
             ReadKind::Data => (Operation::GetData { path, watch: watcher }, OpCode::GET_DATA),
@@ -340,15 +348,14 @@ impl Client {
         );
     }
 
-    /// ACLs that differ and forbid nothing.
+    /// Sets one of several ACLs, none of which forbids anything.
     fn set_acl(&mut self, now_ms: u64, random: &mut Random, path: &str) {
         let id = format!("10.0.0.{}", random.below(3));
-        let (anyone, other) = (
-            AclRef::OPEN[0],
-            AclRef { perms: 1 + random.below(30) as i32, scheme: b"ip", id: id.as_bytes() },
-        );
+        let anyone = AclRef::OPEN[0];
+        let other = AclRef { perms: 1 + random.below(30) as i32, scheme: b"ip", id: id.as_bytes() };
         let lists = [[anyone, anyone], [other, anyone], [anyone, other]];
         let acl = &lists[random.below(3) as usize][..];
+
         self.submit(
             now_ms,
             &Operation::SetAcl { path: path.as_bytes(), acl: Some(acl), version: -1 },
@@ -363,6 +370,7 @@ impl Client {
             .collect();
         let numbered_data = numbered_data(self.number, 10);
         let data = Some(&numbered_data[..]);
+
         let operations: Vec<MultiOp<'_>> = parts
             .iter()
             .map(|(kind, path)| match kind {
@@ -382,13 +390,14 @@ impl Client {
     }
 }
 
-/// Returns data that tell which request of its client has written them, if there is room for that.
+/// Returns data that starts with the number of its request, if `size` has room for it.
 fn numbered_data(number: u64, size: usize) -> Vec<u8> {
     let mut data = vec![b'a' + (number % 26) as u8; size];
     if let Some((mark, rest)) = data.split_first_mut()
         && let Some(place) = rest.first_chunk_mut()
     {
-        (*mark, *place) = (NUMBERED_DATA_PREFIX, number.to_be_bytes());
+        *mark = NUMBERED_DATA_PREFIX;
+        *place = number.to_be_bytes();
     }
     data
 }

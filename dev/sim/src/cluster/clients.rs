@@ -28,8 +28,13 @@ pub(super) struct Socket {
 }
 
 impl Socket {
+    /// Returns its host, front and slot.
+    fn place(&self) -> (usize, usize, u32) {
+        (self.host, self.front, self.slot)
+    }
+
     pub fn is_at(&self, place: (usize, usize, u32)) -> bool {
-        (self.host, self.front, self.slot) == place
+        self.place() == place
     }
 }
 
@@ -43,6 +48,7 @@ impl Cluster {
             if is_due {
                 client.tick(now_ms);
             }
+
             if client.connect_target.is_some_and(|server| self.hosts[server].member.is_none()) {
                 client.connection_refused(now_ms);
             }
@@ -51,12 +57,14 @@ impl Cluster {
                     self.hosts[server].member.as_ref().is_some_and(|member| member.is_serving);
                 self.clients[index].probe_answered(now_ms, is_serving);
             }
+
             self.propagate_client_close(index);
             let host = self.client_hosts[index];
             let is_paused = self.hosts[host].paused_until_ms > now_ms;
             if is_paused && !self.hosts[host].is_isolated_leader && !self.is_healing {
                 self.submit_to_paused_server(index);
             }
+
             if is_due {
                 self.send_frames(index);
             }
@@ -77,6 +85,7 @@ impl Cluster {
         {
             return;
         }
+
         if self.random.one_in(3) {
             // The client times out, or its network fails.
             self.disconnect_client(index);
@@ -92,11 +101,7 @@ impl Cluster {
 
     /// Ends a client's connection. The server notices when it has read everything before.
     pub(super) fn disconnect_client(&mut self, index: usize) {
-        let (ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot }) =
-            self.clients[index].connection
-        else {
-            return;
-        };
+        let Some((front, slot)) = self.clients[index].connection.place() else { return };
         self.clients[index].connection_lost(self.now.mono_ms);
         self.close_from_client(self.client_hosts[index], front, slot);
     }
@@ -112,6 +117,7 @@ impl Cluster {
         let now_ms = self.now.mono_ms;
         let late_ms = if self.random.one_in(3) { self.random.below(20_000) } else { 0 };
         let is_reset = self.random.one_in(4);
+
         if let Some(socket) =
             self.sockets.iter_mut().find(|socket| socket.is_at((host, front, slot)))
         {
@@ -151,9 +157,11 @@ impl Cluster {
     ) {
         let find = |front: &mut usize, slot: &mut u32| {
             let (_, id, connection) = moves.iter().find(|(old, ..)| *old == (*front, *slot))?;
-            (*front, *slot) = (usize::from(id.front), id.slot);
+            *front = usize::from(id.front);
+            *slot = id.slot;
             Some(*connection)
         };
+
         for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {
             let connection = find(&mut socket.front, &mut socket.slot).expect("others are closed");
             let mut frames = VecDeque::new();
@@ -162,9 +170,12 @@ impl Cluster {
                 frames.push_back((connection.session, frame.to_vec()));
             }
             frames.append(&mut socket.unread);
-            (socket.unread, socket.is_read) = (frames, connection.queued_reads.is_empty());
+
+            socket.unread = frames;
+            socket.is_read = connection.queued_reads.is_empty();
             socket.last_active_ms = self.now.mono_ms;
         }
+
         for (client, _) in
             self.clients.iter_mut().zip(&self.client_hosts).filter(|(_, at)| **at == host)
         {
@@ -186,54 +197,66 @@ impl Cluster {
 
     /// Lets servers read what clients have left behind, and notice that they are gone.
     pub(super) fn drain_closed_sockets(&mut self) {
+        self.close_idle_sockets();
+        self.close_abandoned_sockets();
+        self.read_closed_sockets();
+    }
+
+    /// Returns the sockets that match, on servers that are not paused.
+    fn running_sockets(
+        &self,
+        is_wanted: impl Fn(&Socket) -> bool,
+    ) -> impl Iterator<Item = &Socket> {
+        self.sockets.iter().filter(move |socket| {
+            let host = &self.hosts[socket.host];
+            is_wanted(socket)
+                && host.paused_until_ms <= self.now.mono_ms
+                && host.paused_since_ms.is_none()
+        })
+    }
+
+    fn close_idle_sockets(&mut self) {
         let now_ms = self.now.mono_ms;
-        let is_due = |socket: &Socket| {
-            socket.close_visible_at_ms.is_some_and(|from_ms| from_ms <= now_ms) && socket.is_read
-        };
-        let is_running =
-            |host: &Host| host.paused_until_ms <= now_ms && host.paused_since_ms.is_none();
         let is_silent = |socket: &Socket| {
             socket.last_active_ms.max(self.hosts[socket.host].resumed_at_ms)
                 + socket.idle_timeout_ms
                 < now_ms
         };
-        let silent: Vec<_> = self
-            .sockets
-            .iter()
-            .filter(|socket| is_silent(socket) && is_running(&self.hosts[socket.host]))
-            .collect();
-        let silent: Vec<_> =
-            silent.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
+        let silent: Vec<_> = self.running_sockets(is_silent).map(Socket::place).collect();
+
         for (host, front, slot) in silent {
             self.close_from_server(host, front, slot);
             self.process_outputs(host);
         }
+    }
+
+    /// Closes the connections whose clients have left while they waited for a leader.
+    fn close_abandoned_sockets(&mut self) {
+        let now_ms = self.now.mono_ms;
         let has_given_up = |socket: &Socket| {
             let member = self.hosts[socket.host].member.as_ref();
             socket.close_visible_at_ms.is_some_and(|from_ms| from_ms <= now_ms)
                 && member.is_some_and(|m| m.is_waiting(socket.front, socket.slot))
         };
-        let gone: Vec<_> = self
-            .sockets
-            .iter()
-            .filter(|socket| has_given_up(socket) && is_running(&self.hosts[socket.host]))
-            .collect();
-        let gone: Vec<_> =
-            gone.into_iter().map(|socket| (socket.host, socket.front, socket.slot)).collect();
+        let gone: Vec<_> = self.running_sockets(has_given_up).map(Socket::place).collect();
+
         for (host, front, slot) in gone {
             self.close_connection(host, front, slot);
             self.process_outputs(host);
         }
+    }
+
+    fn read_closed_sockets(&mut self) {
+        let now_ms = self.now.mono_ms;
+        let is_due = |socket: &Socket| {
+            socket.close_visible_at_ms.is_some_and(|from_ms| from_ms <= now_ms) && socket.is_read
+        };
         let due: Vec<_> = self
-            .sockets
-            .iter()
-            .filter(|socket| is_due(socket) && is_running(&self.hosts[socket.host]))
+            .running_sockets(is_due)
+            .map(|socket| (socket.place(), socket.unread.is_empty()))
             .collect();
-        let due: Vec<_> = due
-            .into_iter()
-            .map(|socket| (socket.host, socket.front, socket.slot, socket.unread.is_empty()))
-            .collect();
-        for (host, front, slot, is_empty) in due {
+
+        for ((host, front, slot), is_empty) in due {
             if is_empty || self.random.one_in(6) {
                 self.read_frames(host, front, slot);
                 self.process_outputs(host);
@@ -242,12 +265,14 @@ impl Cluster {
     }
 
     pub(super) fn client_step(&mut self, index: usize, host: usize) {
-        let (now, now_ms) = (self.local_now(host), self.now.mono_ms);
+        let now = self.local_now(host);
+        let now_ms = self.now.mono_ms;
         let client = &mut self.clients[index];
         let Host { member, is_isolated_leader, .. } = &mut self.hosts[host];
         let member = member.as_mut().expect("it is its turn");
         *is_isolated_leader &= member.peer().role() == Role::Leading;
         let is_isolated_leader = *is_isolated_leader;
+
         match client.connection {
             ConnectionState::Down if client.connect_target == Some(host) && !client.is_done => {
                 if self.sockets.iter().filter(|socket| socket.host == host).count()
@@ -256,28 +281,29 @@ impl Cluster {
                     self.report.rejected_connections += 1;
                     return client.connection_refused(now_ms);
                 }
+
                 self.client_hosts[index] = host;
                 if self.options.local_sessions != LocalSessions::Off {
                     self.was_global[index] = self.oracle.is_global(client.session);
                 }
+
                 let front = self.random.below(member.reactors().count() as u64) as usize;
                 let slot = member.accept(now, front);
                 let idle_timeout_ms = client.timeout_ms() + self.options.tick_ms;
-                let (unread, is_read, close_visible_at_ms, last_active_ms) =
-                    (VecDeque::new(), true, None, now_ms);
                 self.sockets.push(Socket {
                     host,
                     front,
                     slot,
                     client: index,
                     disconnect: DisconnectReason::default(),
-                    unread,
-                    is_read,
-                    close_visible_at_ms,
-                    last_active_ms,
+                    unread: VecDeque::new(),
+                    is_read: true,
+                    close_visible_at_ms: None,
+                    last_active_ms: now_ms,
                     idle_timeout_ms,
                     timing: RequestTiming::new(now_ms, client.timeout_ms()),
                 });
+
                 client.connect(now_ms, front, slot);
                 // Requests before the session is open wait for it.
                 if is_isolated_leader && client.can_submit() {
@@ -302,6 +328,7 @@ impl Cluster {
                     self.disconnect_client(index);
                     return self.clients[index].restart(now_ms);
                 }
+
                 for _ in 0..1 + self.random.below(4) {
                     if client.can_submit() && is_isolated_leader {
                         client.submit_sync(now_ms, self.oracle.max_seen_zxid);
@@ -313,6 +340,7 @@ impl Cluster {
                         );
                     }
                 }
+
                 if client.can_submit()
                     && !is_isolated_leader
                     && member.is_serving
@@ -323,6 +351,7 @@ impl Cluster {
             }
             _ => return,
         }
+
         self.send_frames(index);
         if !self.random.one_in(10) {
             self.read_socket(index, host);
@@ -332,19 +361,17 @@ impl Cluster {
     /// Puts the frames of a client into its server's socket.
     pub(super) fn send_frames(&mut self, index: usize) {
         let client = &mut self.clients[index];
-        let (ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot }) =
-            client.connection
-        else {
-            return;
-        };
+        let Some((front, slot)) = client.connection.place() else { return };
         let place = (self.client_hosts[index], front, slot);
         let Some(socket) = self.sockets.iter_mut().find(|socket| socket.is_at(place)) else {
             return;
         };
+
         let unread = socket.unread.len();
         while let Some(frame) = client.take_frame(self.now.mono_ms) {
             socket.unread.push_back((client.session, frame));
         }
+
         let is_running = self.hosts[place.0].paused_until_ms <= self.now.mono_ms;
         let member = self.hosts[place.0].member.as_mut();
         let is_unread =
@@ -352,13 +379,14 @@ impl Cluster {
         if socket.unread.len() > unread && is_unread && is_running {
             // Like a reactor, the server notices that bytes have come in.
             socket.last_active_ms = self.now.mono_ms;
-            let (session, timeout_ms, is_up) = (
-                client.session.0,
-                client.timeout_ms(),
-                matches!(client.connection, ConnectionState::Up { .. }),
-            );
-            let (now, running_ms, now_ms) =
-                (self.local_now(place.0), self.running_ms(place.0), self.now.mono_ms);
+
+            let session = client.session.0;
+            let timeout_ms = client.timeout_ms();
+            let is_up = matches!(client.connection, ConnectionState::Up { .. });
+            let now = self.local_now(place.0);
+            let running_ms = self.running_ms(place.0);
+            let now_ms = self.now.mono_ms;
+
             let host = &mut self.hosts[place.0];
             if let Some(member) = host.member.as_mut() {
                 member.note_unread_bytes(now, front, slot);
@@ -372,8 +400,7 @@ impl Cluster {
 
     /// Lets the server read the frames of a client.
     pub(super) fn read_socket(&mut self, index: usize, host: usize) {
-        if let ConnectionState::Up { front, slot } | ConnectionState::Connecting { front, slot } =
-            self.clients[index].connection
+        if let Some((front, slot)) = self.clients[index].connection.place()
             && self.client_hosts[index] == host
         {
             self.read_frames(host, front, slot);
@@ -388,12 +415,14 @@ impl Cluster {
             else {
                 return;
             };
+
             let member = self.hosts[host].member.as_mut();
             if !socket.unread.is_empty()
                 && member.is_some_and(|it| it.reactors().is_paused(front, slot))
             {
                 return;
             }
+
             let next = if socket.is_read { socket.unread.pop_front() } else { return };
             let Some((session, frame)) = next else {
                 if socket.close_visible_at_ms.is_some_and(|from_ms| from_ms <= self.now.mono_ms) {
@@ -401,16 +430,19 @@ impl Cluster {
                 }
                 return;
             };
+
             socket.last_active_ms = self.now.mono_ms;
             socket.disconnect.note_request(frame.len());
             if socket.close_visible_at_ms.is_some() {
                 let client = socket.client;
                 self.note_stale_socket(client);
             }
+
             self.note_request(host, front, slot, session, &frame);
             let Some(member) = self.hosts[host].member.as_mut() else { return };
             let flow = member.read_frame(now, front, slot, &frame);
             self.note_served(host, front, slot);
+
             match flow {
                 Flow::Continue => {}
                 Flow::Pause => {
@@ -439,19 +471,23 @@ impl Cluster {
         frame: &[u8],
     ) {
         let Some(index) = self.client_at(host, front, slot) else {
-            let (running_ms, timeout_ms) = (self.running_ms(host), self.max_timeout_ms);
+            let running_ms = self.running_ms(host);
+            let timeout_ms = self.max_timeout_ms;
             return self.hosts[host]
                 .timeout_checker
                 .extend_deadline(session.0, running_ms, timeout_ms);
         };
+
         let running_ms = self.running_ms(host);
         let timeout_ms = self.clients[index].timeout_ms();
         self.max_timeout_ms = self.max_timeout_ms.max(timeout_ms);
         let host = &mut self.hosts[host];
         host.timeout_checker.extend_deadline(session.0, running_ms, timeout_ms);
+
         let Some(member) = host.member.as_ref().filter(|member| member.is_serving) else { return };
         trace!("   client {index}: {session} sends {frame:?}");
-        let (oracle, last) = (&self.oracle, member.tree().last_zxid());
+        let oracle = &self.oracle;
+        let last = member.tree().last_zxid();
         self.read_checker.note_request(host.role_id, session, frame, |name| {
             oracle.zxid_of(name).is_some_and(|zxid| zxid <= last)
         });
@@ -461,7 +497,8 @@ impl Cluster {
     /// connections that it is closing.
     fn note_served(&mut self, host: usize, front: usize, slot: u32) {
         let Some(index) = self.client_at(host, front, slot) else { return };
-        let (client, host) = (&self.clients[index], &mut self.hosts[host]);
+        let client = &self.clients[index];
+        let host = &mut self.hosts[host];
         let is_open = host
             .member
             .as_ref()
@@ -479,6 +516,7 @@ impl Cluster {
                 client.timeout_ms(),
             );
         }
+
         if let Some(socket) = self
             .sockets
             .iter_mut()
@@ -500,7 +538,7 @@ impl Cluster {
     fn client_at(&self, host: usize, front: usize, slot: u32) -> Option<usize> {
         (0..CLIENTS).find(|index| {
             self.client_hosts[*index] == host
-                && matches!(self.clients[*index].connection, ConnectionState::Up { front: f, slot: s } | ConnectionState::Connecting { front: f, slot: s } if (f, s) == (front, slot))
+                && self.clients[*index].connection.place() == Some((front, slot))
         })
     }
 
@@ -510,7 +548,10 @@ impl Cluster {
         else {
             return false;
         };
-        let is_open = |client: &Client| matches!(client.connection, ConnectionState::Up { front, slot } if member.is_open(front, slot));
+        let is_open = |client: &Client| match client.connection {
+            ConnectionState::Up { front, slot } => member.is_open(front, slot),
+            _ => false,
+        };
         (0..CLIENTS).any(|index| {
             self.client_hosts[index] == host
                 && self.clients[index].session.0 == session
@@ -527,27 +568,7 @@ impl Cluster {
             for output in member.take_events(now, front) {
                 match output {
                     ConnectionEvent::Bytes(slot, bytes) => {
-                        let socket = self
-                            .sockets
-                            .iter_mut()
-                            .find(|socket| socket.is_at((host, front, slot)));
-                        if let Some(socket) = socket {
-                            socket.last_active_ms = self.now.mono_ms;
-                        }
-                        let Some(index) = self.client_at(host, front, slot) else { continue };
-                        if let Some((session, timeout_ms, timing)) = self.global_session(index) {
-                            self.lease_checker.note_reply(
-                                self.now.mono_ms,
-                                host,
-                                session,
-                                timeout_ms,
-                                timing,
-                            );
-                        }
-                        for event in self.clients[index].receive(self.now.mono_ms, &bytes) {
-                            self.check_client_event(host, index, event);
-                        }
-                        self.propagate_client_close(index);
+                        self.deliver_bytes(host, front, slot, &bytes);
                     }
                     ConnectionEvent::Resume(slot) => {
                         if let Some(socket) =
@@ -580,6 +601,7 @@ impl Cluster {
                 }
             }
         }
+
         for index in (0..CLIENTS).filter(|index| self.client_hosts[*index] == host) {
             if let Some((session, timeout_ms, timing)) = self.global_session(index) {
                 self.lease_checker.note_open_connection(
@@ -593,10 +615,28 @@ impl Cluster {
         }
     }
 
+    fn deliver_bytes(&mut self, host: usize, front: usize, slot: u32, bytes: &[u8]) {
+        let socket = self.sockets.iter_mut().find(|socket| socket.is_at((host, front, slot)));
+        if let Some(socket) = socket {
+            socket.last_active_ms = self.now.mono_ms;
+        }
+
+        let Some(index) = self.client_at(host, front, slot) else { return };
+        if let Some((session, timeout_ms, timing)) = self.global_session(index) {
+            self.lease_checker.note_reply(self.now.mono_ms, host, session, timeout_ms, timing);
+        }
+
+        for event in self.clients[index].receive(self.now.mono_ms, bytes) {
+            self.check_client_event(host, index, event);
+        }
+        self.propagate_client_close(index);
+    }
+
     /// Returns the session, the timeout and the request timing of a client that is connected with a
     /// global session. If it has resumed that with another timeout, the shorter one counts.
     pub(super) fn global_session(&self, index: usize) -> Option<(i64, u64, RequestTiming)> {
-        let (client, host) = (&self.clients[index], self.client_hosts[index]);
+        let client = &self.clients[index];
+        let host = self.client_hosts[index];
         let timing = self.request_timing(index)?;
         let member = self.hosts[host].member.as_ref().filter(|member| member.keeps_clients)?;
         let logged_ms = member.tree().session_timeout_ms(client.session)? as u64;
@@ -621,6 +661,7 @@ impl Cluster {
                 self.scenario.seed
             );
         }
+
         // As in Java, a server without a leader does not know whether sessions are local. Its
         // clients must expect that, even if there is a leader before the answer arrives.
         let may_be_read_only =
@@ -631,6 +672,7 @@ impl Cluster {
         {
             return;
         }
+
         match event {
             ClientEvent::Write { zxid, .. } => self.hash_event(zxid as u64),
             ClientEvent::Read { session, xid, zxid } => {

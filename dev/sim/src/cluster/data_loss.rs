@@ -20,7 +20,7 @@ pub(super) struct DataLoss {
 }
 
 impl Cluster {
-    /// Begins if there are three voters.
+    /// Starts the scenario by partitioning one voter, if there are exactly three.
     pub(super) fn begin_data_loss(&mut self, host: usize) {
         let voters: Vec<usize> =
             self.oracle.config().voters().map(|sid| sid.0 as usize - 1).collect();
@@ -28,6 +28,7 @@ impl Cluster {
         if voters.len() != 3 || !voters.contains(&host) || self.data_loss.is_some() {
             return;
         }
+
         trace!("{lagging}: falls behind, and {host} is going to forget");
         self.hosts[host].archive = Some(self.hosts[host].disk.fork());
         for other in 0..self.hosts.len() {
@@ -38,7 +39,7 @@ impl Cluster {
             Some(DataLoss { host, lagging, until_step: self.report.steps + LAG_STEPS });
     }
 
-    /// Continues.
+    /// Once the third voter lags, rolls back the files of one member and stops the other.
     pub(super) fn continue_data_loss(&mut self) {
         let Some(DataLoss { host, lagging, until_step }) =
             self.data_loss.filter(|loss| self.report.steps >= loss.until_step)
@@ -47,6 +48,7 @@ impl Cluster {
         };
         trace!("{host}: forgets after step {until_step}");
         self.data_loss = None;
+
         let mut random = Random::new(self.random.bits());
         if !self.is_healing
             && self.may_lose_files(host)
@@ -60,6 +62,7 @@ impl Cluster {
                 self.hosts[other].restart_at_ms = self.now.mono_ms + DOWNTIME_MS;
             }
         }
+
         for other in 0..self.hosts.len() {
             self.set_partitioned(lagging, other, false);
             self.set_partitioned(other, lagging, false);

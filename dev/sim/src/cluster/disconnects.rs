@@ -52,17 +52,21 @@ impl DisconnectReason {
 impl Cluster {
     /// Marks the sockets that a server may close from now on.
     pub(super) fn note_disconnect_reasons(&mut self, host: usize, events: &[Event]) {
-        let (now_ms, sync_limit_ms) = (self.local_now(host).mono_ms, self.sync_limit_ms());
+        let now_ms = self.local_now(host).mono_ms;
+        let sync_limit_ms = self.sync_limit_ms();
         let Host { member: Some(member), contact, role_id, .. } = &mut self.hosts[host] else {
             return;
         };
-        let (peer, options) = (member.peer(), &self.options);
+        let peer = member.peer();
+        let options = &self.options;
+
         let age_ms = now_ms.saturating_sub(contact.base_ms) + EARLY_MS;
         if age_ms >= contact.lapse.0 || now_ms > contact.lapse.1 + LAPSE_MS {
             contact.lapse = (age_ms, now_ms);
         }
         contact.base_ms =
             Some(peer.lease_base_ms()).filter(|ms| *ms > 0).unwrap_or(contact.base_ms);
+
         let was_serving = std::mem::replace(&mut contact.was_serving, member.is_serving);
         let has_ended = was_serving && !member.is_serving;
         let has_failed =
@@ -75,6 +79,7 @@ impl Cluster {
         } else if was_serving {
             contact.release_ms = None;
         }
+
         let replaces_tree = |event: &Event| match event {
             Event::Installing(_) | Event::Abandoned | Event::TruncateRefused => true,
             Event::Truncated(to) => *to < member.tree().last_zxid(),
@@ -87,6 +92,7 @@ impl Cluster {
         if member.is_serving {
             contact.used_observer_master = peer.uses_observer_master();
         }
+
         let server_reasons = [
             (age_ms.max(leaderless_ms) >= sync_limit_ms, "no leader for syncLimit"),
             (contact.release_ms.is_some_and(|at_ms| now_ms >= at_ms), "no leader after a reset"),
@@ -103,17 +109,20 @@ impl Cluster {
             (is_promoted, "its requests went through an observer master"),
             (member.is_read_only(), "read-only mode"),
         ];
+
         for socket in self.sockets.iter_mut().filter(|socket| socket.host == host) {
             let client = &self.clients[socket.client];
             // A client that still waits for its session has a new start when it gets one.
             if !member.keeps_clients && member.is_waiting(socket.front, socket.slot) {
                 continue;
             }
+
             let DisconnectReason { reason, failed_leaders, has_large_request } =
                 &mut socket.disconnect;
             *has_large_request &= client.is_waiting();
             *failed_leaders =
                 if client.is_waiting() { *failed_leaders + usize::from(has_failed) } else { 0 };
+
             let logged_ms = member.tree().session_timeout_ms(client.session);
             let timeout_ms = client.timeout_ms().min(logged_ms.map_or(u64::MAX, |ms| ms as u64));
             let may_upgrade =
@@ -126,10 +135,12 @@ impl Cluster {
                 (has_ended && may_upgrade, "the upgrade of its session is undecided"),
                 (member.is_closing(client.session), "its session is being closed"),
             ];
+
             let found =
                 server_reasons.iter().chain(&connection_reasons).find(|(applies, _)| *applies);
             *reason = reason.or(found.map(|(_, reason)| *reason));
         }
+
         if is_rejoining {
             // The server may forward writes from connections whose end it has not noticed.
             let stale = self
@@ -150,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// Does the same when a server asks for a session for such a connection.
+    /// Like [`Self::note_stale_socket`], when a server resumes a session for such a connection.
     pub(super) fn note_resumption(&mut self, host: usize, session: SessionId) {
         let Some(index) = self.clients.iter().position(|it| it.session == session) else { return };
         let sockets =
@@ -174,6 +185,7 @@ impl Cluster {
         {
             return;
         }
+
         let has_ended = !member.has_session(client.session);
         let Some(reason) =
             socket.disconnect.reason.or(has_ended.then_some("its session has ended"))
@@ -185,6 +197,7 @@ impl Cluster {
                 self.describe_members()
             );
         };
+
         trace!("{host}: disconnects client {}: {reason}", socket.client);
         self.report.disconnects += 1;
     }

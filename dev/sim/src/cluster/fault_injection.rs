@@ -11,6 +11,7 @@ impl Cluster {
             self.is_growing = self.oracle.leaders_established == 0;
             return;
         }
+
         let is_waiting = self
             .hosts
             .iter()
@@ -19,6 +20,7 @@ impl Cluster {
             if !self.fault_random.one_in(self.faults.mean_interval(kind)) {
                 continue;
             }
+
             // The details of a fault do not depend on earlier faults.
             let mut random = Random::new(self.fault_random.bits());
             self.fault_count += 1;
@@ -26,6 +28,7 @@ impl Cluster {
             if self.scenario.skipped_faults.contains(&self.fault_count) || is_waiting {
                 continue;
             }
+
             let host = random.below(self.hosts.len() as u64) as usize;
             if let Some(fault_log) = &self.fault_log {
                 let line = format!("step {}: {name}, member {host}", self.report.steps);
@@ -33,6 +36,7 @@ impl Cluster {
             }
             trace!("{host}: fault: {name}");
             self.report.faults[kind as usize] += 1;
+
             self.inject_fault(kind, host, &mut random);
             self.sample_recovery(&mut random);
         }
@@ -46,7 +50,9 @@ impl Cluster {
                 self.hosts[host].disk.cut_power_before(random.below(60))
             }
             FaultKind::PowerCutAll => {
-                (0..self.hosts.len()).for_each(|host| self.stop_server(host, Some(random.bits())))
+                for host in 0..self.hosts.len() {
+                    self.stop_server(host, Some(random.bits()));
+                }
             }
             FaultKind::Kill => self.stop_server(host, None),
             FaultKind::Pause => {
@@ -95,10 +101,11 @@ impl Cluster {
                         self.hosts[host].power_cut_phases.insert(phase);
                     }
                     // For whichever member comes to it, since truncations are rare.
-                    CrashPoint::AfterTruncation => self
-                        .hosts
-                        .iter_mut()
-                        .for_each(|host| host.cuts_power_after_truncation = true),
+                    CrashPoint::AfterTruncation => {
+                        for host in &mut self.hosts {
+                            host.cuts_power_after_truncation = true;
+                        }
+                    }
                     CrashPoint::Rename(name) => self.hosts[host].disk.cut_power_before_rename(name),
                 }
             }
@@ -114,7 +121,7 @@ impl Cluster {
             }
             FaultKind::StuckRequests => self.begin_stuck_requests(random),
             FaultKind::Reconfig if random.one_in(6) => self.recreate_removed_server(host),
-            // The next client that can sends it.
+            // The request is sent by the next client that can submit one.
             FaultKind::Reconfig => self.pending_reconfig = Some(Random::new(random.bits())),
         }
     }
@@ -138,20 +145,24 @@ impl Cluster {
                 self.now.mono_ms += self.options.tick_ms / 20;
             }
         }
+
         if !self.isolates_next_leader {
             return;
         }
+
         let leads = |host: &Host| {
             host.member.as_ref().is_some_and(|m| m.is_serving && m.peer().role() == Role::Leading)
         };
         let found = (0..self.hosts.len())
             .find(|host| leads(&self.hosts[*host]) && self.oracle.has_nothing_outstanding(*host));
         let Some(host) = found else { return };
+
         self.isolates_next_leader = false;
         for other in 0..self.hosts.len() {
             self.set_partitioned(host, other, true);
             self.set_partitioned(other, host, true);
         }
+
         trace!("{host}: cut off");
         self.hosts[host].paused_until_ms = u64::MAX;
         self.hosts[host].isolated_until_step = self.report.steps + 800;
@@ -161,9 +172,13 @@ impl Cluster {
     /// Lets a client ask for a reconfiguration, in one of the possible forms.
     pub(super) fn submit_reconfig(&mut self, index: usize, random: &mut Random) {
         let config = self.oracle.config().clone();
-        let (mut next, mut joining, mut leaving) = (config.clone(), Vec::new(), Vec::new());
+        let mut next = config.clone();
+        let mut joining = Vec::new();
+        let mut leaving = Vec::new();
         while next == config || next.voters().count() < 2 {
-            (next, joining, leaving) = (config.clone(), Vec::new(), Vec::new());
+            next = config.clone();
+            joining = Vec::new();
+            leaving = Vec::new();
             for _ in 0..if random.one_in(4) { 2 } else { 1 } {
                 let sid = 1 + random.below(self.hosts.len() as u64) as usize;
                 let role =
@@ -178,19 +193,23 @@ impl Cluster {
                 }
             }
         }
+
         // With groups an incremental change is refused, which is tried now and then.
         let is_bulk = random.one_in(3) || (config.is_hierarchical() && !random.one_in(8));
         if is_bulk {
-            (next.groups, next.weights) = Default::default();
+            next.groups.clear();
+            next.weights.clear();
             if random.one_in(3) {
                 next = with_random_groups(&next, random);
             }
         }
+
         let from_version = match random.below(8) {
             0 => config.version.cast_signed() - 1,
             1..4 => config.version.cast_signed(),
             _ => -1,
         };
+
         // A member whose history is gone has no vote, so an operator makes no ensemble that needs
         // it.
         let has_vote = |sid: Sid| {
@@ -200,7 +219,9 @@ impl Cluster {
         if !is_quorum_of(&next, has_vote) {
             return;
         }
-        let (joining, leaving) = (joining.join(","), leaving.join(","));
+
+        let joining = joining.join(",");
+        let leaving = leaving.join(",");
         let now_ms = self.now.mono_ms;
         if is_bulk {
             self.clients[index].reconfigure(
@@ -232,6 +253,7 @@ impl Cluster {
         if !self.is_config_settled(Some(host)) {
             return;
         }
+
         self.stop_server(host, None);
         let disk = layout::empty_disk(has_separate_logs(self.scenario.seed));
         ConfigFiles::write_initial(&disk, &config, has_read_only_files(self.scenario.seed));
@@ -242,6 +264,7 @@ impl Cluster {
             wall_offset_ms: self.hosts[host].wall_offset_ms,
             ..Host::new()
         };
+
         self.oracle.note_recreated(host);
         self.report.recreated_servers += 1;
     }
@@ -253,6 +276,7 @@ impl Cluster {
         if random.one_in(2) {
             self.set_partitioned(to, from, cut);
         }
+
         if random.one_in(4) {
             let all: Vec<(usize, usize)> = self.partitions.keys().copied().collect();
             for (from, to) in all {
@@ -278,6 +302,7 @@ impl Cluster {
         {
             return;
         }
+
         self.stop_server(host, None);
         let disk = &self.hosts[host].disk;
         let listed = layout::data_directories(disk).into_iter().flat_map(|directory| {
@@ -291,6 +316,7 @@ impl Cluster {
         if files.is_empty() {
             return;
         }
+
         let (path, name) = &files[random.below(files.len() as u64) as usize];
         // Two epoch files with the same corruption look like Java's work, and two corrupt bytes in
         // a short log like an unfinished write.
@@ -298,6 +324,7 @@ impl Cluster {
         if self.hosts[host].is_corrupt && is_fatal_twice {
             return;
         }
+
         // Most of a log is padding, so offsets are drawn from its data.
         let used = disk
             .open(path, OpenMode::Read)

@@ -71,10 +71,9 @@ pub(super) fn put_files(
     files: &[(String, Vec<u8>)],
     filter: impl Fn(&str) -> bool,
 ) {
-    files
-        .iter()
-        .filter(|(name, _)| filter(name))
-        .for_each(|(name, bytes)| disk.put(&layout::path_of(disk, name), bytes));
+    for (name, bytes) in files.iter().filter(|(name, _)| filter(name)) {
+        disk.put(&layout::path_of(disk, name), bytes);
+    }
 }
 
 /// The highest epoch that a member has promised to a leader.
@@ -113,6 +112,7 @@ impl Cluster {
         if self.sole_voter == Some(host) && self.options.reconfig_enabled {
             return false;
         }
+
         let has_bad_files =
             |host: &Host| host.has_lost_data || host.is_corrupt || host.has_deleted_files;
         // An emptied member and one without a history would form a new ensemble, since nobody can
@@ -128,6 +128,7 @@ impl Cluster {
                     .as_ref()
                     .is_none_or(|member| member.peer().standing() != Standing::Whole)
         };
+
         let voters = self
             .oracle
             .config()
@@ -139,7 +140,7 @@ impl Cluster {
             && self.has_quorum_without(host)
     }
 
-    /// Returns whether the member was stopped for it.
+    /// Applies a file fault if the ensemble can survive it. Returns whether it stopped the member.
     pub(super) fn replace_files(
         &mut self,
         host: usize,
@@ -152,6 +153,7 @@ impl Cluster {
             self.delete_live_files(host, random);
             return false;
         }
+
         let source = match fault {
             FileFault::Older | FileFault::OlderHistory => {
                 self.hosts[host].archive.as_ref().map(read_files)
@@ -165,7 +167,45 @@ impl Cluster {
             }
         };
         let Some(source) = source else { return false };
-        let is_ready = match fault {
+
+        if !self.can_survive(host, fault, &source) {
+            return false;
+        }
+
+        // The server is stopped before: after a crash it may hold more than it has recorded.
+        let is_written = self.hosts[host].member.as_ref().is_some_and(Member::record_last_commit);
+        if !is_written && matches!(fault, FileFault::OlderHistory | FileFault::WithoutLogs) {
+            return false;
+        }
+        self.stop_server(host, None);
+
+        match fault {
+            FileFault::OlderHistory => {
+                remove_files(&disk, is_log_or_snapshot);
+                put_files(&disk, &source, is_log_or_snapshot);
+            }
+            FileFault::WithoutLogs => remove_files(&disk, |name| name.starts_with("log.")),
+            _ => {
+                remove_files(&disk, |_| true);
+                put_files(&disk, &source, |_| true);
+            }
+        }
+        disk.set_capacity(None);
+
+        let host_state = &mut self.hosts[host];
+        host_state.is_full = false;
+        host_state.has_lost_data = true;
+        host_state.has_foreign_files = fault == FileFault::Foreign;
+        host_state.has_replaced_files = true;
+        host_state.wipe_at_step = self.report.steps + 600;
+        self.oracle.note_files_replaced(host);
+        self.report.file_replacements += 1;
+        true
+    }
+
+    /// Returns whether no acknowledged write is lost if a member's files become `source`.
+    fn can_survive(&self, host: usize, fault: FileFault, source: &[(String, Vec<u8>)]) -> bool {
+        match fault {
             // The member counts as complete and has forgotten promises and writes, so all others
             // must remember them.
             FileFault::Older => self.all_others_are_current(host),
@@ -183,36 +223,7 @@ impl Cluster {
             // epoch, the one that does cannot join.
             FileFault::Emptied | FileFault::FromOtherMember => self.all_others_promised(host),
             _ => true,
-        };
-        if !is_ready {
-            return false;
         }
-        // The server is stopped before: after a crash it may hold more than it has recorded.
-        let is_written = self.hosts[host].member.as_ref().is_some_and(Member::record_last_commit);
-        if !is_written && matches!(fault, FileFault::OlderHistory | FileFault::WithoutLogs) {
-            return false;
-        }
-        self.stop_server(host, None);
-        match fault {
-            FileFault::OlderHistory => {
-                remove_files(&disk, is_log_or_snapshot);
-                put_files(&disk, &source, is_log_or_snapshot);
-            }
-            FileFault::WithoutLogs => remove_files(&disk, |name| name.starts_with("log.")),
-            _ => {
-                remove_files(&disk, |_| true);
-                put_files(&disk, &source, |_| true);
-            }
-        }
-        disk.set_capacity(None);
-        let host_state = &mut self.hosts[host];
-        (host_state.is_full, host_state.has_lost_data, host_state.has_foreign_files) =
-            (false, true, fault == FileFault::Foreign);
-        host_state.has_replaced_files = true;
-        host_state.wipe_at_step = self.report.steps + 600;
-        self.oracle.note_files_replaced(host);
-        self.report.file_replacements += 1;
-        true
     }
 
     /// Deletes files of a running member. It notices at its next check, or at once with a power
@@ -221,6 +232,7 @@ impl Cluster {
         if !self.is_log_committed(host) {
             return;
         }
+
         let deletes_all = random.one_in(2) && self.all_others_promised(host);
         let Host { member: Some(member), disk, has_deleted_files, .. } = &mut self.hosts[host]
         else {
@@ -229,9 +241,11 @@ impl Cluster {
         if !member.record_last_commit() {
             return;
         }
+
         remove_files(disk, |name| deletes_all || is_log_or_snapshot(name));
         member.repairs.is_reported = false;
         *has_deleted_files = true;
+
         if random.one_in(2) {
             disk.cut_power_before(random.below(60));
             member.repair_files();
@@ -295,6 +309,7 @@ impl Cluster {
                 state.archive = Some(state.disk.fork());
             }
         }
+
         for host in 0..self.hosts.len() {
             if self.hosts[host].has_foreign_files
                 && self.report.steps >= self.hosts[host].wipe_at_step
@@ -316,6 +331,7 @@ fn foreign_files(host: usize, random: &mut Random) -> Vec<(String, Vec<u8>)> {
         ..Scenario::new(random.bits())
     });
     other.run_steps(FOREIGN_ENSEMBLE_STEPS);
+
     if other.oracle.has_nonzero_origin() {
         // Without a transaction the files would not identify that ensemble.
         return Vec::new();

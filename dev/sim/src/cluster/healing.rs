@@ -18,8 +18,8 @@ enum WaitOutcome {
 }
 
 impl Cluster {
-    /// Repairs everything, and checks that the ensemble recovers. Returns whether it did, which
-    /// some runs leave open.
+    /// Repairs everything, and checks that the ensemble recovers. Returns false if the run is
+    /// inconclusive, or stuck for a known reason.
     pub(super) fn heal(&mut self) -> bool {
         self.clear_faults();
         let before = self.oracle.acknowledged;
@@ -38,9 +38,13 @@ impl Cluster {
                 )
             }
         }
+
         self.wipe_corrupt_members();
+
         // Without further requests all members have to become equal.
-        self.clients.iter_mut().for_each(|client| client.is_done = true);
+        for client in &mut self.clients {
+            client.is_done = true;
+        }
         let is_equal = |cluster: &Self| {
             let last = cluster.oracle.last_committed();
             let has_all = |host: &Host| {
@@ -64,6 +68,7 @@ impl Cluster {
                 )
             }
         }
+
         self.oracle.assert_converged();
         self.compare_with_model();
         true
@@ -76,25 +81,36 @@ impl Cluster {
         for member in self.hosts.iter_mut().filter_map(|host| host.member.as_mut()) {
             member.reactors().end_overload();
         }
-        (self.pending_reconfig, self.isolates_next_leader, self.oracle_permits) =
-            (None, false, true);
+
+        self.pending_reconfig = None;
+        self.isolates_next_leader = false;
+        self.oracle_permits = true;
+
         self.latency = Latency::default();
         self.partitions.clear();
         for (path, message) in std::mem::take(&mut self.held_back) {
             self.election.entry(path).or_default().send(self.now.mono_ms, self.latency, message);
         }
-        (0..self.hosts.len()).for_each(|host| self.open_election_links(host));
-        (0..self.hosts.len()).for_each(|host| self.set_port_blocked(host, false));
+        for host in 0..self.hosts.len() {
+            self.open_election_links(host);
+        }
+        for host in 0..self.hosts.len() {
+            self.set_port_blocked(host, false);
+        }
+
         for host in &mut self.hosts {
             host.disk.set_capacity(None);
-            (host.is_full, host.pending_disk_fault, host.paused_until_ms, host.slow_until_ms) =
-                (false, None, 0, 0);
+            host.is_full = false;
+            host.pending_disk_fault = None;
+            host.paused_until_ms = 0;
+            host.slow_until_ms = 0;
             host.is_isolated_leader = false;
-            (host.cuts_power_after_truncation, host.power_cut_phases) = (false, BTreeSet::new());
+            host.cuts_power_after_truncation = false;
+            host.power_cut_phases = BTreeSet::new();
         }
     }
 
-    /// Runs at least one step, and on until `is_done`.
+    /// Runs at least one step, and continues until `is_done` or a timeout.
     fn wait_until(&mut self, is_done: impl Fn(&Self) -> bool) -> WaitOutcome {
         let limit_ms = self.now.mono_ms + RECOVERY_MS;
         let mut operator_ms = self.now.mono_ms;
@@ -102,11 +118,13 @@ impl Cluster {
             if self.is_inconclusive {
                 return WaitOutcome::Inconclusive;
             }
+
             self.step();
             if self.now.mono_ms >= operator_ms + OPERATOR_INTERVAL_MS {
                 operator_ms = self.now.mono_ms;
                 self.initialize_waiting_servers();
             }
+
             if is_done(self) {
                 return WaitOutcome::Done;
             }
@@ -180,6 +198,7 @@ impl Cluster {
         if !self.hosts.iter().any(|host| has(host, Standing::Gap)) {
             return;
         }
+
         for host in 0..self.hosts.len() {
             let is_restored = self.is_restored
                 && has(&self.hosts[host], Standing::Gap)
@@ -237,7 +256,9 @@ impl Cluster {
 
     /// Compares the trees of all members, and what clients have observed, with the history.
     pub(super) fn compare_with_model(&mut self) {
-        self.clients.iter_mut().for_each(|client| client.observations.end_watches());
+        for client in &mut self.clients {
+            client.observations.end_watches();
+        }
         let clients: Vec<&Observations> =
             self.clients.iter().map(|client| &client.observations).collect();
         let model = self.oracle.replay(&clients);
@@ -246,6 +267,7 @@ impl Cluster {
                 self.hosts[sid.0 as usize - 1].member.as_ref().expect("all are there").tree(),
             );
         }
+
         self.report.clickhouse_cases = model.clickhouse_cases;
         self.report.reads = clients.iter().map(|observations| observations.reads.len()).sum();
         self.report.checked_watches = clients

@@ -10,7 +10,7 @@ use oxkeeper_zab::lease;
 /// The intervals while only leases run out. Shorter than a twelfth of the shortest timeout, which
 /// is what the margin has to spare.
 const COARSE_INTERVAL_MS: u64 = 70;
-/// A member whose links were reset has let its clients go by then, plus two round trips.
+/// A member whose links were reset has disconnected its clients by then, plus two round trips.
 const DISCONNECT_BOUND_MS: u64 = 2200;
 const BUSY_MS: u64 = 10_000;
 /// Clients with this timeout or more notice no election in one data centre.
@@ -45,9 +45,12 @@ impl Cluster {
             }
             self.clients[index].is_done = true;
         }
+
         self.run_fairly_for(1000 + random.below(3000), COARSE_INTERVAL_MS)?;
+
         let idle_client = |(index, client): (usize, &Client)| {
-            let (host, session) = (self.client_hosts[index], client.session);
+            let host = self.client_hosts[index];
+            let session = client.session;
             let is_global =
                 self.hosts[host].member.as_ref()?.tree().session_timeout_ms(session).is_some();
             let is_holding = is_global && matches!(client.connection, ConnectionState::Up { .. });
@@ -75,6 +78,7 @@ impl Cluster {
         let is_far = random.one_in(4);
         self.latency.delay_ms = if is_far { random.below(200) } else { 0 };
         let idle_clients = self.connect_idle_clients(random)?;
+
         let config = self.oracle.config().clone();
         let draw = |random: &mut Random| loop {
             let drawn: BTreeSet<usize> =
@@ -93,13 +97,16 @@ impl Cluster {
             .find(|drawn| drawn.contains(&leader) && drawn.len() > 1);
         let is_busy = with_leader.is_some();
         let minority = with_leader.unwrap_or_else(|| draw(random));
-        let (is_reset, is_scattered) = (!is_busy && random.one_in(2), !is_busy && random.one_in(3));
+
+        let is_reset = !is_busy && random.one_in(2);
+        let is_scattered = !is_busy && random.one_in(3);
         let used_observer_master: Vec<bool> =
             (0..self.hosts.len()).map(|host| self.uses_observer_master(host)).collect();
         trace!(
             "cut off: {minority:?}, reset {is_reset}, scattered {is_scattered}, {:?}, {idle_clients:?}",
             self.latency
         );
+
         let are_apart = |a: usize, b: usize| {
             minority.contains(&a) != minority.contains(&b)
                 || (is_scattered && minority.contains(&a))
@@ -110,6 +117,7 @@ impl Cluster {
         {
             self.set_partitioned(a, b, true);
         }
+
         let seed = self.scenario.seed;
         if is_reset {
             self.reset_links(|link| are_apart(link.leader.0, link.learner.0));
@@ -122,11 +130,13 @@ impl Cluster {
                 self.describe_members()
             );
         }
+
         let had_links: Vec<bool> = (0..self.hosts.len())
             .map(|host| self.links.values().any(|l| l.learner.0 == host && l.open[1]))
             .collect();
         self.keep_busy(leader, if is_busy { BUSY_MS } else { 0 });
         self.run_fairly_for(DISCONNECT_BOUND_MS + 4 * self.latency.delay_ms, INTERVAL_MS)?;
+
         // After silence, clients stay for as long as they can still fail over.
         let is_released = |host: usize| is_reset && !had_links[host];
         let (lost, stay): (Vec<IdleClient>, Vec<IdleClient>) =
@@ -138,6 +148,7 @@ impl Cluster {
                 self.describe_members()
             );
         }
+
         // Nor does a session last longer than its lease requires.
         let longest_ms = lost
             .iter()
@@ -156,6 +167,7 @@ impl Cluster {
             );
             self.run_fairly_for(COARSE_INTERVAL_MS, COARSE_INTERVAL_MS)?;
         }
+
         // A snapshot ends connections (`clients-never-go-back`), and so does a change of leader
         // behind an observer master (`resubmit-after-uptodate`).
         let options = &self.options;
@@ -186,6 +198,7 @@ impl Cluster {
         const KILOBYTES: u64 = 20;
         let idle_clients = self.connect_idle_clients(random)?;
         let before = self.followed_leaders();
+
         // A leader without progress is left after syncLimit, and PINGs come only twice in a tick.
         let write_ms = 1 + random
             .below((self.sync_limit_ms() / 2).saturating_sub(self.options.tick_ms).clamp(1, 3000));
@@ -202,10 +215,12 @@ impl Cluster {
             _ => self.are_heartbeats_lost = true,
         }
         trace!("burden: {:?}, {idle_clients:?}", self.latency);
+
         let Some((writer, others)) = idle_clients.split_first() else { return Ok(()) };
         self.clients[writer.index].submit_large_write(self.now.mono_ms, (KILOBYTES << 10) as usize);
         self.run_fairly_for(3 * write_ms + 2000, 2 * INTERVAL_MS)?;
         self.assert_same_leaders(&before, "one heavy write");
+
         // A member that is busy answers none of its own clients, who may give up.
         let must_stay_connected = |idle_client: &&IdleClient| {
             idle_client.timeout_ms >= MIN_KEPT_TIMEOUT_MS

@@ -40,6 +40,7 @@ impl PreviousEnsemble {
             starts_empty: true,
             ..Scenario::new(seed)
         });
+
         cluster.run_steps(PREVIOUS_ENSEMBLE_STEPS);
         cluster.heal();
         for index in 0..CLIENTS {
@@ -47,16 +48,23 @@ impl PreviousEnsemble {
             cluster.disconnect_client(index);
             cluster.clients[index].restart(cluster.now.mono_ms);
         }
+
         // All trees are equal, but their logs may still lack something.
         while cluster.hosts[0].member.as_ref().is_none_or(Member::has_work) {
             cluster.step();
         }
         let backup = read_files(&cluster.hosts[0].disk);
         let (committed, origin) = cluster.oracle.history_of(0);
+
         cluster.is_healing = false;
-        cluster.clients.iter_mut().for_each(|client| client.is_done = false);
+        for client in &mut cluster.clients {
+            client.is_done = false;
+        }
         cluster.run_steps(PREVIOUS_ENSEMBLE_STEPS);
-        (0..cluster.hosts.len()).for_each(|host| cluster.stop_server(host, None));
+        for host in 0..cluster.hosts.len() {
+            cluster.stop_server(host, None);
+        }
+
         Self {
             backup,
             committed,
@@ -67,7 +75,7 @@ impl PreviousEnsemble {
 }
 
 impl Cluster {
-    /// Runs so many steps.
+    /// Runs `steps` steps with faults.
     pub(super) fn run_steps(&mut self, steps: usize) {
         for _ in 0..steps {
             self.draw_faults();
@@ -87,6 +95,7 @@ impl Cluster {
             [self.random.below(3) as usize];
         let earlier = PreviousEnsemble::new(self.random.bits());
         trace!("begins: {initial_state:?}, {} transactions", earlier.committed.len());
+
         // Session ids are made from the time, which must continue.
         self.now.wall_ms += 10_000_000_000;
         for (at, host) in self.hosts.iter().enumerate() {
@@ -102,6 +111,7 @@ impl Cluster {
             put_files(&host.disk, &earlier.backup, is_log_or_snapshot);
             self.oracle.note_files_replaced(at);
         }
+
         self.oracle.set_initial_history(earlier.committed, earlier.origin);
         self.is_growing = initial_state == InitialState::Grown;
         self.is_restored = initial_state == InitialState::RestoredWithOldEpochs;

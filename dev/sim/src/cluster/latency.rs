@@ -97,15 +97,16 @@ impl InTransit<Vec<u8>> {
 }
 
 impl Cluster {
-    /// Keeps a member busy with a transaction that it applies. It does nothing else meanwhile, but
-    /// for its heartbeats.
+    /// Keeps a member busy with a transaction that it applies. Meanwhile it only exchanges
+    /// heartbeats.
     pub(super) fn charge_apply_time(&mut self, host: usize, bytes: usize) {
         self.keep_busy(host, self.latency.apply_ms_per_kib * (bytes as u64 >> 10));
     }
 
     /// Keeps a member busy for a time, unless its whole process is paused.
     pub(super) fn keep_busy(&mut self, host: usize, cost_ms: u64) {
-        let (now_ms, host) = (self.now.mono_ms, &mut self.hosts[host]);
+        let now_ms = self.now.mono_ms;
+        let host = &mut self.hosts[host];
         if cost_ms > 0 && host.paused_until_ms <= now_ms.max(host.busy_until_ms) {
             host.busy_until_ms = host.busy_until_ms.max(now_ms) + cost_ms;
             host.paused_until_ms = host.busy_until_ms;
@@ -116,7 +117,8 @@ impl Cluster {
     /// Lets a member answer the heartbeats that have come in, and send those that are due, unless
     /// its whole process is paused.
     pub(super) fn exchange_heartbeats(&mut self, host: usize) {
-        let (now_ms, local_ms) = (self.now.mono_ms, self.local_now(host).mono_ms);
+        let now_ms = self.now.mono_ms;
+        let local_ms = self.local_now(host).mono_ms;
         let Host { member: Some(member), paused_until_ms, busy_until_ms, .. } = &self.hosts[host]
         else {
             return;
@@ -124,6 +126,7 @@ impl Cluster {
         if *paused_until_ms > now_ms.max(*busy_until_ms) {
             return;
         }
+
         let leases = member.peer().leases();
         let mut heartbeats = Vec::new();
         for ((_, from), queue) in self.heartbeats.range_mut((host, 0)..(host + 1, 0)) {
@@ -132,6 +135,7 @@ impl Cluster {
             }
         }
         heartbeats.extend(leases.tick(local_ms));
+
         for heartbeat in heartbeats {
             let to = heartbeat.to().0 as usize - 1;
             let is_reachable = |other: &Host| other.member.is_some() && other.java_mode.is_none();

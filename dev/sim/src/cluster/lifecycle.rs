@@ -24,6 +24,7 @@ impl Cluster {
             self.report.add_member_counts(member);
             self.hosts[host].has_deleted_files &= !member.repairs.is_reported;
         }
+
         if power_cut.is_some() {
             let phase = member.as_ref().map_or("down", |member| member.phase).to_owned();
             *self.report.power_cuts_by_phase.entry(phase).or_default() += 1;
@@ -31,23 +32,33 @@ impl Cluster {
                 *self.report.power_cuts_by_phase.entry(without_zxid(&operation)).or_default() += 1;
             }
         }
-        (self.hosts[host].pending_disk_fault, self.hosts[host].paused_since_ms) = (None, None);
+
+        self.hosts[host].pending_disk_fault = None;
+        self.hosts[host].paused_since_ms = None;
         self.hosts[host].listening_ports.clear();
         self.hosts[host].pending_connects.clear();
         self.hosts[host].disk.crash();
         if let Some(seed) = power_cut {
             self.hosts[host].disk.power_cut(seed);
         }
+
         if let Some(oxkeeper_files) = self.hosts[host].java_mode.take() {
             take_oxkeeper_files(&self.hosts[host].disk);
             put_files(&self.hosts[host].disk, &oxkeeper_files, |_| true);
         }
+
         self.hosts[host].restart_at_ms = self.now.mono_ms + self.random.below(3000);
         self.oracle.note_not_serving(host);
+        self.drop_member_connections(host);
+    }
+
+    /// Drops the messages and links of a process that has exited, and tells the other members.
+    fn drop_member_connections(&mut self, host: usize) {
         self.election.retain(|(from, to), _| *from != host && *to != host);
         self.heartbeats.retain(|(to, from), _| *from != host && *to != host);
         self.held_back.retain(|(from, to), _| *from != host && *to != host);
         self.last_sent.retain(|(from, _), _| *from != host);
+
         let ids: Vec<u64> = self
             .links
             .iter()
@@ -68,6 +79,7 @@ impl Cluster {
                 }
             }
         }
+
         for other in 0..self.hosts.len() {
             if other != host && !self.is_partitioned(host, other) {
                 self.notify_election_link(other, host, false);
@@ -79,36 +91,30 @@ impl Cluster {
         let seed = self.scenario.seed;
         for _ in 0..MAX_FAILED_STARTS {
             if std::mem::take(&mut self.hosts[host].has_deleted_files) {
-                (self.hosts[host].has_lost_data, self.hosts[host].has_replaced_files) =
-                    (true, true);
+                self.hosts[host].has_lost_data = true;
+                self.hosts[host].has_replaced_files = true;
                 self.oracle.note_files_replaced(host);
                 self.report.file_replacements += 1;
             }
+
             if std::mem::take(&mut self.hosts[host].runs_java_next) {
-                self.run_java(host);
-                // Java would not notice what is missing.
-                let is_intact = !(self.hosts[host].has_lost_data || self.hosts[host].is_corrupt);
-                let any_has_foreign_files = self.hosts.iter().any(|host| host.has_foreign_files);
-                if is_intact
-                    && self.faults.mean_interval(FaultKind::FileReplacement) > 0
-                    && self.random.one_in(2)
-                    && !any_has_foreign_files
-                {
-                    self.hosts[host].java_mode = Some(take_oxkeeper_files(&self.hosts[host].disk));
-                    (self.had_java, self.lease_checker.is_disabled) = (true, true);
-                }
+                self.switch_to_java(host);
             }
+
             if self.hosts[host].java_mode.is_some() && self.hosts[host].reload.is_some() {
                 // Java takes over no connections.
                 self.stop_server(host, None);
                 continue;
             }
+
             let handoff = self.handoff_state(host);
             let Host { disk, has_lost_data, has_replaced_files, .. } = &self.hosts[host];
             // An operator who empties a corrupt directory also turns `db.autocreate` off.
-            let (disk, disables_autocreate): (DiskRef, bool) =
-                (mutants::disk(disk), *has_lost_data && !*has_replaced_files);
-            let (now, draw) = (self.local_now(host), self.random.bits());
+            let disables_autocreate = *has_lost_data && !*has_replaced_files;
+            let disk = mutants::disk(disk);
+
+            let now = self.local_now(host);
+            let draw = self.random.bits();
             let silence_ms =
                 if self.hosts[host].java_mode.is_some() { 0 } else { self.options.silence_ms };
             let clickhouse_enabled = self.hosts[host].java_mode.is_none()
@@ -124,11 +130,13 @@ impl Cluster {
                 disables_autocreate,
                 handoff.as_ref(),
             );
+
             if self.hosts[host].disk.interrupted_operation().is_some() {
                 let power_cut = Some(self.random.bits());
                 self.stop_server(host, power_cut);
                 continue;
             }
+
             match started {
                 Ok((member, recovery)) => {
                     let Host { is_corrupt, has_replaced_files, .. } = self.hosts[host];
@@ -136,11 +144,13 @@ impl Cluster {
                         !recovery.has_corrupt_snapshot || is_corrupt || has_replaced_files,
                         "seed {seed}: member {host} has a corrupt snapshot without an injected fault"
                     );
+
                     self.oracle.check_start(host, &recovery);
                     self.hosts[host].member = Some(member);
                     if let Some(state) = &handoff {
                         self.finish_reload(host, state, &recovery.adopted);
                     }
+
                     self.hosts[host].oracle_answer = None;
                     self.report.starts += 1;
                     self.process_outputs(host);
@@ -183,6 +193,24 @@ impl Cluster {
         panic!("seed {seed}: member {host} does not start");
     }
 
+    /// Lets Java run on the files of a member, and sometimes keeps it as the member.
+    fn switch_to_java(&mut self, host: usize) {
+        self.run_java(host);
+
+        // Java would not notice what is missing.
+        let is_intact = !(self.hosts[host].has_lost_data || self.hosts[host].is_corrupt);
+        let any_has_foreign_files = self.hosts.iter().any(|host| host.has_foreign_files);
+        if is_intact
+            && self.faults.mean_interval(FaultKind::FileReplacement) > 0
+            && self.random.one_in(2)
+            && !any_has_foreign_files
+        {
+            self.hosts[host].java_mode = Some(take_oxkeeper_files(&self.hosts[host].disk));
+            self.had_java = true;
+            self.lease_checker.is_disabled = true;
+        }
+    }
+
     /// Returns whether the ensemble has a quorum without a member whose history is gone. During a
     /// reconfiguration two members may be all there are.
     pub(super) fn can_wipe_any_member(&self) -> bool {
@@ -196,13 +224,13 @@ impl Cluster {
         let disk = layout::empty_disk(has_separate_logs(self.scenario.seed));
         ConfigFiles::copy(&self.hosts[host].disk, &disk);
         self.hosts[host].disk = disk;
-        (
-            self.hosts[host].has_replaced_files,
-            self.hosts[host].has_foreign_files,
-            self.hosts[host].java_mode,
-        ) = (false, false, None);
-        (self.hosts[host].is_corrupt, self.hosts[host].has_lost_data, self.hosts[host].is_full) =
-            (false, true, false);
+
+        self.hosts[host].has_replaced_files = false;
+        self.hosts[host].has_foreign_files = false;
+        self.hosts[host].java_mode = None;
+        self.hosts[host].is_corrupt = false;
+        self.hosts[host].has_lost_data = true;
+        self.hosts[host].is_full = false;
         self.oracle.note_wiped(host);
     }
 
@@ -215,17 +243,20 @@ impl Cluster {
         if self.hosts[host].is_corrupt || self.hosts[host].has_lost_data || is_initialized {
             return;
         }
+
         let Ok((mut store, mut tree, recovery)) =
             server_parts::open(&disk, &OpenOptions::default())
         else {
             return;
         };
+
         let seed = self.scenario.seed;
         assert!(
             store.epochs().can_zookeeper_start(recovery.last),
             "seed {seed}: Java does not start on what member {host} has left at {}",
             recovery.last
         );
+
         self.oracle.check_start(host, &recovery);
         // The snapshot may exist although writing it has failed.
         self.oracle.note_java_snapshot(host, recovery.last);

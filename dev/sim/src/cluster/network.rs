@@ -17,6 +17,7 @@ impl Cluster {
         if from == to {
             return;
         }
+
         self.partitions.insert((from, to), cut);
         if cut {
             self.heartbeats.remove(&(to, from));
@@ -50,6 +51,7 @@ impl Cluster {
         for link in self.links.values_mut().filter(|link| is_blocked && link.leader.0 == host) {
             link.stalled = [true; 2];
         }
+
         for from in 0..self.hosts.len() {
             for (link, leader, port) in std::mem::take(&mut self.hosts[from].pending_connects) {
                 self.dial(from, link, leader, port);
@@ -59,7 +61,9 @@ impl Cluster {
 
     pub(super) fn reset_links(&mut self, is_reset: impl Fn(&Link) -> bool) {
         let ids = self.links.iter().filter(|(_, link)| is_reset(link)).map(|(id, _)| *id);
-        ids.collect::<Vec<_>>().into_iter().for_each(|id| self.reset_link(id));
+        for id in ids.collect::<Vec<_>>() {
+            self.reset_link(id);
+        }
     }
 
     /// Resets a link: the last bytes in each direction are lost, and both sides notice.
@@ -103,6 +107,7 @@ impl Cluster {
         if from.is_empty() {
             return;
         }
+
         let from = if self.is_growing {
             from[0]
         } else {
@@ -113,12 +118,14 @@ impl Cluster {
             .get_mut(&(from, to))
             .and_then(|queue| queue.take(now_ms))
             .expect("it has arrived");
+
         if Suspicion::decode(&message).is_some()
             && [from, to].iter().any(|end| self.hosts[*end].java_mode.is_some())
         {
             // Java neither sends nor reads this.
             return;
         }
+
         self.hash_event((from as u64) << 8 | to as u64);
         self.deliver_inputs(to, vec![Input::Notification { from: sid_of(from), message }]);
     }
@@ -135,16 +142,19 @@ impl Cluster {
         if ids.is_empty() {
             return;
         }
+
         let id = ids[self.random.below(ids.len() as u64) as usize];
         let count = 1 + self.random.below(6) as usize;
         let splits = self.random.one_in(4);
         let cut_at = self.random.bits() as usize;
+
         let store = self.hosts[host].member.as_ref().map(|member| member.store().clone());
         let link = self.links.get_mut(&id).expect("found just now");
         let is_leader = link.leader.0 == host;
         let side = usize::from(!is_leader);
         let number = if is_leader { link.leader.1 } else { link.learner.1 };
         let queue = if is_leader { &mut link.to_leader } else { &mut link.to_learner };
+
         let mut arrivals = Vec::new();
         let mut failed = false;
         for _ in 0..count {
@@ -158,9 +168,11 @@ impl Cluster {
                 .feed(&piece, MAX_PACKET_BYTES, store, |arrival| arrivals.push(arrival))
                 .is_err();
         }
+
         if !link.open[side] {
             return;
         }
+
         let endpoints = [link.leader.0, link.learner.0];
         let now = self.local_now(host);
         let involves_java = endpoints.into_iter().any(|end| self.hosts[end].java_mode.is_some());
@@ -168,6 +180,7 @@ impl Cluster {
             // A part of a long packet shows that its sender is alive.
             self.deliver_inputs(host, vec![Input::Progress { link: number }]);
         }
+
         for arrival in arrivals {
             let Some(member) = self.hosts[host].member.as_mut() else { return };
             match arrival {
@@ -192,6 +205,7 @@ impl Cluster {
             }
             self.process_outputs(host);
         }
+
         if failed {
             // The disk has refused the snapshot because of a fault.
             self.reset_link(id);
@@ -236,22 +250,26 @@ impl Cluster {
             PeerStep::Dial { link, leader, port } => self.dial(host, link, leader, port),
             PeerStep::Send { link, packet } => self.send(host, link, &packet),
             PeerStep::Synchronise { link, job } => self.catch_up(host, link, &job),
-            PeerStep::Close { link } => {
-                self.hosts[host].pending_connects.retain(|(dial, ..)| *dial != link);
-                let Some(id) = self.find_link(host, link) else { return };
-                let link = self.links.get_mut(&id).expect("found just now");
-                let side = usize::from(link.learner.0 == host);
-                link.open[side] = false;
-                let (other, number) = if side == 0 { link.learner } else { link.leader };
-                let other_open = link.open[1 - side];
-                let is_blocked = self.hosts[link.leader.0].is_port_blocked;
-                // What was sent before may be lost or arrive.
-                if !other_open || !(is_blocked || self.is_partitioned(host, other)) {
-                    self.links.remove(&id);
-                    if other_open {
-                        self.deliver_inputs(other, vec![Input::LinkDown { link: number }]);
-                    }
-                }
+            PeerStep::Close { link } => self.close_link(host, link),
+        }
+    }
+
+    fn close_link(&mut self, host: usize, link: LinkId) {
+        self.hosts[host].pending_connects.retain(|(dial, ..)| *dial != link);
+
+        let Some(id) = self.find_link(host, link) else { return };
+        let link = self.links.get_mut(&id).expect("found just now");
+        let side = usize::from(link.learner.0 == host);
+        link.open[side] = false;
+        let (other, number) = if side == 0 { link.learner } else { link.leader };
+        let other_open = link.open[1 - side];
+        let is_blocked = self.hosts[link.leader.0].is_port_blocked;
+
+        // What was sent before may be lost or arrive.
+        if !other_open || !(is_blocked || self.is_partitioned(host, other)) {
+            self.links.remove(&id);
+            if other_open {
+                self.deliver_inputs(other, vec![Input::LinkDown { link: number }]);
             }
         }
     }
@@ -261,6 +279,7 @@ impl Cluster {
         if self.hosts[to].is_port_blocked {
             return self.hosts[host].pending_connects.push((link, leader, port));
         }
+
         let is_known =
             self.hosts[host].member.as_ref().is_some_and(|member| member.knows_address(leader));
         let reachable = is_known
@@ -271,6 +290,7 @@ impl Cluster {
         if !reachable {
             return self.deliver_inputs(host, vec![Input::LinkDown { link }]);
         }
+
         let id = self.next_link;
         self.next_link += 1;
         let number = LinkId(id);
@@ -288,6 +308,7 @@ impl Cluster {
                 has_successor: false,
             },
         );
+
         self.deliver_inputs(to, vec![Input::LinkUp { link: number }]);
         self.deliver_inputs(host, vec![Input::LinkUp { link }]);
     }
@@ -297,6 +318,7 @@ impl Cluster {
         self.report.reloads.diff_requests += usize::from(job.wants_diff);
         let member = self.hosts[host].member.as_mut().expect("the member has asked for it");
         let store = member.store().clone();
+
         let mut pieces = Vec::new();
         let mut take = |_| Ok(member.stream_snapshot());
         // The fallback to a snapshot file and its log is also what a leader on 0.2.0 sends.
@@ -306,6 +328,7 @@ impl Cluster {
             pieces.push(piece.to_vec());
             Ok(())
         });
+
         match outcome {
             Ok(SyncOutcome { plan, last }) => {
                 assert_eq!(last, job.through, "nothing is committed while a learner is served");
@@ -348,6 +371,7 @@ impl Cluster {
         if packet.kind == PacketKind::REQUEST {
             self.count_forwarded(host, packet);
         }
+
         if let Some(link) = self.links.values_mut().find(|it| it.leader == (host, link)) {
             let flags = LeaderFlags::decode(packet.data.as_deref());
             link.has_successor |=
@@ -358,9 +382,11 @@ impl Cluster {
                 self.scenario.seed
             );
         }
+
         let mut bytes = Vec::new();
         packet.encode(&mut bytes);
         let is_sent = self.send_bytes(host, link, bytes);
+
         if is_sent && is_session_report(packet) {
             // Reports can be lost with a link. Behind it, a member vouches only for the clients
             // that it has kept.
@@ -371,7 +397,7 @@ impl Cluster {
                 .report(|session| is_serving || self.is_connected(host, session));
             let link = self.links.values_mut().find(|other| other.learner == (host, link));
             if let Some(link) = link {
-                link.activity_reports.push_back(activity_reports.clone());
+                link.activity_reports.push_back(activity_reports);
             }
         }
     }
@@ -388,6 +414,7 @@ impl Cluster {
         else {
             return;
         };
+
         if body.windows(5).any(|bytes| bytes == [crate::client::NUMBERED_DATA_PREFIX, 0, 0, 0, 0]) {
             let role_ids = self.forwarded.entry((session.0, body)).or_default();
             role_ids.retain(|role_id| !self.transferred.contains(role_id));
@@ -406,6 +433,7 @@ impl Cluster {
         {
             return;
         }
+
         let running_ms = self.running_ms(host);
         for (session, timeout_ms) in decode_touched(packet.data.as_ref()) {
             self.hosts[host].timeout_checker.extend_deadline(
@@ -417,6 +445,7 @@ impl Cluster {
                 self.note_resumption(link.learner.0, session);
             }
         }
+
         if is_session_report(packet)
             && let Some(activity_reports) =
                 self.links.get_mut(&id).and_then(|link| link.activity_reports.pop_front())
@@ -436,6 +465,7 @@ impl Cluster {
         let link = &self.links[&id];
         let to_leader = link.learner == (host, number);
         let other = if to_leader { link.leader.0 } else { link.learner.0 };
+
         let is_partitioned = self.is_partitioned(host, other);
         let Some(sent_ms) =
             (if is_partitioned { self.retransmit_at_ms } else { Some(self.now.mono_ms) })
@@ -445,6 +475,7 @@ impl Cluster {
                 true;
             return false;
         };
+
         let link = self.links.get_mut(&id).expect("found just now");
         let (queue, stalled) = if to_leader {
             (&mut link.to_leader, link.stalled[0])
@@ -467,6 +498,7 @@ fn is_session_report(packet: &Packet) -> bool {
 
 /// Removes from a packet what Java does not send or read.
 fn strip_extensions(mut packet: Packet, is_from_learner: bool) -> Packet {
+    // The length of the data that Java has in such a packet.
     let length = match packet.kind {
         PacketKind::PING if !is_from_learner => 0,
         PacketKind::FOLLOWERINFO | PacketKind::OBSERVERINFO => 20,

@@ -7,8 +7,7 @@ use oxkeeper_zab::AfterTransfer;
 
 /// The length of an interval while times are measured.
 pub(super) const INTERVAL_MS: u64 = 10;
-/// The intervals in which the ensemble only waits. A shorter one than the standstill that members
-/// notice.
+/// The interval while the ensemble only waits. It is too short for members to notice as a pause.
 pub(super) const WAITING_INTERVAL_MS: u64 = 200;
 /// After so long without an election, silence is tolerated for the shortest time again.
 pub(super) const SETTLE_MS: u64 = 61_000;
@@ -91,31 +90,37 @@ impl Cluster {
         random: &mut Random,
     ) -> Result<(), Aborted> {
         let Some(mut leader) = self.stable_leader() else { return Ok(()) };
+
         // What the clients have observed is accounted for. New ones take their places.
         for index in 0..CLIENTS {
             self.disconnect_client(index);
             self.clients[index].restart(self.now.mono_ms);
         }
+
         let version = self.oracle.config().version;
         if self.last_transfer_step + TRANSFER_STEPS > self.report.steps {
-            // The one who is to lead may not have asked yet.
+            // The requested successor may not have asked for the leadership yet.
             self.run_fairly_for(SETTLE_MS, WAITING_INTERVAL_MS)?;
             leader = self.stable_leader().ok_or(Aborted)?;
         }
+
         if self.scenario.seed.is_multiple_of(2) {
             self.firewall.install(self.now.mono_ms);
         }
+
         // A member may first have to notice that its link has died before, and find the leader
         // again.
         let mut role_count = None;
         while role_count.replace(self.role_count) != Some(self.role_count) {
             self.run_fairly_for(SETTLE_MS, WAITING_INTERVAL_MS)?;
         }
+
         if self.oracle.config().version != version {
             // The last change of the ensemble was still on its way, and may have taken the leader
             // out.
             return Err(Aborted);
         }
+
         // A session may have ended, or an observer have come back. The leader stays.
         assert_eq!(
             self.stable_leader(),
@@ -125,12 +130,29 @@ impl Cluster {
             self.describe_members()
         );
         self.assert_all_leased(leader);
+
         if self.scenario.reloads && !self.reload_random.one_in(4) {
             trace!("quiet time: reloads, {leader} leads");
             return self.check_rolling_reload(random);
         }
+
         trace!("quiet time: {experiment:?}, {leader} leads");
         self.report.experiments[experiment as usize] += 1;
+        self.check_experiment(experiment, leader, random)?;
+
+        // These two leave no fault behind.
+        if matches!(experiment, Experiment::Pause | Experiment::PauseAll) {
+            self.check_observer_restarts(leader)?;
+        }
+        Ok(())
+    }
+
+    fn check_experiment(
+        &mut self,
+        experiment: Experiment,
+        leader: usize,
+        random: &mut Random,
+    ) -> Result<(), Aborted> {
         let before = self.followed_leaders();
         match experiment {
             Experiment::Pause => {
@@ -187,26 +209,25 @@ impl Cluster {
             Experiment::SlowLinks => self.check_sudden_delay(random)?,
             Experiment::RepeatedTransfers => self.check_repeated_transfers(leader, random)?,
         }
-
-        // These two leave no fault behind.
-        if matches!(experiment, Experiment::Pause | Experiment::PauseAll) {
-            self.check_observer_restarts(leader)?;
-        }
         Ok(())
     }
 
     fn check_transfer(&mut self, leader: usize, random: &mut Random) -> Result<(), Aborted> {
-        self.clients.iter_mut().for_each(|client| client.is_done = false);
+        for client in &mut self.clients {
+            client.is_done = false;
+        }
         for _ in 0..100 {
             self.submit_writes();
             self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
         }
+
         self.await_answers()?;
         let before = self.oracle.unacknowledged_commits();
         for _ in 0..1 + random.below(5) {
             self.submit_writes();
             self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
         }
+
         // These are on their way when the leader is told.
         self.submit_writes();
         let departure = if random.one_in(2) { AfterTransfer::Follow } else { AfterTransfer::Stop };
@@ -215,9 +236,11 @@ impl Cluster {
         if departure == AfterTransfer::Stop {
             self.stop_server(leader, None);
         }
+
         // Where the others elect before they hear of the chosen one, a leader that stays may win.
         let excluded = (departure == AfterTransfer::Stop).then_some(leader);
         self.assert_successor(excluded, "the leader has handed over");
+
         self.await_answers()?;
         if self.options.observer_masters || self.options.local_sessions != LocalSessions::Off {
             // A follower closes the links of the observers that it feeds, and loses what is on its
@@ -240,6 +263,7 @@ impl Cluster {
         let serves = |sid: &Sid| {
             self.hosts[sid.0 as usize - 1].member.as_ref().is_some_and(|member| member.is_serving)
         };
+
         let is_oxkeeper = self.hosts.iter().all(|host| host.java_mode.is_none() && !host.is_full);
         // An epoch whose counter ends early ends with an election.
         let is_oxkeeper =
@@ -248,6 +272,7 @@ impl Cluster {
             && is_oxkeeper
             && self.sync_limit_ms() >= FAILOVER_BOUND_MS
             && tolerates_any_voter_failure(config);
+
         let leads = |host: &Host| {
             host.member
                 .as_ref()
@@ -256,10 +281,11 @@ impl Cluster {
         let leader = self.hosts.iter().position(leads);
         let epoch =
             |host: usize| self.hosts[host].member.as_ref().map(|member| member.peer().epoch());
+
         // A new leader may have a quorum, and the last one has not heard of it yet.
         let follows =
             |leader: usize, sid: &Sid| serves(sid) && epoch(sid.0 as usize - 1) == epoch(leader);
-        // One that the last change takes out is about to leave.
+        // A leader that the last reconfiguration has removed is about to leave.
         leader.filter(|leader| {
             is_possible
                 && self.is_voter(*leader)
@@ -338,19 +364,24 @@ impl Cluster {
         self.hosts[host].paused_since_ms = Some(self.now.mono_ms);
     }
 
-    /// Lets so much time pass, in intervals in which all members do all their work.
+    /// Lets `ms` pass, in intervals in which all members do all their work.
     pub(super) fn run_fairly_for(&mut self, ms: u64, interval_ms: u64) -> Result<(), Aborted> {
         let end_ms = self.now.mono_ms + ms;
         while self.now.mono_ms < end_ms {
             self.advance_clock(interval_ms);
+
             // Twice, so that an answer takes no longer than the links make it.
-            (0..2 * self.hosts.len())
-                .for_each(|host| self.exchange_heartbeats(host % self.hosts.len()));
+            for host in 0..2 * self.hosts.len() {
+                self.exchange_heartbeats(host % self.hosts.len());
+            }
             for host in 0..self.hosts.len() {
                 self.run_until_idle(host)?;
             }
+
             self.tick_clients();
-            (0..CLIENTS).for_each(|index| self.deliver_requests(index));
+            for index in 0..CLIENTS {
+                self.deliver_requests(index);
+            }
             self.drain_closed_sockets();
         }
         Ok(())
@@ -363,15 +394,20 @@ impl Cluster {
         {
             return Ok(());
         }
+
         self.end_pause(host);
         for _ in 0..MAX_TURNS {
             self.deliver_election(host);
             self.deliver_packets(host);
+
             let now = self.local_now(host);
             let Some(member) = self.hosts[host].member.as_mut() else { return Err(Aborted) };
             let outcome = member.run_log_thread(now);
-            (0..member.reactors().count()).for_each(|front| member.drain(now, front));
+            for front in 0..member.reactors().count() {
+                member.drain(now, front);
+            }
             self.process_outputs(host);
+
             let is_aborted =
                 outcome.is_err() || self.hosts[host].disk.interrupted_operation().is_some();
             if is_aborted {
@@ -382,6 +418,7 @@ impl Cluster {
                 break;
             }
         }
+
         let now = self.local_now(host);
         if let Some(member) = self.hosts[host].member.as_mut() {
             member.tick(now);

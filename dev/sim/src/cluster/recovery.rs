@@ -26,6 +26,7 @@ impl Cluster {
         {
             return;
         }
+
         // As in ZooKeeper, a link that stalls in its handshake is noticed only after initLimit.
         let is_joining = |link: &Link| {
             let member = self.hosts[link.learner.0].member.as_ref();
@@ -36,6 +37,7 @@ impl Cluster {
         // Each broken path can make another winner unreachable.
         let elections_ms = ELECTIONS_MS * (1 + self.broken_paths());
         let bound_ms = u64::from(limit + 2) * tick_ms + elections_ms;
+
         trace!("recovery within {bound_ms} ms from {}", self.now.mono_ms);
         let outcome = self.await_commits(bound_ms, INTERVAL_MS, "a fault");
         self.report.recoveries += usize::from(outcome.is_ok());
@@ -63,6 +65,7 @@ impl Cluster {
                 Some(_) => {}
                 None => awaited = None,
             }
+
             assert!(
                 self.now.mono_ms < limit_ms,
                 "seed {}: a connected quorum commits nothing {bound_ms} ms after {cause}: {}; cut \
@@ -74,6 +77,7 @@ impl Cluster {
                     .filter_map(|(path, is_partitioned)| is_partitioned.then_some(path))
                     .collect::<Vec<_>>(),
             );
+
             let proposed = self.last_proposal_of_paused_leader();
             self.run_fairly_for(interval_ms, interval_ms)?;
             // A paused member runs for an instant when one of its links closes. If it proposes
@@ -108,6 +112,7 @@ impl Cluster {
                     .values()
                     .any(|l| (l.leader.0, l.learner.0) == (leader, host) && works(l))
         };
+
         let peer = self.hosts[leader].member.as_ref().map(Member::peer);
         serves(leader)
             && peer.is_some_and(|peer| {
@@ -154,6 +159,7 @@ impl Cluster {
                 || host.reload.is_some()
                 || host.member.as_ref().is_some_and(is_unsettled)
         };
+
         let is_healthy = |host: &Host| {
             host.member.is_some()
                 && host.paused_until_ms <= self.now.mono_ms.max(host.busy_until_ms)
@@ -164,6 +170,7 @@ impl Cluster {
             hosts().all(|a| is_healthy(&self.hosts[a]) && hosts().all(|b| self.are_connected(a, b)))
                 && is_quorum_of(config, |sid| set & 1 << (sid.0 - 1) != 0)
         };
+
         !self.hosts.iter().any(may_block) && (1..1 << self.hosts.len()).any(is_quorum)
     }
 }

@@ -14,7 +14,7 @@ use oxkeeper_zab::AfterTransfer;
 
 /// The mean number of steps between two reloads.
 const STEPS_BETWEEN: u64 = 100;
-/// A member that has not quiesced in so many steps continues.
+/// A reload is aborted if the member has not quiesced within this many steps.
 const TIMEOUT_STEPS: usize = 300;
 /// In the quiet phase a member transfers leadership, quiesces and rejoins within this time each.
 const QUIET_BOUND_MS: u64 = 1000;
@@ -53,6 +53,7 @@ impl Cluster {
         if !self.scenario.reloads || self.is_growing || !self.reload_random.one_in(STEPS_BETWEEN) {
             return;
         }
+
         // Mostly the member of a connected client, since one without clients has little to lose.
         let first = self.reload_random.below(CLIENTS as u64) as usize;
         let mut clients = (first..first + CLIENTS).map(|index| index % CLIENTS);
@@ -63,6 +64,7 @@ impl Cluster {
             Some(index) => self.client_hosts[index],
             None => return,
         };
+
         if !self.is_running(host) || self.hosts[host].java_mode.is_some() {
             return;
         }
@@ -130,7 +132,9 @@ impl Cluster {
     fn abort_reload(&mut self, host: usize) {
         trace!("{host}: goes on without a reload");
         self.hosts[host].reload = None;
-        self.hosts[host].member.iter_mut().for_each(|member| member.reactors().quiesce(false));
+        if let Some(member) = &mut self.hosts[host].member {
+            member.reactors().quiesce(false);
+        }
         self.report.reloads.refused += 1;
     }
 
@@ -138,7 +142,10 @@ impl Cluster {
     fn try_exec(&mut self, host: usize, skips_log_flush: bool) -> bool {
         let now = self.local_now(host);
         let Some(member) = self.hosts[host].member.as_mut() else { return false };
-        (0..member.reactors().count()).for_each(|front| member.drain(now, front));
+        for front in 0..member.reactors().count() {
+            member.drain(now, front);
+        }
+
         // Bytes for clients may be left. Everything else has to reach the simulator first.
         let is_idle = member.events.is_empty()
             && member.peer_steps.is_empty()
@@ -148,6 +155,7 @@ impl Cluster {
             return false;
         };
         trace!("{host}: is reloaded: {state:?}");
+
         let idle_client = |index: usize| {
             let (session, timeout_ms, _) =
                 self.global_session(index).filter(|_| self.client_hosts[index] == host)?;
@@ -156,12 +164,14 @@ impl Cluster {
         let idle_clients = (0..CLIENTS).filter_map(idle_client).collect();
         let deadlines: Vec<_> =
             state.connections.iter().map(|it| (old_slot(it), it.deadline_ms)).collect();
+
         self.end_process(host, None);
         for place in self.socket_slots(host) {
             if !deadlines.iter().any(|(carried, _)| *carried == place) {
                 self.close_from_server(host, place.0, place.1);
             }
         }
+
         let handoff = Handoff { bytes: state.encode(), deadlines, idle_clients };
         self.hosts[host].reload = Some(Reload::Loading(handoff));
         true
@@ -171,13 +181,16 @@ impl Cluster {
     /// asking.
     fn enforce_deadlines(&mut self, host: usize) {
         let Some(Reload::Loading(handoff)) = &self.hosts[host].reload else { return };
-        let (now_ms, idle_clients) = (self.local_now(host).mono_ms, handoff.idle_clients.clone());
+        let now_ms = self.local_now(host).mono_ms;
+        let idle_clients = handoff.idle_clients.clone();
+
         let due = handoff.deadlines.iter().filter(|(_, deadline_ms)| *deadline_ms <= now_ms);
         for (front, slot) in due.map(|(place, _)| *place).collect::<Vec<_>>() {
             self.report.reloads.missed_deadlines +=
                 usize::from(self.socket_slots(host).contains(&(front, slot)));
             self.close_from_server(host, front, slot);
         }
+
         for (index, session, timeout_ms) in idle_clients {
             let is_same =
                 self.client_hosts[index] == host && self.clients[index].session.0 == session;
@@ -189,6 +202,7 @@ impl Cluster {
                 timeout_ms,
                 timing,
             );
+
             if self.clients[index].can_submit() && self.reload_random.one_in(100) {
                 let max_seen_zxid = self.oracle.max_seen_zxid;
                 self.clients[index].submit_random_request(
@@ -213,7 +227,10 @@ impl Cluster {
     /// Gives the sockets to the new process, which has these ids for them.
     pub(super) fn finish_reload(&mut self, host: usize, state: &State, ids: &[Option<ConnId>]) {
         self.hosts[host].reload = None;
-        (0..CLIENTS).for_each(|index| self.propagate_client_close(index));
+        for index in 0..CLIENTS {
+            self.propagate_client_close(index);
+        }
+
         let mut moves = Vec::new();
         for (connection, id) in state.connections.iter().zip(ids) {
             match id {
@@ -222,6 +239,7 @@ impl Cluster {
             }
         }
         self.move_sockets(host, &moves);
+
         let has_session = |(.., it): &&(_, _, &Connection)| it.session != SessionId::NONE;
         let counts = &mut self.report.reloads;
         counts.completed += 1;
@@ -243,6 +261,7 @@ impl Cluster {
         if random.one_in(3) {
             return self.check_reload_in_partition(&idle_clients, random);
         }
+
         for sid in self.oracle.config().members.keys().copied().collect::<Vec<_>>() {
             let host = sid.0 as usize - 1;
             self.load_for(QUIET_BOUND_MS / 2, random, &mut Vec::new())?;
@@ -254,9 +273,13 @@ impl Cluster {
             self.reload_under_load(host, random, &mut watched)?;
             self.report.reloads.undisturbed_clients += watched.len();
         }
+
         self.await_answers()?;
         self.run_fairly_for(QUIET_BOUND_MS, INTERVAL_MS)?;
-        self.clients.iter_mut().for_each(|client| client.observations.end_watches());
+
+        for client in &mut self.clients {
+            client.observations.end_watches();
+        }
         let clients: Vec<&Observations> =
             self.clients.iter().map(|client| &client.observations).collect();
         self.oracle.replay(&clients);
@@ -287,12 +310,15 @@ impl Cluster {
         };
         self.transfer_before_reload(host);
         self.load_until("serves after its hand-over", random, watched, serves)?;
+
         let member = self.hosts[host].member.as_ref().ok_or(Aborted)?;
         // The server refuses a reload that it expects to take longer.
         let pause_ms = random.below(member.tolerance_ms().unwrap_or(QUIET_BOUND_MS) / 2);
+
         self.begin_reload(host);
         self.load_until("comes to rest", random, watched, |it| it.try_exec(host, false))?;
         self.load_for(pause_ms, random, watched)?;
+
         self.start_if_healthy(host)?;
         self.load_until("has rejoined", random, watched, serves)?;
         self.load_for(QUIET_BOUND_MS / 10, random, watched)
@@ -310,9 +336,11 @@ impl Cluster {
         else {
             return Ok(());
         };
+
         let host = idle_client.host;
         self.begin_reload(host);
         self.load_until("comes to rest", random, &mut Vec::new(), |it| it.try_exec(host, false))?;
+
         for other in 0..self.hosts.len() {
             self.set_partitioned(host, other, true);
             self.set_partitioned(other, host, true);
@@ -321,6 +349,7 @@ impl Cluster {
             self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
             self.enforce_deadlines(host);
         }
+
         self.start_if_healthy(host)?;
         self.run_fairly_for(
             lease::expiry_ms(idle_client.timeout_ms) + 3 * self.options.tick_ms,
@@ -384,8 +413,12 @@ impl Cluster {
                 }
                 client.is_done = true;
             }
+
             self.run_fairly_for(INTERVAL_MS, INTERVAL_MS)?;
-            (0..self.hosts.len()).for_each(|host| self.enforce_deadlines(host));
+            for host in 0..self.hosts.len() {
+                self.enforce_deadlines(host);
+            }
+
             watched.retain(|idle_client| {
                 self.clients[idle_client.index].session.0 == idle_client.session
             });

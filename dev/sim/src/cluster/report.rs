@@ -63,8 +63,7 @@ pub struct ClusterReport {
     pub resubmitted_requests: usize,
     /// Requests that have waited for their turn in a core.
     pub delayed_requests: usize,
-    /// Observations after the recovery: a pause, a standstill, a bad link, a silent leader, a
-    /// leadership transfer.
+    /// The experiments of the quiet phase, counted by kind.
     pub experiments: [usize; 12],
     /// Recoveries from faults whose time was checked.
     pub recoveries: usize,
@@ -133,7 +132,9 @@ impl std::ops::AddAssign for ClusterReport {
         self.learners_synced += other.learners_synced;
         self.observer_master_syncs += other.observer_master_syncs;
         self.starts += other.starts;
-        self.faults.iter_mut().zip(other.faults).for_each(|(sum, more)| *sum += more);
+        for (sum, more) in self.faults.iter_mut().zip(other.faults) {
+            *sum += more;
+        }
         self.log_failures += other.log_failures;
         self.refused_starts += other.refused_starts;
         for (phase, count) in other.power_cuts_by_phase {
@@ -163,7 +164,9 @@ impl std::ops::AddAssign for ClusterReport {
         self.disconnects += other.disconnects;
         self.evictions += other.evictions;
         self.throttled_disconnects += other.throttled_disconnects;
-        self.experiments.iter_mut().zip(other.experiments).for_each(|(sum, more)| *sum += more);
+        for (sum, more) in self.experiments.iter_mut().zip(other.experiments) {
+            *sum += more;
+        }
         self.trace = self.trace.rotate_left(7) ^ other.trace;
     }
 }
@@ -238,6 +241,7 @@ impl ClusterReport {
             ("failed logs", self.log_failures as u64),
             ("refused to start", self.refused_starts as u64),
         ];
+
         let numbers = numbers.map(|(name, number)| (name.to_owned(), number));
         let faults = FaultKind::ALL
             .iter()
@@ -249,6 +253,7 @@ impl ClusterReport {
             .map(|(phase, count)| (format!("power gone: {phase}"), *count as u64));
         let clickhouse_cases =
             self.clickhouse_cases.rows().map(|(case, n)| (format!("dialect: {case}"), n as u64));
+
         numbers.into_iter().chain(clickhouse_cases).chain(faults).chain(phases).collect()
     }
 }

@@ -52,6 +52,7 @@ impl Scaling {
     pub fn run(seed: u64) -> usize {
         let mut scaling = Self::new(seed);
         scaling.roll_out();
+
         let is_orderly = seed.is_multiple_of(3);
         for _ in 0..CHANGES {
             // Without the signal, a step to one server looks like a full shutdown.
@@ -60,6 +61,7 @@ impl Scaling {
             trace!("wanted size {}", scaling.size);
             if is_orderly { scaling.roll_out() } else { scaling.churn() }
         }
+
         if !is_orderly {
             scaling.cluster.clear_faults();
             scaling.size = MAX_PODS;
@@ -73,6 +75,7 @@ impl Scaling {
         // Mostly small, so that empty servers can be a majority of the next size.
         let size =
             1 + random.below(if seed.is_multiple_of(4) { MAX_PODS as u64 } else { 3 }) as usize;
+
         let mut cluster = Cluster::from_scenario(Scenario {
             faults: Some(ClusterFaults::default()),
             kills_snapshot_senders: false,
@@ -97,7 +100,9 @@ impl Scaling {
         // The first of two voters may continue alone.
         cluster.oracle =
             ClusterOracle::new(MAX_PODS, config_of_size(size), Some(Sid(1)), Zxid::ZERO, u32::MAX);
-        (cluster.oracle_voter, cluster.disks_fail) = (None, true);
+        cluster.oracle_voter = None;
+        cluster.disks_fail = true;
+
         cluster.clear_faults();
         Self { cluster, pods: Default::default(), size, has_signal: random.one_in(2), random }
     }
@@ -109,15 +114,20 @@ impl Scaling {
         if self.has_signal {
             self.run_until("the signal has no effect", |it| voters(it) <= size);
         }
-        (size..MAX_PODS).for_each(|host| self.terminate(host));
+
+        for host in size..MAX_PODS {
+            self.terminate(host);
+        }
         for host in (0..size).rev() {
-            let (version, was_complete) =
-                (self.cluster.oracle.config().version, voters(self) == size);
+            let version = self.cluster.oracle.config().version;
+            let was_complete = voters(self) == size;
             if self.pods[host].as_ref().is_some_and(|pod| pod.listed != size) {
                 self.terminate(host);
             }
             self.run_until("a pod does not become ready", |it| {
-                (0..size).for_each(|host| it.create(host));
+                for host in 0..size {
+                    it.create(host);
+                }
                 it.is_ready(host)
             });
             let is_unchanged = self.cluster.oracle.config().version == version || version == 0;
@@ -126,6 +136,7 @@ impl Scaling {
                 "the restart of pod {host} has changed the voters"
             );
         }
+
         let before = self.cluster.oracle.acknowledged;
         self.run_until("the change does not complete", |it| {
             it.cluster.oracle.config().members == config_of_size(size).members
@@ -140,6 +151,7 @@ impl Scaling {
         // New pods often cannot reach the old ones at first, because of DNS or network policies.
         let is_partitioned = self.random.one_in(2);
         self.partition(if is_partitioned { self.pods.iter().flatten().count() } else { 0 });
+
         for _ in 0..500 + self.random.below(5000) {
             let host = self.random.below(MAX_PODS as u64) as usize;
             let is_outdated = self.pods[host].as_ref().is_some_and(|pod| pod.listed != self.size);
@@ -156,12 +168,14 @@ impl Scaling {
                 54..90 if self.pods[host].is_none() => self.delete_volume(host),
                 _ => {}
             }
+
             // Chance alone would seldom hit the short time between proposal and commit.
             if self.cluster.may_be_stuck() && self.random.one_in(500) {
                 self.cluster.inject_fault(FaultKind::PowerCutAll, host, &mut self.random);
             }
             self.step();
         }
+
         self.cluster.fault_count += 1;
     }
 
@@ -187,6 +201,7 @@ impl Scaling {
                     && known.iter().all(|it| it.version == config.version)
             })
         };
+
         let is_other = |sid: Sid| sid != sid_of(host);
         if host > 0
             && is_quorum_of(config, is_other)
@@ -220,7 +235,9 @@ impl Scaling {
     fn terminate(&mut self, host: usize) {
         let Some(pod) = &mut self.pods[host] else { return };
         pod.is_terminating = true;
-        pod.membership.iter_mut().for_each(|it| it.stop(self.cluster.now.mono_ms));
+        if let Some(membership) = &mut pod.membership {
+            membership.stop(self.cluster.now.mono_ms);
+        }
     }
 
     fn is_ready(&self, host: usize) -> bool {
@@ -264,19 +281,24 @@ impl Scaling {
             self.pods[host].take_if(|pod| pod.is_terminating);
             return;
         };
+
         let membership = pod
             .membership
             .get_or_insert_with(|| Membership::new(sid_of(host), config_of_size(pod.listed)));
         if now_ms < pod.next_step_ms {
             return;
         }
+
         pod.next_step_ms = now_ms + self.random.below(200);
         if pod.is_terminating {
             membership.stop(now_ms);
         } else if self.has_signal && self.random.one_in(4) {
             pod.signal = Some(self.size);
         }
-        pod.signal.into_iter().for_each(|size| membership.set_wanted_size(size));
+        if let Some(size) = pod.signal {
+            membership.set_wanted_size(size);
+        }
+
         let view = member.peer().membership_view();
         let mut action = membership.step(now_ms, &view, None);
         if let Action::Poll { servers, .. } = &action {
@@ -316,7 +338,8 @@ impl Scaling {
                     matches!(client.connection, ConnectionState::Up { .. }) && client.can_submit()
                 };
                 let Some(index) = (first..CLIENTS).chain(0..first).find(can_submit) else { return };
-                let (now_ms, version) = (cluster.now.mono_ms, next.version.cast_signed());
+                let now_ms = cluster.now.mono_ms;
+                let version = next.version.cast_signed();
                 cluster.clients[index].reconfigure(
                     now_ms,
                     None,

@@ -18,6 +18,7 @@ impl Cluster {
         if !serves || !is_leader {
             return;
         }
+
         let LoggedTxn { header, txn, .. } = LoggedTxn::read(payload).expect("a transaction");
         match txn {
             Txn::CreateSession(created) => {
@@ -63,7 +64,8 @@ impl Cluster {
 
     /// Checks that a leader which has just looked at the clock has ended all silent sessions.
     pub(super) fn check_silent_sessions(&mut self, host: usize) {
-        let (running_ms, now) = (self.running_ms(host), self.local_now(host));
+        let running_ms = self.running_ms(host);
+        let now = self.local_now(host);
         // A new leader waits for the leases of short sessions, and for observers that take none.
         let unleased_ms = if self.had_java {
             u64::from(self.options.sync_limit) * self.options.tick_ms
@@ -73,6 +75,7 @@ impl Cluster {
         let Host { member: Some(member), timeout_checker, .. } = &mut self.hosts[host] else {
             return;
         };
+
         // A session that a client asks for is touched when it is let in, which may wait for a
         // leader or for earlier writes.
         for client in self
@@ -82,14 +85,17 @@ impl Cluster {
         {
             timeout_checker.extend_deadline(client.session.0, running_ms, client.timeout_ms());
         }
+
         if !member.is_serving || member.peer().role() != Role::Leading {
             return;
         }
+
         // A leader that transfers leadership leaves the expiry to the next one.
         timeout_checker.note_transfer(running_ms, member.peer().is_transferring_leadership());
         if member.peer().is_transferring_leadership() {
             return;
         }
+
         // `no-expiry-without-quorum`: timeouts may begin again when a quorum is back.
         let base_ms = member.peer().lease_base_ms();
         let lacked_quorum = timeout_checker.note_lease(now.mono_ms, base_ms, member.ticked_base_ms);

@@ -54,6 +54,7 @@ impl Cluster {
         if has_oracle {
             members = 2;
         }
+
         // In some runs followers feed the observers.
         let observer_masters = random.one_in(6);
         let observers = if observer_masters {
@@ -65,6 +66,7 @@ impl Cluster {
         // Servers that may join later.
         let spares = if reconfig_enabled { 2 } else { 0 };
         let total = members + observers + spares;
+
         let role =
             |sid: usize| if sid > members { MemberRole::Observer } else { MemberRole::Participant };
         let mut config =
@@ -72,6 +74,7 @@ impl Cluster {
         if random.one_in(5) && !has_oracle {
             config = with_random_groups(&config, &mut random);
         }
+
         // The oracle always chooses the same server, since the other does not know what that one
         // has decided alone.
         let oracle_voter = has_oracle.then(|| random.below(2) as usize);
@@ -79,6 +82,7 @@ impl Cluster {
             // A member whose history is gone has no vote.
             faults.0[FaultKind::Corruption as usize] = 0;
         }
+
         let mut options = draw_options(&mut random, reconfig_enabled, observer_masters);
         if keeps_clients(scenario.seed) {
             options.keep_clients_ms = options.tick_ms * u64::from(options.sync_limit);
@@ -87,15 +91,18 @@ impl Cluster {
             options.silence_ms = 0;
         }
         options.slices = server_parts::draw_slices(scenario.seed);
+
         let mut lease_checker = LeaseChecker::default();
         lease_checker.is_disabled = options.silence_ms == 0 || has_oracle;
         let latency = Latency::draw(scenario.seed);
+
         // Truncations are rare, so in some runs the power fails after the first one of each member.
         let cuts_power_after_truncation =
             faults.mean_interval(FaultKind::PowerCutAtPoint) > 0 && random.one_in(2);
         let disk = || layout::empty_disk(has_separate_logs(scenario.seed));
         let host = |clock| Host { disk: disk(), cuts_power_after_truncation, clock, ..Host::new() };
         let hosts: Vec<Host> = (0..total).map(|_| host(Clock::draw(&mut random))).collect();
+
         let mut origin = Zxid::ZERO;
         if random.one_in(6) {
             // A new leader begins with counter 1, so its last counter must come early, too.
@@ -106,6 +113,7 @@ impl Cluster {
                 server_parts::initialize_at_zxid(&host.disk, origin);
             }
         }
+
         for (host, sid) in hosts.iter().zip(1..) {
             ConfigFiles::write_initial(
                 &host.disk,
@@ -113,6 +121,7 @@ impl Cluster {
                 has_read_only_files(scenario.seed),
             );
         }
+
         let last_counter = options.last_counter;
         let has_earlier = !scenario.starts_empty
             && !has_oracle
@@ -128,6 +137,7 @@ impl Cluster {
         ];
         let sole_voter = (0..total).find(|host| is_quorum_of(&config, |sid| sid == sid_of(*host)));
         let scenario_seed = scenario.seed;
+
         let mut cluster = Self {
             fault_random: Random::new(random.bits()),
             reload_random: Random::new(scenario.seed ^ 0x0e8e_c000),
@@ -194,6 +204,7 @@ impl Cluster {
             now: Now { mono_ms: 86_400_000, wall_ms: 1_700_000_000_000 },
             report: ClusterReport::default(),
         };
+
         cluster.oracle.has_observer_masters = cluster.options.observer_masters;
         if has_earlier {
             cluster.start_from_existing_data();

@@ -22,21 +22,27 @@ impl Cluster {
         leader: usize,
         random: &mut Random,
     ) -> Result<(), Aborted> {
-        let (idle_clients, seed) = (self.connect_idle_clients(random)?, self.scenario.seed);
+        let idle_clients = self.connect_idle_clients(random)?;
+        let seed = self.scenario.seed;
         let count = self.hosts.len();
         let only = [None, Some(leader), Some(random.below(count as u64) as usize)];
         let only = only[random.below(3) as usize];
         let is_affected = |host: usize| only.is_none_or(|only| only == host);
         let outage_ms = random.below(self.sync_limit_ms() - self.options.tick_ms - 500);
         trace!("outage of {outage_ms} ms at {only:?}: {idle_clients:?}");
+
         let before = self.followed_leaders();
         let paths = || (0..count).flat_map(|a| (0..count).map(move |b| (a, b)));
         self.retransmit_at_ms = Some(self.now.mono_ms + outage_ms + COARSE_INTERVAL_MS);
-        paths().for_each(|(a, b)| self.set_partitioned(a, b, is_affected(a) || is_affected(b)));
+        for (a, b) in paths() {
+            self.set_partitioned(a, b, is_affected(a) || is_affected(b));
+        }
         self.run_fairly_for(outage_ms, COARSE_INTERVAL_MS)?;
+
         if only != Some(leader) {
             self.assert_same_leaders(&before, "a short outage");
         }
+
         let mut displaced = idle_clients;
         displaced.retain(|idle_client| {
             let due_ms = lease::failover_after_ms(idle_client.timeout_ms).max(ISOLATED_MS);
@@ -48,12 +54,16 @@ impl Cluster {
                 "seed {seed}: {idle_client:?} has no time to fail over"
             );
         }
+
         self.retransmit_at_ms = None;
-        paths().for_each(|(a, b)| self.set_partitioned(a, b, false));
+        for (a, b) in paths() {
+            self.set_partitioned(a, b, false);
+        }
         self.reset_links(|link| link.open != [true; 2]);
         let healed_ms = self.now.mono_ms;
         self.await_commits(FAILOVER_BOUND_MS, INTERVAL_MS, "a short outage")?;
         self.run_fairly_for(3000, COARSE_INTERVAL_MS)?;
+
         // These clients had no server to fail over to.
         for idle_client in displaced.iter().filter(|_| only.is_none()) {
             let is_due = self.now.mono_ms >= healed_ms + idle_client.timeout_ms;
@@ -75,6 +85,7 @@ impl Cluster {
         let longest_ms = (self.sync_limit_ms() - self.options.tick_ms).min(4000) - 500;
         let Some(spread_ms) = longest_ms.checked_sub(1000) else { return Ok(()) };
         let pause_ms = 1000 + random.below(spread_ms + 1);
+
         self.connect_idle_clients(random)?;
         for round in 0..3 {
             let before = self.followed_leaders()[leader];
@@ -87,6 +98,7 @@ impl Cluster {
                 self.scenario.seed
             );
         }
+
         self.pause(leader, 10 * self.sync_limit_ms());
         self.await_commits(pause_ms + FAILOVER_BOUND_MS, INTERVAL_MS, "pauses and a death")
             .map(drop)
@@ -99,7 +111,10 @@ impl Cluster {
         random: &mut Random,
     ) -> Result<(), Aborted> {
         self.connect_idle_clients(random)?;
-        self.clients.iter_mut().for_each(|client| client.is_done = false);
+        for client in &mut self.clients {
+            client.is_done = false;
+        }
+
         for _ in 0..2 {
             self.set_port_blocked(leader, true);
             let mut bound_ms = CONNECT_TIMEOUT_MS + FAILOVER_BOUND_MS;
@@ -127,13 +142,17 @@ impl Cluster {
         let ineligible =
             candidates.map(|sid| sid.0 as usize - 1).filter(|host| *host != leader).max();
         let ineligible = ineligible.ok_or(Aborted)?;
+
         match random.below(3) {
             0 => self.stop_server(ineligible, None),
             // The port of an observer master cannot be checked.
             1 if !self.options.observer_masters => self.set_port_blocked(ineligible, true),
             _ => self.deliver_inputs(ineligible, vec![Input::Stopping(true)]),
         }
-        self.clients.iter_mut().for_each(|client| client.is_done = false);
+
+        for client in &mut self.clients {
+            client.is_done = false;
+        }
         for _ in 0..6 {
             self.deliver_inputs(
                 leader,
@@ -146,6 +165,7 @@ impl Cluster {
             {
                 self.clients[writer.index].submit_large_write(self.now.mono_ms, LARGE_WRITE_BYTES);
             }
+
             leader = self.await_commits(TRANSFER_BOUND_MS, INTERVAL_MS, "a leadership transfer")?;
             assert_ne!(
                 leader, ineligible,

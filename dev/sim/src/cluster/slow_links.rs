@@ -16,6 +16,7 @@ impl Cluster {
         let idle_clients = self.connect_idle_clients(random)?;
         let writer = idle_clients.iter().find(|client| client.host == leader).ok_or(Aborted)?;
         let before = self.followed_leaders();
+
         let backlog_ms = 2 * self.sync_limit_ms();
         let count = 1 + random.below(4);
         self.latency.bytes_per_ms = BYTES_PER_MS;
@@ -23,8 +24,10 @@ impl Cluster {
             let bytes = (backlog_ms * BYTES_PER_MS / count) as usize;
             self.clients[writer.index].submit_large_write(self.now.mono_ms, bytes);
         }
+
         let role_ids = self.member_role_ids();
         self.run_fairly_for(2 * backlog_ms, INTERVAL_MS)?;
+
         self.assert_same_leaders(&before, "a backlog");
         let seed = self.scenario.seed;
         assert_eq!(self.member_role_ids(), role_ids, "seed {seed}: a backlog drops a learner");

@@ -38,10 +38,12 @@ impl Cluster {
         if candidates.is_empty() || self.stuck_requests.is_some() || self.options.observer_masters {
             return;
         }
+
         let client = candidates[random.below(candidates.len() as u64) as usize];
         let host = self.client_hosts[client];
         let destination =
             if random.one_in(2) { Destination::OtherServer } else { Destination::SameServer };
+
         let now_ms = self.now.mono_ms;
         for other in 0..self.hosts.len() {
             if (other == host) == (destination == Destination::OtherServer) {
@@ -49,6 +51,7 @@ impl Cluster {
                 self.hosts[other].paused_since_ms.get_or_insert(now_ms);
             }
         }
+
         trace!(
             "{host}: client {client} is on an errand, elsewhere {}",
             destination == Destination::OtherServer
@@ -61,6 +64,7 @@ impl Cluster {
             self.read_socket(client, host);
             self.process_outputs(host);
         }
+
         self.clients[client].forced_server = match destination {
             Destination::OtherServer => {
                 (0..self.hosts.len()).find(|other| *other != host && self.leads(*other))
@@ -89,17 +93,19 @@ impl Cluster {
                 .is_some_and(|member| member.peer().role() == Role::Leading)
     }
 
-    /// The client continues while the others wait.
+    /// Runs the client until it has an answer or times out, and then resumes the paused servers.
     pub(super) fn continue_stuck_requests(&mut self) {
         let Some(StuckRequests { client, host, destination, until_step }) = self.stuck_requests
         else {
             return;
         };
+
         let at = self.clients[client].connect_target.unwrap_or(self.client_hosts[client]);
         if self.serves(at) && self.random.one_in(3) {
             self.client_step(client, at);
             self.process_outputs(at);
         }
+
         let is_up = matches!(self.clients[client].connection, ConnectionState::Up { .. });
         let is_done = is_up
             && self.clients[client].has_been_answered
@@ -107,16 +113,17 @@ impl Cluster {
         if !is_done && self.report.steps < until_step && !self.is_healing {
             return;
         }
+
         if is_done && destination == Destination::OtherServer {
             // It ends, or comes back to the server with its first requests.
             self.clients[client].forced_server = self.random.one_in(2).then_some(host);
             self.disconnect_client(client);
         }
+
         self.stuck_requests = None;
         let now_ms = self.now.mono_ms;
-        self.hosts
-            .iter_mut()
-            .filter(|host| !host.is_isolated_leader)
-            .for_each(|host| host.paused_until_ms = host.paused_until_ms.min(now_ms));
+        for host in self.hosts.iter_mut().filter(|host| !host.is_isolated_leader) {
+            host.paused_until_ms = host.paused_until_ms.min(now_ms);
+        }
     }
 }

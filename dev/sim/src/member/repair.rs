@@ -26,6 +26,7 @@ impl Member {
             self.repairs.holds_writes = false;
             return;
         }
+
         let outcome = repair(&store, self);
         trace!("   {:?} repairs its files: {outcome:?}", self.peer().me());
         self.repairs.is_reported = outcome.is_ok() && is_intact();

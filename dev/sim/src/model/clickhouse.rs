@@ -11,7 +11,7 @@ use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::txn::LoggedTxn;
 use std::collections::BTreeMap;
 
-/// What the runs with the dialect have come across.
+/// How often each case of the dialect was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClickHouseCounts([usize; CASES.len()]);
 
@@ -66,7 +66,9 @@ impl ClickHouseCounts {
 
 impl std::ops::AddAssign for ClickHouseCounts {
     fn add_assign(&mut self, other: Self) {
-        self.0.iter_mut().zip(other.0).for_each(|(sum, more)| *sum += more);
+        for (sum, more) in self.0.iter_mut().zip(other.0) {
+            *sum += more;
+        }
     }
 }
 
@@ -95,6 +97,7 @@ impl Model {
             };
             return self.clickhouse_cases.count(case, true);
         }
+
         let expected: Vec<Outcome> = read.parts.iter().map(|part| self.read(part)).collect();
         assert!(expected == read.outcomes, "{read:?}, not {expected:?}");
         if read.op == op::MULTI_READ {
@@ -140,6 +143,7 @@ impl Model {
             }
         }
         assert!(expected == write.outcomes, "{write:?}, not {expected:?}");
+
         self.apply(logged);
         assert_eq!(self.znodes(), znodes, "the effect of {write:?}");
         self.clickhouse_cases.count(Case::Resubmitted, logged.header.cxid < 0);
@@ -148,8 +152,10 @@ impl Model {
     fn znodes(&self) -> Znodes {
         let shared = self.nodes.iter().filter(|(path, _)| path.starts_with(ROOT));
         let described = shared.map(|(path, node)| {
-            let (data, stat) = (node.data.clone().unwrap_or_default(), node.stat);
-            let (version, owner, czxid) = (stat.version, stat.ephemeral_owner, stat.czxid);
+            let data = node.data.clone().unwrap_or_default();
+            let version = node.stat.version;
+            let owner = node.stat.ephemeral_owner;
+            let czxid = node.stat.czxid;
             (path.clone(), Znode { data, version, owner, czxid })
         });
         described.collect()
@@ -166,6 +172,7 @@ fn execute(
     let is_within = |other: &String| other == path || other.starts_with(&format!("{path}/"));
     let size = znodes.keys().filter(|other| is_within(other)).count();
     let has_version = znodes.get(path).is_some_and(|znode| [-1, znode.version].contains(argument));
+
     match part.op {
         op::CHECK_NOT_EXISTS => {
             counts.count(if has_version { Case::Present } else { Case::Absent }, true);
@@ -200,7 +207,8 @@ fn execute(
         op::DELETE => drop(znodes.remove(path)),
         op::SET_DATA => {
             let znode = znodes.get_mut(path).expect("it has a version");
-            (znode.data, znode.version) = (part.data.clone(), znode.version + 1);
+            znode.data = part.data.clone();
+            znode.version += 1;
         }
         op::CHECK => {}
         other => panic!("nobody asks for operation {other}"),

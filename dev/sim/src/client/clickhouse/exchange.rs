@@ -6,6 +6,8 @@ use crate::observations::Answer;
 use oxkeeper_proto::records::Stat;
 use oxkeeper_proto::{ErrorCode, Reader, Record, Write};
 
+const ALL_PERMISSIONS: i32 = 31;
+
 /// The numbers of the operations.
 pub mod op {
     pub const CREATE: i32 = 1;
@@ -82,7 +84,7 @@ impl SubRequest {
                 out.buffer(Some(&self.data));
                 // An ACL of one entry, which permits everything.
                 out.int(1);
-                out.int(31);
+                out.int(ALL_PERMISSIONS);
                 out.buffer(Some(b"world"));
                 out.buffer(Some(b"anyone"));
                 out.int(self.argument);
@@ -100,6 +102,7 @@ impl SubRequest {
         if error != 0 {
             return Outcome::new(ErrorCode(error));
         }
+
         let stat = |r: &mut Reader<'_>| Stat::read(r).expect("a Stat");
         let answer = match self.op {
             op::EXISTS => Some(Answer::Stat(stat(r))),
@@ -131,6 +134,7 @@ pub fn encode(op: i32, parts: &[SubRequest]) -> Vec<u8> {
         parts[0].encode(&mut out);
         return out;
     }
+
     let header = |out: &mut Vec<u8>, op: i32| {
         out.int(op);
         out.boolean(op == -1);
@@ -159,6 +163,7 @@ impl Exchange {
         let header = |r: &mut Reader<'_>| {
             (r.int().expect("a type"), r.boolean().expect("a mark"), r.int().expect("an error"))
         };
+
         let mut outcomes = Vec::new();
         if error == 0 && matches!(op, op::MULTI | op::MULTI_READ) {
             for part in &parts {
@@ -178,6 +183,7 @@ impl Exchange {
         } else {
             outcomes.push(parts[0].decode(error, &mut r));
         }
+
         assert!(r.rest().is_empty(), "bytes behind the reply to {parts:?}");
         Self { zxid, op, parts, outcomes }
     }

@@ -18,7 +18,8 @@ impl Scaling {
         it.roll_out();
         it.size = if it.random.one_in(4) { 5 } else { 3 };
         it.roll_out();
-        let (minority, last) = (it.size / 2, it.size - 1);
+        let minority = it.size / 2;
+        let last = it.size - 1;
         let backup = it.cluster.hosts[last].disk.fork();
 
         it.crash_after_writes();
@@ -31,13 +32,19 @@ impl Scaling {
 
         it.crash_after_writes();
         if it.random.one_in(2) {
-            (0..=minority).for_each(|host| it.wipe(host));
+            for host in 0..=minority {
+                it.wipe(host);
+            }
             it.expect_no_service(0..=minority);
         } else {
-            (0..=minority).for_each(|host| it.restore(host, &backup, 1000));
+            for host in 0..=minority {
+                it.restore(host, &backup, 1000);
+            }
             it.expect_no_service(last..=last);
             it.expect_no_service(0..=minority);
-            (0..=minority).for_each(|host| it.wipe(host));
+            for host in 0..=minority {
+                it.wipe(host);
+            }
         }
         it.roll_out();
     }
@@ -45,11 +52,15 @@ impl Scaling {
     fn crash_after_writes(&mut self) {
         let wanted = self.cluster.oracle.acknowledged + 10;
         self.run_until("no writes", |it| {
-            (0..it.size).for_each(|host| it.create(host));
+            for host in 0..it.size {
+                it.create(host);
+            }
             it.cluster.oracle.acknowledged >= wanted
                 && it.cluster.oracle.has_all_commits(it.size - 1)
         });
-        (0..self.size).for_each(|host| self.kill(host));
+        for host in 0..self.size {
+            self.kill(host);
+        }
     }
 
     fn kill(&mut self, host: usize) {
@@ -90,7 +101,10 @@ impl Scaling {
     }
 
     fn expect_no_service(&mut self, started: std::ops::RangeInclusive<usize>) {
-        started.for_each(|host| self.create(host));
+        for host in started {
+            self.create(host);
+        }
+
         let end_ms = self.cluster.now.mono_ms + WATCH_MS;
         while self.cluster.now.mono_ms < end_ms {
             self.step();
