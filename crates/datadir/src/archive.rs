@@ -72,19 +72,22 @@ impl Archive {
     /// # Errors
     /// It is not writable, is in use, or holds a continuous backup.
     pub fn open(directory: &Path) -> Result<Self, Failure> {
-        let (disk, display_path) = (RealDisk::shared(), directory.display());
+        let disk = RealDisk::shared();
+        let display_path = directory.display();
         // `restore` would read version-2 and overlook the downloads.
         if directory.join(names::VERSION_DIRECTORY).exists() {
             return Err(Failure::usage(format!(
                 "{display_path} is a dataDir or a continuous backup; use another directory with --server"
             )));
         }
+
         let to_failure = |error| Failure::of_file(directory, &error);
         disk.create_directories(directory).map_err(to_failure)?;
         let lock = disk.lock(&directory.join(names::LOCK)).map_err(to_failure)?;
         let lock = lock.ok_or_else(|| {
             Failure::unexpected(format!("{display_path} is in use by another backup or a server"))
         })?;
+
         Ok(Self { disk, directory: directory.to_owned(), lock })
     }
 
@@ -101,12 +104,14 @@ impl Archive {
         let path = self.temporary();
         // Left by an earlier attempt or a killed backup.
         let _ = fs::remove_file(&path);
+
         // A snapshot contains every znode, whatever its ACL, so it is not world-readable.
         let file = File::options().write(true).create_new(true).mode(0o640).open(&path);
         let mut file = file.map_err(|error| Failure::of_file(&path, &error))?;
         io::copy(body, &mut file).and_then(|_| file.sync_all()).map_err(|error| {
             Failure::unexpected(format!("download to {} failed: {error}", self.directory.display()))
         })?;
+
         Ok(Download { snapshot: SnapshotFile::load(&path)?, archive: self })
     }
 
@@ -119,6 +124,7 @@ impl Archive {
         let exempt = Exempt::read(&self.directory)?;
         let mut older = list(&self.directory)?;
         older.retain(|entry| entry != saved && !exempt.contains(entry));
+
         for entry in older.iter().rev().skip(count.saturating_sub(1)) {
             let path = self.directory.join(entry.name());
             fs::remove_file(&path).map_err(|error| Failure::of_file(&path, &error))?;
@@ -154,11 +160,13 @@ impl Download<'_> {
         let state = &self.snapshot.state;
         let mut entry = Entry { time: now(), zxid: state.zxid };
         let entries = list(directory)?;
-        // Within one second, names sort by zxid, which would hide a fall.
+
+        // Within one second, names sort by zxid, which would hide that the zxid has fallen.
         if entries.iter().any(|other| other.time == entry.time && other.zxid > entry.zxid) {
             std::thread::sleep(Duration::from_secs(1));
             entry.time = now();
         }
+
         // This comes first: after a crash, elections may have raised the zxid by the next run.
         let exempted = Exempt::update(directory, entries, &entry, state.tree.digest())?;
         disk.rename(&self.archive.temporary(), &directory.join(entry.name()))

@@ -54,7 +54,7 @@ pub struct Backup {
     corrupt_logs: BTreeMap<Zxid, CorruptLog>,
     /// Notes that are not to be repeated: a few for each faulty file.
     reported: BTreeSet<String>,
-    /// Whether the operator was told of the logs that the source has lost last.
+    /// Whether the operator was warned of the source's latest loss of logs.
     has_warned_of_loss: bool,
     lock: oxkeeper_store::disk::Lock,
 }
@@ -80,19 +80,8 @@ impl Backup {
     /// use, or cannot be written.
     pub fn open(source: Directories, target: &Path) -> Result<Self, Failure> {
         let disk = RealDisk::shared();
-        check_log_directory(&disk, &source)?;
-        for directory in [source.snapshots(), source.logs()] {
-            if !directory.is_dir() {
-                return Err(Failure::unexpected(format!(
-                    "{} is not a data directory: it has no version-2. Use the dataDir from \
-                     zoo.cfg.",
-                    directory.parent().unwrap_or(&directory).display()
-                )));
-            }
-        }
-        if source.data == source.log && snapshots_without_logs(&disk, &source)? >= 2 {
-            return Err(Failure::usage(has_no_logs(&source)));
-        }
+        check_is_data_directory(&disk, &source)?;
+
         let backup = target.to_owned();
         let target = backup.join(names::VERSION_DIRECTORY);
         let create_error = |error: io::Error| Failure::of_file(&target, &error);
@@ -103,12 +92,14 @@ impl Backup {
         if same(source.snapshots()) || same(source.logs()) {
             return Err(Failure::usage("The backup directory must differ from the source"));
         }
+
         let Some(lock) = copies.lock(&target.join(names::LOCK)).map_err(create_error)? else {
             return Err(Failure::unexpected(format!(
                 "{} is in use by another backup or server",
                 target.display()
             )));
         };
+
         earlier::finish(&backup)?;
         for entry in disk.list(&target).map_err(create_error)? {
             let path = target.join(&entry.name);
@@ -186,7 +177,8 @@ impl Backup {
     /// The target cannot be read.
     pub fn retain(&mut self, retain: usize, calendar: &dyn Calendar) -> Result<(), Failure> {
         purge(&self.target, &self.target, retain, calendar, &mut io::sink(), &mut io::sink())?;
-        let (disk, target) = (&self.disk, &self.target);
+        let disk = &self.disk;
+        let target = &self.target;
         let exists = |name: &str| disk.exists(&target.join(name)).unwrap_or(true);
         self.logs.retain(|zxid, _| exists(&names::log_name(*zxid)));
         self.snapshots.retain(|name, _| exists(name));
@@ -201,16 +193,18 @@ impl Backup {
         !self.source.snapshots().exists() || self.logs.keys().next_back().is_some_and(is_gone)
     }
 
-    /// Checks that the logs are still where they were named. A new server has none to go by, and a
-    /// disk can go away or a configuration change while the backup runs.
+    /// Checks that the logs are still in the configured directory. A new server has no logs to
+    /// check, and a disk can go away or a configuration change while the backup runs.
     fn check_source(&mut self, pass: &mut Pass) -> Result<(), Failure> {
         check_log_directory(&self.disk, &self.source)?;
-        // ZooKeeper keeps no record. A member without logs may have two snapshots: its first one,
-        // and its leader's.
+
+        // ZooKeeper keeps no record of its dataLogDir. A member without logs may have two
+        // snapshots: its first one, and its leader's.
         let snapshots = snapshots_without_logs(&self.disk, &self.source)?;
         if snapshots >= 3 && self.source.data == self.source.log {
             return Err(Failure::usage(has_no_logs(&self.source)));
         }
+
         if snapshots > 0 && self.logs.is_empty() {
             let note = format!(
                 "{} has no transaction log yet. If the server has a separate dataLogDir, pass it \
@@ -222,7 +216,7 @@ impl Backup {
         Ok(())
     }
 
-    /// Copies the session notes. No restore needs them, so a failure does not end the backup.
+    /// Copies the session log. No restore needs it, so a failure does not stop the backup.
     fn copy_session_log(&mut self, pass: &mut Pass) {
         let disk: DiskRef = Arc::new(self.copies);
         if let Err(error) = session_log::mirror(&disk, &self.source.logs(), &self.target) {
@@ -287,6 +281,26 @@ impl Backup {
             Err(error) => Err(Failure::of_file(path, &error)),
         }
     }
+}
+
+/// Refuses a source that is no data directory, or has its logs elsewhere.
+fn check_is_data_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
+    check_log_directory(disk, source)?;
+
+    for directory in [source.snapshots(), source.logs()] {
+        if !directory.is_dir() {
+            return Err(Failure::unexpected(format!(
+                "{} is not a data directory: it has no version-2. Use the dataDir from \
+                     zoo.cfg.",
+                directory.parent().unwrap_or(&directory).display()
+            )));
+        }
+    }
+
+    if source.data == source.log && snapshots_without_logs(disk, source)? >= 2 {
+        return Err(Failure::usage(has_no_logs(source)));
+    }
+    Ok(())
 }
 
 fn readers_of(source: &Directories) -> Result<Readers, Failure> {

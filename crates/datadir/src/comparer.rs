@@ -58,70 +58,86 @@ pub fn prepare(
     out: &mut dyn Write,
 ) -> Result<IndexedSnapshot, Failure> {
     writeln!(out, "Deserialized snapshot in {file_name} in {:.6} seconds", reading.as_secs_f64())?;
+
     let start_time = Instant::now();
-    let tree = &snapshot.tree;
-    let mut prepared =
-        IndexedSnapshot { subtrees: Vec::new(), by_depth: Vec::new(), by_path: HashMap::new() };
-    let size = |path: &str| {
-        tree.get(path).and_then(|node| node.data()).map_or(0, |data| data.len() as i64)
-    };
-    prepared.subtrees.push(Subtree {
-        path: String::new(),
-        bytes: size(""),
-        nodes: 0,
-        children: Vec::new(),
-    });
-    prepared.by_depth.push(vec![0]);
-    // Level by level, so that parents come before their children.
-    for depth in 0.. {
-        let mut below = Vec::new();
-        for &parent in &prepared.by_depth[depth] {
-            let path = prepared.subtrees[parent].path.clone();
-            let Some(node) = tree.get(&path) else { continue };
-            let mut names: Vec<&str> = node.children().collect();
-            names.sort_by(|left, right| compare_paths(left, right));
-            for name in names {
-                let child = format!("{path}/{name}");
-                let bytes = size(&child);
-                let at = prepared.subtrees.len();
-                below.push(at);
-                prepared.subtrees[parent].children.push(at);
-                prepared.subtrees.push(Subtree {
-                    path: child,
-                    bytes,
-                    nodes: 0,
-                    children: Vec::new(),
-                });
-            }
-        }
-        if below.is_empty() {
-            break;
-        }
-        below.sort_by(|left, right| {
-            compare_paths(&prepared.subtrees[*left].path, &prepared.subtrees[*right].path)
-        });
-        prepared.by_depth.push(below);
-    }
-    for at in (0..prepared.subtrees.len()).rev() {
-        let (mut bytes, mut nodes) = (0, prepared.subtrees[at].children.len() as i64);
-        for &child in &prepared.subtrees[at].children {
-            bytes += prepared.subtrees[child].bytes;
-            nodes += prepared.subtrees[child].nodes;
-        }
-        prepared.subtrees[at].bytes += bytes;
-        prepared.subtrees[at].nodes = nodes;
-    }
-    prepared.by_path = prepared
-        .subtrees
-        .iter()
-        .enumerate()
-        .map(|(at, subtree)| (subtree.path.clone(), at))
-        .collect();
+    let prepared = IndexedSnapshot::new(snapshot);
     writeln!(out, "Processed data tree in {:.6} seconds", start_time.elapsed().as_secs_f64())?;
     Ok(prepared)
 }
 
 impl IndexedSnapshot {
+    fn new(snapshot: &Snapshot) -> Self {
+        let tree = &snapshot.tree;
+        let mut prepared =
+            Self { subtrees: Vec::new(), by_depth: Vec::new(), by_path: HashMap::new() };
+        let size = |path: &str| {
+            tree.get(path).and_then(|node| node.data()).map_or(0, |data| data.len() as i64)
+        };
+        prepared.subtrees.push(Subtree {
+            path: String::new(),
+            bytes: size(""),
+            nodes: 0,
+            children: Vec::new(),
+        });
+        prepared.by_depth.push(vec![0]);
+
+        // Level by level, so that parents come before their children.
+        for depth in 0.. {
+            let mut below = Vec::new();
+            for &parent in &prepared.by_depth[depth] {
+                let path = prepared.subtrees[parent].path.clone();
+                let Some(node) = tree.get(&path) else { continue };
+                let mut names: Vec<&str> = node.children().collect();
+                names.sort_by(|left, right| compare_paths(left, right));
+                for name in names {
+                    let child = format!("{path}/{name}");
+                    let bytes = size(&child);
+                    let at = prepared.subtrees.len();
+                    below.push(at);
+                    prepared.subtrees[parent].children.push(at);
+                    prepared.subtrees.push(Subtree {
+                        path: child,
+                        bytes,
+                        nodes: 0,
+                        children: Vec::new(),
+                    });
+                }
+            }
+
+            if below.is_empty() {
+                break;
+            }
+            below.sort_by(|left, right| {
+                compare_paths(&prepared.subtrees[*left].path, &prepared.subtrees[*right].path)
+            });
+            prepared.by_depth.push(below);
+        }
+
+        prepared.sum_subtrees();
+        prepared.by_path = prepared
+            .subtrees
+            .iter()
+            .enumerate()
+            .map(|(at, subtree)| (subtree.path.clone(), at))
+            .collect();
+        prepared
+    }
+
+    /// Adds the sizes of all descendants to each subtree. Children come after their parents, so one
+    /// pass in reverse is enough.
+    fn sum_subtrees(&mut self) {
+        for at in (0..self.subtrees.len()).rev() {
+            let mut bytes = 0;
+            let mut nodes = self.subtrees[at].children.len() as i64;
+            for &child in &self.subtrees[at].children {
+                bytes += self.subtrees[child].bytes;
+                nodes += self.subtrees[child].nodes;
+            }
+            self.subtrees[at].bytes += bytes;
+            self.subtrees[at].nodes = nodes;
+        }
+    }
+
     /// Returns the number of nodes at each depth.
     fn table(&self) -> String {
         let mut text = format!(
@@ -161,6 +177,7 @@ pub fn compare(
         options.bytes, options.nodes
     );
     let pair = Pair { left, right, options };
+
     if !options.interactive {
         writeln!(out, "{threshold}")?;
         for depth in 0..depths {
@@ -170,6 +187,7 @@ pub fn compare(
         writeln!(out, "All layers compared.")?;
         return Ok(());
     }
+
     let mut current = 0;
     while current < depths {
         writeln!(out, "Current depth is {current}")?;
@@ -180,11 +198,13 @@ pub fn compare(
              subtree of a node. Path must start with '/'."
         )?;
         out.flush()?;
+
         let mut answer = String::new();
         if input.read_line(&mut answer)? == 0 {
             return Err(Failure::unexpected("No answer: standard input is closed"));
         }
         let answer = answer.trim_end_matches(['\n', '\r']);
+
         writeln!(out, "{threshold}")?;
         let last = depths - 1;
         if answer.is_empty() {
@@ -222,6 +242,7 @@ pub fn compare(
                 )?,
             }
         }
+
         writeln!(out)?;
     }
     writeln!(out, "All layers compared.")?;
@@ -240,6 +261,7 @@ impl Pair<'_> {
         let Options { bytes, nodes, debug, interactive } = self.options;
         let is_large = |a: i64, b: i64| a > i64::from(bytes) || b > i64::from(nodes);
         let shows_all = debug || interactive;
+
         let only = |side: &str, subtree: &Subtree, out: &mut dyn Write| -> Result<(), Failure> {
             let Subtree { path, bytes, nodes, .. } = subtree;
             if is_large(*bytes, *nodes) {
@@ -253,12 +275,12 @@ impl Pair<'_> {
             }
             Ok(())
         };
-        let (mut left, mut right) = (left.iter().peekable(), right.iter().peekable());
+
+        let mut left = left.iter().peekable();
+        let mut right = right.iter().peekable();
         loop {
-            let (a, b) = (
-                left.peek().map(|at| &self.left.subtrees[**at]),
-                right.peek().map(|at| &self.right.subtrees[**at]),
-            );
+            let a = left.peek().map(|at| &self.left.subtrees[**at]);
+            let b = right.peek().map(|at| &self.right.subtrees[**at]);
             match (a, b) {
                 (None, None) => return Ok(()),
                 (Some(a), None) => {
@@ -283,7 +305,8 @@ impl Pair<'_> {
                         Ordering::Less => only("left", a, out)?,
                         Ordering::Greater => only("right", b, out)?,
                         Ordering::Equal => {
-                            let (bytes, nodes) = (b.bytes - a.bytes, b.nodes - a.nodes);
+                            let bytes = b.bytes - a.bytes;
+                            let nodes = b.nodes - a.nodes;
                             if is_large(bytes.abs(), nodes.abs()) {
                                 writeln!(
                                     out,
@@ -300,6 +323,7 @@ impl Pair<'_> {
                             }
                         }
                     }
+
                     if order != Ordering::Greater {
                         left.next();
                     }

@@ -43,15 +43,18 @@ pub(crate) fn set_aside(
     let unfinished = backup.join(UNFINISHED);
     let number = directories(backup).last().map_or(1, |last| number_of(last) + 1);
     let directory = backup.join(format!("{PREFIX}{number}"));
+
     let prepare = || {
         match fs::remove_dir_all(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
+
         let version = unfinished.join(names::VERSION_DIRECTORY);
         disk.create_directories(&version)?;
         for name in copied {
-            let (from, to) = (backup.join(names::VERSION_DIRECTORY).join(name), version.join(name));
+            let from = backup.join(names::VERSION_DIRECTORY).join(name);
+            let to = version.join(name);
             // Snapshots never change, so that a hard link is enough. Logs may grow.
             if !names::is_standard_snapshot_name(name) || fs::hard_link(&from, &to).is_err() {
                 let mut copy = disk.create(&to)?;
@@ -59,6 +62,9 @@ pub(crate) fn set_aside(
                 copy.sync_all()?;
             }
         }
+
+        // The list must be durable before the directory gets its name, so that `finish` can
+        // complete the move after a crash.
         fs::write(unfinished.join(MOVING), moved.join("\n"))?;
         for path in [&unfinished.join(MOVING), &version, &unfinished] {
             File::open(path)?.sync_all()?;
@@ -66,6 +72,7 @@ pub(crate) fn set_aside(
         fs::rename(&unfinished, &directory)?;
         File::open(backup)?.sync_all()
     };
+
     prepare().map_err(|error| Failure::of_file(&directory, &error))?;
     finish(backup)?;
     Ok(directory)
@@ -86,6 +93,7 @@ pub fn finish(backup: &Path) -> Result<(), Failure> {
         let list = directory.join(MOVING);
         let Ok(names) = fs::read_to_string(&list) else { continue };
         let target = directory.join(names::VERSION_DIRECTORY);
+
         let move_all = || {
             for name in names.lines() {
                 match fs::rename(source.join(name), target.join(name)) {
@@ -93,6 +101,7 @@ pub fn finish(backup: &Path) -> Result<(), Failure> {
                     _ => {}
                 }
             }
+
             File::open(&target)?.sync_all()?;
             File::open(&source)?.sync_all()?;
             fs::remove_file(&list)

@@ -10,6 +10,9 @@ use oxkeeper_proto::Zxid;
 use std::fmt::Write as _;
 use std::io::Write;
 
+/// Output is collected up to this size before it is written.
+const FLUSH_BYTES: usize = 64 << 10;
+
 /// Prints nodes, sessions and the last zxid. With `with_data` nodes have their data in base64,
 /// otherwise only its length.
 ///
@@ -25,11 +28,13 @@ pub fn text(
     let mut last = snapshot.name_zxid.map_or(-1, |zxid| zxid.0);
     let mut buffer = format!("ZNode Details (count={}):\n", tree.node_count());
     let mut result = Ok(());
+
     visit(tree, "/", |step| {
         let Visit::Enter { path, .. } = step else { return };
         let Some(node) = tree.get(path) else { return };
         let stat = node.persisted();
         last = last.max(stat.mzxid).max(stat.pzxid);
+
         let _ = writeln!(buffer, "----\n{path}");
         let _ = writeln!(
             buffer,
@@ -47,18 +52,21 @@ pub fn text(
         let _ =
             writeln!(buffer, "  dataVersion = {}\n  aclVersion = {}", stat.version, stat.aversion);
         let _ = writeln!(buffer, "  ephemeralOwner = {:#016x}", stat.ephemeral_owner);
+
         let data = node.data().unwrap_or_default();
         if with_data {
             let _ = writeln!(buffer, "  data = {}", STANDARD.encode(data));
         } else {
             let _ = writeln!(buffer, "  dataLength = {}", data.len());
         }
-        if buffer.len() > 1 << 16 && result.is_ok() {
+
+        if buffer.len() > FLUSH_BYTES && result.is_ok() {
             result = out.write_all(buffer.as_bytes());
             buffer.clear();
         }
     });
     result?;
+
     buffer.push_str("----\nSession Details (sid, timeout, ephemeralCount):\n");
     for (session, timeout_ms) in
         java_order::sort_like_hash_map(snapshot.sessions.clone(), |(session, _)| session.0)
@@ -70,6 +78,7 @@ pub fn text(
             tree.ephemerals(session).count()
         );
     }
+
     let _ = writeln!(buffer, "----\nLast zxid: {}", Zxid(last));
     out.write_all(buffer.as_bytes())?;
     Ok(())
@@ -88,11 +97,13 @@ pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(),
     );
     let mut result = Ok(());
     let mut is_open = Vec::new();
+
     visit(&snapshot.tree, "/", |step| match step {
         Visit::Enter { path, depth, is_parent } => {
             let name = if path == "/" { path } else { path.rsplit('/').next().unwrap_or(path) };
             let size =
                 snapshot.tree.get(path).and_then(|node| node.data().map(<[u8]>::len)).unwrap_or(0);
+
             number += 1;
             buffer.push(',');
             is_open.truncate(depth);
@@ -105,7 +116,8 @@ pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(),
                 "{{\"name\":\"{}\",\"asize\":{size},\"dsize\":{size},\"dev\":0,\"ino\":{number}}}",
                 Escaped(name)
             );
-            if buffer.len() > 1 << 16 && result.is_ok() {
+
+            if buffer.len() > FLUSH_BYTES && result.is_ok() {
                 result = out.write_all(buffer.as_bytes());
                 buffer.clear();
             }
@@ -116,6 +128,7 @@ pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(),
             }
         }
     });
+
     result?;
     buffer.push(']');
     out.write_all(buffer.as_bytes())?;

@@ -31,6 +31,7 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
             .into_iter()
             .filter_map(|(path, kind)| Some((path?, kind)))
     };
+
     if *force {
         writeln!(out, "Force enabled, data/txnlog directories will be re-initialized")?;
     } else if let Some((path, kind)) =
@@ -91,7 +92,10 @@ pub fn create_directories(directory: &Path) -> io::Result<()> {
     let directory = Path::new(".").join(directory);
     let missing: Vec<&Path> = directory.ancestors().take_while(|path| !path.exists()).collect();
     fs::create_dir_all(&directory)?;
-    missing.into_iter().try_for_each(sync_parent)
+    for path in missing {
+        sync_parent(path)?;
+    }
+    Ok(())
 }
 
 /// Makes the name of a new file or directory durable.

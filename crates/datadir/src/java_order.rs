@@ -33,12 +33,14 @@ fn string_hash(text: &str) -> u32 {
 fn order<T>(items: Vec<T>, capacity: usize, hash: impl Fn(&T) -> u32) -> Vec<T> {
     const MAX_BIN_LENGTH: usize = 8;
     const SMALLEST_WITH_TREES: usize = 64;
+
     let mut bins = capacity.next_power_of_two();
     let mut placed: Vec<(u32, T)> = Vec::with_capacity(items.len());
     for item in items {
         let hash = hash(&item);
         let hash = hash ^ hash >> 16;
         placed.push((hash, item));
+
         let bin = |hash: u32, bins: usize| hash as usize & (bins - 1);
         if bins < SMALLEST_WITH_TREES
             && placed.iter().filter(|(other, _)| bin(*other, bins) == bin(hash, bins)).count()
@@ -50,6 +52,7 @@ fn order<T>(items: Vec<T>, capacity: usize, hash: impl Fn(&T) -> u32) -> Vec<T> 
             bins *= 2;
         }
     }
+
     // The sort is stable, and keeps items of the same bin in order.
     placed.sort_by_key(|(hash, _)| *hash as usize & (bins - 1));
     placed.into_iter().map(|(_, item)| item).collect()

@@ -29,6 +29,7 @@ pub fn purge(
     let snapshots = version_directory(snapshot_directory)?;
     let disk = RealDisk::shared();
     let found = list(&disk, &snapshots, names::snapshot_zxid)?;
+
     let mut oldest_kept = None;
     let mut good = 0;
     for (zxid, name) in found.iter().rev() {
@@ -51,6 +52,7 @@ pub fn purge(
         }
     }
     let Some(oldest_kept) = oldest_kept else { return Ok(()) };
+
     // Snapshots go first, so that none is ever left without the log after it. (Java deletes logs
     // first.)
     let mut obsolete: Vec<PathBuf> = found
@@ -58,6 +60,7 @@ pub fn purge(
         .filter(|(zxid, _)| *zxid < oldest_kept)
         .map(|(_, name)| snapshots.join(name))
         .collect();
+
     let found = list(&disk, &logs, names::log_zxid)?;
     // The last log that begins at or before the snapshot may contain transactions after it.
     let needed = found.iter().filter(|(zxid, _)| *zxid <= oldest_kept).map(|(zxid, _)| *zxid).max();
@@ -67,6 +70,7 @@ pub fn purge(
             .filter(|(zxid, _)| *zxid < oldest_kept && Some(*zxid) != needed)
             .map(|(_, name)| logs.join(name)),
     );
+
     for path in obsolete {
         let modified =
             std::fs::metadata(&path).and_then(|metadata| metadata.modified()).unwrap_or(UNIX_EPOCH);

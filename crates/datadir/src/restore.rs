@@ -13,6 +13,7 @@ use crate::snapshot::{Snapshot, exact_from, load_from_disk, verify};
 use crate::{Calendar, Failure, OnProgress, earlier};
 use oxkeeper_proto::Zxid;
 use oxkeeper_proto::txn::{DIGEST_VERSION, LoggedTxn};
+use oxkeeper_store::disk::Entry;
 use oxkeeper_store::format::log::{self as log_format, LogEnd, Record, Scan, scan_bytes};
 use oxkeeper_store::names::{self, Compression};
 use oxkeeper_store::recovery::follows;
@@ -151,6 +152,7 @@ pub fn build_with_progress(
     if !from.snapshots().is_dir() {
         return snapshot_file::build(&from.data, point, ignore_digests);
     }
+
     let snapshots =
         list(&disk, &from.snapshots(), names::is_standard_snapshot_name, names::snapshot_zxid)?;
     check_source(&disk, from, point, &snapshots)?;
@@ -161,6 +163,7 @@ pub fn build_with_progress(
             from.snapshots().display()
         )));
     }
+
     let earlier = earlier_histories(&disk, &from.data)?;
     let mut notes = Vec::new();
     let wanted = match point {
@@ -175,6 +178,7 @@ pub fn build_with_progress(
             found
         }
     };
+
     if logs.is_empty() && snapshots.len() > 1 && from.data == from.log {
         notes.push(format!(
             "No transaction log found in {}: if it has a separate dataLogDir, pass that with \
@@ -182,12 +186,14 @@ pub fn build_with_progress(
             from.logs().display()
         ));
     }
+
     let fail = |reason: &str, mut notes: Vec<String>| {
         let may_have_it =
             |earlier: &&EarlierHistory| wanted.is_none_or(|wanted| wanted <= earlier.last);
         notes.extend(earlier.iter().filter(may_have_it).map(|earlier| earlier.advice(calendar)));
         Failure::unexpected(with_notes(reason, &notes))
     };
+
     for file in
         snapshots.iter().rev().filter(|file| wanted.is_none_or(|wanted| file.zxid <= wanted))
     {
@@ -214,6 +220,7 @@ pub fn build_with_progress(
             Attempt::TryOlder(reason) => notes.push(reason),
         }
     }
+
     let first = snapshots[0].zxid;
     let reason = match wanted {
         Some(wanted) => format!(
@@ -224,8 +231,8 @@ pub fn build_with_progress(
     Err(fail(&reason, notes))
 }
 
-/// Refuses a dataDir without the logs that belong to it, unless a zxid says what is wanted. Its
-/// newest snapshot would pass for the newest state.
+/// Refuses a dataDir without the logs that belong to it, unless a zxid is requested. Its newest
+/// snapshot would be mistaken for the newest state.
 fn check_source(
     disk: &DiskRef,
     from: &Directories,
@@ -239,6 +246,7 @@ fn check_source(
     else {
         return Ok(());
     };
+
     let advice = match mismatch {
         Mismatch::Old { .. } => "Choose the state with --to-zxid",
         Mismatch::Missing { .. } | Mismatch::Empty { .. } => {
@@ -266,6 +274,7 @@ fn restore_from(
     let fuzzy = |exact: Zxid| {
         format!("Skipping fuzzy snapshot {}: it contains changes up to zxid {exact}", file.name)
     };
+
     let snapshot = match load_from_disk(disk, &path, TreeOptions::default()) {
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Attempt::TryOlder(failure.message)),
@@ -274,10 +283,13 @@ fn restore_from(
     if let Err(reason) = &snapshot.end {
         return Ok(Attempt::TryOlder(format!("{} is corrupt: {reason}", path.display())));
     }
-    let (base, exact) = (file.zxid, exact_from(disk, &path, &snapshot)?);
+
+    let base = file.zxid;
+    let exact = exact_from(disk, &path, &snapshot)?;
     if wanted.is_some_and(|wanted| exact > wanted) {
         return Ok(Attempt::TryOlder(fuzzy(exact)));
     }
+
     let Snapshot { mut tree, end, .. } = snapshot;
     let digest = end
         .ok()
@@ -309,6 +321,7 @@ fn restore_from(
         readers: Readers::of_directories(from).unwrap_or(Readers::Owner),
     };
     replay(disk, from, logs, (wanted, exact), &mut restored, &mut mismatch, progress)?;
+
     if restored.zxid < exact {
         // Backups copy logs before snapshots, so the transactions that this snapshot contains may
         // be missing in the log.
@@ -319,6 +332,7 @@ fn restore_from(
             format!("zxid {wanted} not found: the closest earlier zxid is {}", restored.zxid);
         return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
     }
+
     // A replay cannot repair every fuzzy snapshot. If a session closes after ZooKeeper has written
     // a parent but before its ephemeral child, and the transaction lists no paths, the parent's
     // `pzxid` stays outdated.
@@ -344,6 +358,21 @@ fn restore_from(
         }
         return restore_from(disk, from, (file, &[]), logs, wanted, ignore_digests, progress);
     }
+
+    report_digests(&mut restored, mismatch, ignore_digests)?;
+
+    let zxid = restored.zxid;
+    restored.tree.set_last_zxid(zxid);
+    Ok(Attempt::Done(Box::new(restored)))
+}
+
+/// Adds notes on digests that do not match or could not be verified. A mismatch, given as its zxid
+/// with the expected and the computed digest, is an error unless `ignore_digests` is set.
+fn report_digests(
+    restored: &mut Restored,
+    mismatch: Option<(Zxid, u64, u64)>,
+    ignore_digests: bool,
+) -> Result<(), Failure> {
     if let Some((zxid, announced, actual)) = mismatch {
         let reason = format!(
             "Digest mismatch at zxid {zxid}: expected {announced:#x}, computed {actual:#x}"
@@ -358,6 +387,7 @@ fn restore_from(
         }
         restored.notes.push(reason);
     }
+
     if restored.is_unverified {
         restored.notes.push(format!("Digests not verified: {CHARSET_EXPLANATION}"));
         if let Some(start) = restored.tree.unverified_epoch_start() {
@@ -367,10 +397,7 @@ fn restore_from(
             ));
         }
     }
-
-    let zxid = restored.zxid;
-    restored.tree.set_last_zxid(zxid);
-    Ok(Attempt::Done(Box::new(restored)))
+    Ok(())
 }
 
 fn with_notes(reason: &str, notes: &[String]) -> String {
@@ -389,10 +416,12 @@ fn replay(
 ) -> Result<(), Failure> {
     let first = logs.iter().rposition(|log| log.zxid <= restored.zxid).unwrap_or(0);
     let is_past = |zxid: Zxid| wanted.is_some_and(|wanted| zxid > wanted);
+
     for (index, log) in logs.iter().enumerate().skip(first) {
         if is_past(log.zxid) {
             break;
         }
+
         let mut problem: Option<String> = None;
         let mut is_done = false;
         let scanned = scan(disk, from, log, |record| {
@@ -410,6 +439,7 @@ fn replay(
                 ));
                 return;
             }
+
             let logged = match LoggedTxn::read(record.payload) {
                 Ok(logged) => logged,
                 Err(error) => {
@@ -420,6 +450,7 @@ fn replay(
                     return;
                 }
             };
+
             let applied = restored.tree.apply(&logged, &mut NoopSink);
             match applied.digest_mismatch {
                 Some(found) if found.is_excusable => restored.is_unverified = true,
@@ -438,11 +469,13 @@ fn replay(
                 }
                 None => {}
             }
+
             restored.zxid = record.zxid;
             restored.time_ms = Some(logged.header.time);
             restored.transactions += 1;
             progress(record.payload.len() as u64);
         })?;
+
         if let Some(problem) = problem {
             let reason = format!("{problem}. The last restorable zxid is {}", restored.zxid);
             return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
@@ -503,7 +536,8 @@ struct EarlierHistory {
 
 impl EarlierHistory {
     fn advice(&self, calendar: &dyn Calendar) -> String {
-        let (last, at) = (self.last, calendar.date(self.time_ms));
+        let last = self.last;
+        let at = calendar.date(self.time_ms);
         format!(
             "{} holds the history from before a restore or log truncation, up to zxid {last} of \
              {at}: pass it with --from to restore that",
@@ -597,6 +631,7 @@ pub fn write(
     check_target(&disk, to)?;
     oxkeeper_store::store::check_no_log_writer(to)
         .map_err(|error| Failure::unexpected(error.to_string()))?;
+
     let mut locks = Vec::new();
     for directory in [to.snapshots(), to.logs()] {
         let create_error = |error: std::io::Error| Failure::of_file(&directory, &error);
@@ -611,47 +646,13 @@ pub fn write(
             restored.notes.extend(lock.warning.clone());
             locks.push(lock);
         }
+
         let entries = disk.list(&directory).map_err(create_error)?;
-        let is_state =
-            |name: &str| names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some();
-        if let Some(entry) = entries.iter().find(|entry| is_state(&entry.name) && !allowed.state) {
-            return Err(Failure::unexpected(format!(
-                "{} already contains data ({}): use --move-aside to rename the existing files, or \
-                 restore to another directory",
-                directory.display(),
-                entry.name
-            )));
-        }
-        if let Some(entry) =
-            entries.iter().find(|entry| entry.name.ends_with("Epoch") && !allowed.epochs)
-        {
-            return Err(Failure::unexpected(format!(
-                "{} already contains an ensemble member's epoch file ({}): use --member, or \
-                 restore to another directory",
-                directory.display(),
-                entry.name
-            )));
-        }
+        check_content(&directory, &entries, allowed)?;
     }
-    // ZooKeeper keeps no record of its dataLogDir, and would not read ours at its start.
-    let has_files =
-        |zxid| list(&disk, &to.snapshots(), |_| true, zxid).map(|found| !found.is_empty());
-    if to.data == to.log && has_files(names::snapshot_zxid)? && !has_files(names::log_zxid)? {
-        restored.notes.push(format!(
-            "{} had snapshots and no transaction log. If the server has a dataLogDir, restore \
-             again with --config or --log-dir: ZooKeeper would replay the logs there, and Oxkeeper \
-             would not start",
-            to.snapshots().display()
-        ));
-    }
-    let initialize = to.log.join(oxkeeper_store::store::INITIALIZE);
-    if initialize.exists() {
-        restored.notes.push(format!(
-            "{} exists: with it, a restored member can roll back its whole ensemble. Delete it \
-             unless you intend that",
-            initialize.display()
-        ));
-    }
+
+    note_target_risks(&disk, to, &mut restored.notes)?;
+
     // The snapshot is complete and verified before it replaces anything.
     let directory = to.snapshots();
     let to_failure = |error: std::io::Error| Failure::of_file(&directory, &error);
@@ -659,6 +660,7 @@ pub fn write(
     // An interrupted restore may have left one with another owner.
     let _ = fs::remove_dir_all(&unfinished);
     disk.create_directories(&unfinished).map_err(to_failure)?;
+
     let written = write_snapshot(restored, &disk, &unfinished);
     let replaced = written.and_then(|path| {
         store_adopt::replace_history(&disk, to, &path, restored.zxid).map_err(to_failure)?;
@@ -675,6 +677,65 @@ pub fn write(
     let snapshot = replaced?;
     restored.notes.extend(owner_warning(&snapshot, &to.data));
     Ok(snapshot)
+}
+
+/// Refuses a target directory with files that `allowed` does not permit.
+fn check_content(
+    directory: &Path,
+    entries: &[Entry],
+    allowed: AllowedContent,
+) -> Result<(), Failure> {
+    let is_state =
+        |name: &str| names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some();
+    if let Some(entry) = entries.iter().find(|entry| is_state(&entry.name) && !allowed.state) {
+        return Err(Failure::unexpected(format!(
+            "{} already contains data ({}): use --move-aside to rename the existing files, or \
+                 restore to another directory",
+            directory.display(),
+            entry.name
+        )));
+    }
+
+    if let Some(entry) =
+        entries.iter().find(|entry| entry.name.ends_with("Epoch") && !allowed.epochs)
+    {
+        return Err(Failure::unexpected(format!(
+            "{} already contains an ensemble member's epoch file ({}): use --member, or \
+                 restore to another directory",
+            directory.display(),
+            entry.name
+        )));
+    }
+    Ok(())
+}
+
+/// Adds notes on files of the target that could undo the restore, or spread it to the ensemble.
+fn note_target_risks(
+    disk: &DiskRef,
+    to: &Directories,
+    notes: &mut Vec<String>,
+) -> Result<(), Failure> {
+    // ZooKeeper keeps no record of its dataLogDir, and would not read ours at its start.
+    let has_files =
+        |zxid| list(disk, &to.snapshots(), |_| true, zxid).map(|found| !found.is_empty());
+    if to.data == to.log && has_files(names::snapshot_zxid)? && !has_files(names::log_zxid)? {
+        notes.push(format!(
+            "{} had snapshots and no transaction log. If the server has a dataLogDir, restore \
+             again with --config or --log-dir: ZooKeeper would replay the logs there, and Oxkeeper \
+             would not start",
+            to.snapshots().display()
+        ));
+    }
+
+    let initialize = to.log.join(oxkeeper_store::store::INITIALIZE);
+    if initialize.exists() {
+        notes.push(format!(
+            "{} exists: with it, a restored member can roll back its whole ensemble. Delete it \
+             unless you intend that",
+            initialize.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Warns if the server seems to run as another user than the owner of the restored snapshot.
@@ -703,6 +764,7 @@ fn check_target(disk: &DiskRef, to: &Directories) -> Result<(), Failure> {
     };
     // In a copy of a dataDir the record names the logs of the original.
     let recorded = record.directories;
+
     let is_original = fs::canonicalize(&recorded.data)
         .is_ok_and(|path| fs::canonicalize(&to.data).is_ok_and(|target| target == path));
     let has_logs = LogDirectory::new(disk, &recorded).logs().is_ok_and(|logs| !logs.is_empty());
@@ -728,6 +790,7 @@ fn write_snapshot(
     let digest = restored.tree.digest();
     let mut writer = SnapshotWriter::create(disk, directory, restored.zxid, Compression::None)
         .map_err(to_failure)?;
+
     let mut chunk = Vec::new();
     loop {
         chunk.clear();
@@ -738,11 +801,13 @@ fn write_snapshot(
         }
     }
     drop(restored.tree.end_view(view));
+
     let end = SnapshotEnd {
         digest: Some(SnapshotDigest { zxid: restored.zxid, version: DIGEST_VERSION, digest }),
         last_zxid: Some(restored.zxid),
     };
     let path = directory.join(writer.finish(end).map_err(to_failure)?.name);
+
     let verdict = verify(&path)?;
     match verdict.problem {
         None if verdict.nodes + 1 == restored.tree.node_count() => Ok(path),

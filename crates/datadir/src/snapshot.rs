@@ -14,6 +14,9 @@ use oxkeeper_tree::{CHARSET_EXPLANATION, Tree, TreeOptions};
 use std::io::{self, BufRead as _, Read as _};
 use std::path::Path;
 
+/// The size of a session in a snapshot: its id and its timeout.
+const SESSION_BYTES: i64 = 12;
+
 /// A loaded snapshot.
 pub struct Snapshot {
     /// Its state.
@@ -52,12 +55,14 @@ pub(crate) fn load_from_disk(
             path.display()
         )));
     }
+
     let sessions =
         read_sessions(SnapshotReader::open(disk, path).map_err(refused)?).map_err(refused)?;
     let mut reader = SnapshotReader::open(disk, path).map_err(refused)?;
     let mut tree = oxkeeper_tree::snapshot::load(&mut reader, options)
         .map_err(|error| corrupt(path, &error.to_string()))?;
     let end = reader.finish().map_err(|error| os_error_text(&error));
+
     let name_zxid = zxid_in_name(path);
     tree.set_last_zxid(name_zxid.unwrap_or(Zxid::ZERO));
     Ok(Snapshot { tree, sessions, name_zxid, end })
@@ -116,8 +121,9 @@ pub(crate) fn visit_nodes(
 ) -> io::Result<SnapshotReader> {
     let mut reader = SnapshotReader::open(disk, file)?;
     let sessions = int(&mut reader)?;
-    skip(&mut reader, i64::from(sessions) * 12)?;
+    skip(&mut reader, i64::from(sessions) * SESSION_BYTES)?;
 
+    // Skip the ACL cache: each id with its list of permissions, schemes and ids.
     for _ in 0..int(&mut reader)? {
         long(&mut reader)?;
         for _ in 0..int(&mut reader)? {
@@ -270,6 +276,7 @@ fn verify_with(
     if let Err(error) = std::fs::File::open(path) {
         return Err(Failure::of_file(path, &error));
     }
+
     let none = Verdict {
         nodes: 0,
         sessions: 0,
@@ -283,6 +290,7 @@ fn verify_with(
         Ok(snapshot) => snapshot,
         Err(failure) => return Ok(Verdict { problem: Some(failure.message), ..none }),
     };
+
     let end = snapshot.end.clone().unwrap_or_default();
     let name_zxid = zxid_in_name(path);
     let mut verdict = Verdict {
@@ -294,6 +302,7 @@ fn verify_with(
         note: None,
         problem: snapshot.end.as_ref().err().cloned(),
     };
+
     let Some(zxid) = verdict.zxid else {
         verdict.note = Some(
             "digest not verified: the name is not snapshot.<zxid>, so a server would ignore this \
@@ -302,6 +311,7 @@ fn verify_with(
         );
         return Ok(verdict);
     };
+
     // A server that has applied no transaction writes a digest of zeros.
     let is_known = |digest: &SnapshotDigest| {
         digest.version == oxkeeper_proto::txn::DIGEST_VERSION && digest.zxid > Zxid::ZERO
@@ -383,9 +393,11 @@ pub(crate) fn visit(tree: &Tree, from: &str, mut step: impl FnMut(Visit<'_>)) {
         names.reverse();
         names
     };
+
     if tree.get(from).is_none() {
         return;
     }
+
     let mut path = from.to_owned();
     let top = children(&path);
     step(Visit::Enter { path: &path, depth: 0, is_parent: !top.is_empty() });
@@ -398,10 +410,12 @@ pub(crate) fn visit(tree: &Tree, from: &str, mut step: impl FnMut(Visit<'_>)) {
             step(Visit::Leave { depth: open.len() });
             continue;
         };
+
         if path != "/" {
             path.push('/');
         }
         path.push_str(name);
+
         let below = children(&path);
         step(Visit::Enter { path: &path, depth: open.len(), is_parent: !below.is_empty() });
         if !below.is_empty() {

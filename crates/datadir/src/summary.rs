@@ -28,6 +28,7 @@ pub fn print(
     if tree.get(start).is_none() {
         return Err(Failure::unexpected(format!("Znode {start} does not exist in this snapshot")));
     }
+
     // The line of a parent comes before those of its children, but its sums are known only after
     // them.
     let mut lines: Vec<String> = Vec::new();
@@ -35,6 +36,7 @@ pub fn print(
     let shows = |depth: usize| {
         max_depth == 0 || i64::try_from(depth).is_ok_and(|depth| depth <= i64::from(max_depth))
     };
+
     visit(tree, start, |step| match step {
         Visit::Enter { path, depth, is_parent } => {
             let bytes = tree
@@ -48,6 +50,7 @@ pub fn print(
                 }
                 return;
             }
+
             let line = lines.len();
             if shows(depth) {
                 lines.push(format!("{} {path}", "--".repeat(depth)));
@@ -59,18 +62,21 @@ pub fn print(
             let Some(sum) = open.pop() else { return };
             if shows(depth) {
                 let dashes = "--".repeat(depth);
-                let (nodes, bytes) = (sum.nodes - 1, sum.bytes);
+                let nodes = sum.nodes - 1;
+                let bytes = sum.bytes;
                 let _ = write!(
                     lines[sum.line],
                     "\n{dashes}   children: {nodes}\n{dashes}   data: {bytes}"
                 );
             }
+
             if let Some(parent) = open.last_mut() {
                 parent.nodes += sum.nodes;
                 parent.bytes += sum.bytes;
             }
         }
     });
+
     for line in &lines {
         writeln!(out, "{line}")?;
     }

@@ -24,6 +24,8 @@ const PADDING_BYTES: u64 = 64 << 20;
 const PADDING_RESERVE_BYTES: u64 = 4096;
 /// Length from which a record is read only if it has its end mark.
 const LONG_RECORD_BYTES: usize = 4 << 20;
+/// A record starts with its checksum and the length of its payload.
+const RECORD_HEADER_BYTES: usize = 12;
 
 /// Options for the repair of records with a wrong checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,9 +75,11 @@ impl<'p> LogFile<'p> {
                 path.display()
             )));
         }
+
         let file = RealDisk.open(path, OpenMode::Read).map_err(refused)?;
         let open = || -> io::Result<Self> {
-            let (size, mut bytes) = (file.size()?, LogWindow::of(file.clone())?);
+            let size = file.size()?;
+            let mut bytes = LogWindow::of(file.clone())?;
             let mut header = [0; FILE_HEADER.len()];
             let header_length = bytes.length().min(header.len());
             header[..header_length].copy_from_slice(bytes.get(0..header_length)?);
@@ -103,6 +107,7 @@ impl<'p> LogFile<'p> {
                 message: format!("Invalid magic number for {}", self.name()),
             });
         }
+
         let version = i32::from_be_bytes(header[4..8].try_into().expect("four bytes"));
         let database = i64::from_be_bytes(header[8..].try_into().expect("eight bytes"));
         writeln!(
@@ -121,7 +126,8 @@ impl<'p> LogFile<'p> {
     fn next_record(&mut self) -> Result<Option<RawRecord<'_>>, Failure> {
         let Self { path, bytes, size, offset, .. } = self;
         let read_error = |error: io::Error| Failure::of_file(path, &error);
-        let start = *offset + 12;
+
+        let start = *offset + RECORD_HEADER_BYTES;
         if start > bytes.length() {
             return Ok(None);
         }
@@ -137,12 +143,14 @@ impl<'p> LogFile<'p> {
                  txnlog --verify` for details."
             )));
         };
+
         let end = start + length;
         let has_room_for_mark = (end as u64) < *size;
         if end > bytes.length() {
             // The record reaches into the zeros at the end. Java reads them, and finds no end mark.
             return if has_room_for_mark { Err(partial()) } else { Ok(None) };
         }
+
         let with_mark = (end + 1).min(bytes.length());
         // A corrupt length could ask for as much memory as the log is long.
         if length > LONG_RECORD_BYTES
@@ -150,6 +158,7 @@ impl<'p> LogFile<'p> {
         {
             return Err(partial());
         }
+
         *offset = end + 1;
         let (payload, mark) = bytes.get(start..with_mark).map_err(read_error)?.split_at(length);
         let mark = mark.first().copied().or(has_room_for_mark.then_some(0));
@@ -178,6 +187,7 @@ pub fn dump(path: &Path, calendar: &dyn Calendar, out: &mut dyn Write) -> Result
     let mut count = 0;
     let mut log = LogFile::open(path)?;
     log.print_header(out)?;
+
     while let Some(raw) = log.next_record()? {
         let line = text(raw.payload, calendar)?;
         if raw.sum != raw.actual_sum() {
@@ -215,16 +225,19 @@ pub fn recover(
             )));
         }
     };
+
     let mut tokens = Tokens { input, line: Vec::new() };
     let mut fixed = 0;
     let result = (|| -> Result<(), Failure> {
         log.print_header(out)?;
         let written = |error: std::io::Error| Failure::of_file(&target, &error);
         file.write_all(&log.header).map_err(written)?;
+
         let mut padded = FILE_HEADER.len() as u64;
         let mut position = padded;
         let mut count = 0;
         let mut record = Vec::new();
+
         while let Some(raw) = log.next_record()? {
             let mut sum = raw.sum;
             if sum != raw.actual_sum() {
@@ -239,12 +252,15 @@ pub fn recover(
                     fixed += 1;
                 }
             }
+
             if recovery.verbose {
                 out.write_all(text(raw.payload, calendar)?.as_bytes())?;
             }
             if raw.mark != Some(END_OF_RECORD) {
                 return Err(partial());
             }
+
+            // Pad the copy with zeros as Java does.
             if position + PADDING_RESERVE_BYTES >= padded {
                 padded = if position > padded {
                     (position + PADDING_BYTES) / PADDING_BYTES * PADDING_BYTES
@@ -254,6 +270,7 @@ pub fn recover(
                 file.set_len(padded).map_err(written)?;
                 file.seek(SeekFrom::Start(position)).map_err(written)?;
             }
+
             record.clear();
             record.extend_from_slice(&sum.to_be_bytes());
             record.extend_from_slice(&(raw.payload.len() as u32).to_be_bytes());
@@ -263,10 +280,12 @@ pub fn recover(
             position += record.len() as u64;
             count += 1;
         }
+
         file.sync_all().map_err(written)?;
         writeln!(out, "EOF reached after {count} txns.")?;
         Ok(())
     })();
+
     // As in Java, an incomplete copy stays.
     result?;
     writeln!(
@@ -277,7 +296,7 @@ pub fn recover(
     Ok(())
 }
 
-/// The words of the user's answers.
+/// Splits the user's answers at whitespace.
 struct Tokens<'a> {
     input: &'a mut dyn BufRead,
     line: Vec<String>,
@@ -339,6 +358,7 @@ pub fn chop(
 ) -> Result<bool, Failure> {
     let mut log = LogFile::open(path)?;
     let target = with_suffix(path, &format!(".chopped{}", zxid.0));
+
     // The copy, or the first error that it has met.
     let mut copy = File::create(&target).map(BufWriter::new);
     let mut write = |bytes: &[u8]| {
@@ -346,6 +366,7 @@ pub fn chop(
             copy = Err(error);
         }
     };
+
     let end = copy_through(&mut log, zxid, &mut write, out, err)?;
     let written = copy.and_then(|file| file.into_inner()?.sync_all());
     if let Err(error) = written {
@@ -357,6 +378,7 @@ pub fn chop(
         )?;
         return Ok(false);
     }
+
     match end {
         ChopEnd::Found => return Ok(true),
         ChopEnd::Missing => writeln!(out, "Got exception: Failed to chop {}", log.name())?,
@@ -377,17 +399,21 @@ fn copy_through(
         writeln!(err, "Invalid magic number in txn log file")?;
         return Ok(ChopEnd::Missing);
     }
+
     log.print_header(out)?;
     chopped(&log.header);
     let mut record = Vec::new();
     let mut previous: Option<Zxid> = None;
-    let (mut count, mut found) = (0, false);
+    let mut count = 0;
+    let mut found = false;
+
     loop {
         let raw = match log.next_record() {
             Ok(Some(raw)) => raw,
             Ok(None) => break,
             Err(failure) => return Ok(ChopEnd::Corrupt(failure.message)),
         };
+
         if raw.sum != raw.actual_sum() {
             return Ok(ChopEnd::Corrupt(format!(
                 "CRC doesn't match {} vs {}",
@@ -403,6 +429,7 @@ fn copy_through(
             writeln!(out, "Last transaction was partial.")?;
             return Ok(ChopEnd::Corrupt("Last transaction was partial.".to_owned()));
         }
+
         found |= at == zxid;
         if let Some(last) = previous.filter(|last| at.0 != last.0 + 1) {
             if at.epoch() == last.epoch() {
@@ -412,6 +439,7 @@ fn copy_through(
             }
         }
         previous = Some(at);
+
         if at > zxid {
             if count == 0 || !found {
                 writeln!(out, "This log does not contain zxid {zxid:x}")?;
@@ -420,11 +448,13 @@ fn copy_through(
             writeln!(out, "Chopping at {zxid:x} new log has {count} records")?;
             return Ok(ChopEnd::Found);
         }
+
         record.clear();
         log_format::write_record(&mut record, raw.payload);
         chopped(&record);
         count += 1;
     }
+
     writeln!(out, "EOF reached after {count} txns.")?;
     Ok(ChopEnd::Missing)
 }
@@ -455,6 +485,7 @@ pub struct Verdict {
 pub fn verify(path: &Path) -> Result<Verdict, Failure> {
     let LogFile { mut bytes, .. } = LogFile::open(path)?;
     let mut verdict = Verdict { records: 0, zxids: None, problem: None, note: None };
+
     let scanned = log_format::scan_bytes(&mut bytes, |record| {
         let problem = match verdict.zxids {
             Some((_, last)) if record.zxid <= last && record.kind != log_format::ERROR_TYPE => {
@@ -468,12 +499,14 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
                 format!("the record at offset {} cannot be read: {error}", record.offset)
             }),
         };
+
         verdict.problem = verdict.problem.take().or(problem);
         verdict.records += 1;
         let first = verdict.zxids.map_or(record.zxid, |(first, _)| first);
         verdict.zxids = Some((first, record.zxid));
     });
     let scan = scanned.map_err(|error| Failure::of_file(path, &error))?;
+
     match scan.end {
         LogEnd::Clean if !scan.has_header => {
             verdict.note = Some("the log is empty: no record was ever written".to_owned())
@@ -494,6 +527,7 @@ pub fn verify(path: &Path) -> Result<Verdict, Failure> {
         }
         LogEnd::Corrupt(reason) => verdict.problem = verdict.problem.or(Some(reason)),
     }
+
     debug_assert!(
         scan.valid_end == 0
             || scan.valid_end >= FILE_HEADER.len() + verdict.records * RECORD_OVERHEAD_BYTES

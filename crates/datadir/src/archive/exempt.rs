@@ -12,7 +12,7 @@ use std::path::Path;
 
 const FILE: &str = "oxkeeper.exempt";
 
-/// The list of an archive. Oxkeeper 0.3.0 wrote none.
+/// The list of exempt snapshots, or `None` if the archive has none, as with Oxkeeper 0.3.0.
 pub struct Exempt(Option<String>);
 
 impl Exempt {
@@ -43,8 +43,8 @@ impl Exempt {
         ))
     }
 
-    /// Durably exempts the `entries` before a fall that is not recorded yet, and returns them.
-    /// `new` is about to be saved, and has this `digest`.
+    /// Durably exempts the `entries` that were saved before the zxid fell and are not listed yet,
+    /// and returns them. `new` is about to be saved, and has this `digest`.
     pub(super) fn update(
         directory: &Path,
         entries: Vec<Entry>,
@@ -54,6 +54,7 @@ impl Exempt {
         let list = Self::read(directory)?;
         let (known, mut added): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|entry| list.contains(entry));
+
         // Until the first write of an epoch, members report the same state under different zxids.
         let is_same_state = |entry: &Entry| {
             entry.zxid.counter() == 0 && digest_of(&directory.join(entry.name())) == Some(digest)
@@ -66,6 +67,7 @@ impl Exempt {
             list.0.is_none() && pair[1].time <= new.time && falls(&pair[0], &pair[1])
         });
         added.truncate(ahead.max(unrecorded).map_or(0, |last| last + 1));
+
         if list.0.is_none() || !added.is_empty() {
             let text: String =
                 known.iter().chain(&added).map(|entry| entry.name() + "\n").collect();

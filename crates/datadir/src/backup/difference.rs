@@ -7,19 +7,23 @@ use oxkeeper_store::format::log_bytes::LogBytes as _;
 use oxkeeper_store::txn_log::reader::LogWindow;
 use std::io;
 
-/// The valid records of a copy that its source lacks.
+const COMPARE_CHUNK_BYTES: usize = 1 << 20;
+
+/// Describes the records that are valid in a copied log, but missing or different in its source.
 pub(super) struct Difference {
-    /// The offset of the first one.
+    /// The offset of the first such record.
     pub offset: usize,
-    /// The zxid before the first one.
+    /// The zxid of the record before it, which both logs have.
     pub common: Option<Zxid>,
-    /// The zxid of the last one.
+    /// The zxid of the last such record.
     pub last: Zxid,
-    /// Whether the source has another valid record in place of one.
+    /// Whether the source has a different, valid record at the offset of one of them. Corruption
+    /// would leave an invalid record, so the server has rewritten its log.
     pub is_rewritten: bool,
 }
 
 impl Difference {
+    /// Compares the logs record by record. Returns `None` if the source has all of them.
     pub fn find(source: FileRef, copy: FileRef) -> io::Result<Option<Self>> {
         let mut source = LogWindow::of(source)?;
         let mut found = None;
@@ -55,7 +59,9 @@ impl Difference {
 /// Returns whether two files have the same bytes in this range.
 pub(super) fn equal(left: &FileRef, right: &FileRef, from: u64, to: u64) -> io::Result<bool> {
     let mut at = from;
-    let (mut a, mut b) = (vec![0; 1 << 20], vec![0; 1 << 20]);
+    let mut a = vec![0; COMPARE_CHUNK_BYTES];
+    let mut b = vec![0; COMPARE_CHUNK_BYTES];
+
     while at < to {
         let n = usize::try_from(to - at).unwrap_or(usize::MAX).min(a.len());
         if read_full(&**left, &mut a[..n], at)? != n

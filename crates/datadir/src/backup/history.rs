@@ -38,7 +38,8 @@ impl Backup {
     /// Compares the history of the source with the backup's. `found` are the logs of the source.
     fn compare_histories(&mut self, found: &[Zxid], pass: &mut Pass) -> Result<History, Failure> {
         let mut common = None;
-        let (mut is_shared, mut is_truncated) = (false, false);
+        let mut is_shared = false;
+        let mut is_truncated = false;
         for zxid in self.logs.keys().copied().collect::<Vec<_>>() {
             if found.contains(&zxid) {
                 let copied_log = self.logs[&zxid].last_zxid;
@@ -50,18 +51,21 @@ impl Backup {
                 if shared != copied_log {
                     return Ok(History::Fork(common));
                 }
-                (is_shared, is_truncated) = (true, is_truncated && shared.is_none());
+                is_shared = true;
+                is_truncated = is_truncated && shared.is_none();
             } else if !self.is_salvaged(zxid, found)? {
                 // A purge removes the oldest logs only.
                 is_truncated |= found.first().is_some_and(|first| zxid > *first);
             }
         }
+
         if is_truncated {
             return Ok(History::Absent(common));
         }
         let Some(last) = self.last_logged().filter(|_| !is_shared) else {
             return Ok(History::Same);
         };
+
         // A purge keeps the log that was written when the oldest snapshot was taken. Without such a
         // log, the snapshot was restored.
         let oldest = self.wanted_snapshots(None)?.last().map(|(zxid, _)| *zxid);
@@ -79,8 +83,8 @@ impl Backup {
         self.logs.values().filter_map(|copied_log| copied_log.last_zxid).max()
     }
 
-    /// Returns whether the logs that the source lacks were removed under the running server, whose
-    /// history continues the backup's. `found` are its logs.
+    /// Returns whether the logs that the source lacks were deleted while the server was running, so
+    /// that its history still continues the backup's. `found` are its logs.
     fn has_lost_logs(&self, found: &[Zxid]) -> Result<bool, Failure> {
         let Some(last) = self.last_logged() else { return Ok(false) };
         let snapshots = self.wanted_snapshots(None)?;
@@ -89,11 +93,13 @@ impl Backup {
             found.iter().filter(|log| Some(*log) > oldest && !self.logs.contains_key(log));
         let new_snapshots = snapshots.iter().map(|(zxid, _)| zxid).filter(|zxid| **zxid > last);
         let next = new_logs.chain(new_snapshots).min();
+
         let is_repaired = gaps(&self.disk, &self.source)?.iter().any(|gap| {
             gap.covered_by >= last && snapshots.iter().any(|(zxid, _)| *zxid == gap.covered_by)
         });
-        // Before the repair only the old files tell. A restore or a leader's snapshot replaces all
-        // of them, and a truncation is followed by a new epoch.
+
+        // Until the server has repaired the loss, only its remaining files are evidence. A restore
+        // or a leader's snapshot replaces all of them, and a truncation is followed by a new epoch.
         let is_copied = |(_, name): &(Zxid, String)| {
             size_and_mtime(&self.source.snapshots().join(name))
                 == size_and_mtime(&self.target.join(name))
@@ -135,6 +141,7 @@ impl Backup {
             return Ok(CommonPrefix::Through(copied_log.last_zxid));
         }
         let Some(source) = self.open_source(&path)? else { return Ok(CommonPrefix::Purged) };
+
         let target = self
             .disk
             .open(&copied_log.path, OpenMode::Read)
@@ -196,11 +203,13 @@ impl Backup {
     fn set_history_aside(&mut self, common: Option<Zxid>, pass: &mut Pass) -> Result<(), Failure> {
         let is_common = |zxid: Zxid| common.is_some_and(|common| zxid <= common);
         let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
+
         let (common_logs, other_logs): (Vec<_>, Vec<_>) = self
             .logs
             .iter()
             .map(|(zxid, copied_log)| (*zxid, copied_log.last_zxid.unwrap_or(*zxid)))
             .partition(|(_, last)| is_common(*last));
+
         let base = snapshots.iter().filter(|(zxid, _)| is_common(*zxid)).max();
         let mut copied: Vec<String> = base.iter().map(|(_, name)| name.clone()).collect();
         if let Some((base, _)) = base {
@@ -209,12 +218,14 @@ impl Backup {
         }
         let notes = [names::OLD_SESSION_LOG, names::SESSIONS].into_iter();
         copied.extend(notes.filter(|name| self.target.join(name).exists()).map(str::to_owned));
+
         let mut moved: Vec<String> = snapshots
             .iter()
             .filter(|(zxid, _)| !is_common(*zxid))
             .map(|(_, name)| name.clone())
             .collect();
         moved.extend(other_logs.iter().map(|(zxid, _)| names::log_name(*zxid)));
+
         let directory = earlier::set_aside(self.copies, &self.backup, &copied, &moved)?;
         let newest_snapshot = snapshots.iter().map(|(zxid, _)| *zxid).max();
         let last = other_logs
@@ -230,6 +241,7 @@ impl Backup {
              leader truncated its log. The previous history, up to zxid {last}, is kept in {}",
             directory.display()
         ));
+
         for (zxid, _) in other_logs {
             self.logs.remove(&zxid);
         }

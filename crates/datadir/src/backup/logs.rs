@@ -180,7 +180,8 @@ impl Backup {
         Ok(())
     }
 
-    /// Records which transactions corruption keeps out of the backup. `found` begins behind the copy.
+    /// Records which transactions corruption keeps out of the backup. `found` starts at the end of
+    /// the copy.
     fn record_corruption(&mut self, zxid: Zxid, next_log: Option<Zxid>, found: &Inspection) {
         // After a crash, ZooKeeper leaves an invalid tail behind and continues in a new log.
         let first_missing = self.logs[&zxid].last_zxid.map_or(zxid, Zxid::next);

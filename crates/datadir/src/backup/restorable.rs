@@ -9,7 +9,8 @@ use oxkeeper_proto::Zxid;
 use oxkeeper_store::{Directories, names};
 
 impl Backup {
-    /// Checks after a pass that the newest state can be restored. Returns messages for the operator.
+    /// Checks after a pass that the newest state can be restored. Returns messages for the
+    /// operator.
     ///
     /// # Errors
     /// A restore would fail, or lack transactions that the server is known to have had.

@@ -12,6 +12,8 @@ use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+const COPY_CHUNK_BYTES: usize = 1 << 20;
+
 /// Time without a change after which a file counts as finished.
 pub(super) const FINISHED_AFTER: Duration = Duration::from_secs(10);
 
@@ -173,7 +175,8 @@ fn copy_snapshot(
         source => source.map_err(read)?,
     };
     let mut target = disk.create(to).map_err(written)?;
-    let mut piece = vec![0; 1 << 20];
+
+    let mut piece = vec![0; COPY_CHUNK_BYTES];
     loop {
         let n = match source.read(&mut piece) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -185,6 +188,7 @@ fn copy_snapshot(
         target.write_all(&piece[..n]).map_err(written)?;
         progress(n as u64);
     }
+
     // Where the time cannot be set, the next run copies the snapshot again.
     let _ = target.set_modified(changed);
     target.sync_all().map_err(written)?;

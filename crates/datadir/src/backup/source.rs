@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
-/// Refuses a source whose dataDir has recorded other logs than those that were named.
+/// Refuses a source whose dataDir records another log directory than the configured one.
 pub(super) fn check_log_directory(disk: &DiskRef, source: &Directories) -> Result<(), Failure> {
     let log_directory = LogDirectory::new(disk, source);
     let read_error = |error: io::Error| Failure::of_file(&source.logs(), &error);
@@ -21,6 +21,7 @@ pub(super) fn check_log_directory(disk: &DiskRef, source: &Directories) -> Resul
             record.directories.log.display()
         )));
     }
+
     match log_directory.check().map_err(read_error)? {
         None => Ok(()),
         Some(old @ Mismatch::Old { .. }) => {
@@ -33,8 +34,8 @@ pub(super) fn check_log_directory(disk: &DiskRef, source: &Directories) -> Resul
     }
 }
 
-/// Returns the number of snapshots of a source without any log; 0 if it has or has lost one, or if
-/// [`check_log_directory`] has a record to go by.
+/// Returns the number of snapshots of a source that has no transaction log. Returns 0 if it has or
+/// has lost a log, or if it records its log directory, which [`check_log_directory`] checks.
 pub(super) fn snapshots_without_logs(
     disk: &DiskRef,
     source: &Directories,
@@ -46,6 +47,7 @@ pub(super) fn snapshots_without_logs(
     if list(source.logs())?.iter().any(|entry| is_log(&entry.name)) {
         return Ok(0);
     }
+
     let entries = list(source.snapshots())?;
     let has_file = |name: &str| entries.iter().any(|entry| entry.name == name);
     // While a history is replaced, its logs go before its snapshots.
@@ -54,6 +56,7 @@ pub(super) fn snapshots_without_logs(
     {
         return Ok(0);
     }
+
     let snapshots = entries.iter().filter_map(|entry| names::snapshot_zxid(&entry.name));
     Ok(snapshots.collect::<BTreeSet<Zxid>>().len())
 }

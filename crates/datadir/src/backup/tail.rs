@@ -7,7 +7,7 @@ use oxkeeper_store::format::log_bytes::LogBytes as _;
 use oxkeeper_store::txn_log::reader::LogWindow;
 use std::io;
 
-/// Bytes of a log to read at once, at first and at most. A larger record is read as a whole.
+/// The initial and the maximum size of one read. A larger record is read as a whole.
 const FIRST_WINDOW_BYTES: usize = 64 << 10;
 const MAX_WINDOW_BYTES: usize = 2 << 20;
 
@@ -35,7 +35,7 @@ impl<'a> TailReader<'a> {
         Self { file, at, window: FIRST_WINDOW_BYTES }
     }
 
-    /// Returns the next valid records, and moves behind them.
+    /// Returns the next valid records, and advances past them.
     pub fn read(&mut self) -> io::Result<(Vec<u8>, NewRecords)> {
         loop {
             // The scanner expects a header before the records.
@@ -43,11 +43,14 @@ impl<'a> TailReader<'a> {
             bytes.resize(FILE_HEADER.len() + self.window, 0);
             let n = read_full(&**self.file, &mut bytes[FILE_HEADER.len()..], self.at)?;
             bytes.truncate(FILE_HEADER.len() + n);
-            let (mut last, mut count) = (None, 0);
+
+            let mut last = None;
+            let mut count = 0;
             let scanned = scan(&bytes, |record| {
                 last = Some(((record.offset - FILE_HEADER.len()) as u64, record.zxid));
                 count += 1;
             });
+
             if last.is_none() && n == self.window && scanned.data_end > FILE_HEADER.len() {
                 // The next record may be larger than the window.
                 let head = &bytes[FILE_HEADER.len()..];
@@ -61,6 +64,7 @@ impl<'a> TailReader<'a> {
                     continue;
                 }
             }
+
             let length = scanned.valid_end - FILE_HEADER.len();
             self.at += length as u64;
             bytes.drain(..FILE_HEADER.len());
@@ -75,7 +79,8 @@ impl<'a> TailReader<'a> {
     /// corrupt length could otherwise ask for as much memory as the log is long.
     fn has_valid_checksum(&self, head: &[u8], bytes: usize) -> io::Result<bool> {
         let stored = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
-        let (at, mut log) = (self.at as usize, LogWindow::of(self.file.clone())?);
+        let at = self.at as usize;
+        let mut log = LogWindow::of(self.file.clone())?;
         let payload = at + RECORD_OVERHEAD_BYTES - 1..at + bytes - 1;
         Ok(payload.end <= log.length() && u64::from(log.sum(payload)?) == stored)
     }

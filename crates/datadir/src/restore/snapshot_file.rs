@@ -40,6 +40,7 @@ impl SnapshotFile {
         let mut loaded = snapshot::load(path)?;
         let end = loaded.end.clone().map_err(to_failure)?;
         let mut notes = Vec::new();
+
         // A download may have any name, such as snapshot.20261229. Servers name a snapshot above
         // its last zxid only at the start of an epoch, or when they restore it in place.
         let is_of_server = path.parent().is_some_and(|it| it.ends_with(VERSION_DIRECTORY));
@@ -53,6 +54,7 @@ impl SnapshotFile {
             ));
             loaded.name_zxid = None;
         }
+
         // A file that is truncated between two sections has valid checksums, but no last zxid.
         let declared = loaded.name_zxid.or(end.last_zxid).ok_or_else(|| {
             to_failure(
@@ -68,6 +70,7 @@ impl SnapshotFile {
         let zxid = snapshot::exact_from(&RealDisk::shared(), path, &loaded)?.max(version);
         let mut tree = loaded.tree;
         tree.set_last_zxid(zxid);
+
         // A server that has applied no transaction writes a digest of zeros.
         let digest = end.digest.filter(|it| it.version == DIGEST_VERSION && it.zxid > Zxid::ZERO);
         let is_unverified =
@@ -89,6 +92,7 @@ impl SnapshotFile {
                 None
             }
         };
+
         let snapshot = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let state = Restored {
             tree,
@@ -111,6 +115,7 @@ pub(super) fn build(from: &Path, point: Point, ignore_digests: bool) -> Result<R
     let path = if from.is_file() { from.to_owned() } else { newest_in(from)? };
     let SnapshotFile { mut state, inconsistency } = SnapshotFile::load(&path)?;
     let entries = if from.is_file() { Vec::new() } else { archive::list(from)? };
+
     if point != Point::End && point != Point::Zxid(state.zxid) {
         let reason = format!(
             "{} holds only the state at zxid {}. Remove --to-zxid or --to-time, and select a \
@@ -123,6 +128,7 @@ pub(super) fn build(from: &Path, point: Point, ignore_digests: bool) -> Result<R
     if !entries.is_empty() {
         state.notes.extend(archive::Exempt::read(from)?.warning(&entries));
     }
+
     if let Some(evidence) = inconsistency {
         let reason = format!("{} is a fuzzy snapshot ({evidence})", path.display());
         if !ignore_digests {
@@ -150,10 +156,12 @@ fn newest_in(directory: &Path) -> Result<PathBuf, Failure> {
             entries,
         )))
     };
+
     if matches!(directory.try_exists(), Ok(false)) {
         let siblings = directory.parent().and_then(|parent| archive::list(parent).ok());
         return refuse("does not exist", &siblings.unwrap_or_default());
     }
+
     let entries = archive::list(directory)?;
     match entries.last() {
         None => {

@@ -43,6 +43,7 @@ impl<'a> Timeline<'a> {
         let mut next = None;
         let mut clock_jumps = Vec::new();
         let mut times = BTreeMap::new();
+
         let visit = |at: TxnPosition| {
             if snapshots.binary_search_by_key(&at.zxid, |file| file.zxid).is_ok() {
                 times.insert(at.zxid, at.time_ms);
@@ -55,6 +56,7 @@ impl<'a> Timeline<'a> {
                 clock_jumps.push((before.zxid, later.time_ms));
             }
         };
+
         let mut gaps =
             History::open(&Source::new(from.snapshots(), from.logs()), Budget::UNLIMITED)
                 .and_then(|history| history.timeline(visit))
@@ -62,6 +64,7 @@ impl<'a> Timeline<'a> {
         gaps.retain(|gap| !matches!(gap.cause, Cause::Fork(_)));
         times.extend(gaps.iter().filter_map(|gap| Some((gap.after, gap.after_ms?))));
         times.extend(last.map(|at| (at.zxid, at.time_ms)));
+
         Ok(Self { disk, from, snapshots, calendar, time_ms, last, next, clock_jumps, gaps, times })
     }
 
@@ -79,6 +82,7 @@ impl<'a> Timeline<'a> {
                 date(*time_ms)
             ));
         }
+
         let is_before_gap = |last: &TxnPosition| self.gaps.iter().any(|gap| gap.after == last.zxid);
         let Some(last) = self.last.filter(|last| !is_before_gap(last)) else {
             return self.select_snapshot(earlier, notes).map(Some);
@@ -86,6 +90,7 @@ impl<'a> Timeline<'a> {
         if !self.is_reachable(last.zxid) {
             return Err(self.refusal(earlier, notes));
         }
+
         if !notes.is_empty() {
             notes.push(format!(
                 "Using {}, the last transaction up to the requested time; select another with \
@@ -102,8 +107,8 @@ impl<'a> Timeline<'a> {
         Ok(self.next.map(|_| last.zxid))
     }
 
-    /// For a time that no log covers. A snapshot has its state if it is older, and no transaction
-    /// is missing between it and the next one.
+    /// Selects a snapshot for a time that no log covers. It has the state of that time if it is
+    /// older, and no transaction is missing between it and the next logged one.
     fn select_snapshot(
         &self,
         earlier: &[EarlierHistory],
@@ -112,6 +117,7 @@ impl<'a> Timeline<'a> {
         let Some(file) = self.snapshots.iter().rfind(|file| self.is_before_next(file)) else {
             return Err(self.refusal(earlier, notes));
         };
+
         // The server may still have been using an earlier history then.
         let is_ambiguous = self.last.is_none() && self.next.is_some() && !earlier.is_empty();
         let leads_to_next = self.next.is_none_or(|next| follows(file.zxid, next.zxid));
@@ -128,6 +134,7 @@ impl<'a> Timeline<'a> {
         if !self.is_older(file) || self.first_state(file) != Some(file.zxid) {
             return Err(self.refusal(earlier, notes));
         }
+
         notes.push(match self.next {
             Some(next) => format!(
                 "The next transaction is {} of {}; restoring the state before it from {}",
@@ -153,6 +160,7 @@ impl<'a> Timeline<'a> {
         {
             return Ok(());
         }
+
         for file in self.snapshots.iter().rev().filter(|file| file.zxid <= last.zxid) {
             let attempt = restore_from(
                 self.disk,
@@ -173,6 +181,7 @@ impl<'a> Timeline<'a> {
             let mut mismatch = None;
             let range = (Some(next.zxid), last.zxid);
             replay(self.disk, self.from, logs, range, &mut state, &mut mismatch, progress)?;
+
             if mismatch.is_some() || (was_utf8 && state.is_unverified) {
                 let evidence = format!(
                     "The digest of zxid {} shows that transactions are missing before it",
@@ -231,12 +240,14 @@ impl<'a> Timeline<'a> {
             Some(file.zxid) <= last || self.is_before_next(file) && self.is_older(file)
         });
         let (older, newer) = self.snapshots.split_at(count);
+
         let ends_of_logs = self.gaps.iter().map(|gap| gap.after).chain(last);
         let before = ends_of_logs
             .filter(|zxid| Some(*zxid) <= last && self.is_reachable(*zxid))
             .chain(older.iter().rev().find_map(|file| self.first_state(file)))
             .max();
         let after = newer.iter().find_map(|file| self.first_state(file));
+
         let mut lines = notes.to_vec();
         lines.extend(self.gaps.iter().rfind(|gap| Some(gap.after) <= last).map(Gap::to_string));
         for (side, zxid) in [("earlier", before), ("later", after)] {
@@ -248,6 +259,7 @@ impl<'a> Timeline<'a> {
             ));
         }
         lines.extend(earlier.iter().map(|earlier| earlier.advice(self.calendar)));
+
         let place = if before.is_some() { "inside a gap in" } else { "before the oldest state of" };
         let reason = format!("{} is {place} this backup", self.calendar.date(self.time_ms));
         Failure::unexpected(with_notes(&reason, &lines))
