@@ -88,7 +88,8 @@ const SETTINGS: &str = "snapCount=100000000\noxkeeper.busyPaths.enabled=false\n"
 
 /// Threads that wake on timers. Their work grows with the duration of a load, not with its
 /// operations, so a slow or busy machine would count more.
-const TIMER_THREADS: &[&str] = &["SessionTracker", "Resources", "Milestones", "HugePages"];
+const TIMER_THREADS: &[&str] =
+    &["SessionTracker", "ResourceMonitor", "DataFileMonitor", "HugePageMover"];
 
 /// Leaves out the spinning on a taken lock. Valgrind runs one thread at a time, so the holder
 /// cannot release it meanwhile, and the scheduler decides how often these 500 instructions are

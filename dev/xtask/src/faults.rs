@@ -26,7 +26,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     }
 
     // With the workspace and a test selected, cargo reuses the crates that it built for the tests.
-    execute(cargo(root).args(["build", "--workspace", "--test=guards", "--bin=faults"]))?;
+    execute(cargo(root).args(["build", "--workspace", "--test=testkit", "--bin=faults"]))?;
     matrix.args(arguments).current_dir(root);
     // On a shared disk, the syncs of one scenario would stall the servers of the others.
     execute(matrix.env("TMPDIR", "/dev/shm"))

@@ -136,7 +136,7 @@ fn quorum_tls_mismatch_is_named_on_both_members_and_by_preflight() {
 }
 
 #[test]
-#[ignore = "soak"]
+#[ignore = "part of the release check"]
 fn shell_reaches_servers_that_are_slower_than_their_share_of_the_timeout() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start(BINARY, directory.path(), &settings("")).unwrap();
@@ -184,13 +184,13 @@ fn lag_behind_a_slow_link(role: &str) {
 }
 
 #[test]
-#[ignore = "soak"]
+#[ignore = "part of the release check"]
 fn follower_behind_a_slow_link_has_replication_lag() {
     lag_behind_a_slow_link("participant");
 }
 
 #[test]
-#[ignore = "soak"]
+#[ignore = "part of the release check"]
 fn observer_behind_a_slow_link_has_replication_lag() {
     lag_behind_a_slow_link("observer");
 }
