@@ -66,7 +66,7 @@ macro_rules! system_library {
 pub(crate) use system_library;
 
 /// Loads the first of these files that exists. It is never unloaded.
-pub fn open(files: &[&CStr]) -> Result<*mut c_void, String> {
+pub(crate) fn open(files: &[&CStr]) -> Result<*mut c_void, String> {
     let mut error = String::new();
     for file in files {
         // SAFETY: initialising these libraries has no conditions.
@@ -82,7 +82,7 @@ pub fn open(files: &[&CStr]) -> Result<*mut c_void, String> {
 }
 
 /// Finds a function in a library, or in those that it needs.
-pub fn function(library: *mut c_void, name: &CStr) -> Result<*mut c_void, String> {
+pub(crate) fn function(library: *mut c_void, name: &CStr) -> Result<*mut c_void, String> {
     // SAFETY: the library is loaded.
     let function = unsafe { libc::dlsym(library, name.as_ptr()) };
     if function.is_null() { Err(last_error()) } else { Ok(function) }

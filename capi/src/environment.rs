@@ -5,7 +5,7 @@ use crate::log::{Log, log};
 use std::ffi::{CStr, c_char};
 
 /// Logs the client environment.
-pub fn log(log: Log) {
+pub(crate) fn log(log: Log) {
     if !Log::is_enabled(crate::log::Level::Info) {
         return;
     }

@@ -28,7 +28,7 @@ const SOCKET_FUNCTIONS: &[(&str, &CStr)] = &[
 ];
 
 /// Returns the function name for a log line of the client state machine.
-pub fn function_name(text: &str) -> &'static CStr {
+pub(crate) fn function_name(text: &str) -> &'static CStr {
     let of_socket = || SOCKET_FUNCTIONS.iter().find(|(part, _)| text.contains(part));
     let found = FUNCTIONS.iter().find(|(begin, _)| text.starts_with(begin)).or_else(of_socket);
     found.map_or(c"check_events", |(_, function)| function)
@@ -85,7 +85,7 @@ fn request_function(request: &NotedRequest) -> &'static CStr {
 }
 
 /// Returns the function name and the log line for a submitted request.
-pub fn describe_request(
+pub(crate) fn describe_request(
     request: &NotedRequest,
     server: Option<SocketAddr>,
 ) -> (&'static CStr, String) {
@@ -103,7 +103,7 @@ pub fn describe_request(
 }
 
 /// Returns the number and the name of the completion type of an operation.
-pub fn completion_type(op: OpCode) -> (i32, &'static str) {
+pub(crate) fn completion_type(op: OpCode) -> (i32, &'static str) {
     const VOID: (i32, &str) = (0, "VOID");
     match op.kind() {
         Some(OpKind::Read(kind)) => match kind {
@@ -151,7 +151,7 @@ pub fn completion_type(op: OpCode) -> (i32, &'static str) {
 }
 
 /// Formats a number like `%#llx`.
-pub struct Hex(pub i64);
+pub(crate) struct Hex(pub i64);
 
 impl fmt::Display for Hex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -160,7 +160,7 @@ impl fmt::Display for Hex {
 }
 
 /// Formats a pointer like `%p`.
-pub struct Pointer<T>(pub *const T);
+pub(crate) struct Pointer<T>(pub *const T);
 
 impl<T> fmt::Display for Pointer<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -65,7 +65,7 @@ pub(crate) struct InitError {
 }
 
 impl InitError {
-    pub fn invalid(option: &str, reason: impl Display) -> Self {
+    pub(crate) fn invalid(option: &str, reason: impl Display) -> Self {
         Self { errno: libc::EINVAL, text: format!("{option}: {reason}") }
     }
 

@@ -7,13 +7,13 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 /// The interval of [`Probe::poll`]. `zookeeper_interest` has no room for a second descriptor.
-pub const POLL_MS: u64 = 20;
+pub(crate) const POLL_MS: u64 = 20;
 
 /// Apache's C client allows a second each for connecting, sending and receiving.
 const TIMEOUT_MS: u64 = 3000;
 
 /// A connection for the four-letter command `isro`.
-pub struct Probe {
+pub(crate) struct Probe {
     stream: TcpStream,
     tls: Option<TlsLayer>,
     unsent: &'static [u8],
@@ -22,7 +22,11 @@ pub struct Probe {
 }
 
 impl Probe {
-    pub fn start(address: SocketAddr, host: &str, tls: Option<&TlsConfig>) -> io::Result<Self> {
+    pub(crate) fn start(
+        address: SocketAddr,
+        host: &str,
+        tls: Option<&TlsConfig>,
+    ) -> io::Result<Self> {
         Ok(Self {
             tls: tls.map(|config| TlsLayer::connect(config, host)).transpose()?,
             stream: connect(address)?,
@@ -33,7 +37,7 @@ impl Probe {
     }
 
     /// Returns whether the server accepts writes, once that is known.
-    pub fn poll(&mut self) -> Option<bool> {
+    pub(crate) fn poll(&mut self) -> Option<bool> {
         let has_failed = self.advance().is_err_and(|error| error.kind() != ErrorKind::WouldBlock);
         let is_over = has_failed || self.answer.len() >= 2 || now_ms() >= self.deadline_ms;
         is_over.then(|| self.answer.starts_with(b"rw"))

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 /// Starts a non-blocking connection attempt.
-pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+pub(crate) fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let family = if address.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
     // SAFETY: no pointers; the descriptor is owned from here on.
     let socket = unsafe {
@@ -40,7 +40,7 @@ pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// Reads once, and appends up to `max_bytes` to `buffer`. Returns their number.
-pub fn read_appending(
+pub(crate) fn read_appending(
     stream: &TcpStream,
     buffer: &mut Vec<u8>,
     max_bytes: usize,

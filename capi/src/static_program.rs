@@ -8,13 +8,13 @@ static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 
 /// Denies shared libraries to all threads of a static program. The multi-threaded library would
 /// load them on one thread and use them on another.
-pub fn forbid_loading() {
+pub(crate) fn forbid_loading() {
     IS_CLAIMED.store(true, Ordering::Relaxed);
 }
 
 /// Returns whether this thread may load and use shared libraries. In a static program, only the
 /// first thread that asks may.
-pub fn try_claim_loading() -> bool {
+pub(crate) fn try_claim_loading() -> bool {
     thread_local! {
         static IS_FIRST: bool = !IS_CLAIMED.swap(true, Ordering::Relaxed);
     }

@@ -27,7 +27,7 @@ const BATCH: usize = 500;
 const PATH_STRIDE: usize = 7919;
 
 /// The load to run.
-pub struct Workload {
+pub(crate) struct Workload {
     /// Connect string.
     pub servers: String,
     /// Number of sessions, each with a thread.
@@ -122,7 +122,7 @@ struct Outcome {
 ///
 /// # Errors
 /// No session opens, or the znodes cannot be created.
-pub fn run(load: &Workload) -> Result<u8, Failure> {
+pub(crate) fn run(load: &Workload) -> Result<u8, Failure> {
     let owner = open(&load.servers)?;
     let parent = format!("/oxkeeper-bench-{}", std::process::id());
     let failed =
@@ -311,7 +311,7 @@ impl Outcome {
 
 /// Runs `bench load`, which belongs to the developers' benchmark binary. That replaces this
 /// process, so signals and the exit code need no forwarding. Returns only if that fails.
-pub fn exec_load(arguments: &[String]) -> Failure {
+pub(crate) fn exec_load(arguments: &[String]) -> Failure {
     const BINARY: &str = "oxkeeper-bench";
 
     // One beside this binary is preferred to one in `PATH`: it comes from the same build.

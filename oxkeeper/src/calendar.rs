@@ -6,24 +6,24 @@ use oxkeeper_java_text::date::MONTHS;
 use oxkeeper_java_text::{CivilDateTime, JavaDate, Zone};
 
 /// The zone of the user.
-pub struct LocalZone(Zone);
+pub(crate) struct LocalZone(Zone);
 
 impl LocalZone {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Zone::local())
     }
 
     #[cfg(test)]
-    pub fn from_zone(zone: Zone) -> Self {
+    pub(crate) fn from_zone(zone: Zone) -> Self {
         Self(zone)
     }
 
-    pub fn zone(&self) -> &Zone {
+    pub(crate) fn zone(&self) -> &Zone {
         &self.0
     }
 
     /// Formats a time by ISO 8601 with its offset.
-    pub fn format_iso(&self, epoch_ms: i64) -> String {
+    pub(crate) fn format_iso(&self, epoch_ms: i64) -> String {
         let seconds = epoch_ms.div_euclid(1000);
         let offset_seconds = self.0.offset_seconds(seconds);
         let CivilDateTime { year, month, day, hour, minute, second, .. } =

@@ -26,7 +26,7 @@ const PUBLIC_MODE: u32 = 0o644;
 /// The longest name that leaves room for the rest of a file's name.
 const MAX_NAME_BYTES: usize = 230;
 
-pub fn arguments(command: Command) -> Command {
+pub(crate) fn arguments(command: Command) -> Command {
     let option = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help)
     };
@@ -79,7 +79,7 @@ pub fn arguments(command: Command) -> Command {
         )
 }
 
-pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let subjects = subjects(matches)?;
     let directory = matches.get_one::<PathBuf>("dir").expect("it has a default");
     let installed = matches.get_one::<PathBuf>("installed-in").unwrap_or(directory);

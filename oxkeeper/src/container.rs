@@ -45,7 +45,7 @@ fn variable_or_file(name: &str) -> Option<String> {
 }
 
 /// Runs the script that the binary was called as. Returns `None` for other names.
-pub fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
+pub(crate) fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
     let name = Path::new(invoked_as).file_name()?.to_str()?;
     let variable = variable_or_file;
     if name == "zkServer.sh" || is_image(&variable) {
@@ -70,7 +70,7 @@ pub fn run(invoked_as: &str, arguments: &[String]) -> Option<ExitCode> {
 
 /// Inside the image, adds the container's SASL and TLS settings to the arguments of `cli`,
 /// `preflight`, `status` and `4lw`.
-pub fn add_auth_options(arguments: &mut Vec<String>) {
+pub(crate) fn add_auth_options(arguments: &mut Vec<String>) {
     insert_auth_options(arguments, &variable_or_file);
 }
 

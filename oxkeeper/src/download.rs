@@ -27,7 +27,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_ATTEMPTS: usize = 3;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let texts = |name| matches.get_many::<String>(name).into_iter().flatten();
     let path = |name| matches.get_one::<PathBuf>(name).map(PathBuf::as_path);
     let servers = texts("server").map(|text| Url::parse(text, DEFAULT_PORT));

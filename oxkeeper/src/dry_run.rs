@@ -8,13 +8,13 @@ use oxkeeper_base::failure::{EXIT_UNEXPECTED_ERROR, Failure};
 use oxkeeper_config::args::{self, Invocation, Request, Source};
 
 /// The first argument that selects this check.
-pub const FLAG: &str = "--preflight";
+pub(crate) const FLAG: &str = "--preflight";
 
 /// Returns the exit code that the server would have.
 ///
 /// # Errors
 /// The arguments name no zoo.cfg, or a data file cannot be read.
-pub fn run(arguments: &[String]) -> Result<u8, Failure> {
+pub(crate) fn run(arguments: &[String]) -> Result<u8, Failure> {
     let queries_members = arguments.first().is_some_and(|first| first == "--members");
     let arguments = &arguments[usize::from(queries_members)..];
 

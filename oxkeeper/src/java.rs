@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// The timeout of ZooKeeper's FourLetterWordMain.
-pub const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Class = fn(&[String]) -> Result<u8, Failure>;
 
@@ -34,7 +34,7 @@ const CLASSES: &[(&str, Class)] = &[
 ];
 
 /// Runs the class that the arguments name, if they name one.
-pub fn run(arguments: &[String]) -> Option<ExitCode> {
+pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
     let at = jvm::main_class_index(arguments)?;
     let class = arguments[at].strip_prefix(jvm::MAIN_CLASS_PREFIX)?;
 
@@ -104,7 +104,7 @@ fn digest_authentication_provider(flags: &[String], texts: &[String]) -> Result<
 }
 
 /// Returns `user:hash` for `user:password`, as in `superDigest` and in ACLs.
-pub fn digest(algorithm: &str, user_and_password: &str) -> Result<String, Failure> {
+pub(crate) fn digest(algorithm: &str, user_and_password: &str) -> Result<String, Failure> {
     let algorithm: DigestAlgorithm = algorithm
         .parse()
         .map_err(|error: UnknownAlgorithm| Failure::unexpected(error.to_string()))?;
@@ -202,7 +202,7 @@ fn snapshot_formatter(arguments: &[String]) -> Result<u8, Failure> {
 }
 
 /// Prints a snapshot. Unlike Java's tool it also reports corruption after the znodes.
-pub fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> {
+pub(crate) fn show_snapshot(file: &str, data: bool, json: bool) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
     let mut out = output::buffered_stdout();
     if json {
@@ -280,7 +280,10 @@ fn snapshot_comparer(arguments: &[String]) -> Result<u8, Failure> {
 }
 
 /// Prints the subtrees in which two snapshots differ.
-pub fn compare_snapshots(files: [&str; 2], options: comparer::Options) -> Result<(), Failure> {
+pub(crate) fn compare_snapshots(
+    files: [&str; 2],
+    options: comparer::Options,
+) -> Result<(), Failure> {
     let mut out = output::buffered_stdout();
     let mut prepared = Vec::new();
     for file in files {
@@ -315,7 +318,7 @@ fn snapshot_recursive_summary(arguments: &[String]) -> Result<u8, Failure> {
 }
 
 /// Prints the znode counts and data sizes below `start`, down to `depth` levels.
-pub fn summarise_snapshot(file: &str, start: &str, depth: i32) -> Result<(), Failure> {
+pub(crate) fn summarise_snapshot(file: &str, start: &str, depth: i32) -> Result<(), Failure> {
     let loaded = snapshot::load(Path::new(file))?;
     let mut out = output::buffered_stdout();
     summary::print(&loaded, start, depth, &mut out)?;
@@ -364,7 +367,7 @@ fn purge_txn_log(arguments: &[String]) -> Result<u8, Failure> {
 }
 
 /// Deletes all but the newest `retain` snapshots and the logs that they need.
-pub fn purge_old_files(log: &Path, snap: &Path, retain: i32) -> Result<(), Failure> {
+pub(crate) fn purge_old_files(log: &Path, snap: &Path, retain: i32) -> Result<(), Failure> {
     let retain = usize::try_from(retain).unwrap_or(usize::MAX);
     purge::purge(log, snap, retain, &LocalZone::new(), &mut io::stdout(), &mut io::stderr())
 }

@@ -12,13 +12,13 @@ use std::path::Path;
 ///
 /// # Errors
 /// The file cannot be read or parsed.
-pub fn read_partial_config(file: &Path) -> Result<PartialConfig, Failure> {
+pub(crate) fn read_partial_config(file: &Path) -> Result<PartialConfig, Failure> {
     PartialConfig::read(file).map_err(|error| Failure::usage(error.message))
 }
 
 /// Returns the directories in a configuration. The rest of it may be incomplete or from a later
 /// version.
-pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
+pub(crate) fn directories_of(file: &Path) -> Result<Directories, Failure> {
     // An unreadable file is not a usage error, so it has a different exit code.
     std::fs::File::open(file).map_err(|error| Failure::of_file(file, &error))?;
     let partial_config = read_partial_config(file)?;
@@ -29,7 +29,7 @@ pub fn directories_of(file: &Path) -> Result<Directories, Failure> {
 }
 
 /// The address that `zkServer.sh status` queries.
-pub struct StatusTarget {
+pub(crate) struct StatusTarget {
     /// The name or address of the host.
     pub host: String,
     pub port: u16,
@@ -39,7 +39,7 @@ pub struct StatusTarget {
 
 impl StatusTarget {
     /// Returns `None` if the configuration has no client port.
-    pub fn from_config(partial_config: &PartialConfig) -> Option<Self> {
+    pub(crate) fn from_config(partial_config: &PartialConfig) -> Option<Self> {
         let found = partial_config.client_port.as_ref()?;
         Some(Self {
             host: found.host.clone().unwrap_or_else(|| "localhost".to_owned()),
@@ -50,7 +50,7 @@ impl StatusTarget {
 }
 
 /// Returns the lines in which ZooKeeper's `zkServer.sh status` reports its search for the port.
-pub fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
+pub(crate) fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
     const NO_ID: &str =
         "myid could not be determined, will not able to locate clientPort in the server configs.";
     const NOT_STATIC: &str =
@@ -88,7 +88,7 @@ pub fn port_search_report(partial_config: Option<&PartialConfig>) -> String {
 ///
 /// # Errors
 /// The file cannot be read or parsed, or has no dataDir.
-pub fn run(file: &Path) -> Result<u8, Failure> {
+pub(crate) fn run(file: &Path) -> Result<u8, Failure> {
     let read = read_partial_config(file);
     let partial_config = read.as_ref().ok();
     let directory = |path_of: fn(&PartialConfig) -> Option<&Path>| {

@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// Describes the client's options and commands to clap, which makes the completions of shells. The
 /// client reads its arguments itself.
-pub fn cli_arguments(command: Command) -> Command {
+pub(crate) fn cli_arguments(command: Command) -> Command {
     let command = options()
         .into_iter()
         .filter_map(|option| option_of(&option, true))
@@ -53,7 +53,7 @@ fn option_of(option: &Entry, accepts_two_hyphens: bool) -> Option<Arg> {
 }
 
 /// Writes all pages into a directory.
-pub fn write(
+pub(crate) fn write(
     directory: &Path,
     root_command: Command,
     subcommands: Vec<Command>,

@@ -4,7 +4,7 @@
 
 mod comparison;
 mod endpoints;
-pub mod probe;
+pub(crate) mod probe;
 
 use crate::preflight::Report;
 use crate::preflight::release::{Build, Release};
@@ -31,7 +31,7 @@ type Responses = BTreeMap<Sid, Result<ServerInfo, ProbeFailure>>;
 
 /// What the running servers have reported.
 #[derive(Default)]
-pub struct ServerReports {
+pub(crate) struct ServerReports {
     /// The oldest ZooKeeper among them.
     pub oldest: Option<Build>,
     /// The ZooKeeper build of the server to be replaced, or else the newest that responds.
@@ -44,7 +44,7 @@ pub struct ServerReports {
 }
 
 /// Queries all servers in parallel, and reports why starting or stopping this one would be unsafe.
-pub fn check(
+pub(crate) fn check(
     report: &mut Report,
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
@@ -150,7 +150,7 @@ fn summarize(responses: Responses, my_id: Sid) -> ServerReports {
 }
 
 /// Queries the server on the client port of a standalone configuration.
-pub fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
+pub(crate) fn query_standalone(config: &ServerConfig) -> Option<ServerReports> {
     if config.security.is_secure_only {
         return None;
     }

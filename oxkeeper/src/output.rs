@@ -7,28 +7,28 @@
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 /// A stream that escapes control characters if it leads to a terminal.
-pub struct EscapingWriter<W> {
+pub(crate) struct EscapingWriter<W> {
     stream: W,
     is_terminal: bool,
 }
 
 /// Returns standard output.
-pub fn stdout() -> EscapingWriter<io::Stdout> {
+pub(crate) fn stdout() -> EscapingWriter<io::Stdout> {
     wrap_stdout(io::stdout())
 }
 
 /// Wraps a stream that writes to standard output.
-pub fn wrap_stdout<W>(stream: W) -> EscapingWriter<W> {
+pub(crate) fn wrap_stdout<W>(stream: W) -> EscapingWriter<W> {
     EscapingWriter { stream, is_terminal: io::stdout().is_terminal() }
 }
 
 /// Returns standard output for long texts. `flush` writes the rest.
-pub fn buffered_stdout() -> EscapingWriter<BufWriter<io::StdoutLock<'static>>> {
+pub(crate) fn buffered_stdout() -> EscapingWriter<BufWriter<io::StdoutLock<'static>>> {
     wrap_stdout(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
 }
 
 /// Returns standard error.
-pub fn stderr() -> EscapingWriter<io::Stderr> {
+pub(crate) fn stderr() -> EscapingWriter<io::Stderr> {
     EscapingWriter { stream: io::stderr(), is_terminal: io::stderr().is_terminal() }
 }
 

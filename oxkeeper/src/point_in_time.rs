@@ -16,7 +16,7 @@ const MAX_AHEAD_MS: i64 = 86_400_000;
 
 /// Why a text names no single moment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("invalid zxid: use hexadecimal, such as 0x100000005, or decimal")]
     Zxid,
     #[error(
@@ -67,17 +67,17 @@ pub enum Error {
 }
 
 /// Returns the present time in milliseconds since 1970.
-pub fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
 /// Parses the value of an option that takes only a zxid, in all forms of Java's `Long.decode`.
-pub fn parse_zxid(input: &str) -> Result<Zxid, Error> {
+pub(crate) fn parse_zxid(input: &str) -> Result<Zxid, Error> {
     decode_long(input.trim()).filter(|zxid| *zxid >= 0).map(Zxid).ok_or(Error::Zxid)
 }
 
 /// Parses the value of an option that takes only a time, and returns milliseconds since 1970.
-pub fn parse_time_ms(input: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
+pub(crate) fn parse_time_ms(input: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
     // Browsers and Java print U+2212 in offsets.
     let text = input.trim().to_ascii_lowercase().replace('\u{2212}', "-");
     if text == "now" {
@@ -100,7 +100,7 @@ pub fn parse_time_ms(input: &str, local: &LocalZone, now_ms: i64) -> Result<i64,
 
 /// Parses the value of an option that takes a zxid or a time. A decimal number may be either, so
 /// `history` is asked for its first and last zxid.
-pub fn parse_bound(
+pub(crate) fn parse_bound(
     input: &str,
     local: &LocalZone,
     now_ms: i64,
@@ -136,7 +136,7 @@ pub fn parse_bound(
 }
 
 /// Parses a positive duration with units, or a number of milliseconds.
-pub fn parse_duration_ms(input: &str) -> Result<u64, Error> {
+pub(crate) fn parse_duration_ms(input: &str) -> Result<u64, Error> {
     if may_mean_months(input) {
         return Err(Error::MinutesOrMonths);
     }

@@ -9,14 +9,14 @@ mod java_only;
 mod limits;
 mod log_appenders;
 mod own_ports;
-pub mod release;
+pub(crate) mod release;
 mod replacement;
 mod report;
 mod rollback;
 mod running;
-pub mod settings;
+pub(crate) mod settings;
 
-pub use report::Report;
+pub(crate) use report::Report;
 
 use crate::locate::directories_of;
 use crate::members::{self, ServerReports};
@@ -64,7 +64,7 @@ fn check_security(report: &mut Report, config: &ServerConfig) {
 
 /// Returns the `-D` flags that are meant for the server. With `zookeeper.client.secure`, the stores
 /// are those of the client that asks the other members.
-pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
+pub(crate) fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
     let is_secure =
         arguments.iter().any(|argument| argument.starts_with("-Dzookeeper.client.secure="));
     let is_client_property = move |argument: &str| {
@@ -83,7 +83,11 @@ pub fn definitions(arguments: &[String]) -> impl Iterator<Item = String> {
 /// Runs all checks and prints a line for each. Returns the exit code of the server; 1 if it would
 /// start without options that the scripts set or without its logs, or if the ensemble, which is
 /// asked if `queries_members`, is not ready for a rolling migration.
-pub fn run(file: &Path, definitions: &[String], queries_members: bool) -> Result<u8, Failure> {
+pub(crate) fn run(
+    file: &Path,
+    definitions: &[String],
+    queries_members: bool,
+) -> Result<u8, Failure> {
     let mut report = Report::default();
     let mut request = Request::from_file(file, |name| std::env::var(name).ok());
     for definition in definitions {

@@ -9,7 +9,7 @@ use oxkeeper_driver::{Properties, Security};
 use std::path::Path;
 
 /// Help for [`extract_client_properties`].
-pub const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such as \
+pub(crate) const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such as \
                         -Dzookeeper.client.secure=true and \
                         -Dzookeeper.ssl.trustStore.location=FILE. Pass them as arguments, in \
                         CLIENT_JVMFLAGS, or with -client-configuration FILE.";
@@ -19,7 +19,7 @@ pub const HELP: &str = "For TLS or SASL, set ZooKeeper's client properties, such
 ///
 /// # Errors
 /// A file is unreadable, or a setting is invalid or unsupported.
-pub fn extract_client_properties(
+pub(crate) fn extract_client_properties(
     subcommand: &str,
     arguments: &[String],
 ) -> Result<Vec<String>, Failure> {
@@ -55,7 +55,7 @@ pub fn extract_client_properties(
 ///
 /// # Errors
 /// As [`extract_client_properties`].
-pub fn apply_without_sasl(mut properties: Properties) -> Result<(), Failure> {
+pub(crate) fn apply_without_sasl(mut properties: Properties) -> Result<(), Failure> {
     properties.define("zookeeper.sasl.client=false");
     apply(&properties)
 }
@@ -64,7 +64,7 @@ pub fn apply_without_sasl(mut properties: Properties) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The file is unreadable.
-pub fn client_properties(
+pub(crate) fn client_properties(
     definitions: impl IntoIterator<Item = impl AsRef<str>>,
     file: Option<&Path>,
 ) -> Result<Properties, Failure> {
@@ -83,7 +83,7 @@ pub fn client_properties(
 ///
 /// # Errors
 /// As [`extract_client_properties`].
-pub fn for_https(mut properties: Properties) -> Result<Security, Failure> {
+pub(crate) fn for_https(mut properties: Properties) -> Result<Security, Failure> {
     if properties.get("zookeeper.ssl.hostnameVerification").is_none() {
         properties.define("zookeeper.ssl.hostnameVerification=true");
     }
@@ -96,7 +96,7 @@ pub fn for_https(mut properties: Properties) -> Result<Security, Failure> {
 ///
 /// # Errors
 /// The file is unreadable or has anything else. ZooKeeper rejects spaces in the header.
-pub fn read_credentials(file: &Path) -> Result<String, Failure> {
+pub(crate) fn read_credentials(file: &Path) -> Result<String, Failure> {
     credentials::read(file).map_err(|error| match error {
         CredentialsError::Io(error) => Failure::of_file(file, &error),
         CredentialsError::Invalid(message) => Failure::usage(message),
@@ -127,7 +127,7 @@ fn apply(properties: &Properties) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The member's key store or trust store is unusable.
-pub fn with_reachable_ports(
+pub(crate) fn with_reachable_ports(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
 ) -> Result<(ServerConfig, EnsembleConfig), String> {
@@ -160,7 +160,7 @@ pub fn with_reachable_ports(
 ///
 /// # Errors
 /// One of them is unusable.
-pub fn with_own_certificate(config: &ServerConfig) -> Result<Security, String> {
+pub(crate) fn with_own_certificate(config: &ServerConfig) -> Result<Security, String> {
     let mut properties = Properties::default();
     for (name, text) in &config.security.tls.0 {
         properties.define(&format!("zookeeper.{name}={text}"));

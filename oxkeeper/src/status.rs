@@ -51,7 +51,11 @@ fn listed_servers(arguments: &[String]) -> Vec<&str> {
 }
 
 /// Does the same as [`run`] for the given servers and all members that they list.
-pub fn run_cluster(arguments: &[String], timeout: Duration, is_json: bool) -> Result<u8, Failure> {
+pub(crate) fn run_cluster(
+    arguments: &[String],
+    timeout: Duration,
+    is_json: bool,
+) -> Result<u8, Failure> {
     let cluster::Cluster { servers, problems } =
         cluster::discover(&listed_servers(arguments), timeout)?;
     Ok(Report { warnings: problems, ..query(&servers, timeout, is_json)? }.finish(is_json))
@@ -59,7 +63,7 @@ pub fn run_cluster(arguments: &[String], timeout: Duration, is_json: bool) -> Re
 
 /// Prints each server's role and state, and what is wrong. The exit code is 1 if one does not serve
 /// reads and writes, or if they form a split brain.
-pub fn run(arguments: &[String], timeout: Duration, is_json: bool) -> Result<u8, Failure> {
+pub(crate) fn run(arguments: &[String], timeout: Duration, is_json: bool) -> Result<u8, Failure> {
     Ok(query(arguments, timeout, is_json)?.finish(is_json))
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// `[http[s]://]host[:port][/path]`
 #[derive(Debug, PartialEq, Eq)]
-pub struct Url {
+pub(crate) struct Url {
     pub is_https: bool,
     pub address: Address,
     /// Has no trailing slash, so it may be empty.
@@ -14,7 +14,7 @@ pub struct Url {
 }
 
 impl Url {
-    pub fn parse(text: &str, default_port: u16) -> Result<Self, Failure> {
+    pub(crate) fn parse(text: &str, default_port: u16) -> Result<Self, Failure> {
         // The message must not repeat a password.
         if text.contains('@') {
             return Err(Failure::usage("Credentials in a URL are not supported; use --auth-file"));

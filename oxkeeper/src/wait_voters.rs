@@ -75,7 +75,7 @@ impl Report {
     }
 }
 
-pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     let servers = matches.get_many::<String>("server").expect("required");
     let servers = servers.map(|it| Url::parse(it, DEFAULT_PORT)).collect::<Result<Vec<_>, _>>()?;
     if servers.iter().any(|server| server.is_https) {

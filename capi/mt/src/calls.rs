@@ -68,7 +68,7 @@ unsafe fn put_data(data: Option<&[u8]>, to: *mut c_char, length: &mut c_int) {
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_create(
+pub(crate) unsafe extern "C-unwind" fn zoo_create(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -90,7 +90,7 @@ pub unsafe extern "C-unwind" fn zoo_create(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_create_ttl(
+pub(crate) unsafe extern "C-unwind" fn zoo_create_ttl(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -113,7 +113,7 @@ pub unsafe extern "C-unwind" fn zoo_create_ttl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_create2(
+pub(crate) unsafe extern "C-unwind" fn zoo_create2(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -136,7 +136,7 @@ pub unsafe extern "C-unwind" fn zoo_create2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_create2_ttl(
+pub(crate) unsafe extern "C-unwind" fn zoo_create2_ttl(
     zh: *mut Handle,
     path: *const c_char,
     value: *const c_char,
@@ -194,7 +194,7 @@ unsafe fn create(zh: *mut Handle, node: &NewNode, to: &CreateOutput) -> c_int {
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_delete(
+pub(crate) unsafe extern "C-unwind" fn zoo_delete(
     zh: *mut Handle,
     path: *const c_char,
     version: c_int,
@@ -211,7 +211,7 @@ pub unsafe extern "C-unwind" fn zoo_delete(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_exists(
+pub(crate) unsafe extern "C-unwind" fn zoo_exists(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -233,7 +233,7 @@ pub unsafe extern "C-unwind" fn zoo_exists(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_wexists(
+pub(crate) unsafe extern "C-unwind" fn zoo_wexists(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -256,7 +256,7 @@ pub unsafe extern "C-unwind" fn zoo_wexists(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_get(
+pub(crate) unsafe extern "C-unwind" fn zoo_get(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -287,7 +287,7 @@ pub unsafe extern "C-unwind" fn zoo_get(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_wget(
+pub(crate) unsafe extern "C-unwind" fn zoo_wget(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -319,7 +319,7 @@ pub unsafe extern "C-unwind" fn zoo_wget(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_getconfig(
+pub(crate) unsafe extern "C-unwind" fn zoo_getconfig(
     zh: *mut Handle,
     watch: c_int,
     buffer: *mut c_char,
@@ -347,7 +347,7 @@ pub unsafe extern "C-unwind" fn zoo_getconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_wgetconfig(
+pub(crate) unsafe extern "C-unwind" fn zoo_wgetconfig(
     zh: *mut Handle,
     watcher: WatcherFn,
     context: *mut c_void,
@@ -376,7 +376,7 @@ pub unsafe extern "C-unwind" fn zoo_wgetconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_reconfig(
+pub(crate) unsafe extern "C-unwind" fn zoo_reconfig(
     zh: *mut Handle,
     joining: *const c_char,
     leaving: *const c_char,
@@ -411,7 +411,7 @@ pub unsafe extern "C-unwind" fn zoo_reconfig(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_set(
+pub(crate) unsafe extern "C-unwind" fn zoo_set(
     zh: *mut Handle,
     path: *const c_char,
     buffer: *const c_char,
@@ -427,7 +427,7 @@ pub unsafe extern "C-unwind" fn zoo_set(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_set2(
+pub(crate) unsafe extern "C-unwind" fn zoo_set2(
     zh: *mut Handle,
     path: *const c_char,
     buffer: *const c_char,
@@ -454,7 +454,7 @@ pub unsafe extern "C-unwind" fn zoo_set2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_get_children(
+pub(crate) unsafe extern "C-unwind" fn zoo_get_children(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -478,7 +478,7 @@ pub unsafe extern "C-unwind" fn zoo_get_children(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_wget_children(
+pub(crate) unsafe extern "C-unwind" fn zoo_wget_children(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -503,7 +503,7 @@ pub unsafe extern "C-unwind" fn zoo_wget_children(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_get_children2(
+pub(crate) unsafe extern "C-unwind" fn zoo_get_children2(
     zh: *mut Handle,
     path: *const c_char,
     watch: c_int,
@@ -532,7 +532,7 @@ pub unsafe extern "C-unwind" fn zoo_get_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_wget_children2(
+pub(crate) unsafe extern "C-unwind" fn zoo_wget_children2(
     zh: *mut Handle,
     path: *const c_char,
     watcher: WatcherFn,
@@ -562,7 +562,7 @@ pub unsafe extern "C-unwind" fn zoo_wget_children2(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_get_acl(
+pub(crate) unsafe extern "C-unwind" fn zoo_get_acl(
     zh: *mut Handle,
     path: *const c_char,
     entries: *mut ACL_vector,
@@ -588,7 +588,7 @@ pub unsafe extern "C-unwind" fn zoo_get_acl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_set_acl(
+pub(crate) unsafe extern "C-unwind" fn zoo_set_acl(
     zh: *mut Handle,
     path: *const c_char,
     version: c_int,
@@ -607,7 +607,7 @@ pub unsafe extern "C-unwind" fn zoo_set_acl(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_multi(
+pub(crate) unsafe extern "C-unwind" fn zoo_multi(
     zh: *mut Handle,
     count: c_int,
     ops: *const Op,
@@ -649,7 +649,7 @@ fn remove(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_remove_watches(
+pub(crate) unsafe extern "C-unwind" fn zoo_remove_watches(
     zh: *mut Handle,
     path: *const c_char,
     kind: WatcherType,
@@ -669,7 +669,7 @@ pub unsafe extern "C-unwind" fn zoo_remove_watches(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_remove_all_watches(
+pub(crate) unsafe extern "C-unwind" fn zoo_remove_all_watches(
     zh: *mut Handle,
     path: *const c_char,
     kind: WatcherType,
@@ -687,7 +687,7 @@ pub unsafe extern "C-unwind" fn zoo_remove_all_watches(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_add_watch(
+pub(crate) unsafe extern "C-unwind" fn zoo_add_watch(
     zh: *mut Handle,
     path: *const c_char,
     mode: AddMode,
@@ -710,7 +710,7 @@ pub unsafe extern "C-unwind" fn zoo_add_watch(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_who_am_i(
+pub(crate) unsafe extern "C-unwind" fn zoo_who_am_i(
     zh: *mut Handle,
     infos: *mut ClientInfo_vector,
 ) -> c_int {
@@ -728,7 +728,7 @@ pub unsafe extern "C-unwind" fn zoo_who_am_i(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_get_ephemerals(
+pub(crate) unsafe extern "C-unwind" fn zoo_get_ephemerals(
     zh: *mut Handle,
     prefix: *const c_char,
     strings: *mut String_vector,
@@ -750,7 +750,7 @@ pub unsafe extern "C-unwind" fn zoo_get_ephemerals(
 /// # Safety
 /// As the header says: valid or null pointers, a handle that has not been closed.
 #[unsafe(no_mangle)]
-pub unsafe extern "C-unwind" fn zoo_get_all_children_number(
+pub(crate) unsafe extern "C-unwind" fn zoo_get_all_children_number(
     zh: *mut Handle,
     path: *const c_char,
     number: *mut c_int,

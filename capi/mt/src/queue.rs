@@ -10,7 +10,7 @@ const SPARE_BATCHES: usize = 4;
 /// Completions and events for the callback thread. The queue is unbounded, so that the I/O thread
 /// never waits for a callback.
 #[derive(Default)]
-pub struct Queue {
+pub(crate) struct Queue {
     inner: Mutex<Waiting>,
     changed: Condvar,
 }
@@ -28,7 +28,7 @@ struct Waiting {
 
 impl Queue {
     /// Appends a batch and returns an empty one for reuse.
-    pub fn push(&self, batch: Batch) -> Batch {
+    pub(crate) fn push(&self, batch: Batch) -> Batch {
         let mut waiting = self.inner.lock();
         waiting.batches.push(batch);
         waiting.has_buffers = true;
@@ -38,7 +38,7 @@ impl Queue {
     }
 
     /// Makes the callback thread free its buffers once it has run all callbacks.
-    pub fn release_buffers(&self) {
+    pub(crate) fn release_buffers(&self) {
         let mut waiting = self.inner.lock();
         if std::mem::take(&mut waiting.has_buffers) {
             waiting.is_release_due = true;
@@ -47,7 +47,7 @@ impl Queue {
     }
 
     /// Returns a guard that marks the end of the queue, even if a log callback ends the thread.
-    pub fn close_on_drop(&self) -> CloseGuard<'_> {
+    pub(crate) fn close_on_drop(&self) -> CloseGuard<'_> {
         CloseGuard(self)
     }
 
@@ -64,7 +64,7 @@ impl Queue {
     /// `false` at the end of the queue.
     ///
     /// Meanwhile it frees the buffers of the callback thread when that is due.
-    pub fn take(&self, taken: &mut Vec<Batch>, scratch: &mut Scratch) -> bool {
+    pub(crate) fn take(&self, taken: &mut Vec<Batch>, scratch: &mut Scratch) -> bool {
         scratch.trim();
 
         let mut waiting = self.inner.lock();
@@ -96,7 +96,7 @@ impl Queue {
 }
 
 /// See [`Queue::close_on_drop`].
-pub struct CloseGuard<'a>(&'a Queue);
+pub(crate) struct CloseGuard<'a>(&'a Queue);
 
 impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {

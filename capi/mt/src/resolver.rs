@@ -43,13 +43,13 @@ impl Slot {
 }
 
 /// A lookup in progress. Dropping it does not wait for the name server.
-pub struct Lookup {
+pub(crate) struct Lookup {
     slot: Slot,
     thread: Option<Thread>,
 }
 
 impl Lookup {
-    pub fn start(task: BlockingTask, waker: Arc<Waker>) -> io::Result<Self> {
+    pub(crate) fn start(task: BlockingTask, waker: Arc<Waker>) -> io::Result<Self> {
         let slot = Slot(Box::into_raw(Box::new(Mutex::new(Progress::Running(waker)))));
         let mut lookup = Self { slot, thread: None };
 
@@ -60,7 +60,7 @@ impl Lookup {
         Ok(lookup)
     }
 
-    pub fn take_result(&mut self) -> Option<TaskResult> {
+    pub(crate) fn take_result(&mut self) -> Option<TaskResult> {
         // SAFETY: this side has not left.
         match &mut *unsafe { (*self.slot.0).lock() } {
             Progress::Done(result) => result.take(),

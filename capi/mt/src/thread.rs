@@ -16,13 +16,13 @@ unsafe extern "C" {
 }
 
 /// A thread that is detached when this is dropped.
-pub struct Thread(libc::pthread_t);
+pub(crate) struct Thread(libc::pthread_t);
 
 // SAFETY: any thread may use the id, which is a pointer with musl.
 unsafe impl Send for Thread {}
 
 impl Thread {
-    pub fn spawn<F: FnOnce() + Send + 'static>(work: F) -> io::Result<Self> {
+    pub(crate) fn spawn<F: FnOnce() + Send + 'static>(work: F) -> io::Result<Self> {
         unsafe extern "C-unwind" fn run<F: FnOnce()>(work: *mut c_void) -> *mut c_void {
             // SAFETY: `spawn` has given the box to this thread.
             unsafe { Box::from_raw(work.cast::<F>())() };
@@ -43,12 +43,12 @@ impl Thread {
         }
     }
 
-    pub fn is_current(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         // SAFETY: no pointers.
         unsafe { libc::pthread_equal(self.0, libc::pthread_self()) != 0 }
     }
 
-    pub fn join(self) {
+    pub(crate) fn join(self) {
         // SAFETY: the thread has been neither joined nor detached.
         unsafe { libc::pthread_join(ManuallyDrop::new(self).0, ptr::null_mut()) };
     }

@@ -298,7 +298,7 @@ struct ThreadedEngine {
 ///
 /// # Errors
 /// When no descriptor is left for the waker.
-pub fn new_engine(options: StartOptions) -> io::Result<Box<dyn Engine>> {
+pub(crate) fn new_engine(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let shared = Shared {
         waker: Arc::new(Waker::new()?),
         requests: Mutex::default(),

@@ -6,10 +6,10 @@ use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 /// Wakes the I/O thread from `poll`.
-pub struct Waker(OwnedFd);
+pub(crate) struct Waker(OwnedFd);
 
 impl Waker {
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         // SAFETY: no pointers; the descriptor is owned from here on.
         unsafe {
             let waker = libc::eventfd(0, libc::EFD_NONBLOCK | libc::EFD_CLOEXEC);
@@ -21,7 +21,7 @@ impl Waker {
         }
     }
 
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         let one = 1_u64;
         // Unlike `write`, this is no cancellation point, at which the wake-up could get lost.
         // SAFETY: eight bytes, as an eventfd requires. The write only fails if the eventfd is
@@ -38,13 +38,13 @@ impl Waker {
 
 /// The readiness of the socket.
 #[derive(Default)]
-pub struct Ready {
+pub(crate) struct Ready {
     pub can_read: bool,
     pub can_write: bool,
 }
 
 /// Waits until the socket is ready, the waker is used or the time is over.
-pub fn wait(waker: &Waker, socket: c_int, events: c_int, wait_ms: u64) -> Ready {
+pub(crate) fn wait(waker: &Waker, socket: c_int, events: c_int, wait_ms: u64) -> Ready {
     let mut descriptors = [
         libc::pollfd { fd: waker.0.as_raw_fd(), events: libc::POLLIN, revents: 0 },
         libc::pollfd {

@@ -5,7 +5,7 @@
 ///
 /// Each split exchanges some values of `subject` for as many of `reference`. So for two groups of
 /// 15, it suffices to list their 2^15 subsets instead of all 155 million splits.
-pub fn p_value(subject: &[u64], reference: &[u64]) -> f64 {
+pub(super) fn p_value(subject: &[u64], reference: &[u64]) -> f64 {
     let mut splits = 0;
     let mut as_high = 0;
     for (removed, mut added) in subset_sums(subject).into_iter().zip(subset_sums(reference)) {

@@ -4,7 +4,7 @@
 use core::net::IpAddr;
 
 /// Formats an address as Java's `InetAddress.getHostAddress` does.
-pub fn format_like_java(address: IpAddr) -> String {
+pub(crate) fn format_like_java(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(v4) => v4.to_string(),
         IpAddr::V6(v6) => {
@@ -19,13 +19,13 @@ pub fn format_like_java(address: IpAddr) -> String {
 
 /// Returns whether an ACL may contain this expression: an address, or an address, a slash and a
 /// number of bits.
-pub fn is_valid(expression: &str) -> bool {
+pub(crate) fn is_valid(expression: &str) -> bool {
     Prefix::parse(expression).is_some()
 }
 
 /// Returns whether the address of a client matches the expression of an ACL. Both must be IPv4, or
 /// both IPv6.
-pub fn matches(client: &str, expression: &str) -> bool {
+pub(crate) fn matches(client: &str, expression: &str) -> bool {
     let Some(prefix) = Prefix::parse(expression) else { return false };
     let Some(address) = Address::parse(client) else { return false };
 

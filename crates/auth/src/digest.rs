@@ -114,14 +114,14 @@ fn append<D: Digest>(text: &str, id: &mut String) {
 
 /// Returns whether an ACL may contain this id. As in Java, `split(":")` must give two parts, and
 /// ignores empty ones at the end: `:h` and `a:b::` are valid, `a:` and `a:b:c` are not.
-pub fn is_valid(id: &str) -> bool {
+pub(crate) fn is_valid(id: &str) -> bool {
     let trimmed = id.trim_end_matches(':');
     // A text of colons has no parts at all, and an empty one has one.
     !trimmed.is_empty() && trimmed.split(':').count() == 2
 }
 
 /// Compares in a time that does not depend on where the texts differ.
-pub fn constant_time_eq(left: &str, right: &str) -> bool {
+pub(crate) fn constant_time_eq(left: &str, right: &str) -> bool {
     let left = left.as_bytes();
     let right = right.as_bytes();
 
@@ -134,7 +134,7 @@ pub fn constant_time_eq(left: &str, right: &str) -> bool {
 
 /// Masks the hash for clients without the ADMIN permission: everything from a colon to the end of
 /// its line becomes `:x`.
-pub fn mask_hash(id: &str) -> String {
+pub(crate) fn mask_hash(id: &str) -> String {
     // Characters that "." does not match in Java's regular expressions.
     const LINE_ENDS: [char; 5] = ['\n', '\r', '\u{85}', '\u{2028}', '\u{2029}'];
     let mut out = String::with_capacity(id.len());

@@ -4,7 +4,7 @@ use crate::failure::CallError;
 
 /// The results of a command's writes.
 #[derive(Default)]
-pub struct Changes {
+pub(crate) struct Changes {
     done: Tally,
     unknown: Tally,
     /// Replaces the tallies, for a command that counts its pipelined writes itself.
@@ -29,7 +29,7 @@ impl Tally {
 
 impl Changes {
     /// Notes the result of an operation on a path or another target, which may be empty.
-    pub fn note(&mut self, operation: &str, target: &str, error: Option<&CallError>) {
+    pub(crate) fn note(&mut self, operation: &str, target: &str, error: Option<&CallError>) {
         let tally = match error {
             None => &mut self.done,
             Some(error) if error.is_result_unknown() => &mut self.unknown,
@@ -40,7 +40,7 @@ impl Changes {
     }
 
     /// Says what was done and what is unknown.
-    pub fn summary(self) -> String {
+    pub(crate) fn summary(self) -> String {
         if let Some(summary) = self.own_summary {
             return summary;
         }

@@ -22,7 +22,7 @@ use std::sync::mpsc::Sender;
 const CHUNK_BYTES: usize = 4096;
 
 /// Standard output and standard error.
-pub struct Console {
+pub(crate) struct Console {
     streams: Mutex<Streams>,
     /// Whether to print watch events, as set by `printwatches`.
     pub prints_watches: AtomicBool,
@@ -41,7 +41,7 @@ struct Streams {
 
 impl Console {
     /// Creates the output of this process.
-    pub fn new(is_json: bool) -> Self {
+    pub(crate) fn new(is_json: bool) -> Self {
         let streams =
             Streams { out: BufWriter::new(std::io::stdout()), editing: None, events: None };
         Self {
@@ -53,12 +53,12 @@ impl Console {
     }
 
     /// Returns whether to print JSON instead of text.
-    pub fn is_json(&self) -> bool {
+    pub(crate) fn is_json(&self) -> bool {
         self.is_json.load(Ordering::Relaxed)
     }
 
     /// Chooses JSON or text.
-    pub fn set_json(&self, is_json: bool) {
+    pub(crate) fn set_json(&self, is_json: bool) {
         self.is_json.store(is_json, Ordering::Relaxed);
     }
 
@@ -91,17 +91,17 @@ impl Console {
     }
 
     /// Prints text without a newline. It may stay in a buffer until [`Self::flush`].
-    pub fn print(&self, text: &str) {
+    pub(crate) fn print(&self, text: &str) {
         self.bytes(text.as_bytes());
     }
 
     /// Prints bytes that need not be text.
-    pub fn bytes(&self, bytes: &[u8]) {
+    pub(crate) fn bytes(&self, bytes: &[u8]) {
         self.with_streams(|streams| self.write(streams, bytes));
     }
 
     /// Prints a line.
-    pub fn line(&self, text: &str) {
+    pub(crate) fn line(&self, text: &str) {
         self.with_streams(|streams| {
             self.write(streams, text.as_bytes());
             ok_or_exit(streams.out.write_all(b"\n"));
@@ -109,12 +109,12 @@ impl Console {
     }
 
     /// Prints a value as a line of JSON.
-    pub fn value(&self, value: &Value) {
+    pub(crate) fn value(&self, value: &Value) {
         self.line(&text::escape_controls(&value.to_string()));
     }
 
     /// Prints a line on standard error.
-    pub fn error(&self, text: &str) {
+    pub(crate) fn error(&self, text: &str) {
         let text = match (std::io::stderr().is_terminal(), self.is_json()) {
             (true, _) => Cow::Owned(text::for_terminal(text)),
             (false, true) => Cow::Owned(text::escape_controls(text)),
@@ -129,22 +129,22 @@ impl Console {
     }
 
     /// Writes buffered output.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         self.with_streams(|streams| ok_or_exit(streams.out.flush()));
     }
 
     /// Sets or removes the line that the user is editing.
-    pub fn edit(&self, editing: Option<EditedLine>) {
+    pub(crate) fn edit(&self, editing: Option<EditedLine>) {
         self.with_streams(|streams| streams.editing = editing);
     }
 
     /// Redirects events to a channel, or prints them again with `None`.
-    pub fn redirect_events(&self, events: Option<Sender<Event>>) {
+    pub(crate) fn redirect_events(&self, events: Option<Sender<Event>>) {
         self.with_streams(|streams| streams.events = events);
     }
 
     /// Prints or redirects an event. The client's thread calls this.
-    pub fn event(&self, event: Event) {
+    pub(crate) fn event(&self, event: Event) {
         self.with_streams(|streams| {
             if let Some(receiver) = &streams.events {
                 let _ = receiver.send(event);
@@ -177,7 +177,7 @@ impl Console {
 
 /// The line that the user is editing.
 #[derive(Clone, Debug)]
-pub struct EditedLine {
+pub(crate) struct EditedLine {
     /// Prompt in front of it.
     pub prompt: String,
     /// Text typed so far.
@@ -202,7 +202,7 @@ impl EditedLine {
 }
 
 /// Formats an event as JSON.
-pub fn event_json(event: &Event) -> Value {
+pub(crate) fn event_json(event: &Event) -> Value {
     let path =
         if event.kind == text::SESSION_EVENT { Value::Null } else { event.path.clone().into() };
     let zxid = if event.zxid < 0 { Value::Null } else { format!("{:#x}", event.zxid).into() };

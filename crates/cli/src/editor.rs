@@ -22,11 +22,11 @@ use std::time::{Duration, Instant};
 const COMPLETION_WAIT: Duration = Duration::from_secs(1);
 
 /// Reads lines from the terminal.
-pub struct LineEditor(Editor<PathHelper, DefaultHistory>);
+pub(crate) struct LineEditor(Editor<PathHelper, DefaultHistory>);
 
 impl LineEditor {
     /// Returns `None` if the terminal cannot be set up.
-    pub fn new() -> Option<Self> {
+    pub(crate) fn new() -> Option<Self> {
         let config =
             Config::builder().completion_type(CompletionType::List).auto_add_history(true).build();
         // The editor's own handler would swallow Ctrl-C while a command runs.
@@ -35,7 +35,7 @@ impl LineEditor {
 
     /// Discards what was typed or pasted ahead. The terminal does that on Ctrl-C, but the editor
     /// has its own buffer and no way to clear it.
-    pub fn discard_input(mut self) -> Option<Self> {
+    pub(crate) fn discard_input(mut self) -> Option<Self> {
         let history = std::mem::take(self.0.history_mut());
         preserving_action(SIGINT, || drop(self));
         let mut editor = Self::new()?;
@@ -45,7 +45,7 @@ impl LineEditor {
 
     /// Reads a line, or several pasted ones. The text is empty after Ctrl-C.
     /// Returns `None` at the end of the input.
-    pub fn read(
+    pub(crate) fn read(
         &mut self,
         prompt: &str,
         session: &Arc<Session>,

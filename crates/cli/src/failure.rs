@@ -6,21 +6,21 @@ use oxkeeper_java_text::commons_cli::ParseError;
 use oxkeeper_proto::ErrorCode;
 
 /// The error of an interrupted request that has changed nothing. No server uses this code.
-pub const CANCELLED: ErrorCode = ErrorCode(-1000);
+pub(crate) const CANCELLED: ErrorCode = ErrorCode(-1000);
 /// The error of an interrupted request that the server may still execute.
-pub const ABANDONED: ErrorCode = ErrorCode(-1001);
+pub(crate) const ABANDONED: ErrorCode = ErrorCode(-1001);
 /// The beginning of the message of an interrupted command.
-pub const INTERRUPTED_MESSAGE: &str = "Interrupted by a signal";
+pub(crate) const INTERRUPTED_MESSAGE: &str = "Interrupted by a signal";
 
 /// The exit code of an interrupted command, as in a Unix shell.
-pub const EXIT_INTERRUPTED: u8 = 130;
+pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 
 /// Data of this length or more are near the default `jute.maxbuffer`.
-pub const LARGE_REQUEST_BYTES: usize = 1_000_000;
+pub(crate) const LARGE_REQUEST_BYTES: usize = 1_000_000;
 
 /// An error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The command prints a message. A shell continues.
     Refused {
         /// Message for standard error.
@@ -45,22 +45,22 @@ impl From<ParseError> for Failure {
 
 impl Failure {
     /// Creates a failure with exit code 1.
-    pub fn refused(message: impl Into<String>) -> Self {
+    pub(crate) fn refused(message: impl Into<String>) -> Self {
         Self::Refused { message: message.into(), exit_code: 1, error: None }
     }
 
     /// Creates the failure for an invalid client configuration, with zkCli's exit code.
-    pub fn invalid_invocation(message: String) -> Self {
+    pub(crate) fn invalid_invocation(message: String) -> Self {
         Self::Refused { message, exit_code: EXIT_INVALID_INVOCATION, error: None }
     }
 
     /// Creates the failure for an invalid option of a command that zkCli does not have.
-    pub fn invalid_option(command: &str, error: &ParseError) -> Self {
+    pub(crate) fn invalid_option(command: &str, error: &ParseError) -> Self {
         Self::refused(format!("{error}. See `help {command}`."))
     }
 
     /// Creates the failure for an unknown command, with exit code 127 as in shells.
-    pub fn unknown_command(command: &str) -> Self {
+    pub(crate) fn unknown_command(command: &str) -> Self {
         Self::Refused {
             message: format!("Command not found: Command not found {command}"),
             exit_code: 127,
@@ -69,12 +69,12 @@ impl Failure {
     }
 
     /// Creates the failure for an uncaught exception of the package `java.lang`.
-    pub fn uncaught(exception: &str, message: &str) -> Self {
+    pub(crate) fn uncaught(exception: &str, message: &str) -> Self {
         Self::Uncaught(format!("java.lang.{exception}: {message}"))
     }
 
     /// Adds the likely cause to a connection that was lost while data of this length were sent.
-    pub fn with_size_hint(mut self, bytes: usize) -> Self {
+    pub(crate) fn with_size_hint(mut self, bytes: usize) -> Self {
         if let Self::Refused { message, error: Some((ErrorCode::CONNECTION_LOSS, _)), .. } =
             &mut self
             && bytes >= LARGE_REQUEST_BYTES
@@ -88,7 +88,7 @@ impl Failure {
     }
 
     /// Returns the message for standard error.
-    pub fn message(&self) -> String {
+    pub(crate) fn message(&self) -> String {
         match self {
             Self::Refused { message, .. } => message.clone(),
             Self::Interrupted(summary) => format!("{INTERRUPTED_MESSAGE}. {summary}."),
@@ -97,7 +97,7 @@ impl Failure {
     }
 
     /// Returns the exit code of the process.
-    pub fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Refused { exit_code, .. } => *exit_code,
             Self::Uncaught(_) => 1,
@@ -108,7 +108,7 @@ impl Failure {
 
 /// An error of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CallError {
+pub(crate) enum CallError {
     /// The path is invalid, and nothing was sent.
     Path(PathError),
     /// The server has refused the request, or the connection was lost. With the path that Java's
@@ -118,19 +118,19 @@ pub enum CallError {
 
 impl CallError {
     /// Returns whether the request has failed with this code.
-    pub fn is(&self, code: ErrorCode) -> bool {
+    pub(crate) fn is(&self, code: ErrorCode) -> bool {
         matches!(self, Self::Keeper(found, _) if *found == code)
     }
 
     /// Returns whether the request got no reply, so that the server may have executed it.
-    pub fn is_result_unknown(&self) -> bool {
+    pub(crate) fn is_result_unknown(&self) -> bool {
         self.is(ErrorCode::CONNECTION_LOSS)
             || self.is(ErrorCode::SESSION_EXPIRED)
             || self.is(ABANDONED)
     }
 
     /// Returns the message of Java's exception.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         match self {
             Self::Path(error) => error.to_string(),
             Self::Keeper(code, path) => {

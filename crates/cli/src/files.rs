@@ -21,7 +21,7 @@ fn is_ready(descriptor: impl AsFd, flags: PollFlags, timeout: Duration) -> bool 
 }
 
 /// Waits until the user has typed something, and returns whether that has happened.
-pub fn has_input(timeout: Duration) -> bool {
+pub(crate) fn has_input(timeout: Duration) -> bool {
     is_ready(io::stdin(), PollFlags::IN, timeout)
 }
 
@@ -32,7 +32,7 @@ fn interrupted() -> io::Error {
 }
 
 /// Opens a file, or standard input for `-`.
-pub fn open_input(name: &str) -> io::Result<Box<dyn Read>> {
+pub(crate) fn open_input(name: &str) -> io::Result<Box<dyn Read>> {
     Ok(match name {
         "-" if io::stdin().is_terminal() => {
             Box::new(Interruptible::new(io::stdin().as_fd().try_clone_to_owned()?.into()))
@@ -43,13 +43,13 @@ pub fn open_input(name: &str) -> io::Result<Box<dyn Read>> {
 }
 
 /// Opens a file. A named pipe blocks this until it has a writer.
-pub fn open(name: &str) -> io::Result<Interruptible> {
+pub(crate) fn open(name: &str) -> io::Result<Interruptible> {
     let name = name.to_owned();
     interrupt::run(|| File::open(name)).ok_or_else(interrupted)?.map(Interruptible::new)
 }
 
 /// Creates a file. A named pipe blocks this until it has a reader.
-pub fn create(name: &Path, mode: u32) -> io::Result<File> {
+pub(crate) fn create(name: &Path, mode: u32) -> io::Result<File> {
     let name = name.to_owned();
     let open =
         move || File::options().write(true).create(true).truncate(true).mode(mode).open(name);
@@ -66,13 +66,13 @@ pub fn sync_stdout() -> io::Result<()> {
 }
 
 /// A file whose reads and writes fail after a signal.
-pub struct Interruptible {
+pub(crate) struct Interruptible {
     file: File,
     is_regular: bool,
 }
 
 impl Interruptible {
-    pub fn new(file: File) -> Self {
+    pub(crate) fn new(file: File) -> Self {
         Self { is_regular: file.metadata().is_ok_and(|metadata| metadata.is_file()), file }
     }
 

@@ -19,7 +19,7 @@ const ALL_HAVE_FAILED: &str = "Delaying connection";
 const TIMED_OUT: &str = " timed out (";
 
 /// Follows the events and the log of a session until it has a connection.
-pub struct InitialConnect {
+pub(crate) struct InitialConnect {
     progress: Mutex<Progress>,
     changed: Condvar,
     console: Arc<Console>,
@@ -50,7 +50,7 @@ impl Progress {
 
 impl InitialConnect {
     /// Creates the state of a session that has not tried yet.
-    pub fn new(console: Arc<Console>) -> Self {
+    pub(crate) fn new(console: Arc<Console>) -> Self {
         Self { progress: Mutex::default(), changed: Condvar::new(), console }
     }
 
@@ -59,12 +59,12 @@ impl InitialConnect {
     }
 
     /// Returns whether there was a connection at any time.
-    pub fn has_connected(&self) -> bool {
+    pub(crate) fn has_connected(&self) -> bool {
         self.progress().has_connected
     }
 
     /// Notes the state of an event.
-    pub fn note_state(&self, state: State) {
+    pub(crate) fn note_state(&self, state: State) {
         let mut progress = self.progress();
         progress.has_connected |= state.is_connected();
         progress.has_ended |= state.is_over();
@@ -73,7 +73,7 @@ impl InitialConnect {
 
     /// Notes a line of the client's log. After the first connection it would disturb the user's
     /// output, and is dropped.
-    pub fn note_log(&self, level: Level, line: &str) {
+    pub(crate) fn note_log(&self, level: Level, line: &str) {
         let mut progress = self.progress();
         if level > Level::Warn || progress.has_connected {
             return;
@@ -101,7 +101,7 @@ impl InitialConnect {
 
     /// Waits for the end of the round. Returns false if it ends during the wait without a
     /// connection. A request that comes later makes the client try again.
-    pub fn wait(&self) -> bool {
+    pub(crate) fn wait(&self) -> bool {
         let progress = self.progress();
         if progress.have_all_failed {
             return true;
@@ -111,7 +111,7 @@ impl InitialConnect {
     }
 
     /// Waits for a connection, through any number of rounds. Returns whether there is one.
-    pub fn wait_for_connection(&self, timeout: Duration) -> bool {
+    pub(crate) fn wait_for_connection(&self, timeout: Duration) -> bool {
         let start = Instant::now();
         let mut progress = self.wait_until(self.progress(), |_| start.elapsed() >= timeout);
         if !progress.has_connected {

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use std::{io, process, thread};
 
 /// How often waits look for a signal.
-pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an interrupted command waits for outstanding replies.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// When the process exits without the command's report, for instance because a pipe is full.
@@ -85,7 +85,7 @@ fn exit(signal: i32) -> ! {
 }
 
 /// Installs the signal handlers and starts their thread.
-pub fn install() -> io::Result<()> {
+pub(crate) fn install() -> io::Result<()> {
     // signal-hook drops a signal that arrives during its registration.
     block_signals(&[SIGINT, SIGTERM], true);
     let mut handled = Vec::new();
@@ -111,7 +111,7 @@ pub fn install() -> io::Result<()> {
 }
 
 /// Lets the process survive SIGINT from now on.
-pub fn set_interactive() {
+pub(crate) fn set_interactive() {
     let mut state = state();
     // The signal thread may not have acted yet on a SIGINT that ended the wait for a connection.
     state.exit_if_fatal();
@@ -119,17 +119,17 @@ pub fn set_interactive() {
 }
 
 /// Names the client whose requests a signal stops.
-pub fn set_client(client: &Arc<ZooKeeper>) {
+pub(crate) fn set_client(client: &Arc<ZooKeeper>) {
     state().client = Arc::downgrade(client);
 }
 
 /// Defers fatal signals until [`reset`].
-pub fn begin_command() {
+pub(crate) fn begin_command() {
     state().is_command_running = true;
 }
 
 /// Exits if a fatal signal is pending, and otherwise forgets the signal.
-pub fn reset() {
+pub(crate) fn reset() {
     let mut state = state();
     state.exit_if_fatal();
     state.is_command_running = false;
@@ -140,17 +140,17 @@ pub fn reset() {
 }
 
 /// Returns whether the command must stop.
-pub fn is_pending() -> bool {
+pub(crate) fn is_pending() -> bool {
     HAS_SIGINT.load(SeqCst) || HAS_SIGTERM.load(SeqCst)
 }
 
 /// Fails if the command must stop.
-pub fn check() -> Result<(), CallError> {
+pub(crate) fn check() -> Result<(), CallError> {
     if is_pending() { Err(CallError::Keeper(CANCELLED, None)) } else { Ok(()) }
 }
 
 /// Sleeps, and fails as soon as the command must stop.
-pub fn sleep(duration: Duration) -> Result<(), CallError> {
+pub(crate) fn sleep(duration: Duration) -> Result<(), CallError> {
     let end = Instant::now() + duration;
     while !is_pending()
         && let Some(left) = end.checked_duration_since(Instant::now())
@@ -161,12 +161,12 @@ pub fn sleep(duration: Duration) -> Result<(), CallError> {
 }
 
 /// Runs blocking work on a thread. After a signal it returns `None`, and leaves the thread behind.
-pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+pub(crate) fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     run_until(work, is_pending)
 }
 
 /// Like [`run`], with another condition for giving up.
-pub fn run_until<T: Send + 'static>(
+pub(crate) fn run_until<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
     mut gives_up: impl FnMut() -> bool,
 ) -> Option<T> {

@@ -10,7 +10,7 @@ use oxkeeper_driver::{Properties, Security};
 use oxkeeper_java_text::os_error_text;
 
 /// Help text for these options.
-pub const OPTIONS: &str = "Options, before the command:
+pub(crate) const OPTIONS: &str = "Options, before the command:
 \t-server host:port[,host:port...][/chroot]  default localhost:2181
 \t-timeout ms                 session timeout, default 30000
 \t-r                          allow read-only servers
@@ -24,7 +24,7 @@ Without a command, starts a shell. Leave it with `quit`, `exit`, Ctrl-D or end o
 
 /// The parsed command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Invocation {
+pub(crate) struct Invocation {
     /// `-server`
     pub servers: String,
     /// `-timeout`, not parsed yet.
@@ -53,7 +53,7 @@ pub struct Invocation {
 
 impl Invocation {
     /// Parses the arguments of `oxkeeper cli`.
-    pub fn parse(tokens: impl IntoIterator<Item = String>) -> Self {
+    pub(crate) fn parse(tokens: impl IntoIterator<Item = String>) -> Self {
         let mut invocation = Self {
             servers: "localhost:2181".to_owned(),
             timeout: "30000".to_owned(),
@@ -116,7 +116,7 @@ impl Invocation {
     /// Adds the `-D` options in `CLIENT_JVMFLAGS` and `JVMFLAGS`, where scripts have them. Those of
     /// the command line take precedence, and other flags are ignored.
     #[must_use]
-    pub fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn with_environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Self {
         self.properties = self.properties.after(Properties::of_environment(variable));
         self
     }
@@ -125,7 +125,7 @@ impl Invocation {
     ///
     /// # Errors
     /// One of our own command options precedes the command.
-    pub fn reject_misplaced_options(&self) -> Result<(), Failure> {
+    pub(crate) fn reject_misplaced_options(&self) -> Result<(), Failure> {
         let command = self.command.first().map(String::as_str);
         for option in &self.unknown_options {
             if commands::is_extension_option(option, command) {
@@ -141,7 +141,7 @@ impl Invocation {
     ///
     /// # Errors
     /// The timeout is not a number, or the client's properties are unreadable or unsupported.
-    pub fn target(&self) -> Result<Target, Failure> {
+    pub(crate) fn target(&self) -> Result<Target, Failure> {
         let security = self.security()?;
         let timeout_ms = text::java_number(&self.timeout, 10).map_err(text::uncaught)?;
         Ok(Target {
@@ -159,7 +159,7 @@ impl Invocation {
     ///
     /// # Errors
     /// A file cannot be read, or a setting is invalid or unsupported.
-    pub fn security(&self) -> Result<Security, Failure> {
+    pub(crate) fn security(&self) -> Result<Security, Failure> {
         Security::from_properties(&self.all_properties()?)
             .map_err(|error| Failure::invalid_invocation(error.to_string()))
     }
@@ -168,7 +168,7 @@ impl Invocation {
     ///
     /// # Errors
     /// The file cannot be read.
-    pub fn all_properties(&self) -> Result<Properties, Failure> {
+    pub(crate) fn all_properties(&self) -> Result<Properties, Failure> {
         let mut properties = self.properties.clone();
         if let Some(file) = &self.client_configuration {
             properties

@@ -8,7 +8,7 @@ use std::net::Ipv6Addr;
 
 /// What is wrong with a list of members. It is shown as Java's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MembersError {
+pub(crate) enum MembersError {
     #[error("Malformed \\uxxxx encoding.")]
     MalformedEscape,
     #[error("Unrecognised parameter: {0}")]
@@ -173,7 +173,7 @@ fn bracketed_if_ipv6(host: &str) -> String {
 
 /// Returns the version and the client addresses of a configuration:
 /// `<version> host:port,host:port`. As in ZooKeeper 3.10, TLS ports are not listed.
-pub fn client_addresses(configuration: &str) -> String {
+pub(crate) fn client_addresses(configuration: &str) -> String {
     let entries = entries(configuration.as_bytes()).unwrap_or_default();
     let buckets = java_bucket_count(entries.len());
 
@@ -218,7 +218,7 @@ fn java_hash(key: &str) -> usize {
 ///
 /// # Errors
 /// Java's client would refuse the file.
-pub fn from_file(file: &[u8]) -> Result<String, MembersError> {
+pub(crate) fn from_file(file: &[u8]) -> Result<String, MembersError> {
     let entries = entries(file)?;
     let mut version = 0;
     let mut members = Vec::new();

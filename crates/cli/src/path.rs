@@ -2,7 +2,7 @@
 
 /// Why a path is invalid. It is shown as Java's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PathError {
+pub(crate) enum PathError {
     /// The path is empty.
     #[error("Path length must be > 0")]
     Empty,
@@ -21,7 +21,7 @@ pub enum PathError {
 ///
 /// # Errors
 /// Java's client would refuse the path.
-pub fn validate(path: &str, is_sequential: bool) -> Result<(), PathError> {
+pub(crate) fn validate(path: &str, is_sequential: bool) -> Result<(), PathError> {
     let numbered;
     let path = if is_sequential {
         numbered = format!("{path}1");
@@ -71,7 +71,7 @@ fn first_invalid(path: &str) -> Option<(usize, &'static str)> {
 }
 
 /// Returns the path of a child.
-pub fn child(parent: &str, name: &str) -> String {
+pub(crate) fn child(parent: &str, name: &str) -> String {
     let parent = if parent == "/" { "" } else { parent };
     format!("{parent}/{name}")
 }

@@ -101,7 +101,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// Nothing answers on its port, or the AdminServer of another server.
-    pub fn find(server: &Address, admin: &AdminPort) -> io::Result<Self> {
+    pub(crate) fn find(server: &Address, admin: &AdminPort) -> io::Result<Self> {
         let address = Address::new(&server.host, admin.port);
         let mut found = Self { address, security: Security::default() };
         let configuration: Configuration = match found.command("configuration") {
@@ -130,7 +130,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// There is no answer in JSON.
-    pub fn command<T: DeserializeOwned>(&self, name: &str) -> io::Result<T> {
+    pub(crate) fn command<T: DeserializeOwned>(&self, name: &str) -> io::Result<T> {
         self.json(&format!("/commands/{name}"))
     }
 
@@ -138,7 +138,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// There is no answer in JSON.
-    pub fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
+    pub(crate) fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
         serde_json::from_str(&self.get(path)?)
             .map_err(|_| io::Error::other(format!("{} did not return JSON", self.address)))
     }
@@ -147,7 +147,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// The AdminServer does not answer.
-    pub fn get(&self, path: &str) -> io::Result<String> {
+    pub(crate) fn get(&self, path: &str) -> io::Result<String> {
         let Address { host, port } = &self.address;
         let connection = Connection::open_host(&self.security, host, *port, TIMEOUT)?;
         http::get(connection, &self.address, path, None)?.text()

@@ -25,16 +25,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The version with which a write succeeds whatever version the znode has.
-pub const ANY_VERSION: i32 = -1;
+pub(crate) const ANY_VERSION: i32 = -1;
 /// The TTL of a znode that does not expire.
-pub const NO_TTL: i64 = -1;
+pub(crate) const NO_TTL: i64 = -1;
 
 /// The result of a call.
-pub type CallResult<T> = Result<T, CallError>;
+pub(crate) type CallResult<T> = Result<T, CallError>;
 
 /// How to connect.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub(crate) struct Target {
     /// Connect string: `host:port,host:port/chroot`
     pub servers: String,
     /// Session timeout to ask for.
@@ -51,7 +51,7 @@ pub struct Target {
     pub credentials: Option<Credentials>,
 }
 
-pub struct Session {
+pub(crate) struct Session {
     zk: Arc<ZooKeeper>,
     changes: Mutex<Changes>,
     console: Arc<Console>,
@@ -64,7 +64,7 @@ impl Session {
     ///
     /// # Errors
     /// The connect string is invalid, or there is no connection in time.
-    pub fn open(target: &Target, console: &Arc<Console>) -> Result<Self, Failure> {
+    pub(crate) fn open(target: &Target, console: &Arc<Console>) -> Result<Self, Failure> {
         reject_dns_srv(&target.servers)?;
         check_servers(&target.servers)?;
 
@@ -109,17 +109,17 @@ impl Session {
     }
 
     /// Returns the state of the session.
-    pub fn state(&self) -> State {
+    pub(crate) fn state(&self) -> State {
         if self.is_closed.load(Ordering::Relaxed) { State::Closed } else { self.zk.state() }
     }
 
     /// Returns whether the session is open or may still open.
-    pub fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         !self.state().is_over()
     }
 
     /// Closes the session, and waits for the server's answer.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         if self.is_alive() && !self.is_closed.swap(true, Ordering::Relaxed) {
             let zk = self.zk.clone();
             let is_abandoned = interrupt::run(move || zk.close()).is_none();
@@ -139,7 +139,7 @@ impl Session {
     ///
     /// # Errors
     /// All calls fail with a [`CallError`].
-    pub fn call<T>(
+    pub(crate) fn call<T>(
         &self,
         path: &str,
         call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
@@ -150,7 +150,7 @@ impl Session {
     }
 
     /// Like [`Self::call`] for a write, whose result counts even after a signal.
-    pub fn write<T>(
+    pub(crate) fn write<T>(
         &self,
         operation: &str,
         path: &str,
@@ -163,22 +163,22 @@ impl Session {
     }
 
     /// Records the result of a write that does not use [`Self::write`].
-    pub fn note_change(&self, operation: &str, target: &str, error: Option<&CallError>) {
+    pub(crate) fn note_change(&self, operation: &str, target: &str, error: Option<&CallError>) {
         unpoisoned(self.changes.lock()).note(operation, target, error);
     }
 
     /// Sets what the command reports if it is interrupted, in place of the recorded writes.
-    pub fn summarize_changes(&self, summary: String) {
+    pub(crate) fn summarize_changes(&self, summary: String) {
         unpoisoned(self.changes.lock()).own_summary = Some(summary);
     }
 
     /// Returns the writes since the previous call.
-    pub fn take_changes(&self) -> Changes {
+    pub(crate) fn take_changes(&self) -> Changes {
         std::mem::take(&mut unpoisoned(self.changes.lock()))
     }
 
     /// Makes a call of the driver. Errors contain `path`, unless it is empty.
-    pub fn call_unchecked<T>(
+    pub(crate) fn call_unchecked<T>(
         &self,
         path: &str,
         call: impl FnOnce(&ZooKeeper) -> Result<T, Error>,
@@ -191,7 +191,7 @@ impl Session {
     }
 
     /// Creates a znode, and returns its path. That of a sequential znode may end with a slash.
-    pub fn create(
+    pub(crate) fn create(
         &self,
         path: &str,
         data: Option<&[u8]>,
@@ -207,12 +207,12 @@ impl Session {
     }
 
     /// Sets the data of a znode.
-    pub fn set(&self, path: &str, data: &[u8], version: i32) -> CallResult<Stat> {
+    pub(crate) fn set(&self, path: &str, data: &[u8], version: i32) -> CallResult<Stat> {
         self.write("set", path, |zk| zk.set(path, Some(data), version))
     }
 
     /// Deletes a znode.
-    pub fn delete(&self, path: &str, version: i32) -> CallResult<()> {
+    pub(crate) fn delete(&self, path: &str, version: i32) -> CallResult<()> {
         if path != "/" {
             return self.write("delete", path, |zk| zk.delete(path, version));
         }
@@ -226,25 +226,25 @@ impl Session {
     }
 
     /// Sets the ACL of a znode.
-    pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> CallResult<Stat> {
+    pub(crate) fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> CallResult<Stat> {
         check_path(path)?;
         check_acl(acl)?;
         self.write("setAcl", path, |zk| zk.set_acl(path, acl, version))
     }
 
     /// Requests the names of children without waiting. [`Self::await_names`] decodes the reply.
-    pub fn request_children(&self, path: &str, watch: bool) -> CallResult<Pending> {
+    pub(crate) fn request_children(&self, path: &str, watch: bool) -> CallResult<Pending> {
         let watch = watch.then_some(Default::default());
         self.send(&Operation::GetChildren { path: &wire_text(path), watch, with_stat: false }, path)
     }
 
     /// Submits a request without waiting. Errors contain `path`.
-    pub fn send(&self, operation: &Operation<'_>, path: &str) -> CallResult<Pending> {
+    pub(crate) fn send(&self, operation: &Operation<'_>, path: &str) -> CallResult<Pending> {
         self.call_unchecked(path, |zk| zk.send(operation))
     }
 
     /// Waits until the server has everything that was committed before. Returns the result code.
-    pub fn sync(&self, path: &str) -> CallResult<ErrorCode> {
+    pub(crate) fn sync(&self, path: &str) -> CallResult<ErrorCode> {
         match self.call(path, |zk| zk.sync(path)) {
             Ok(_) => Ok(ErrorCode::OK),
             Err(CallError::Keeper(code, _)) if code != CANCELLED => Ok(code),
@@ -253,7 +253,7 @@ impl Session {
     }
 
     /// Changes the configuration of the ensemble, and returns the new one.
-    pub fn reconfig(
+    pub(crate) fn reconfig(
         &self,
         joining: Option<&str>,
         leaving: Option<&str>,
@@ -272,7 +272,7 @@ impl Session {
 
     /// Returns the session's ephemeral znodes whose path begins with `prefix`. As in Java's client,
     /// prefix and paths include the chroot.
-    pub fn ephemerals(&self, prefix: &str) -> CallResult<Vec<String>> {
+    pub(crate) fn ephemerals(&self, prefix: &str) -> CallResult<Vec<String>> {
         check_path(prefix)?;
         let mut body = Vec::new();
         GetEphemeralsRequest { prefix_path: Some(prefix.into()) }.write(&mut body);
@@ -283,7 +283,7 @@ impl Session {
 
     /// Removes watches, and reports the events that Java's client creates for them. With `is_local`
     /// the client removes them even if the server does not answer.
-    pub fn remove_watches(
+    pub(crate) fn remove_watches(
         &self,
         path: &str,
         which: WatchesToRemove,
@@ -315,7 +315,7 @@ impl Session {
     }
 
     /// Returns whether the session has a persistent watch of this mode on the path.
-    pub fn has_watch(&self, path: &str, mode: AddWatchMode) -> bool {
+    pub(crate) fn has_watch(&self, path: &str, mode: AddWatchMode) -> bool {
         let table = match mode {
             AddWatchMode::Persistent => TableKind::Persistent,
             AddWatchMode::PersistentRecursive => TableKind::PersistentRecursive,
@@ -324,7 +324,7 @@ impl Session {
     }
 
     /// Removes a watch without waiting and without events, also after a signal.
-    pub fn discard_watch(&self, path: &str, which: WatchesToRemove) {
+    pub(crate) fn discard_watch(&self, path: &str, which: WatchesToRemove) {
         // If the request fails, the server's watch is removed with the connection.
         for is_local in [false, true] {
             let _ =
@@ -334,7 +334,7 @@ impl Session {
 
     /// Sends credentials without waiting for the answer. If the server refuses them, an event
     /// follows.
-    pub fn add_auth(&self, scheme: &str, credentials: &[u8]) {
+    pub(crate) fn add_auth(&self, scheme: &str, credentials: &[u8]) {
         // This fails only if the session is over, of which there was an event.
         let _ = self.zk.send_auth(scheme, credentials);
     }
@@ -343,7 +343,7 @@ impl Session {
     ///
     /// # Errors
     /// The request has failed.
-    pub fn await_names(&self, pending: Pending, path: &str) -> CallResult<Vec<String>> {
+    pub(crate) fn await_names(&self, pending: Pending, path: &str) -> CallResult<Vec<String>> {
         interrupt::check()?;
         let body = pending.wait().map_err(self.error_at(path))?;
         let (strings, _) = reply::strings(&body)
@@ -352,7 +352,7 @@ impl Session {
     }
 
     /// Returns a function that converts the driver's errors for a call with this path.
-    pub fn error_at<'a>(&'a self, path: &'a str) -> impl Fn(Error) -> CallError + 'a {
+    pub(crate) fn error_at<'a>(&'a self, path: &'a str) -> impl Fn(Error) -> CallError + 'a {
         move |error| {
             CallError::Keeper(
                 self.java_code(error.code()),
@@ -405,7 +405,7 @@ fn java_code(code: ErrorCode, has_connected: bool, state: State) -> ErrorCode {
 }
 
 /// Sorts strings as Java does, by UTF-16 units.
-pub fn sort(names: &mut [String]) {
+pub(crate) fn sort(names: &mut [String]) {
     if names.iter().all(|name| name.bytes().all(|byte| byte < 0xee)) {
         // Without characters from U+E000 on, bytes and units have the same order.
         names.sort_unstable();
@@ -427,7 +427,7 @@ fn check_acl(acl: &[Acl]) -> CallResult<()> {
 ///
 /// # Errors
 /// The connect string has that scheme.
-pub fn reject_dns_srv(servers: &str) -> Result<(), Failure> {
+pub(crate) fn reject_dns_srv(servers: &str) -> Result<(), Failure> {
     ConnectString::reject_dns_srv(servers.as_bytes())
         .map_err(|error| Failure::refused(error.to_string()))
 }

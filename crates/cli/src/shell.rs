@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// An interactive or scripted session of commands.
-pub struct Shell {
+pub(crate) struct Shell {
     target: Target,
     session: Arc<Session>,
     console: Arc<Console>,
@@ -42,7 +42,7 @@ const HISTORY_SHOWN: i32 = 10;
 
 impl Shell {
     /// Creates a shell for a session.
-    pub fn new(
+    pub(crate) fn new(
         target: Target,
         session: Session,
         console: Arc<Console>,
@@ -64,14 +64,14 @@ impl Shell {
     }
 
     /// Runs a single command, and returns the exit code.
-    pub fn run_single(mut self, tokens: Vec<String>) -> u8 {
+    pub(crate) fn run_single(mut self, tokens: Vec<String>) -> u8 {
         let _ = self.run(tokens);
         self.console.flush();
         self.exit_code
     }
 
     /// Runs lines until the end of the input, and returns the exit code.
-    pub fn run_lines(mut self) -> u8 {
+    pub(crate) fn run_lines(mut self) -> u8 {
         if !self.console.is_json() {
             self.console.line("Welcome to ZooKeeper!");
             // Scripts look for this line of Java's client, which tells whether there is a prompt.

@@ -8,10 +8,10 @@ use oxkeeper_java_text::{JavaDate, Zone};
 use oxkeeper_proto::perms;
 use oxkeeper_proto::records::Stat;
 
-pub use number::parse as java_number;
+pub(crate) use number::parse as java_number;
 
 /// Formats a Stat as eleven lines, without the last newline.
-pub fn stat(stat: &Stat, zone: &Zone) -> String {
+pub(crate) fn stat(stat: &Stat, zone: &Zone) -> String {
     format!(
         "cZxid = {:#x}\nctime = {}\nmZxid = {:#x}\nmtime = {}\npZxid = {:#x}\ncversion = \
          {}\ndataVersion = {}\naclVersion = {}\nephemeralOwner = {:#x}\ndataLength = \
@@ -44,13 +44,13 @@ const PERMISSIONS: [(char, i32); 5] = [
 ];
 
 /// Formats an entry of an ACL as two lines.
-pub fn acl_entry(entry: &Acl) -> String {
+pub(crate) fn acl_entry(entry: &Acl) -> String {
     format!("'{},'{}\n: {}", entry.scheme, entry.id, permissions(entry.perms))
 }
 
 /// Parses `scheme:id:permissions,...`, where the id may contain colons. Invalid entries and unknown
 /// letters are left out, and reported in `warnings`.
-pub fn parse_acl(text: &str, warnings: &mut Vec<String>) -> Vec<Acl> {
+pub(crate) fn parse_acl(text: &str, warnings: &mut Vec<String>) -> Vec<Acl> {
     let mut acl = Vec::new();
     for entry in java_split(text, ',') {
         let parts =
@@ -74,7 +74,7 @@ pub fn parse_acl(text: &str, warnings: &mut Vec<String>) -> Vec<Acl> {
 
 /// Splits a text as Java's `String.split` does: without empty pieces at the end, except for an
 /// empty text.
-pub fn java_split(text: &str, separator: char) -> Vec<&str> {
+pub(crate) fn java_split(text: &str, separator: char) -> Vec<&str> {
     let mut pieces: Vec<&str> = text.split(separator).collect();
     while pieces.len() > 1 && pieces.last() == Some(&"") {
         pieces.pop();
@@ -86,7 +86,7 @@ pub fn java_split(text: &str, separator: char) -> Vec<&str> {
 }
 
 /// Returns the failure of a command in which zkCli does not catch the exception.
-pub fn uncaught(error: NumberError) -> Failure {
+pub(crate) fn uncaught(error: NumberError) -> Failure {
     Failure::uncaught("NumberFormatException", &error.to_string())
 }
 
@@ -94,7 +94,7 @@ pub fn uncaught(error: NumberError) -> Failure {
 ///
 /// # Errors
 /// Java's exception, which zkCli does not catch.
-pub fn version(text: Option<&str>) -> Result<i32, Failure> {
+pub(crate) fn version(text: Option<&str>) -> Result<i32, Failure> {
     text.map_or(Ok(-1), |text| java_number(text, 10).map_err(uncaught))
 }
 
@@ -103,12 +103,12 @@ pub fn version(text: Option<&str>) -> Result<i32, Failure> {
 ///
 /// # Errors
 /// Java's exception, which zkCli does not catch.
-pub fn decode_number(text: &str) -> Result<i32, Failure> {
+pub(crate) fn decode_number(text: &str) -> Result<i32, Failure> {
     number::decode(text).map_err(uncaught)
 }
 
 /// Decodes data as text, as Java does.
-pub fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
+pub(crate) fn data(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
     oxkeeper_proto::java_string::decode(bytes)
 }
 
@@ -135,7 +135,7 @@ fn escaped(text: &str, is_terminal: bool) -> String {
 
 /// Formats bytes as Netty's hex dump, with sixteen bytes in a row. Returns an empty text for no
 /// bytes.
-pub fn hex_dump(bytes: &[u8]) -> String {
+pub(crate) fn hex_dump(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return String::new();
     }
@@ -155,12 +155,12 @@ pub fn hex_dump(bytes: &[u8]) -> String {
 }
 
 /// Formats names or paths as a Java list.
-pub fn list(items: &[String]) -> String {
+pub(crate) fn list(items: &[String]) -> String {
     format!("[{}]", items.join(", "))
 }
 
 /// Formats an event as Java does.
-pub fn event(event: &Event) -> String {
+pub(crate) fn event(event: &Event) -> String {
     let path = if event.kind == SESSION_EVENT { "null" } else { &event.path };
     format!(
         "WatchedEvent state:{} type:{} path:{path} zxid: {}",
@@ -171,16 +171,16 @@ pub fn event(event: &Event) -> String {
 }
 
 /// Kind of events that concern the session.
-pub const SESSION_EVENT: i32 = -1;
+pub(crate) const SESSION_EVENT: i32 = -1;
 /// Kind of the event that Java's client creates when a data watch is removed.
-pub const DATA_WATCH_REMOVED: i32 = 5;
+pub(crate) const DATA_WATCH_REMOVED: i32 = 5;
 /// The same for a child watch.
-pub const CHILD_WATCH_REMOVED: i32 = 6;
+pub(crate) const CHILD_WATCH_REMOVED: i32 = 6;
 /// The same for a persistent watch.
-pub const PERSISTENT_WATCH_REMOVED: i32 = 7;
+pub(crate) const PERSISTENT_WATCH_REMOVED: i32 = 7;
 
 /// Returns Java's name for a kind of event.
-pub fn event_type(kind: i32) -> &'static str {
+pub(crate) fn event_type(kind: i32) -> &'static str {
     match kind {
         SESSION_EVENT => "None",
         1 => "NodeCreated",
@@ -195,7 +195,7 @@ pub fn event_type(kind: i32) -> &'static str {
 }
 
 /// Returns the name of a session's state in Java's events.
-pub fn event_state(state: State) -> &'static str {
+pub(crate) fn event_state(state: State) -> &'static str {
     match state {
         State::Connected => "SyncConnected",
         State::ReadOnly => "ConnectedReadOnly",
@@ -207,7 +207,7 @@ pub fn event_state(state: State) -> &'static str {
 }
 
 /// Returns the name of a session's state in Java's prompt.
-pub fn prompt_state(state: State) -> &'static str {
+pub(crate) fn prompt_state(state: State) -> &'static str {
     match state {
         State::Connected => "CONNECTED",
         State::ReadOnly => "CONNECTEDREADONLY",

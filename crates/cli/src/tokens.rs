@@ -8,7 +8,7 @@ fn is_blank(c: char) -> bool {
 
 /// Splits a line. As in zkCli, a line of blanks is one token (the last blank), and a quote without
 /// its partner is skipped, or part of a token together with the blank before it.
-pub fn split(line: &str) -> Vec<String> {
+pub(crate) fn split(line: &str) -> Vec<String> {
     let characters: Vec<char> = line.chars().collect();
     let mut tokens = Vec::new();
     let mut at = 0;
@@ -38,7 +38,7 @@ pub fn split(line: &str) -> Vec<String> {
 }
 
 /// Splits pasted text into commands, at each line break that is not inside a quoted token.
-pub fn split_commands(text: &str) -> Vec<&str> {
+pub(crate) fn split_commands(text: &str) -> Vec<&str> {
     let mut commands = Vec::new();
     let mut start = 0;
     let mut quoted_until = 0;

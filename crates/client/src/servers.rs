@@ -71,7 +71,7 @@ pub(crate) enum Update {
 }
 
 impl Servers {
-    pub fn new(shuffle: bool, seed: u64) -> Self {
+    pub(crate) fn new(shuffle: bool, seed: u64) -> Self {
         Self {
             addresses: Vec::new(),
             next: 0,
@@ -86,11 +86,11 @@ impl Servers {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.addresses.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.addresses.len()
     }
 
@@ -101,18 +101,18 @@ impl Servers {
 
     /// Returns whether the current server has timed out in a round that failed as a whole. A round
     /// of refusals takes no time, and does not suggest that any server is slow.
-    pub fn may_be_slow(&self) -> bool {
+    pub(crate) fn may_be_slow(&self) -> bool {
         self.has_round_failed() && self.current.is_some_and(|it| self.outage.silent.contains(&it))
     }
 
-    pub fn current(&self) -> Option<SocketAddr> {
+    pub(crate) fn current(&self) -> Option<SocketAddr> {
         self.current
     }
 
     /// Replaces the list, unless only its order has changed. The probabilities are ZooKeeper's,
     /// described with `zoo_set_servers` in `zookeeper.h`. They keep the load even when all clients
     /// do the same.
-    pub fn update(&mut self, mut list: Vec<SocketAddr>) -> Update {
+    pub(crate) fn update(&mut self, mut list: Vec<SocketAddr>) -> Update {
         let mut seen = oxkeeper_proto::collections::HashSet::default();
         list.retain(|address| seen.insert(*address));
         if list.len() == self.addresses.len()
@@ -166,7 +166,7 @@ impl Servers {
     }
 
     /// Tries all addresses of this family before the others.
-    pub fn prefer_family(&mut self, family: AddressFamily) {
+    pub(crate) fn prefer_family(&mut self, family: AddressFamily) {
         self.first_family = Some(family);
         self.sort_by_family();
     }
@@ -180,7 +180,7 @@ impl Servers {
 
     /// Moves these addresses to the end of the round. Only the current server comes later, because
     /// it will just have failed.
-    pub fn postpone(&mut self, late: &[SocketAddr]) {
+    pub(crate) fn postpone(&mut self, late: &[SocketAddr]) {
         if !late.is_empty() {
             self.addresses.rotate_left(std::mem::take(&mut self.next));
             self.addresses
@@ -189,7 +189,7 @@ impl Servers {
     }
 
     /// Moves on to the next server and returns it. `None` if the list is empty.
-    pub fn advance(&mut self) -> Option<SocketAddr> {
+    pub(crate) fn advance(&mut self) -> Option<SocketAddr> {
         self.current = self.take_next();
         self.current
     }
@@ -217,24 +217,24 @@ impl Servers {
     }
 
     /// Returns the next server of the round without moving on.
-    pub fn peek(&self) -> Option<SocketAddr> {
+    pub(crate) fn peek(&self) -> Option<SocketAddr> {
         self.addresses.get(self.next).copied()
     }
 
     /// Skips the server that [`Self::peek`] returns.
-    pub fn skip(&mut self) {
+    pub(crate) fn skip(&mut self) {
         if !self.addresses.is_empty() {
             self.next = (self.next + 1) % self.addresses.len();
         }
     }
 
     /// Chooses the server of the next attempt.
-    pub fn prefer(&mut self, address: SocketAddr) {
+    pub(crate) fn prefer(&mut self, address: SocketAddr) {
         self.preferred = Some(address);
     }
 
     /// Notes that the client is connected.
-    pub fn succeeded(&mut self) {
+    pub(crate) fn succeeded(&mut self) {
         self.failed = 0;
         self.moving = None;
         self.outage = Outage::default();
@@ -248,7 +248,7 @@ impl Servers {
     }
 
     /// Notes that the current server has not granted the session.
-    pub fn attempt_failed(&mut self, has_timed_out: bool) {
+    pub(crate) fn attempt_failed(&mut self, has_timed_out: bool) {
         let Some(current) = self.current else { return };
         self.outage.attempts = self.outage.attempts.saturating_add(1);
         self.outage.refusing.retain(|address| *address != current);
@@ -270,7 +270,7 @@ impl Servers {
     /// Notes a failed attempt or a lost connection. Returns true if a pause is due, since all
     /// servers have failed. (The C client pauses at the end of its list, and skips every other
     /// server after the first round.)
-    pub fn failed(&mut self) -> bool {
+    pub(crate) fn failed(&mut self) -> bool {
         self.failed += 1;
         let is_round_over = self.failed >= self.addresses.len();
         if is_round_over {

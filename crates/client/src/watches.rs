@@ -65,7 +65,13 @@ const MAX_LIST_SEARCH: usize = 16;
 impl Watches {
     /// Registers the watch that a request has set, if its reply has this effect. An exists sets a
     /// data watch on an existing znode, and an exist watch on a missing one.
-    pub fn register(&mut self, rule: TableKind, error: ErrorCode, path: &[u8], watcher: WatcherId) {
+    pub(crate) fn register(
+        &mut self,
+        rule: TableKind,
+        error: ErrorCode,
+        path: &[u8],
+        watcher: WatcherId,
+    ) {
         let table = match (rule, error) {
             (TableKind::Data | TableKind::Exist, ErrorCode::OK) => &mut self.data,
             (TableKind::Exist, ErrorCode::NO_NODE) => &mut self.exist,
@@ -83,7 +89,7 @@ impl Watches {
 
     /// Returns whether there is such a watch. Always true without a watcher: as in C, the server
     /// decides then.
-    pub fn contains(
+    pub(crate) fn contains(
         &self,
         path: &[u8],
         which: WatchesToRemove,
@@ -97,7 +103,7 @@ impl Watches {
     }
 
     /// Returns the kinds of watches that a path has.
-    pub fn tables(&self, path: &[u8]) -> Vec<TableKind> {
+    pub(crate) fn tables(&self, path: &[u8]) -> Vec<TableKind> {
         let all = [
             (TableKind::Child, &self.child),
             (TableKind::Data, &self.data),
@@ -112,7 +118,12 @@ impl Watches {
     }
 
     /// Removes watches of a path: one watcher's, or all with `None`.
-    pub fn unregister(&mut self, path: &[u8], which: WatchesToRemove, watcher: Option<WatcherId>) {
+    pub(crate) fn unregister(
+        &mut self,
+        path: &[u8],
+        which: WatchesToRemove,
+        watcher: Option<WatcherId>,
+    ) {
         let all = [
             &mut self.child,
             &mut self.data,
@@ -140,7 +151,7 @@ impl Watches {
     /// Collects the watchers of an event in the order to call them, each once, and removes one-shot
     /// watches. As in C, those of child watches come first, then exist, then data, then persistent
     /// ones, the oldest first within each.
-    pub fn fire(&mut self, kind: i32, path: &[u8], fired: &mut Vec<WatcherId>) {
+    pub(crate) fn fire(&mut self, kind: i32, path: &[u8], fired: &mut Vec<WatcherId>) {
         fired.clear();
         let is_change =
             kind == EventType::NodeCreated as i32 || kind == EventType::NodeDataChanged as i32;
@@ -194,7 +205,7 @@ impl Watches {
     }
 
     /// Collects all watchers, each once, with `last` at the end.
-    pub fn all(&self, last: WatcherId, all: &mut Vec<WatcherId>) {
+    pub(crate) fn all(&self, last: WatcherId, all: &mut Vec<WatcherId>) {
         all.clear();
         let mut seen = Seen::default();
         seen.insert(last);
@@ -209,7 +220,7 @@ impl Watches {
 
     /// Appends the frames that register all watches with a new server. Frames without persistent
     /// watches are setWatches, which older servers know, too.
-    pub fn push_set_watches(&self, last_zxid: i64, xid: i32, out: &mut Vec<u8>) {
+    pub(crate) fn push_set_watches(&self, last_zxid: i64, xid: i32, out: &mut Vec<u8>) {
         let tables = [&self.data, &self.exist, &self.child, &self.persistent, &self.recursive];
         let mut paths = tables
             .iter()

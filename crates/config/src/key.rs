@@ -26,7 +26,7 @@ impl<T> Copy for Key<T> {}
 
 impl<T: FromValue> Key<T> {
     /// Returns the key of a row. In a constant, a `T` that does not fit is a compile error.
-    pub const fn from_row(row: OptionRow) -> Self {
+    pub(crate) const fn from_row(row: OptionRow) -> Self {
         assert!(
             ValueType::from_row(row.kind) as u8 == T::VALUE_TYPE as u8,
             "a key's type must fit its kind"
@@ -39,17 +39,17 @@ impl<T: FromValue> Key<T> {
     }
 
     /// Returns the value that was set, or else the default.
-    pub fn read(self, set: Option<&Value>) -> T {
+    pub(crate) fn read(self, set: Option<&Value>) -> T {
         set.map_or_else(|| T::from_default(self.kind, self.default), T::from_value)
     }
 
     /// Returns the common beginning of a family of options, such as `server.` of `server.*`.
-    pub fn prefix(self) -> &'static str {
+    pub(crate) fn prefix(self) -> &'static str {
         self.name.trim_end_matches('*')
     }
 
     /// Whether `name` belongs to this family of options.
-    pub fn matches_prefix(self, name: &str) -> bool {
+    pub(crate) fn matches_prefix(self, name: &str) -> bool {
         name.starts_with(self.prefix())
     }
 }

@@ -4,7 +4,7 @@
 use oxkeeper_base::escape::{Escaped, Notation};
 
 /// Decodes each sequence of characters that is UTF-8 read as ISO-8859-1. All other text stays.
-pub fn repair_utf8(text: &str) -> String {
+pub(crate) fn repair_utf8(text: &str) -> String {
     let mut output = String::with_capacity(text.len());
     let mut bytes = Vec::new();
     let flush = |bytes: &mut Vec<u8>, output: &mut String| {
@@ -31,7 +31,7 @@ pub fn repair_utf8(text: &str) -> String {
 /// Returns a message with [repaired](repair_utf8) text and escaped control characters. The
 /// `verbatim` parts are not decoded: they are paths on the disk, and the decoded text would name
 /// another place.
-pub fn sanitize_message(text: &str, verbatim: &[String]) -> String {
+pub(crate) fn sanitize_message(text: &str, verbatim: &[String]) -> String {
     Escaped::new(repair_utf8_except(text, verbatim), Notation::Rust)
         .except(&['\n', '\t'])
         .to_string()

@@ -72,7 +72,7 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
 
 /// Returns the text of a zoo.cfg with masked secrets, also of those in comments.
 #[must_use]
-pub fn mask_config(text: &str) -> String {
+pub(crate) fn mask_config(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
 

@@ -25,7 +25,7 @@ pub(crate) enum Readers {
 
 impl Readers {
     /// Returns who may read all snapshots, transaction logs and session logs of a server.
-    pub fn of_directories(source: &Directories) -> io::Result<Self> {
+    pub(crate) fn of_directories(source: &Directories) -> io::Result<Self> {
         let mut readers = Self::Everyone;
         for directory in [source.snapshots(), source.logs()] {
             readers = readers.intersect(Self::of_path(&directory)?);
@@ -48,7 +48,7 @@ impl Readers {
     }
 
     /// Returns who may reach and read a path.
-    pub fn of_path(path: &Path) -> io::Result<Self> {
+    pub(crate) fn of_path(path: &Path) -> io::Result<Self> {
         let path = match fs::canonicalize(path) {
             // A relative path works even below a directory that we cannot search.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -97,7 +97,7 @@ impl Readers {
     }
 
     /// Closes an existing directory to other users than these. Returns whether it was open.
-    pub fn restrict(self, directory: &Path) -> io::Result<bool> {
+    pub(crate) fn restrict(self, directory: &Path) -> io::Result<bool> {
         let metadata = fs::metadata(directory)?;
         let excess = metadata.mode() & 0o777 & !self.directory_mode(metadata.gid());
         if excess & 0o011 == 0 {

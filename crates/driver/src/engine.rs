@@ -48,7 +48,7 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    pub fn new(read_bytes: usize) -> Self {
+    pub(crate) fn new(read_bytes: usize) -> Self {
         Self {
             buffer: vec![0; read_bytes].into(),
             plain: Vec::new(),
@@ -125,7 +125,7 @@ enum Action {
 }
 
 impl Engine {
-    pub fn new(
+    pub(crate) fn new(
         client: Client,
         registry: Registry,
         resolver: Arc<dyn Resolve>,
@@ -148,31 +148,31 @@ impl Engine {
         }
     }
 
-    pub fn client(&mut self) -> &mut Client {
+    pub(crate) fn client(&mut self) -> &mut Client {
         &mut self.client
     }
 
     /// Returns the spare batch. Swap it with a full one, and call [`Self::submit_spare`].
-    pub fn spare(&mut self) -> &mut RequestBatch {
+    pub(crate) fn spare(&mut self) -> &mut RequestBatch {
         &mut self.spare
     }
 
-    pub fn submit_spare(&mut self, now_ms: u64) {
+    pub(crate) fn submit_spare(&mut self, now_ms: u64) {
         self.client.submit_batch(now_ms, &mut self.spare);
     }
 
     /// Returns whether [`Client::close`] or [`Client::abandon`] is done.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         let probe = self.probe.as_ref().map(|probe| probe.deadline_ms);
         [self.client.next_timer_ms(), probe].into_iter().flatten().min()
     }
 
     /// Passes the result of a DNS lookup or a SASL step to the state machine.
-    pub fn incoming(&mut self, now_ms: u64, item: Incoming, turn: &mut Turn) {
+    pub(crate) fn incoming(&mut self, now_ms: u64, item: Incoming, turn: &mut Turn) {
         match item {
             Incoming::Resolved(addresses) => {
                 self.is_resolving = false;
@@ -191,7 +191,7 @@ impl Engine {
     }
 
     /// Reads from the connection.
-    pub fn read(&mut self, now_ms: u64, turn: &mut Turn) {
+    pub(crate) fn read(&mut self, now_ms: u64, turn: &mut Turn) {
         turn.has_more = false;
         if turn.is_link_writable {
             turn.is_link_writable = false;
@@ -268,7 +268,7 @@ impl Engine {
     }
 
     /// Handles timers and the probe, and writes requests.
-    pub fn finish_turn(&mut self, now_ms: u64, turn: &mut Turn) {
+    pub(crate) fn finish_turn(&mut self, now_ms: u64, turn: &mut Turn) {
         if let Some(error) = self.link.as_mut().and_then(|link| link.failure.take()) {
             self.link_failed(now_ms, &error);
         }
@@ -290,7 +290,7 @@ impl Engine {
 
     /// Returns whether a caller may write its requests itself: the session is open, and the socket
     /// has room.
-    pub fn can_write(&self) -> bool {
+    pub(crate) fn can_write(&self) -> bool {
         self.client.state().is_connected()
             && self
                 .link
@@ -299,7 +299,7 @@ impl Engine {
     }
 
     /// Writes to the socket. Returns false if bytes are left, or the write has failed.
-    pub fn write(&mut self, now_ms: u64) -> bool {
+    pub(crate) fn write(&mut self, now_ms: u64) -> bool {
         let Some(link) = self.link.as_mut().filter(|link| link.is_up && link.failure.is_none())
         else {
             return self.client.unsent().is_empty();

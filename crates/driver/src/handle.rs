@@ -131,7 +131,7 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    pub fn push(&self, item: Incoming) {
+    pub(crate) fn push(&self, item: Incoming) {
         lock(&self.items).push(item);
         self.wakeup.wake();
     }

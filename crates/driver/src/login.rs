@@ -67,7 +67,10 @@ pub enum LoginError {
 pub(crate) type Step = Result<(Box<dyn Initiator>, InitiatorStep), String>;
 
 impl Login {
-    pub fn new(login: &oxkeeper_sasl::Login, properties: &Properties) -> Result<Self, LoginError> {
+    pub(crate) fn new(
+        login: &oxkeeper_sasl::Login,
+        properties: &Properties,
+    ) -> Result<Self, LoginError> {
         let mechanism = match login {
             oxkeeper_sasl::Login::Digest(users) => {
                 // The default is true in Java's client, too, and would forbid what this section
@@ -93,13 +96,13 @@ impl Login {
     }
 
     /// Returns whether steps may wait for a KDC.
-    pub fn is_kerberos(&self) -> bool {
+    pub(crate) fn is_kerberos(&self) -> bool {
         matches!(self.mechanism, Mechanism::Kerberos { .. })
     }
 
     /// Fails if the login relies on a ticket cache, and there is no valid ticket. May wait for a
     /// KDC.
-    pub fn check_ticket(&self) -> Result<(), LoginError> {
+    pub(crate) fn check_ticket(&self) -> Result<(), LoginError> {
         match &self.mechanism {
             Mechanism::Kerberos { tickets, uses_ticket_cache: true, .. } => {
                 tickets.check_ticket().map_err(LoginError::Kerberos)
@@ -109,7 +112,7 @@ impl Login {
     }
 
     /// Begins to authenticate to the server at a host. May wait for a KDC.
-    pub fn begin(&self, host: &str, address: IpAddr) -> Step {
+    pub(crate) fn begin(&self, host: &str, address: IpAddr) -> Step {
         let initiator: Box<dyn Initiator> = match &self.mechanism {
             Mechanism::Digest { user, password } => Box::new(DigestInitiator::new(
                 Service::Clients,
@@ -127,7 +130,7 @@ impl Login {
     }
 
     /// Continues with the server's token. May wait for a KDC.
-    pub fn step(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
+    pub(crate) fn step(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
         if token.is_empty() && matches!(self.mechanism, Mechanism::Digest { .. }) {
             // This is the answer of a server without SASL, and of one that keeps the connection
             // after a failed authentication.

@@ -17,7 +17,7 @@ pub(crate) struct TlsLayer {
 
 impl TlsLayer {
     /// Begins a handshake. Its first message is sent by [`Self::flush`].
-    pub fn new(session: Session) -> Self {
+    pub(crate) fn new(session: Session) -> Self {
         let mut layer = Self { session, unsent: WriteBuffer::default() };
         // Nothing was received that could be refused.
         let _ = layer.receive(&mut [], &mut Vec::new());
@@ -25,12 +25,12 @@ impl TlsLayer {
     }
 
     /// Returns whether data can be written.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         matches!(self.session.phase(), Phase::Open | Phase::Ended)
     }
 
     /// Returns whether the peer has said that it sends no more.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.session.phase() == Phase::Ended
     }
 
@@ -38,7 +38,7 @@ impl TlsLayer {
     ///
     /// # Errors
     /// The server is refused, or has refused us. [`Self::flush`] then tells it why.
-    pub fn receive(&mut self, received: &mut [u8], plain: &mut Vec<u8>) -> io::Result<()> {
+    pub(crate) fn receive(&mut self, received: &mut [u8], plain: &mut Vec<u8>) -> io::Result<()> {
         self.session.receive(received, plain, self.unsent.tail()).map(drop).map_err(failure)
     }
 
@@ -47,7 +47,7 @@ impl TlsLayer {
     ///
     /// # Errors
     /// [`ErrorKind::WouldBlock`] if earlier bytes still wait, and none of these was taken.
-    pub fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
+    pub(crate) fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
         self.flush(socket)?;
         let chunk = &data[..data.len().min(CHUNK_BYTES)];
         self.session.send(chunk, self.unsent.tail()).map_err(failure)?;
@@ -58,7 +58,7 @@ impl TlsLayer {
     }
 
     /// Sends `close_notify`, if the socket takes it without blocking.
-    pub fn close(&mut self, socket: &mut impl Write) {
+    pub(crate) fn close(&mut self, socket: &mut impl Write) {
         self.session.close(self.unsent.tail());
         let _ = self.flush(socket);
     }
@@ -67,7 +67,7 @@ impl TlsLayer {
     ///
     /// # Errors
     /// [`ErrorKind::WouldBlock`] if some of it still waits.
-    pub fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
+    pub(crate) fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
         match self.unsent.flush(socket)? {
             FlushOutcome::Done => Ok(()),
             FlushOutcome::WouldBlock => Err(ErrorKind::WouldBlock.into()),

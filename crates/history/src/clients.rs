@@ -103,11 +103,11 @@ impl History<'_> {
 }
 
 impl Clients {
-    pub fn notes(&self, session: SessionId) -> Vec<SessionLogEntry> {
+    pub(crate) fn notes(&self, session: SessionId) -> Vec<SessionLogEntry> {
         self.index.notes(session)
     }
 
-    pub fn for_session(&self, session: SessionId) -> Rc<SessionClients> {
+    pub(crate) fn for_session(&self, session: SessionId) -> Rc<SessionClients> {
         let SessionCache { sessions, count } = &mut *self.cache.borrow_mut();
         if let Some(known) = sessions.get(&session) {
             return known.clone();
@@ -171,7 +171,10 @@ impl SessionClients {
 
     /// Returns the client whose connection had the session at a time, with the identities that it
     /// had by then. Outside the noted connections the session may have been on another server.
-    pub fn client_at(&self, TxnPosition { zxid, time_ms }: TxnPosition) -> Option<Arc<Client>> {
+    pub(crate) fn client_at(
+        &self,
+        TxnPosition { zxid, time_ms }: TxnPosition,
+    ) -> Option<Arc<Client>> {
         let latest_ms = time_ms.saturating_add(CLOCK_TOLERANCE_MS);
         let started_count = self.connections.partition_point(|it| it.begin_ms <= latest_ms);
         let connection = &self.connections[started_count.checked_sub(1)?];
@@ -187,7 +190,7 @@ impl SessionClients {
     }
 
     /// Returns the client of the first noted connection, before any authentication.
-    pub fn initial_client(&self) -> Option<Arc<Client>> {
+    pub(crate) fn initial_client(&self) -> Option<Arc<Client>> {
         self.connections.first().map(|connection| connection.clients[0].1.clone())
     }
 }

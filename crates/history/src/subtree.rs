@@ -73,7 +73,7 @@ struct Creation<'a> {
 
 impl<'a> Subtree<'a> {
     /// Returns a subtree of which nothing is known.
-    pub fn new(scope: &'a Scope, keep: Retention, max_bytes: usize) -> Self {
+    pub(crate) fn new(scope: &'a Scope, keep: Retention, max_bytes: usize) -> Self {
         Self {
             scope,
             keep,
@@ -88,12 +88,12 @@ impl<'a> Subtree<'a> {
     }
 
     /// Returns a subtree like this one of which nothing is known.
-    pub fn empty_like(&self) -> Self {
+    pub(crate) fn empty_like(&self) -> Self {
         let blank = Self::new(self.scope, self.keep, self.max_bytes);
         Self { reports_values: self.reports_values, ..blank }
     }
 
-    pub fn retains(&self, kind: Kind) -> bool {
+    pub(crate) fn retains(&self, kind: Kind) -> bool {
         match (self.keep, kind) {
             (Retention::All, _) => true,
             (Retention::Ephemerals(only), Kind::Ephemeral(owner)) => {
@@ -104,7 +104,7 @@ impl<'a> Subtree<'a> {
     }
 
     /// Checks that this many further bytes would fit into the budget.
-    pub fn check_budget(&self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn check_budget(&self, bytes: usize) -> Result<(), Error> {
         if self.bytes.saturating_add(bytes) > self.max_bytes {
             Err(Error::TooLarge)
         } else {
@@ -113,7 +113,7 @@ impl<'a> Subtree<'a> {
     }
 
     /// Adds a znode that is not there.
-    pub fn insert(&mut self, path: &str, node: Node) {
+    pub(crate) fn insert(&mut self, path: &str, node: Node) {
         if let Kind::Ephemeral(owner) = node.kind {
             self.ephemerals.insert((owner, path.to_owned()));
         }
@@ -122,7 +122,11 @@ impl<'a> Subtree<'a> {
     }
 
     /// Changes the value of a znode, and returns the old and the new one.
-    pub fn change(&mut self, path: &str, change: impl FnOnce(&mut Value)) -> Option<[Value; 2]> {
+    pub(crate) fn change(
+        &mut self,
+        path: &str,
+        change: impl FnOnce(&mut Value),
+    ) -> Option<[Value; 2]> {
         let value = &mut self.nodes.get_mut(path)?.value;
         let before = value.clone();
         change(value);
@@ -142,7 +146,7 @@ impl<'a> Subtree<'a> {
     /// Decodes a transaction if it may change the scope, or belongs to `session`. Most do neither,
     /// and for them only the paths are read.
     #[inline]
-    pub fn decode<'t>(
+    pub(crate) fn decode<'t>(
         &self,
         zxid: Zxid,
         payload: &'t [u8],
@@ -170,7 +174,7 @@ impl<'a> Subtree<'a> {
     }
 
     /// Returns whether a complete subtree would tell more of a transaction than this one.
-    pub fn needs_snapshot_for(&self, txn: &Txn<'_>) -> bool {
+    pub(crate) fn needs_snapshot_for(&self, txn: &Txn<'_>) -> bool {
         let is_unknown = |path: &Option<Cow<'_, str>>| {
             let is_whole =
                 |node: &Node| node.value.acl.is_some() && node.value.data != Data::Unknown;
@@ -198,7 +202,7 @@ impl<'a> Subtree<'a> {
     }
 
     /// Applies a transaction, and reports its changes within the scope.
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
         logged: &LoggedTxn<'_>,
         report: &mut impl FnMut(Change<'_>),

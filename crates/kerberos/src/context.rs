@@ -61,17 +61,21 @@ impl Drop for Owned {
 }
 
 impl Owned {
-    pub fn new(library: &'static Library, handle: Handle, kind: Kind) -> Self {
+    pub(crate) fn new(library: &'static Library, handle: Handle, kind: Kind) -> Self {
         Self { library, handle, kind }
     }
 
-    pub fn name(library: &'static Library, name: &str, kind: &Oid) -> Result<Self, KerberosError> {
+    pub(crate) fn name(
+        library: &'static Library,
+        name: &str,
+        kind: &Oid,
+    ) -> Result<Self, KerberosError> {
         let handle = library.open()?.import(name, kind)?;
         Ok(Self::new(library, handle, Kind::Name))
     }
 
     /// Imports a name and determines its host and realm now, instead of at each use.
-    pub fn resolved_name(
+    pub(crate) fn resolved_name(
         library: &'static Library,
         name: &str,
         kind: &Oid,
@@ -121,7 +125,7 @@ pub(crate) struct Credential {
 }
 
 impl Credential {
-    pub fn new(owned: Owned, cache: Option<Arc<MemoryCache>>) -> Self {
+    pub(crate) fn new(owned: Owned, cache: Option<Arc<MemoryCache>>) -> Self {
         Self { owned, _cache: cache }
     }
 
@@ -224,12 +228,16 @@ impl Context {
         Self { credential, side, context, peer: None, minor_status: 0, lifetime_s: 0 }
     }
 
-    pub fn for_target(credential: Arc<Credential>, target: Arc<Owned>, aliases: Aliases) -> Self {
+    pub(crate) fn for_target(
+        credential: Arc<Credential>,
+        target: Arc<Owned>,
+        aliases: Aliases,
+    ) -> Self {
         Self::new(credential, Side::Initiator { target, aliases })
     }
 
     /// Puts the service ticket into the credential's cache.
-    pub fn fetch_ticket(mut self) -> Result<ServiceTicket, Refusal> {
+    pub(crate) fn fetch_ticket(mut self) -> Result<ServiceTicket, Refusal> {
         let token = self.initiate(&[])?.token.unwrap_or_default();
         let key_version = InitialToken::parse(&token).map_or(0, |token| token.key_version());
 

@@ -20,7 +20,7 @@ pub(crate) struct ExitGuard(());
 
 impl ExitGuard {
     /// Returns `None` if the process is exiting.
-    pub fn begin() -> Option<Self> {
+    pub(crate) fn begin() -> Option<Self> {
         // Fails only while the thread ends, and then it is counted already.
         let _ = THREAD.try_with(|_| ());
         Self::count()

@@ -19,20 +19,20 @@ pub(crate) struct Keytab {
 }
 
 impl Keytab {
-    pub fn new(file: &str, principal: String) -> Self {
+    pub(crate) fn new(file: &str, principal: String) -> Self {
         Self { file: file.to_owned(), principal, copy: Mutex::default() }
     }
 
     /// Reads the file again, and returns the path to give to the library. The path of a copy never
     /// changes.
-    pub fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         // After a failure, the previous keys stay active.
         let _ = self.refresh();
         unpoisoned(self.copy.lock()).as_ref().map_or(&*self.file, MemoryFile::path).to_owned()
     }
 
     /// Updates the copy, and returns a number that changes with its content.
-    pub fn refresh(&self) -> io::Result<u64> {
+    pub(crate) fn refresh(&self) -> io::Result<u64> {
         let mut copy = unpoisoned(self.copy.lock());
         let content = std::fs::read(&self.file).and_then(|bytes| {
             respell(bytes, &self.principal)

@@ -16,7 +16,7 @@ pub(crate) struct MemoryCache {
 }
 
 impl MemoryCache {
-    pub fn new(library: &'static Library) -> Result<Self, KerberosError> {
+    pub(crate) fn new(library: &'static Library) -> Result<Self, KerberosError> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let name = format!("MEMORY:oxkeeper-{}", COUNT.fetch_add(1, Ordering::Relaxed));
         Ok(Self { library, name: c_string(&name)? })

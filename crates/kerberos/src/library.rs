@@ -148,12 +148,12 @@ fn last_error() -> String {
 }
 
 impl Buffer {
-    pub const fn empty() -> Self {
+    pub(crate) const fn empty() -> Self {
         Self { length: 0, value: null_mut() }
     }
 
     /// For functions that only read it while they run.
-    pub fn borrowed(bytes: &[u8]) -> Self {
+    pub(crate) fn borrowed(bytes: &[u8]) -> Self {
         Self { length: bytes.len(), value: bytes.as_ptr().cast_mut().cast() }
     }
 }
@@ -207,7 +207,7 @@ pub(crate) struct Library(Functions);
 
 impl Library {
     /// The library, loaded by the first call.
-    pub fn get() -> Result<&'static Self, KerberosError> {
+    pub(crate) fn get() -> Result<&'static Self, KerberosError> {
         static LIBRARY: OnceLock<Result<Library, KerberosError>> = OnceLock::new();
         let load = || {
             let functions = Functions::load()?;
@@ -221,7 +221,7 @@ impl Library {
     ///
     /// # Errors
     /// The process is exiting, and the library may no longer be used.
-    pub fn open(&'static self) -> Result<LibraryGuard, CallError> {
+    pub(crate) fn open(&'static self) -> Result<LibraryGuard, CallError> {
         exit_guard::ExitGuard::begin()
             .map(|in_use| LibraryGuard { functions: &self.0, _in_use: in_use })
             .ok_or(CallError::Exiting)
@@ -244,7 +244,7 @@ impl Deref for LibraryGuard {
 
 impl Functions {
     /// Copies what the library has put into a buffer, and gives the memory back.
-    pub fn take(&self, mut buffer: Buffer) -> Vec<u8> {
+    pub(crate) fn take(&self, mut buffer: Buffer) -> Vec<u8> {
         if buffer.value.is_null() {
             return Vec::new();
         }
@@ -258,7 +258,7 @@ impl Functions {
     }
 
     /// Turns the status of a failed call into the library's message.
-    pub fn check(&self, major: Status, minor: Status) -> Result<(), CallError> {
+    pub(crate) fn check(&self, major: Status, minor: Status) -> Result<(), CallError> {
         // The lower 16 bits are information, not errors: GSS_S_CONTINUE_NEEDED, for example.
         if major >> 16 == 0 {
             return Ok(());
@@ -291,7 +291,7 @@ impl Functions {
         String::from_utf8_lossy(&self.take(buffer)).trim_end_matches('.').to_owned()
     }
 
-    pub fn import(&self, name: &str, kind: &Oid) -> Result<Handle, CallError> {
+    pub(crate) fn import(&self, name: &str, kind: &Oid) -> Result<Handle, CallError> {
         let mut minor = 0;
         let mut handle = null_mut();
         // SAFETY: the pointers are to values that outlive the call.
@@ -307,19 +307,23 @@ impl Functions {
     }
 
     /// Gets credentials for initiating, from the places that `store` names.
-    pub fn acquire(&self, name: Handle, store: &Store) -> Result<Handle, CallError> {
+    pub(crate) fn acquire(&self, name: Handle, store: &Store) -> Result<Handle, CallError> {
         self.acquire_for(name, INITIATE, store, null_mut())
     }
 
     /// Gets credentials for accepting, without the library's replay cache: the caller must use
     /// [`crate::replay`].
-    pub fn acquire_keys(&self, name: Handle, keytab: &CStr) -> Result<Handle, CallError> {
+    pub(crate) fn acquire_keys(&self, name: Handle, keytab: &CStr) -> Result<Handle, CallError> {
         let store = [(c"keytab", keytab), (c"rcache", c"none:")];
         self.acquire_for(name, ACCEPT, &store, null_mut())
     }
 
     /// Gets credentials for initiating that have a valid ticket, with its lifetime in seconds.
-    pub fn acquire_ticket(&self, name: Handle, store: &Store) -> Result<(Handle, u32), CallError> {
+    pub(crate) fn acquire_ticket(
+        &self,
+        name: Handle,
+        store: &Store,
+    ) -> Result<(Handle, u32), CallError> {
         let mut lifetime_s = 0;
         let mut credential = self.acquire_for(name, INITIATE, store, &mut lifetime_s)?;
         if lifetime_s > 0 {
@@ -331,7 +335,7 @@ impl Functions {
     }
 
     /// Copies the tickets of a credential into a cache.
-    pub fn store(&self, credential: Handle, cache: &CStr) -> Result<(), CallError> {
+    pub(crate) fn store(&self, credential: Handle, cache: &CStr) -> Result<(), CallError> {
         let element = KeyValue { key: c"ccache".as_ptr(), value: cache.as_ptr() };
         let store = KeyValues { count: 1, elements: &raw const element };
         let overwrites = 1;

@@ -12,7 +12,7 @@ pub(crate) struct MemoryFile {
 }
 
 impl MemoryFile {
-    pub fn new(content: &[u8]) -> io::Result<Self> {
+    pub(crate) fn new(content: &[u8]) -> io::Result<Self> {
         let (mut file, path) = oxkeeper_kernel::files::in_memory("kerberos")?;
         file.write_all(content)?;
         // The path does not work in a chroot without /proc.
@@ -20,16 +20,16 @@ impl MemoryFile {
         Ok(Self { file, path, content: content.to_vec() })
     }
 
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.path
     }
 
-    pub fn content(&self) -> &[u8] {
+    pub(crate) fn content(&self) -> &[u8] {
         &self.content
     }
 
     /// Replaces the content atomically: a concurrent reader gets all of the old or of the new one.
-    pub fn replace(&mut self, other: Self) -> io::Result<()> {
+    pub(crate) fn replace(&mut self, other: Self) -> io::Result<()> {
         let own = self.file.as_raw_fd();
         // SAFETY: both descriptors are open, and belong to these two values.
         let has_failed = unsafe {

@@ -23,7 +23,7 @@ pub(crate) struct InitialToken<'a> {
 }
 
 impl<'a> InitialToken<'a> {
-    pub fn parse(bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut frame = Reader { bytes, position: 0 }.enter(APPLICATION)?;
         frame.enter(OID)?;
         frame.rest().starts_with(&AP_REQ_TOKEN_ID).then_some(())?;
@@ -40,14 +40,14 @@ impl<'a> InitialToken<'a> {
     }
 
     /// Returns the ticket's key version number, or 0 if it has none.
-    pub fn key_version(&self) -> u32 {
+    pub(crate) fn key_version(&self) -> u32 {
         let digits = &self.bytes[self.key_version.clone().unwrap_or_default()];
         digits.iter().fold(0, |sum, &digit| sum << 8 | u32::from(digit))
     }
 
     /// Returns a copy whose ticket has key version 0, for which the library takes the principal's
     /// newest key. The number is only a hint for finding the key, and no checksum covers it.
-    pub fn without_key_version(&self) -> Option<Vec<u8>> {
+    pub(crate) fn without_key_version(&self) -> Option<Vec<u8>> {
         let mut copy = self.bytes.to_vec();
         copy[self.key_version.clone()?].fill(0);
         Some(copy)

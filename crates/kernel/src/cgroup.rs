@@ -13,7 +13,7 @@ const NO_LIMIT_BYTES: u64 = 1 << 60;
 pub(crate) struct Cgroups(Vec<Cgroup>);
 
 impl Cgroups {
-    pub fn of_this_process() -> Self {
+    pub(crate) fn of_this_process() -> Self {
         if !cfg!(linux_calls) {
             return Self(Vec::new());
         }
@@ -24,12 +24,12 @@ impl Cgroups {
     }
 
     /// Returns the lowest limit, however much of it is used.
-    pub fn limit_bytes(&self) -> Option<u64> {
+    pub(crate) fn limit_bytes(&self) -> Option<u64> {
         self.0.iter().filter_map(Cgroup::limit_bytes).min()
     }
 
     /// Returns the usage of the cgroup that is nearest to its limit.
-    pub fn fullest(&self) -> Option<ResourceUsage> {
+    pub(crate) fn fullest(&self) -> Option<ResourceUsage> {
         let fraction = |usage: &ResourceUsage| usage.used as f64 / usage.max as f64;
         let usages = self.0.iter().filter_map(Cgroup::usage);
         usages.max_by(|one, other| fraction(one).total_cmp(&fraction(other)))

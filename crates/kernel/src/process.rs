@@ -150,23 +150,23 @@ pub(crate) struct Stat<'a> {
 
 impl<'a> Stat<'a> {
     // The numbers of fields in proc(5).
-    pub const STATE: usize = 3;
-    pub const USER_TIME: usize = 14;
-    pub const SYSTEM_TIME: usize = 15;
+    pub(crate) const STATE: usize = 3;
+    pub(crate) const USER_TIME: usize = 14;
+    pub(crate) const SYSTEM_TIME: usize = 15;
     const START_TIME: usize = 22;
 
-    pub fn parse(text: &'a str) -> Option<Self> {
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
         // The name is in parentheses, and may contain some itself, and blanks.
         let (head, rest) = text.rsplit_once(')')?;
         Some(Self { name: head.split_once('(')?.1, rest })
     }
 
     /// Returns a field by its number in proc(5), which is 3 for the first one behind the name.
-    pub fn field(&self, number: usize) -> Option<&'a str> {
+    pub(crate) fn field(&self, number: usize) -> Option<&'a str> {
         self.rest.split_whitespace().nth(number - 3)
     }
 
-    pub fn number(&self, number: usize) -> Option<u64> {
+    pub(crate) fn number(&self, number: usize) -> Option<u64> {
         self.field(number)?.parse().ok()
     }
 }

@@ -53,32 +53,32 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
     /// The tag of the next element.
-    pub fn peek(&self) -> Option<u8> {
+    pub(crate) fn peek(&self) -> Option<u8> {
         self.rest.first().copied()
     }
 
-    pub fn next(&mut self) -> Result<Element<'a>, Malformed> {
+    pub(crate) fn next(&mut self) -> Result<Element<'a>, Malformed> {
         let (element, rest) = split(self.rest, MAX_DEPTH)?;
         self.rest = rest;
         Ok(element)
     }
 
     /// The body of the next element, which must have this tag.
-    pub fn expect(&mut self, tag: u8) -> Result<&'a [u8], Malformed> {
+    pub(crate) fn expect(&mut self, tag: u8) -> Result<&'a [u8], Malformed> {
         self.optional(tag)?.ok_or(Malformed)
     }
 
     /// The body of the next element if it has this tag.
-    pub fn optional(&mut self, tag: u8) -> Result<Option<&'a [u8]>, Malformed> {
+    pub(crate) fn optional(&mut self, tag: u8) -> Result<Option<&'a [u8]>, Malformed> {
         if self.peek() != Some(tag) {
             return Ok(None);
         }
@@ -86,12 +86,12 @@ impl<'a> Reader<'a> {
     }
 
     /// What is in the next element, which must have this tag.
-    pub fn enter(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
+    pub(crate) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
         self.expect(tag).map(Reader::new)
     }
 
     /// An integer from 0 to `u32::MAX`.
-    pub fn number(&mut self) -> Result<u32, Malformed> {
+    pub(crate) fn number(&mut self) -> Result<u32, Malformed> {
         let body = self.expect(INTEGER)?;
         let digits = body.strip_prefix(&[0]).unwrap_or(body);
         if body.is_empty() || body[0] & 0x80 != 0 || digits.len() > 4 {
@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
     }
 
     /// An octet string, in one piece or in parts.
-    pub fn octets(&mut self) -> Result<Cow<'a, [u8]>, Malformed> {
+    pub(crate) fn octets(&mut self) -> Result<Cow<'a, [u8]>, Malformed> {
         let element = self.next()?;
         if element.tag & TAG_NUMBER != OCTET_STRING {
             return Err(Malformed);

@@ -17,7 +17,7 @@ pub(crate) struct Hosts {
 
 impl Hosts {
     /// Takes the extension with alternative names, if there is one.
-    pub fn read(
+    pub(crate) fn read(
         alternative_names: Option<&[u8]>,
         common_name: Option<String>,
     ) -> Result<Self, Malformed> {
@@ -42,7 +42,7 @@ impl Hosts {
         Ok(hosts)
     }
 
-    pub fn matches_host(&self, host: &str) -> bool {
+    pub(crate) fn matches_host(&self, host: &str) -> bool {
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let names = match host.parse::<IpAddr>() {
             Ok(wanted)
@@ -64,7 +64,7 @@ impl Hosts {
             .any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
     }
 
-    pub fn is_disjoint(&self, previous: &Self) -> bool {
+    pub(crate) fn is_disjoint(&self, previous: &Self) -> bool {
         // A host name and an address may denote the same machine.
         let adds_addresses = previous.addresses.is_empty() && !self.addresses.is_empty();
         let adds_names = previous.patterns().next().is_none() && self.patterns().next().is_some();

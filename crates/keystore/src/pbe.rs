@@ -49,7 +49,7 @@ impl From<StoreError> for Failure {
 }
 
 impl Failure {
-    pub fn into_store_error(self, kind: StoreType) -> StoreError {
+    pub(crate) fn into_store_error(self, kind: StoreType) -> StoreError {
         match self {
             Self::Password => StoreError::WrongPassword(kind),
             Self::Malformed => StoreError::Damaged(kind),
@@ -58,7 +58,7 @@ impl Failure {
     }
 
     /// The error for a key in a store that the password has opened.
-    pub fn into_key_error(self, kind: StoreType, alias: &str) -> StoreError {
+    pub(crate) fn into_key_error(self, kind: StoreType, alias: &str) -> StoreError {
         match self {
             Self::Password => StoreError::KeyPassword(alias.to_owned()),
             other => other.into_store_error(kind),
@@ -91,13 +91,13 @@ pub(crate) struct Password {
 }
 
 impl Password {
-    pub fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         let forms = [wide(text)].into_iter().chain(text.is_empty().then(Vec::new));
         Self { text: text.into(), wide: forms.collect() }
     }
 
     /// BCFKS derives each key from the password and the name of the key's purpose.
-    pub fn for_purpose(text: &str, purpose: &str) -> Self {
+    pub(crate) fn for_purpose(text: &str, purpose: &str) -> Self {
         let password = if text.is_empty() { Vec::new() } else { wide(text) };
         Self { text: [password, wide(purpose)].concat(), wide: Vec::new() }
     }

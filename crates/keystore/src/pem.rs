@@ -36,7 +36,7 @@ impl Block {
         self.label.ends_with("CERTIFICATE")
     }
 
-    pub fn is_key(&self) -> bool {
+    pub(crate) fn is_key(&self) -> bool {
         self.label.ends_with("PRIVATE KEY")
     }
 }

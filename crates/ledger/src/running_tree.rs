@@ -26,17 +26,17 @@ pub(crate) struct RunningTree<'a> {
 }
 
 impl<'a> RunningTree<'a> {
-    pub fn new(last_zxid: Zxid, release: &'a mut dyn FnMut()) -> Self {
+    pub(crate) fn new(last_zxid: Zxid, release: &'a mut dyn FnMut()) -> Self {
         Self { last_zxid, release, is_released: false }
     }
 
-    pub fn is_released(&self) -> bool {
+    pub(crate) fn is_released(&self) -> bool {
         self.is_released
     }
 
     /// Frees the tree if the files can rebuild the state at `required`. Otherwise the tree may be
     /// the last copy of the data, which the server saves before it exits.
-    pub fn release_if_recoverable(
+    pub(crate) fn release_if_recoverable(
         &mut self,
         store: &Mutex<Store>,
         required: Zxid,

@@ -67,7 +67,11 @@ impl fmt::Debug for Encrypted {
 }
 
 impl Encrypted {
-    pub fn new(record_layer: Box<dyn RecordLayer>, ready: Vec<u8>, incomplete: Vec<u8>) -> Self {
+    pub(crate) fn new(
+        record_layer: Box<dyn RecordLayer>,
+        ready: Vec<u8>,
+        incomplete: Vec<u8>,
+    ) -> Self {
         Self {
             record_layer,
             incomplete,
@@ -80,13 +84,13 @@ impl Encrypted {
     }
 
     /// Whether another read would return something although no poll event announces it.
-    pub fn has_more(&self) -> bool {
+    pub(crate) fn has_more(&self) -> bool {
         self.has_ended || !self.ready.is_empty()
     }
 
     /// Reads until the socket is empty or `into` is full, so that a short read means what it does
     /// without encryption.
-    pub fn read(&mut self, socket: &mut impl Read, into: &mut [u8]) -> io::Result<usize> {
+    pub(crate) fn read(&mut self, socket: &mut impl Read, into: &mut [u8]) -> io::Result<usize> {
         let mut filled = self.take_ready(into);
         while filled < into.len() && !self.has_ended {
             let rest = &mut into[filled..];
@@ -147,14 +151,18 @@ impl Encrypted {
     }
 
     /// Returns the number of encrypted bytes that the socket has not taken.
-    pub fn sealed_bytes(&self) -> usize {
+    pub(crate) fn sealed_bytes(&self) -> usize {
         self.sealed.len() - self.sent
     }
 
     /// Encrypts data and sends them. After `WouldBlock` the caller must continue with the same
     /// bytes: the next call that succeeds returns the number of those that were encrypted before,
     /// however many it is given.
-    pub fn write(&mut self, socket: &mut impl Write, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) fn write(
+        &mut self,
+        socket: &mut impl Write,
+        slices: &[IoSlice<'_>],
+    ) -> io::Result<usize> {
         let is_new = self.pending_plaintext == 0;
         if is_new {
             self.pending_plaintext = self.seal(slices)?;
@@ -206,7 +214,7 @@ impl Encrypted {
     }
 
     /// Sends `close_notify`, if the socket takes it without blocking.
-    pub fn end(&mut self, socket: &mut impl Write) {
+    pub(crate) fn end(&mut self, socket: &mut impl Write) {
         if self.sealed.is_empty() {
             self.record_layer.seal_close_notify(&mut self.sealed);
             // The peer learns it from the end of the stream, too.

@@ -12,7 +12,7 @@ const INTERVAL_MS: u64 = 10_000;
 
 /// Why a write is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RejectionReason {
+pub(crate) enum RejectionReason {
     /// The paths of the session's ephemerals would not fit into the transaction that closes it.
     Ephemerals,
     /// The ACL of a new znode would not fit into a transaction.
@@ -99,13 +99,13 @@ struct ReasonLog {
 
 /// Logs rejected writes, with a rate limit for each reason.
 #[derive(Default)]
-pub struct RejectionLog([ReasonLog; RejectionReason::COUNT]);
+pub(crate) struct RejectionLog([ReasonLog; RejectionReason::COUNT]);
 
 impl RejectionLog {
     /// Logs a rejection, unless this session or too many others were logged for the same reason
     /// recently.
     #[cold]
-    pub fn log(
+    pub(crate) fn log(
         &mut self,
         now_ms: u64,
         session: SessionId,

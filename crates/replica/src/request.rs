@@ -402,13 +402,13 @@ pub(crate) struct MultiBuffer(Vec<WriteRequest<'static>>);
 impl MultiBuffer {
     /// Returns an empty vector with the recycled allocation.
     #[inline]
-    pub fn take<'a>(&mut self) -> Vec<WriteRequest<'a>> {
+    pub(crate) fn take<'a>(&mut self) -> Vec<WriteRequest<'a>> {
         emptied(std::mem::take(&mut self.0))
     }
 
     /// Drops the writes, and keeps their allocation unless it is unusually large.
     #[inline]
-    pub fn recycle(&mut self, writes: Vec<WriteRequest<'_>>) {
+    pub(crate) fn recycle(&mut self, writes: Vec<WriteRequest<'_>>) {
         if writes.capacity() <= MAX_RESERVED_OPS {
             self.0 = emptied(writes);
         }
@@ -585,7 +585,7 @@ pub(crate) enum WriteCost {
 
 impl WriteCost {
     #[inline]
-    pub fn of(op: OpCode) -> Self {
+    pub(crate) fn of(op: OpCode) -> Self {
         match op.kind() {
             Some(OpKind::Write(kind)) => match kind {
                 WriteKind::Create

@@ -15,7 +15,7 @@ pub(crate) struct Principal<'a> {
 impl<'a> Principal<'a> {
     /// Without a realm the whole name is the service, slashes included. `a/b/c@R` and `a@b@c` are
     /// malformed.
-    pub fn parse(name: &'a str) -> Option<Self> {
+    pub(crate) fn parse(name: &'a str) -> Option<Self> {
         let Some((rest, realm)) = name.split_once('@') else {
             return Some(Self { service: name, host: None, realm: None });
         };

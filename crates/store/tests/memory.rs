@@ -2,7 +2,7 @@
 //! whole process, so this binary has one test.
 
 mod store {
-    pub mod common;
+    pub(crate) mod common;
 }
 
 use store::common;

@@ -18,7 +18,7 @@ pub(crate) struct Configurations {
 }
 
 impl Configurations {
-    pub fn new(
+    pub(crate) fn new(
         options: &Options,
         to_clients: Option<CertifiedKey>,
         to_servers: Option<CertifiedKey>,

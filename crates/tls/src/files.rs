@@ -46,7 +46,7 @@ pub(crate) struct WatchedFiles<T> {
 }
 
 impl<T> WatchedFiles<T> {
-    pub fn open(
+    pub(crate) fn open(
         files: Vec<PathBuf>,
         read: impl FnOnce() -> Result<T, OptionError>,
     ) -> Result<Self, OptionError> {
@@ -60,7 +60,10 @@ impl<T> WatchedFiles<T> {
     ///
     /// Files that could not be used are read again even if they have not changed, since the cause
     /// may lie elsewhere: in the clock, in a lack of descriptors, or in another file.
-    pub fn refresh<E: Into<Problem>>(&mut self, read: impl FnOnce(&T) -> Result<T, E>) -> Reload {
+    pub(crate) fn refresh<E: Into<Problem>>(
+        &mut self,
+        read: impl FnOnce(&T) -> Result<T, E>,
+    ) -> Reload {
         let stamps: Vec<_> = self.files.iter().map(|path| FileStamp::of(path)).collect();
         let has_changed = stamps != self.stamps;
         if !has_changed && self.problem.is_none() {
@@ -88,21 +91,21 @@ impl<T> WatchedFiles<T> {
 
 impl StoreFile {
     /// All files that [`Self::read_keys`] reads.
-    pub fn files(&self) -> Vec<PathBuf> {
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
         [&self.path].into_iter().chain(&self.password_file).chain(&self.key_file).cloned().collect()
     }
 
-    pub fn error(&self, cause: Cause) -> OptionError {
+    pub(crate) fn error(&self, cause: Cause) -> OptionError {
         OptionError { option: self.option.clone(), file: Some(self.path.clone()), cause }
     }
 
     /// Formats a warning about this store for the log.
-    pub fn remark(&self, text: &str) -> String {
+    pub(crate) fn remark(&self, text: &str) -> String {
         format!("{}={}: {text}", self.option, self.path.display())
     }
 
     /// Reads the file with `oxkeeper_keystore::read` or `read_trusted`.
-    pub fn read(
+    pub(crate) fn read(
         &self,
         reader: impl Fn(&[u8], &str, Option<StoreType>) -> Result<Contents, StoreError>,
         remarks: &mut Vec<String>,
@@ -131,7 +134,10 @@ impl StoreFile {
     }
 
     /// Returns the keys that have certificates, and adds warnings to `remarks`.
-    pub fn read_keys(&self, remarks: &mut Vec<String>) -> Result<Vec<KeyEntry>, OptionError> {
+    pub(crate) fn read_keys(
+        &self,
+        remarks: &mut Vec<String>,
+    ) -> Result<Vec<KeyEntry>, OptionError> {
         let mut contents = self.read(oxkeeper_keystore::read, remarks)?;
 
         if let Some(path) = &self.key_file {

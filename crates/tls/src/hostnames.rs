@@ -32,11 +32,11 @@ pub(crate) struct PeerMismatches {
 }
 
 impl PeerMismatches {
-    pub fn outgoing(&self) -> BTreeMap<String, String> {
+    pub(crate) fn outgoing(&self) -> BTreeMap<String, String> {
         unpoisoned(self.outgoing.lock()).clone()
     }
 
-    pub fn incoming(&self) -> Vec<UnverifiedPeer> {
+    pub(crate) fn incoming(&self) -> Vec<UnverifiedPeer> {
         let incoming = unpoisoned(self.incoming.lock());
         incoming.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
     }
@@ -55,7 +55,7 @@ pub(crate) enum OnMismatch {
 
 impl OnMismatch {
     /// Compares the names, records the result, and returns whether the peer is accepted.
-    pub fn admit(&mut self, peer: &Certificate, names: &[String]) -> bool {
+    pub(crate) fn admit(&mut self, peer: &Certificate, names: &[String]) -> bool {
         let is_match = matches_any(peer, names);
         match (&*self, names) {
             (Self::Reject, _) => return is_match,

@@ -38,7 +38,7 @@ struct Entry {
 }
 
 impl Keys {
-    pub fn read(
+    pub(crate) fn read(
         store: &StoreFile,
         options: &Options,
         side: Side,
@@ -70,7 +70,7 @@ impl Keys {
 
     /// Chooses the first key that suits best, as in Java: the purpose of its certificate counts
     /// more than the dates. If none is valid, it is the next to begin or else the last to end.
-    pub fn choose(&self, side: Side, now: i64) -> KeyIndices {
+    pub(crate) fn choose(&self, side: Side, now: i64) -> KeyIndices {
         Role::ALL.map(|role| {
             let rank = |index: &usize| {
                 let entry = &self.entries[*index];
@@ -86,29 +86,29 @@ impl Keys {
     }
 
     /// Says why peers refuse the chosen certificates at this time.
-    pub fn validity_error(&self, side: Side, now: i64) -> Option<OptionError> {
+    pub(crate) fn validity_error(&self, side: Side, now: i64) -> Option<OptionError> {
         let mut chosen = self.choose(side, now).into_iter().flatten();
         chosen
             .find_map(|index| self.entries[index].validity_error(now))
             .map(|cause| self.store.error(cause))
     }
 
-    pub fn certified(&self, index: usize) -> CertifiedKey {
+    pub(crate) fn certified(&self, index: usize) -> CertifiedKey {
         let Entry { chain, key, .. } = &self.entries[index];
         let chain = chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
         CertifiedKey::new(chain, key.clone())
     }
 
-    pub fn chain(&self, index: usize) -> Vec<Certificate> {
+    pub(crate) fn chain(&self, index: usize) -> Vec<Certificate> {
         self.entries[index].chain.clone()
     }
 
-    pub fn chains(&self, side: Side, now: i64) -> Chains {
+    pub(crate) fn chains(&self, side: Side, now: i64) -> Chains {
         self.choose(side, now).map(|index| index.map(|index| self.chain(index)).unwrap_or_default())
     }
 
     /// Returns warnings about the store and the chosen keys, for the log.
-    pub fn remarks(&self, side: Side, now: i64) -> Vec<String> {
+    pub(crate) fn remarks(&self, side: Side, now: i64) -> Vec<String> {
         let mut texts = Vec::new();
         for (index, purpose) in self.choose(side, now).into_iter().zip([SERVER_AUTH, CLIENT_AUTH]) {
             let Some(index) = index else { continue };

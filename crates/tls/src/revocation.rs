@@ -88,7 +88,7 @@ impl Status {
 
 impl Revocations {
     /// Returns `None` if the options name no file.
-    pub fn read(
+    pub(crate) fn read(
         options: &Options,
         anchors: &[&TrustAnchors],
     ) -> Result<Option<Arc<Self>>, OptionError> {
@@ -120,7 +120,7 @@ impl Revocations {
 
     /// Checks a validated path. CRLs must cover the leaf. The certificates above it need none,
     /// since the key of a root is often kept offline.
-    pub fn check(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
+    pub(crate) fn check(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
         for (index, pair) in path.windows(2).enumerate() {
             let mut lists =
                 self.lists.iter().filter(|list| list.is_signed_by_issuer(pair[1])).peekable();
@@ -146,13 +146,13 @@ impl Revocations {
     /// Whether a list names a certificate of the trust store. The certificate's issuer may be
     /// unknown, so the list is believed without its signature. A root cannot be revoked, and its
     /// serial number may be that of a certificate which it has issued.
-    pub fn is_revoked(&self, trusted: &ParsedCertificate) -> bool {
+    pub(crate) fn is_revoked(&self, trusted: &ParsedCertificate) -> bool {
         !trusted.fields.is_issued_by(&trusted.fields)
             && Status::of(&trusted.x509, self.lists.iter()) == Status::Revoked
     }
 
     /// The dates of the newest list of each issuer and scope.
-    pub fn lifetimes(&self) -> Vec<ValidityPeriod> {
+    pub(crate) fn lifetimes(&self) -> Vec<ValidityPeriod> {
         let mut newest = BTreeMap::new();
         for List { content, .. } in &self.lists {
             let Some(updates) = content.update_times() else { continue };

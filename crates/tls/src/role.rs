@@ -11,10 +11,10 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    pub const ALL: [Self; 2] = [Self::Server, Self::Client];
+    pub(crate) const ALL: [Self; 2] = [Self::Server, Self::Client];
 
     /// The key usage that a certificate needs in this role.
-    pub fn purpose(self) -> Purpose {
+    pub(crate) fn purpose(self) -> Purpose {
         match self {
             Self::Server => SERVER_AUTH,
             Self::Client => CLIENT_AUTH,

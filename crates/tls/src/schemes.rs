@@ -70,7 +70,7 @@ pub(crate) struct LocalSigningKey {
 
 impl LocalSigningKey {
     /// Returns `None` if the key cannot sign a handshake.
-    pub fn new(key: PrivateKey) -> Option<Self> {
+    pub(crate) fn new(key: PrivateKey) -> Option<Self> {
         let own = key.public().kind();
         // A key of the type RSA-PSS may be bound to one hash, and a short one has no room for
         // SHA-512 with its salt.
@@ -89,7 +89,7 @@ impl LocalSigningKey {
             .then(|| Self { key: Arc::new(key), schemes })
     }
 
-    pub fn public(&self) -> &PublicKey {
+    pub(crate) fn public(&self) -> &PublicKey {
         self.key.public()
     }
 }

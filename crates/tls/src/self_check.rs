@@ -34,12 +34,12 @@ pub(crate) struct Rejection {
 
 impl SelfCheck<'_> {
     /// Verifies the path, revocation status and key usage of each chain that peers verify.
-    pub fn verify(&self, chains: &Chains) -> Result<(), Rejection> {
+    pub(crate) fn verify(&self, chains: &Chains) -> Result<(), Rejection> {
         self.verified_roles().filter_map(|role| self.verify_role(chains, role)).collect()
     }
 
     /// Whether the chain of at least one role passes.
-    pub fn accepts_any(&self, chains: &Chains) -> bool {
+    pub(crate) fn accepts_any(&self, chains: &Chains) -> bool {
         self.verified_roles().any(|role| matches!(self.verify_role(chains, role), Some(Ok(()))))
     }
 
@@ -58,7 +58,7 @@ impl SelfCheck<'_> {
 
     /// Fails if peers accept the `active` chains, but would reject the `new` ones. `own_hosts` has
     /// the names of each of this member's addresses.
-    pub fn verify_replacement(
+    pub(crate) fn verify_replacement(
         &self,
         active: &Chains,
         new: &Chains,
@@ -112,7 +112,7 @@ impl SelfCheck<'_> {
 }
 
 impl Rejection {
-    pub fn describe(self, key_store: &StoreFile) -> RejectedCertificate {
+    pub(crate) fn describe(self, key_store: &StoreFile) -> RejectedCertificate {
         RejectedCertificate {
             option: key_store.option.clone(),
             file: key_store.path.clone(),
@@ -123,7 +123,7 @@ impl Rejection {
 
     /// Describes the rejection of an active chain. Returns `None` for invalid dates, which have
     /// their own health check.
-    pub fn into_active_problem(
+    pub(crate) fn into_active_problem(
         self,
         key_store: &StoreFile,
         expects_self_trust: bool,

@@ -39,7 +39,7 @@ struct TrustStore {
 }
 
 impl Stores {
-    pub fn open(options: &Options, side: Side, now: i64) -> Result<Self, OptionError> {
+    pub(crate) fn open(options: &Options, side: Side, now: i64) -> Result<Self, OptionError> {
         let mut key_stores = Vec::new();
         for (file, side) in options.key_stores(side) {
             if let Some(file) = file {
@@ -74,7 +74,7 @@ impl Stores {
     }
 
     /// Reads the files that have changed, and returns one outcome for each store.
-    pub fn refresh(
+    pub(crate) fn refresh(
         &mut self,
         options: &Options,
         own_hosts: &[Vec<String>],
@@ -98,7 +98,7 @@ impl Stores {
     }
 
     /// Verifies the active certificates. Returns their problems, and those of unusable files.
-    pub fn check(&mut self, options: &Options, now: i64) -> Vec<Problem> {
+    pub(crate) fn check(&mut self, options: &Options, now: i64) -> Vec<Problem> {
         let validators = self.validators();
         let check = SelfCheck { options, side: self.side, validators: &validators, now };
 
@@ -121,7 +121,7 @@ impl Stores {
     }
 
     /// Fails if peers accept the `active` chains of another context, but would reject ours.
-    pub fn verify_replacement(
+    pub(crate) fn verify_replacement(
         &self,
         options: &Options,
         active: &Chains,
@@ -143,11 +143,11 @@ impl Stores {
         Ok(())
     }
 
-    pub fn choice(&self, now: i64) -> KeyIndices {
+    pub(crate) fn choice(&self, now: i64) -> KeyIndices {
         Role::ALL.map(|role| self.chosen(role, now).map(|(_, index)| index))
     }
 
-    pub fn current(&self, options: &Options, now: i64) -> Result<Current, OptionError> {
+    pub(crate) fn current(&self, options: &Options, now: i64) -> Result<Current, OptionError> {
         let validators = self.validators();
         let chosen = Role::ALL.map(|role| self.chosen(role, now));
         let [to_clients, to_servers] =

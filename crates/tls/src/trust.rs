@@ -66,7 +66,10 @@ pub(crate) struct TrustAnchors {
 impl TrustAnchors {
     /// Reads the trust store. Without one, whoever dials trusts the system's CAs, and a server
     /// trusts nobody.
-    pub fn read(store: Option<&StoreFile>, side: Side) -> Result<Option<Arc<Self>>, OptionError> {
+    pub(crate) fn read(
+        store: Option<&StoreFile>,
+        side: Side,
+    ) -> Result<Option<Arc<Self>>, OptionError> {
         let mut anchors = Self::default();
         let Some(store) = store else {
             if side == Side::Server {
@@ -111,7 +114,7 @@ impl TrustAnchors {
         true
     }
 
-    pub fn certificates(&self) -> impl Iterator<Item = &ParsedCertificate> {
+    pub(crate) fn certificates(&self) -> impl Iterator<Item = &ParsedCertificate> {
         self.all.iter().map(|anchor| &anchor.certificate)
     }
 
@@ -131,7 +134,7 @@ pub(crate) struct ChainValidator {
 
 impl ChainValidator {
     /// Checks a peer's chain at a time in seconds since 1970. Returns the peer's certificate.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         leaf: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
@@ -168,12 +171,12 @@ impl ChainValidator {
     }
 
     /// Whether the certificate is trusted by itself, whatever its dates.
-    pub fn has(&self, certificate: &Certificate) -> bool {
+    pub(crate) fn has(&self, certificate: &Certificate) -> bool {
         self.anchors.entry_of(certificate).is_some()
     }
 
     /// The dates of the trusted certificates and of the lists. `own` are our own chains.
-    pub fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<ValidityPeriod> {
+    pub(crate) fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<ValidityPeriod> {
         let is_relevant = |anchor: &&Anchor| {
             self.anchors.all.len() <= MAX_REPORTED_ANCHORS
                 || anchor.is_used.load(Ordering::Relaxed)

@@ -1,7 +1,7 @@
 //! Measures the memory of an idle TLS connection.
 
 mod tls {
-    pub mod common;
+    pub(crate) mod common;
 }
 
 use tls::common;

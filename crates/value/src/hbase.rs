@@ -11,7 +11,7 @@ const PROTOBUF_MAGIC: &[u8] = b"PBUF";
 const SALT_BYTES: usize = 8;
 
 /// Data that has at least one of HBase's prefixes.
-pub struct Envelope<'a> {
+pub(crate) struct Envelope<'a> {
     /// The process that wrote the data, such as `master:16000`.
     pub writer: Option<&'a str>,
     /// Everything after the metadata.
@@ -19,7 +19,7 @@ pub struct Envelope<'a> {
 }
 
 impl<'a> Envelope<'a> {
-    pub fn parse(data: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(data: &'a [u8]) -> Option<Self> {
         let Some(rest) = data.strip_prefix(METADATA_MAGIC) else {
             let envelope = Self { writer: None, payload: data };
             return envelope.message().and(Some(envelope));
@@ -33,7 +33,7 @@ impl<'a> Envelope<'a> {
     }
 
     /// Returns the protobuf message, if the payload is marked as one and is valid.
-    pub fn message(&self) -> Option<&'a [u8]> {
+    pub(crate) fn message(&self) -> Option<&'a [u8]> {
         self.payload.strip_prefix(PROTOBUF_MAGIC).filter(|message| protobuf::is_message(message))
     }
 }

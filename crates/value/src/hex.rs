@@ -6,7 +6,7 @@ use std::fmt::{self, Write as _};
 const ROW_BYTES: usize = 16;
 
 /// Writes rows of an offset, the bytes in hex, and their printable ASCII characters.
-pub fn write(out: &mut Output, data: &[u8], depth: usize) -> fmt::Result {
+pub(crate) fn write(out: &mut Output, data: &[u8], depth: usize) -> fmt::Result {
     for (index, row) in data.chunks(ROW_BYTES).enumerate() {
         let mut digits = String::new();
         let mut characters = String::new();

@@ -10,7 +10,7 @@ use std::fmt;
 const MAX_INLINE_ITEMS: usize = 8;
 
 /// Returns whether the text is a valid object or array within the depth limit.
-pub fn is_document(text: &str) -> bool {
+pub(crate) fn is_document(text: &str) -> bool {
     text.trim_ascii_start().starts_with(['{', '['])
         && serde_json::from_str::<IgnoredAny>(text).is_ok()
         && is_within_depth_limit(text)
@@ -30,7 +30,7 @@ fn is_within_depth_limit(document: &str) -> bool {
 }
 
 /// Writes a text that [`is_document`] has accepted.
-pub fn write(out: &mut Output, document: &str) -> fmt::Result {
+pub(crate) fn write(out: &mut Output, document: &str) -> fmt::Result {
     let mut tokens = Tokens(document);
     let mut depth = 0;
     let mut is_inline = false;

@@ -4,28 +4,28 @@ use oxkeeper_base::escape::{Escaped, Notation};
 use std::fmt::{self, Write};
 
 /// The text of a view. A write fails at the size limit, which stops the decoder.
-pub struct Output {
+pub(crate) struct Output {
     buffer: Bounded,
 }
 
 impl Output {
-    pub fn new(max_bytes: usize) -> Self {
+    pub(crate) fn new(max_bytes: usize) -> Self {
         Self { buffer: Bounded { text: String::new(), max_bytes } }
     }
 
     /// Appends to the current line.
-    pub fn push(&mut self, value: impl fmt::Display) -> fmt::Result {
+    pub(crate) fn push(&mut self, value: impl fmt::Display) -> fmt::Result {
         write!(self.buffer, "{}", Escaped::new(value, Notation::Json).except(&['\t']))
     }
 
     /// Ends the current line, and indents the next.
-    pub fn newline(&mut self, depth: usize) -> fmt::Result {
+    pub(crate) fn newline(&mut self, depth: usize) -> fmt::Result {
         self.buffer.write_char('\n')?;
         self.indent(depth)
     }
 
     /// Appends a complete line.
-    pub fn line(&mut self, depth: usize, value: impl fmt::Display) -> fmt::Result {
+    pub(crate) fn line(&mut self, depth: usize, value: impl fmt::Display) -> fmt::Result {
         self.indent(depth)?;
         self.push(value)?;
         self.newline(0)
@@ -39,7 +39,7 @@ impl Output {
     }
 
     /// Returns the text without its final newline.
-    pub fn finish(self) -> String {
+    pub(crate) fn finish(self) -> String {
         let mut text = self.buffer.text;
         if text.ends_with('\n') {
             text.pop();

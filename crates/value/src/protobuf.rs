@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Returns whether the data consists entirely of valid fields.
-pub fn is_message(data: &[u8]) -> bool {
+pub(crate) fn is_message(data: &[u8]) -> bool {
     let mut reader = Reader(data);
     while !reader.0.is_empty() {
         if reader.field().is_none() {
@@ -75,7 +75,7 @@ pub fn is_message(data: &[u8]) -> bool {
 }
 
 /// Writes data that [`is_message`] has accepted. Comments give other readings of a number.
-pub fn write(out: &mut Output, message: &[u8], depth: usize) -> fmt::Result {
+pub(crate) fn write(out: &mut Output, message: &[u8], depth: usize) -> fmt::Result {
     let mut reader = Reader(message);
     while let Some((number, value)) = reader.field() {
         let scalar = match value {

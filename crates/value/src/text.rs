@@ -4,14 +4,14 @@ use crate::output::Output;
 use std::fmt;
 
 /// Returns the data without its byte order mark, if it is text.
-pub fn parse(data: &[u8]) -> Option<&str> {
+pub(crate) fn parse(data: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(data).ok()?;
     let is_binary = data.iter().any(|byte| *byte < b' ' && !matches!(byte, b'\t' | b'\n' | b'\r'));
     (!is_binary).then(|| text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
 /// Removes a UTF-8 sequence that truncation has left incomplete.
-pub fn without_partial_character(data: &[u8]) -> &[u8] {
+pub(crate) fn without_partial_character(data: &[u8]) -> &[u8] {
     match std::str::from_utf8(data) {
         Err(error) if error.error_len().is_none() => &data[..error.valid_up_to()],
         _ => data,
@@ -19,12 +19,12 @@ pub fn without_partial_character(data: &[u8]) -> &[u8] {
 }
 
 /// Returns a JSON string literal, so that the text cannot pose as further fields.
-pub fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
 /// Writes the lines of a text, which may end in LF or CRLF.
-pub fn write(out: &mut Output, text: &str) -> fmt::Result {
+pub(crate) fn write(out: &mut Output, text: &str) -> fmt::Result {
     for line in text.lines() {
         out.line(0, line)?;
     }

@@ -17,7 +17,7 @@ impl<T> Owned<T> {
     ///
     /// # Safety
     /// The caller must own `pointer`, and `free` must be the function that releases it.
-    pub unsafe fn new(pointer: *mut T, free: unsafe extern "C" fn(*mut T)) -> Option<Self> {
+    pub(crate) unsafe fn new(pointer: *mut T, free: unsafe extern "C" fn(*mut T)) -> Option<Self> {
         NonNull::new(pointer).map(|pointer| Self { pointer, free })
     }
 
@@ -25,7 +25,7 @@ impl<T> Owned<T> {
     ///
     /// # Safety
     /// `decode` and `free` must be the library's functions for `T`.
-    pub unsafe fn decode(
+    pub(crate) unsafe fn decode(
         der: &[u8],
         decode: Decoder<T>,
         free: unsafe extern "C" fn(*mut T),
@@ -39,7 +39,7 @@ impl<T> Owned<T> {
         (cursor == der.as_ptr_range().end).then_some(object)
     }
 
-    pub fn as_ptr(&self) -> *mut T {
+    pub(crate) fn as_ptr(&self) -> *mut T {
         self.pointer.as_ptr()
     }
 }

@@ -66,7 +66,7 @@ pub(crate) struct History {
 
 impl History {
     /// Returns a history that ends here, durable and committed.
-    pub fn new(last: Zxid, cache_entries: usize, cache_bytes: usize) -> Self {
+    pub(crate) fn new(last: Zxid, cache_entries: usize, cache_bytes: usize) -> Self {
         Self {
             committed: VecDeque::new(),
             committed_bytes: 0,
@@ -86,60 +86,60 @@ impl History {
     }
 
     /// The last zxid that was given to the log.
-    pub fn last_logged(&self) -> Zxid {
+    pub(crate) fn last_logged(&self) -> Zxid {
         self.last_logged
     }
 
     /// The zxid of the last [`Output::Commit`].
-    pub fn last_committed(&self) -> Zxid {
+    pub(crate) fn last_committed(&self) -> Zxid {
         self.last_committed
     }
 
     /// The last zxid that is known to be durable.
-    pub fn durable(&self) -> Zxid {
+    pub(crate) fn durable(&self) -> Zxid {
         self.durable
     }
 
     /// The number of transactions that are not committed.
-    pub fn outstanding(&self) -> usize {
+    pub(crate) fn outstanding(&self) -> usize {
         self.tail.len()
     }
 
     /// The first zxid that is not committed.
-    pub fn first_outstanding(&self) -> Option<Zxid> {
+    pub(crate) fn first_outstanding(&self) -> Option<Zxid> {
         self.tail.front().map(|(zxid, _)| *zxid)
     }
 
     /// The first zxid after this one that is not committed.
     #[inline]
-    pub fn next_outstanding(&self, after: Zxid) -> Option<Zxid> {
+    pub(crate) fn next_outstanding(&self, after: Zxid) -> Option<Zxid> {
         // Only a catch-up needs the search.
         let first = self.first_outstanding().filter(|first| *first > after);
         first.or_else(|| self.tail_after(after).next().map(|(zxid, _)| *zxid))
     }
 
     /// Returns whether a transaction is logged and not committed.
-    pub fn is_outstanding(&self, zxid: Zxid) -> bool {
+    pub(crate) fn is_outstanding(&self, zxid: Zxid) -> bool {
         self.tail.binary_search_by_key(&zxid, |(zxid, _)| *zxid).is_ok()
     }
 
     /// The transactions after a zxid that are not committed.
-    pub fn tail_after(&self, zxid: Zxid) -> impl Iterator<Item = &(Zxid, Bytes)> {
+    pub(crate) fn tail_after(&self, zxid: Zxid) -> impl Iterator<Item = &(Zxid, Bytes)> {
         self.tail.range(self.tail.partition_point(|(z, _)| *z <= zxid)..)
     }
 
     /// The zxid before the first transaction in memory.
-    pub fn base(&self) -> Zxid {
+    pub(crate) fn base(&self) -> Zxid {
         self.base
     }
 
     /// The first transaction of each epoch.
-    pub fn epoch_starts(&self) -> &EpochStarts {
+    pub(crate) fn epoch_starts(&self) -> &EpochStarts {
         &self.epoch_starts
     }
 
     /// Looks up a zxid in memory.
-    pub fn lookup(&self, zxid: Zxid) -> Lookup {
+    pub(crate) fn lookup(&self, zxid: Zxid) -> Lookup {
         if zxid == self.base {
             return Lookup::At(self.base_mark);
         }
@@ -158,7 +158,7 @@ impl History {
     }
 
     /// The end of the history.
-    pub fn end(&self) -> HistoryEnd {
+    pub(crate) fn end(&self) -> HistoryEnd {
         let mark = match self.lookup(self.last_logged) {
             Lookup::At(mark) => mark,
             _ => Mark::UNKNOWN,
@@ -170,13 +170,13 @@ impl History {
     }
 
     /// Sets the last committed transaction that the files name.
-    pub fn set_committed_on_disk(&mut self, committed_on_disk: Option<Milestone>) {
+    pub(crate) fn set_committed_on_disk(&mut self, committed_on_disk: Option<Milestone>) {
         self.committed_on_disk = committed_on_disk;
     }
 
     /// The last transaction that is known to be committed and is durable here. The member records
     /// it, and refuses a leader that lacks it (`committed-stays`).
-    pub fn last_committed_on_disk(&self) -> Option<Milestone> {
+    pub(crate) fn last_committed_on_disk(&self) -> Option<Milestone> {
         if !self.are_commits_final {
             return self.committed_on_disk;
         }
@@ -190,13 +190,13 @@ impl History {
     }
 
     /// Makes commits final: a leader is established, or a learner up to date.
-    pub fn mark_commits_final(&mut self) {
+    pub(crate) fn mark_commits_final(&mut self) {
         self.are_commits_final = true;
     }
 
     /// Marks commits as provisional again when the role ends, until the next
     /// [`History::mark_commits_final`].
-    pub fn mark_commits_provisional(&mut self) {
+    pub(crate) fn mark_commits_provisional(&mut self) {
         self.committed_on_disk = self.last_committed_on_disk();
         if std::mem::take(&mut self.are_commits_final) {
             self.last_final_commit = Some(self.last_committed);
@@ -205,13 +205,16 @@ impl History {
 
     /// Returns whether a quorum is known to have committed all that was given to the tree. A start
     /// applies the whole log, and a catch-up the history of a leader that may never be established.
-    pub fn is_tree_committed(&self) -> bool {
+    pub(crate) fn is_tree_committed(&self) -> bool {
         let known = [self.last_final_commit, self.committed_on_disk.map(|at| at.zxid)];
         self.are_commits_final || known.contains(&Some(self.last_committed))
     }
 
     /// The transactions in memory up to a zxid, oldest first.
-    pub fn cached_through(&self, through: Zxid) -> impl DoubleEndedIterator<Item = &(Zxid, Bytes)> {
+    pub(crate) fn cached_through(
+        &self,
+        through: Zxid,
+    ) -> impl DoubleEndedIterator<Item = &(Zxid, Bytes)> {
         let committed = self.committed.partition_point(|(z, _)| *z <= through);
         let tail = self.tail.partition_point(|(z, _)| *z <= through);
         self.committed.range(..committed).chain(self.tail.range(..tail))
@@ -220,21 +223,21 @@ impl History {
     /// Returns whether a zxid may follow the last one: as its successor, or as the first of a later
     /// epoch (`zxids-are-consecutive`). A standalone ZooKeeper server that counts past the end of
     /// an epoch makes a transaction with counter 0.
-    pub fn is_next(&self, zxid: Zxid) -> bool {
+    pub(crate) fn is_next(&self, zxid: Zxid) -> bool {
         zxid.0 > self.last_logged.0
             && (zxid.0 == self.last_logged.0.wrapping_add(1)
                 || (zxid.counter() == 1 && zxid.epoch() > self.last_logged.epoch()))
     }
 
     /// Gives a transaction to the log.
-    pub fn append(&mut self, zxid: Zxid, payload: Bytes, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn append(&mut self, zxid: Zxid, payload: Bytes, outputs: &mut VecDeque<Output>) {
         self.add(zxid, payload.clone());
         outputs.push_back(Output::Append { zxid, payload });
     }
 
     /// Records a transaction that the caller gives to the log.
     #[inline]
-    pub fn add(&mut self, zxid: Zxid, payload: Bytes) {
+    pub(crate) fn add(&mut self, zxid: Zxid, payload: Bytes) {
         debug_assert!(zxid > self.last_logged);
         self.epoch_starts.note(self.last_logged, zxid, &payload);
         self.last_logged = zxid;
@@ -243,17 +246,17 @@ impl History {
 
     /// Records that the log is durable up to a zxid. Reports about transactions that were truncated
     /// since are ignored.
-    pub fn mark_durable(&mut self, through: Zxid) {
+    pub(crate) fn mark_durable(&mut self, through: Zxid) {
         self.durable = self.durable.max(through.min(self.last_logged));
     }
 
     /// Records that the whole log is durable.
-    pub fn mark_all_durable(&mut self) {
+    pub(crate) fn mark_all_durable(&mut self) {
         self.durable = self.last_logged;
     }
 
     /// Commits the first transaction that is not committed.
-    pub fn commit_first(&mut self, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn commit_first(&mut self, outputs: &mut VecDeque<Output>) {
         let (zxid, payload) = self.tail.pop_front().expect("the caller has looked");
         self.last_committed = zxid;
 
@@ -277,7 +280,7 @@ impl History {
     }
 
     /// Commits all transactions up to a zxid.
-    pub fn commit_through(&mut self, through: Zxid, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn commit_through(&mut self, through: Zxid, outputs: &mut VecDeque<Output>) {
         while self.first_outstanding().is_some_and(|first| first <= through) {
             self.commit_first(outputs);
         }
@@ -285,7 +288,7 @@ impl History {
 
     /// Commits all transactions up to a zxid, and moves them into `commits`, which is empty. For a
     /// history that keeps none of them.
-    pub fn commit_into(&mut self, through: Zxid, commits: &mut VecDeque<(Zxid, Bytes)>) {
+    pub(crate) fn commit_into(&mut self, through: Zxid, commits: &mut VecDeque<(Zxid, Bytes)>) {
         debug_assert!(self.cache_entries == 0 && commits.is_empty());
         if self.last_logged <= through {
             std::mem::swap(&mut self.tail, commits);
@@ -302,7 +305,7 @@ impl History {
     }
 
     /// Truncates the history after a transaction.
-    pub fn truncate(&mut self, to: Milestone, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn truncate(&mut self, to: Milestone, outputs: &mut VecDeque<Output>) {
         self.cut(to.zxid);
         outputs.push_back(Output::Disk(DiskStep::Truncate(to)));
     }
@@ -330,7 +333,7 @@ impl History {
     }
 
     /// Replaces the history by a snapshot of this zxid.
-    pub fn install(
+    pub(crate) fn install(
         &mut self,
         zxid: Zxid,
         mut epoch_starts: EpochStarts,
@@ -344,7 +347,7 @@ impl History {
 
     /// Replaces the history by another one, of which memory holds nothing. What is known to be
     /// committed stays known.
-    pub fn reset(&mut self, end: &HistoryEnd) {
+    pub(crate) fn reset(&mut self, end: &HistoryEnd) {
         let committed_on_disk = self.last_committed_on_disk();
         *self = Self {
             base_mark: end.at.mark,
@@ -355,7 +358,7 @@ impl History {
     }
 
     /// Makes the end of a new history a tail that is not committed. All of it stays durable.
-    pub fn restore_tail(&mut self, applied: Milestone, tail: Vec<(Zxid, Bytes)>) {
+    pub(crate) fn restore_tail(&mut self, applied: Milestone, tail: Vec<(Zxid, Bytes)>) {
         let Some((last, _)) = tail.last() else { return };
         debug_assert!(*last == self.last_logged && self.committed.is_empty());
         self.base = applied.zxid;
@@ -366,7 +369,7 @@ impl History {
 
     /// Drops everything from `from` on after a failed log write. Returns whether anything was
     /// dropped.
-    pub fn withdraw(&mut self, from: Zxid, outputs: &mut VecDeque<Output>) -> bool {
+    pub(crate) fn withdraw(&mut self, from: Zxid, outputs: &mut VecDeque<Output>) -> bool {
         if self.last_logged < from {
             return false;
         }

@@ -17,7 +17,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 const READ_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Kills a server, and measures the time from its restart to the first session.
-pub fn after_crash(kind: &ServerKind, log_bytes: u64, parent: &Path) -> io::Result<Sample> {
+pub(crate) fn after_crash(kind: &ServerKind, log_bytes: u64, parent: &Path) -> io::Result<Sample> {
     let server = start(kind, parent)?;
     fill_log(&server, log_bytes)?;
     let mut server = Server::spawn(kind, server.kill(), "")?;
@@ -28,7 +28,7 @@ pub fn after_crash(kind: &ServerKind, log_bytes: u64, parent: &Path) -> io::Resu
 }
 
 /// Measures the reload pause of one server, first with an empty log and then with a long one.
-pub fn reload(kind: &ServerKind, log_bytes: u64, parent: &Path) -> io::Result<Sample> {
+pub(crate) fn reload(kind: &ServerKind, log_bytes: u64, parent: &Path) -> io::Result<Sample> {
     let server = start(kind, parent)?;
     let empty_ms = reload_pause_ms(&server)?;
     fill_log(&server, log_bytes)?;

@@ -3,7 +3,7 @@
 //! frames one at a time. Xids continue across reconnects, so that session and cxid identify a
 //! write.
 
-pub mod clickhouse;
+pub(crate) mod clickhouse;
 mod workload;
 
 use crate::observations::{Answer, Observations, Read, WatchKind};
@@ -26,7 +26,7 @@ const SESSION_TIMEOUT_SPREAD_MS: u64 = 12_000;
 const FIRST_PORT: u16 = 4001;
 const MAX_PENDING: usize = 24;
 /// The first byte of data that continue with the number of their request.
-pub const NUMBERED_DATA_PREFIX: u8 = b'#';
+pub(crate) const NUMBERED_DATA_PREFIX: u8 = b'#';
 /// The bytes of a frame's length.
 const PREFIX_BYTES: usize = 4;
 /// The simulator uses Linux's error numbers on every platform.
@@ -35,7 +35,7 @@ const ECONNREFUSED: i32 = 111;
 
 /// A reply or session event that a client has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientEvent {
+pub(crate) enum ClientEvent {
     /// A write, or the end of the session, has taken effect or failed with this zxid.
     Write { session: SessionId, xid: i32, zxid: i64, error: i32, closes_session: bool },
     /// A read or a sync was answered.
@@ -50,7 +50,7 @@ pub enum ClientEvent {
 
 /// The state of a client's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConnectionState {
+pub(crate) enum ConnectionState {
     /// There is no connection.
     Down,
     /// A session is asked for.
@@ -61,7 +61,7 @@ pub enum ConnectionState {
 
 impl ConnectionState {
     /// Returns the front and the slot of the connection, if there is one.
-    pub fn place(self) -> Option<(usize, u32)> {
+    pub(crate) fn place(self) -> Option<(usize, u32)> {
         match self {
             Self::Down => None,
             Self::Connecting { front, slot } | Self::Up { front, slot } => Some((front, slot)),
@@ -104,7 +104,7 @@ const PERSISTENT_WATCHER: WatcherId = WatcherId(2);
 const RECURSIVE_WATCHER: WatcherId = WatcherId(3);
 
 /// A simulated client.
-pub struct Client {
+pub(crate) struct Client {
     index: usize,
     servers: usize,
     seed: u64,
@@ -155,7 +155,7 @@ pub struct Client {
 
 impl Client {
     /// Returns a client without a session, for an ensemble of `servers` servers.
-    pub fn new(index: usize, servers: usize, seed: u64, can_be_read_only: bool) -> Self {
+    pub(crate) fn new(index: usize, servers: usize, seed: u64, can_be_read_only: bool) -> Self {
         Self {
             index,
             servers,
@@ -191,19 +191,19 @@ impl Client {
     }
 
     /// Enables ClickHouse Keeper's dialect if the run of this seed uses it.
-    pub fn with_extensions_for_seed(self, seed: u64) -> Self {
+    pub(crate) fn with_extensions_for_seed(self, seed: u64) -> Self {
         Self { extensions: clickhouse::KeeperClient::draw(seed, self.index), ..self }
     }
 
     /// When [`Client::tick`] is due.
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         // A client that is done has no timers.
         let is_over = self.is_done && self.connection == ConnectionState::Down;
         if is_over { None } else { self.machine.next_timer_ms() }
     }
 
     /// Notes that time has passed.
-    pub fn tick(&mut self, now_ms: u64) {
+    pub(crate) fn tick(&mut self, now_ms: u64) {
         let was_up = self.connection != ConnectionState::Down;
         let events = self.handle(now_ms, Input::Tick);
         assert_eq!(events, [], "time alone shows nothing");
@@ -211,12 +211,12 @@ impl Client {
     }
 
     /// Takes the connection that the state machine has closed, so that the server can be notified.
-    pub fn take_closed_connection(&mut self) -> Option<(usize, u32)> {
+    pub(crate) fn take_closed_connection(&mut self) -> Option<(usize, u32)> {
         self.closed_connection.take()
     }
 
     /// Notes that the server has accepted. The first request waits as a frame.
-    pub fn connect(&mut self, now_ms: u64, front: usize, slot: u32) {
+    pub(crate) fn connect(&mut self, now_ms: u64, front: usize, slot: u32) {
         self.connection = ConnectionState::Connecting { front, slot };
         self.readable = true;
         self.last = self.connect_target.take();
@@ -230,7 +230,7 @@ impl Client {
     }
 
     /// Notes that the server has refused the connection.
-    pub fn connection_refused(&mut self, now_ms: u64) {
+    pub(crate) fn connection_refused(&mut self, now_ms: u64) {
         self.connect_target = None;
         self.handle(
             now_ms,
@@ -239,17 +239,17 @@ impl Client {
     }
 
     /// Takes the server that it probes for a leader.
-    pub fn take_probe_target(&mut self) -> Option<usize> {
+    pub(crate) fn take_probe_target(&mut self) -> Option<usize> {
         self.probe_target.take()
     }
 
     /// Gives it the answer to the probe.
-    pub fn probe_answered(&mut self, now_ms: u64, is_read_write: bool) {
+    pub(crate) fn probe_answered(&mut self, now_ms: u64, is_read_write: bool) {
         self.handle(now_ms, Input::Probed { is_read_write });
     }
 
     /// Notes that the connection has ended.
-    pub fn connection_lost(&mut self, now_ms: u64) {
+    pub(crate) fn connection_lost(&mut self, now_ms: u64) {
         if self.connection != ConnectionState::Down {
             self.connection = ConnectionState::Down;
             self.handle(
@@ -264,7 +264,7 @@ impl Client {
     }
 
     /// Takes the next frame for the server, without its length.
-    pub fn take_frame(&mut self, now_ms: u64) -> Option<Vec<u8>> {
+    pub(crate) fn take_frame(&mut self, now_ms: u64) -> Option<Vec<u8>> {
         if self.connection == ConnectionState::Down || !self.readable {
             return None;
         }
@@ -276,12 +276,12 @@ impl Client {
     }
 
     /// Returns the timeout of its session.
-    pub fn timeout_ms(&self) -> u64 {
+    pub(crate) fn timeout_ms(&self) -> u64 {
         self.machine.session_timeout_ms() as u64
     }
 
     /// Ends the client program without closing the session, and starts another one.
-    pub fn restart(&mut self, now_ms: u64) {
+    pub(crate) fn restart(&mut self, now_ms: u64) {
         self.pending.clear();
         self.session = SessionId::NONE;
         self.connect_target = None;
@@ -291,12 +291,12 @@ impl Client {
     }
 
     /// Returns whether it may send another request.
-    pub fn can_submit(&self) -> bool {
+    pub(crate) fn can_submit(&self) -> bool {
         self.readable && !self.is_done && self.closing.is_none() && self.pending.len() < MAX_PENDING
     }
 
     /// Returns whether a request has no answer yet.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         !self.pending.is_empty()
     }
 
@@ -304,7 +304,7 @@ impl Client {
     ///
     /// # Panics
     /// When an answer is wrong or out of order.
-    pub fn receive(&mut self, now_ms: u64, bytes: &[u8]) -> Vec<ClientEvent> {
+    pub(crate) fn receive(&mut self, now_ms: u64, bytes: &[u8]) -> Vec<ClientEvent> {
         let end = self.find_close_reply(bytes);
         if let Some(extensions) = &mut self.extensions {
             extensions.receive(bytes, &mut self.observations);

@@ -8,14 +8,14 @@ const MILLION: i64 = 1_000_000;
 
 /// A monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Clock {
+pub(crate) struct Clock {
     offset_ms: i64,
     drift: i64,
 }
 
 impl Clock {
     /// Draws a clock, so that ticks begin at other moments than on other machines.
-    pub fn draw(random: &mut Random) -> Self {
+    pub(crate) fn draw(random: &mut Random) -> Self {
         Self {
             offset_ms: random.below(100_000) as i64,
             drift: random.below(2 * MAX_DRIFT + 1) as i64 - MAX_DRIFT as i64,
@@ -23,13 +23,13 @@ impl Clock {
     }
 
     /// Returns the time that it shows at a global time.
-    pub fn local_ms(&self, global_ms: u64) -> u64 {
+    pub(crate) fn local_ms(&self, global_ms: u64) -> u64 {
         let global_ms = global_ms as i64;
         (global_ms + self.offset_ms + global_ms * self.drift / MILLION) as u64
     }
 
     /// Returns the first global time at which it shows at least this time.
-    pub fn global_ms(&self, local_ms: u64) -> u64 {
+    pub(crate) fn global_ms(&self, local_ms: u64) -> u64 {
         let estimate = (local_ms as i64 - self.offset_ms) * MILLION / (MILLION + self.drift);
         let mut global_ms = (estimate - 2).max(0) as u64;
         while self.local_ms(global_ms) < local_ms {

@@ -58,7 +58,7 @@ struct MemberState {
 }
 
 /// Tracks and checks the state of an ensemble.
-pub struct ClusterOracle {
+pub(crate) struct ClusterOracle {
     members: Vec<MemberState>,
     /// The active configuration at the end of the list.
     config: Config,
@@ -153,7 +153,7 @@ impl MemberState {
 impl ClusterOracle {
     /// Returns the oracle for `members` servers, some of which `config` names. Their history starts
     /// empty at `origin`, and each epoch ends before `last_counter`.
-    pub fn new(
+    pub(crate) fn new(
         members: usize,
         config: Config,
         oracle_voter: Option<Sid>,
@@ -188,7 +188,7 @@ impl ClusterOracle {
     }
 
     /// Returns whether everything that a member has logged is committed.
-    pub fn has_nothing_outstanding(&self, member: usize) -> bool {
+    pub(crate) fn has_nothing_outstanding(&self, member: usize) -> bool {
         self.members[member]
             .log
             .last_key_value()
@@ -196,17 +196,17 @@ impl ClusterOracle {
     }
 
     /// Returns whether a member is the leader of the latest epoch.
-    pub fn is_last_leader(&self, member: usize) -> bool {
+    pub(crate) fn is_last_leader(&self, member: usize) -> bool {
         self.leaders.last_key_value().is_some_and(|(_, last)| *last == member)
     }
 
     /// Returns the zxid of the last committed transaction.
-    pub fn last_committed(&self) -> Zxid {
+    pub(crate) fn last_committed(&self) -> Zxid {
         self.committed.last_key_value().map_or(self.origin, |(zxid, _)| *zxid)
     }
 
     /// Checks what a member has recovered from its files at a start.
-    pub fn check_start(&mut self, member: usize, recovery: &Recovery) {
+    pub(crate) fn check_start(&mut self, member: usize, recovery: &Recovery) {
         trace!(
             "{member}: starts: snapshot {}, records {:?}",
             recovery.snapshot,
@@ -257,14 +257,14 @@ impl ClusterOracle {
     }
 
     /// Notes that Java has run here and has taken a snapshot of the whole log.
-    pub fn note_java_snapshot(&mut self, member: usize, last: Zxid) {
+    pub(crate) fn note_java_snapshot(&mut self, member: usize, last: Zxid) {
         let state = &mut self.members[member];
         state.java_snapshots.insert(last);
         self.java_snapshot_logs.insert(last, (state.log.clone(), state.base));
     }
 
     /// Notes that a member's directory was emptied.
-    pub fn note_wiped(&mut self, member: usize) {
+    pub(crate) fn note_wiped(&mut self, member: usize) {
         self.promises.retain(|(of, _)| *of != member);
         let before = std::mem::take(&mut self.members[member]);
         self.members[member] = MemberState {
@@ -275,7 +275,7 @@ impl ClusterOracle {
     }
 
     /// Notes that a member's files were replaced.
-    pub fn note_files_replaced(&mut self, member: usize) {
+    pub(crate) fn note_files_replaced(&mut self, member: usize) {
         self.note_wiped(member);
         let state = &mut self.members[member];
         state.has_replaced_files = true;
@@ -283,12 +283,12 @@ impl ClusterOracle {
     }
 
     /// Returns whether the list begins after zxid 0.
-    pub fn has_nonzero_origin(&self) -> bool {
+    pub(crate) fn has_nonzero_origin(&self) -> bool {
         self.origin != Zxid::ZERO
     }
 
     /// Returns the committed transactions that a member has, and the zxid before them.
-    pub fn history_of(&self, member: usize) -> (BTreeMap<Zxid, Bytes>, Zxid) {
+    pub(crate) fn history_of(&self, member: usize) -> (BTreeMap<Zxid, Bytes>, Zxid) {
         let last = self.members[member].durable;
         (
             self.committed.range(..=last).map(|(zxid, payload)| (*zxid, payload.clone())).collect(),
@@ -297,7 +297,7 @@ impl ClusterOracle {
     }
 
     /// Continues the list of an earlier ensemble.
-    pub fn set_initial_history(&mut self, committed: BTreeMap<Zxid, Bytes>, origin: Zxid) {
+    pub(crate) fn set_initial_history(&mut self, committed: BTreeMap<Zxid, Bytes>, origin: Zxid) {
         // The earlier ensemble was judged by its own rules.
         let has_observer_masters = std::mem::replace(&mut self.has_observer_masters, true);
         for (zxid, payload) in &committed {
@@ -310,12 +310,12 @@ impl ClusterOracle {
     }
 
     /// Returns whether a member has everything committed, durably.
-    pub fn has_all_commits(&self, member: usize) -> bool {
+    pub(crate) fn has_all_commits(&self, member: usize) -> bool {
         self.members[member].durable >= self.last_committed()
     }
 
     /// Takes an event of a member.
-    pub fn handle_event(&mut self, member: usize, event: Event) {
+    pub(crate) fn handle_event(&mut self, member: usize, event: Event) {
         trace!("{member}: {event:?}");
         match event {
             Event::Appended(zxid, payload) => self.appended(member, zxid, payload),
@@ -541,13 +541,13 @@ impl ClusterOracle {
     }
 
     /// Returns how many requests of clients are committed, less those that were acknowledged.
-    pub fn unacknowledged_commits(&self) -> isize {
+    pub(crate) fn unacknowledged_commits(&self) -> isize {
         (self.write_zxids.len() + self.errors.len() + self.resubmitted_commits) as isize
             - self.acknowledged as isize
     }
 
     /// Returns the zxid of a write.
-    pub fn zxid_of(&self, request: (i64, i32)) -> Option<Zxid> {
+    pub(crate) fn zxid_of(&self, request: (i64, i32)) -> Option<Zxid> {
         self.write_zxids.get(&request).or_else(|| self.resubmitted.get(&request)).copied()
     }
 
@@ -589,7 +589,7 @@ impl ClusterOracle {
     }
 
     /// The active configuration.
-    pub fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
@@ -685,18 +685,18 @@ impl ClusterOracle {
     }
 
     /// Notes that a server which has left the ensemble was emptied, and is a new one.
-    pub fn note_recreated(&mut self, member: usize) {
+    pub(crate) fn note_recreated(&mut self, member: usize) {
         self.members[member] = MemberState::default();
         self.promises.retain(|(of, _)| *of != member);
     }
 
     /// Notes that a member has stopped or no longer serves.
-    pub fn note_not_serving(&mut self, member: usize) {
+    pub(crate) fn note_not_serving(&mut self, member: usize) {
         self.members[member].serves = false;
     }
 
     /// Checks what a client has learned from this member.
-    pub fn check_client_event(&mut self, member: usize, event: ClientEvent) {
+    pub(crate) fn check_client_event(&mut self, member: usize, event: ClientEvent) {
         if let ClientEvent::Write { zxid, .. }
         | ClientEvent::Read { zxid, .. }
         | ClientEvent::Zxid(zxid) = event
@@ -757,19 +757,19 @@ impl ClusterOracle {
     }
 
     /// Returns whether the whole ensemble knows the session, or has known it.
-    pub fn is_global(&self, session: SessionId) -> bool {
+    pub(crate) fn is_global(&self, session: SessionId) -> bool {
         self.committed
             .values()
             .any(|payload| is_session_txn(payload, session.0, OpCode::CREATE_SESSION))
     }
 
     /// Replays the list on the naive tree, and compares what clients have observed with it.
-    pub fn replay(&self, clients: &[&Observations]) -> Model {
+    pub(crate) fn replay(&self, clients: &[&Observations]) -> Model {
         Model::replay(self.committed.iter().map(|(zxid, payload)| (zxid.0, payload)), clients)
     }
 
     /// Checks that all members of the ensemble hold the whole list.
-    pub fn assert_converged(&self) {
+    pub(crate) fn assert_converged(&self) {
         for sid in self.config.members.keys() {
             let member = sid.0 - 1;
             let state = &self.members[sid.0 as usize - 1];

@@ -19,7 +19,7 @@ const READ_ONLY: &str = "/conf/is-read-only";
 const SNAPSHOTS: &str = "/data/version-2";
 
 /// The configuration files of a member.
-pub struct ConfigFiles {
+pub(crate) struct ConfigFiles {
     /// The servers in zoo.cfg or its dynamic file at the start.
     pub listed: Config,
     pub disk: DiskRef,
@@ -30,7 +30,7 @@ pub struct ConfigFiles {
 
 impl ConfigFiles {
     /// Writes the first zoo.cfg, which names the members. The server may be unable to change it.
-    pub fn write_initial(disk: &SimDisk, config: &Config, is_read_only: bool) {
+    pub(crate) fn write_initial(disk: &SimDisk, config: &Config, is_read_only: bool) {
         if is_read_only {
             disk.put(Path::new(READ_ONLY), b"");
         }
@@ -40,7 +40,7 @@ impl ConfigFiles {
     }
 
     /// Copies the files to another disk.
-    pub fn copy(from: &SimDisk, to: &SimDisk) {
+    pub(crate) fn copy(from: &SimDisk, to: &SimDisk) {
         let directory = Path::new(DIRECTORY);
         for entry in from.list(directory).unwrap_or_default() {
             let path = directory.join(&entry.name);
@@ -52,7 +52,7 @@ impl ConfigFiles {
     ///
     /// # Panics
     /// When a file is incomplete, since each is replaced atomically.
-    pub fn read(disk: &DiskRef, me: Sid, auto_reconfig: bool) -> (Self, KnownConfigs) {
+    pub(crate) fn read(disk: &DiskRef, me: Sid, auto_reconfig: bool) -> (Self, KnownConfigs) {
         let text = |path: &Path| {
             String::from_utf8(disk.read(path).expect("a file that is there")).expect("text")
         };
@@ -104,7 +104,7 @@ impl ConfigFiles {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn propose(&mut self, config: &Config) -> io::Result<()> {
+    pub(crate) fn propose(&mut self, config: &Config) -> io::Result<()> {
         self.copy.propose(config);
         let copied = self.write_copy();
         let step = self.dynamic.propose(config);
@@ -115,7 +115,7 @@ impl ConfigFiles {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn activate(&mut self, config: &Config) -> io::Result<()> {
+    pub(crate) fn activate(&mut self, config: &Config) -> io::Result<()> {
         self.copy.activate(config);
         let copied = self.write_copy();
         self.activate_dynamic_file(config).or(copied)

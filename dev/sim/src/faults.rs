@@ -51,7 +51,7 @@ pub enum FaultKind {
 
 /// A moment at which the power fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CrashPoint {
+pub(crate) enum CrashPoint {
     /// Between two operations of the disk during a catch-up of this kind.
     During(&'static str),
     /// From NEWLEADER on, after a truncation, once for each member.
@@ -62,7 +62,7 @@ pub enum CrashPoint {
 
 impl CrashPoint {
     /// The moments for [`FaultKind::PowerCutAtPoint`]; the rarest are repeated.
-    pub const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::During("DIFF"),
         Self::During("TRUNC"),
         Self::During("TRUNC"),

@@ -12,7 +12,7 @@ const DATA: &str = "/data";
 const LOGS: &str = "/logs";
 
 /// Returns an empty disk, with a directory for logs if they are to have their own.
-pub fn empty_disk(has_separate_logs: bool) -> SimDisk {
+pub(crate) fn empty_disk(has_separate_logs: bool) -> SimDisk {
     let disk = SimDisk::new();
     if has_separate_logs {
         disk.create_directories(Path::new(LOGS)).expect("a simulated disk makes every directory");
@@ -21,23 +21,23 @@ pub fn empty_disk(has_separate_logs: bool) -> SimDisk {
 }
 
 /// Returns whether the logs on this disk have a directory of their own.
-pub fn has_separate_logs(disk: &dyn Disk) -> bool {
+pub(crate) fn has_separate_logs(disk: &dyn Disk) -> bool {
     disk.exists(Path::new(LOGS)).unwrap_or(false)
 }
 
 /// Returns `dataDir` and `dataLogDir` of the server on this disk.
-pub fn directories(disk: &dyn Disk) -> Directories {
+pub(crate) fn directories(disk: &dyn Disk) -> Directories {
     Directories { data: DATA.into(), log: if has_separate_logs(disk) { LOGS } else { DATA }.into() }
 }
 
 /// Returns the directories that hold the history.
-pub fn data_directories(disk: &dyn Disk) -> BTreeSet<PathBuf> {
+pub(crate) fn data_directories(disk: &dyn Disk) -> BTreeSet<PathBuf> {
     let directories = directories(disk);
     BTreeSet::from([directories.snapshots(), directories.logs()])
 }
 
 /// Returns the path at which the server looks for a file of this name.
-pub fn path_of(disk: &dyn Disk, name: &str) -> PathBuf {
+pub(crate) fn path_of(disk: &dyn Disk, name: &str) -> PathBuf {
     let directories = directories(disk);
     let is_in_log_directory = name.split('.').any(|part| part == "log")
         || [CLEAN_MARKER, RESERVE, TORN_TAIL].contains(&name);
@@ -45,6 +45,6 @@ pub fn path_of(disk: &dyn Disk, name: &str) -> PathBuf {
 }
 
 /// Returns the path of the file `initialize`, which an operator creates.
-pub fn initialize_file(disk: &dyn Disk) -> PathBuf {
+pub(crate) fn initialize_file(disk: &dyn Disk) -> PathBuf {
     directories(disk).log.join("initialize")
 }

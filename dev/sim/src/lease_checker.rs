@@ -14,7 +14,7 @@ fn tolerance_ms(timeout_ms: u64) -> u64 {
 
 /// The requests that a server has read on one connection.
 #[derive(Clone, Copy, Debug)]
-pub struct RequestTiming {
+pub(crate) struct RequestTiming {
     /// The timeout of the connection.
     timeout_ms: u64,
     last_request_ms: u64,
@@ -22,12 +22,12 @@ pub struct RequestTiming {
 }
 
 impl RequestTiming {
-    pub fn new(now_ms: u64, timeout_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64, timeout_ms: u64) -> Self {
         Self { timeout_ms, last_request_ms: now_ms, has_paused: false }
     }
 
     /// Notes a request.
-    pub fn note_request(&mut self, now_ms: u64) {
+    pub(crate) fn note_request(&mut self, now_ms: u64) {
         self.has_paused = !self.is_steady(now_ms);
         self.last_request_ms = now_ms;
     }
@@ -50,7 +50,7 @@ struct Guarantee {
 
 /// What clients have seen, and when their sessions have expired.
 #[derive(Default)]
-pub struct LeaseChecker {
+pub(crate) struct LeaseChecker {
     /// Whether a member has served without a lease, so that no more is promised than by ZooKeeper.
     pub is_disabled: bool,
     guarantees: BTreeMap<i64, Guarantee>,
@@ -65,7 +65,7 @@ pub struct LeaseChecker {
 impl LeaseChecker {
     /// Notes that a server which runs has a connection open: its session has to last another
     /// quarter of the timeout.
-    pub fn note_open_connection(
+    pub(crate) fn note_open_connection(
         &mut self,
         now_ms: u64,
         host: usize,
@@ -88,7 +88,7 @@ impl LeaseChecker {
 
     /// Notes that a client was sent bytes. It relies on its session for two thirds of the timeout,
     /// if nothing more reaches it. Only a client that pings as often as it should can expect that.
-    pub fn note_reply(
+    pub(crate) fn note_reply(
         &mut self,
         now_ms: u64,
         host: usize,
@@ -107,7 +107,7 @@ impl LeaseChecker {
 
     /// Notes that a client asks for its session. With a shorter timeout it gives up what its last
     /// connection has promised.
-    pub fn note_resumption(&mut self, session: i64, timeout_ms: u64) {
+    pub(crate) fn note_resumption(&mut self, session: i64, timeout_ms: u64) {
         if self.guarantees.get(&session).is_some_and(|guarantee| timeout_ms < guarantee.timeout_ms)
         {
             self.guarantees.remove(&session);
@@ -115,12 +115,12 @@ impl LeaseChecker {
     }
 
     /// Notes that a leader proposes an expiry.
-    pub fn note_expiry_proposed(&mut self, now_ms: u64, zxid: i64) {
+    pub(crate) fn note_expiry_proposed(&mut self, now_ms: u64, zxid: i64) {
         self.proposed_ms.insert(zxid, now_ms);
     }
 
     /// Notes that an expiry is committed.
-    pub fn note_expiry_committed(&mut self, session: i64, zxid: i64) {
+    pub(crate) fn note_expiry_committed(&mut self, session: i64, zxid: i64) {
         if let Some(proposed_ms) = self.proposed_ms.remove(&zxid) {
             self.expired_ms.entry(session).or_insert(proposed_ms);
             self.checked +=
@@ -130,7 +130,7 @@ impl LeaseChecker {
     }
 
     /// Returns whether the session has expired.
-    pub fn has_expired(&self, session: i64) -> bool {
+    pub(crate) fn has_expired(&self, session: i64) -> bool {
         self.expired_ms.contains_key(&session)
     }
 

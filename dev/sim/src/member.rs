@@ -43,7 +43,7 @@ const MAX_QUEUED_BATCHES: usize = 32;
 
 /// The options that all members share.
 #[derive(Clone, Debug)]
-pub struct MemberOptions {
+pub(crate) struct MemberOptions {
     pub tick_ms: u64,
     pub init_limit: u32,
     pub sync_limit: u32,
@@ -107,7 +107,7 @@ impl MemberOptions {
 }
 
 /// Work for the log thread.
-pub enum Work {
+pub(crate) enum Work {
     Append(Entry),
     Step(DiskStep),
     /// Record a configuration.
@@ -116,7 +116,7 @@ pub enum Work {
 
 /// An event for the cluster oracle.
 #[derive(Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// A transaction was given to the log.
     Appended(Zxid, Bytes),
     /// The log was truncated behind this zxid.
@@ -150,7 +150,7 @@ pub enum Event {
 
 /// The state of a member that begins to serve.
 #[derive(Debug)]
-pub struct Serving {
+pub(crate) struct Serving {
     pub role: Role,
     pub epoch: i64,
     /// The last zxid of the tree, and its digest.
@@ -161,7 +161,7 @@ pub struct Serving {
 }
 
 /// A running member.
-pub struct Member {
+pub(crate) struct Member {
     schemes: Arc<Schemes>,
     store: Arc<Mutex<Store>>,
     ledger: Ledger,
@@ -216,7 +216,7 @@ impl Member {
     ///
     /// # Errors
     /// What ends the server.
-    pub fn start(
+    pub(crate) fn start(
         disk: &DiskRef,
         sid: Sid,
         options: &MemberOptions,
@@ -348,12 +348,12 @@ impl Member {
     }
 
     /// The committed tree.
-    pub fn tree(&self) -> &Tree {
+    pub(crate) fn tree(&self) -> &Tree {
         &self.tree
     }
 
     /// The sessions in the tree that are not about to end, with their timeouts.
-    pub fn live_sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
+    pub(crate) fn live_sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         let longest_ms = |session, logged_ms: i32| {
             self.core
                 .sessions()
@@ -367,32 +367,32 @@ impl Member {
     }
 
     /// Returns whether a global or local session exists here.
-    pub fn has_session(&self, session: SessionId) -> bool {
+    pub(crate) fn has_session(&self, session: SessionId) -> bool {
         self.tree.session_timeout_ms(session).is_some()
             || self.core.local_sessions().is_some_and(|local| local.get(session).is_some())
     }
 
     /// Returns whether this leader has proposed to close a session.
-    pub fn is_closing(&self, session: SessionId) -> bool {
+    pub(crate) fn is_closing(&self, session: SessionId) -> bool {
         self.core.sessions().and_then(|all| all.get(session)).is_some_and(|known| known.closing)
     }
 
-    pub fn is_read_only(&self) -> bool {
+    pub(crate) fn is_read_only(&self) -> bool {
         self.core.is_read_only()
     }
 
     /// The peer.
-    pub fn peer(&self) -> &Peer {
+    pub(crate) fn peer(&self) -> &Peer {
         self.core.peer()
     }
 
     /// The files.
-    pub fn store(&self) -> &Arc<Mutex<Store>> {
+    pub(crate) fn store(&self) -> &Arc<Mutex<Store>> {
         &self.store
     }
 
     /// Returns whether it knows the address of another server.
-    pub fn knows_address(&self, sid: Sid) -> bool {
+    pub(crate) fn knows_address(&self, sid: Sid) -> bool {
         let seen = self.last_seen.as_ref().is_some_and(|seen| {
             seen.version > self.members.version && seen.members.contains_key(&sid)
         });
@@ -400,38 +400,38 @@ impl Member {
     }
 
     /// When [`Member::tick`] is due.
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         self.core.next_timer_ms()
     }
 
     /// Returns whether the log thread is about to change files.
-    pub fn is_disk_step_next(&self) -> bool {
+    pub(crate) fn is_disk_step_next(&self) -> bool {
         let Some(Work::Step(step)) = self.work.front() else { return false };
         !matches!(step, DiskStep::Barrier(_) | DiskStep::Resume)
     }
 
     /// Returns whether the log thread is about to truncate the log.
-    pub fn is_truncation_next(&self) -> bool {
+    pub(crate) fn is_truncation_next(&self) -> bool {
         matches!(self.work.front(), Some(Work::Step(DiskStep::Truncate(_))))
     }
 
     /// Returns whether the log thread has work.
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         !self.work.is_empty() || self.loading.is_some()
     }
 
     /// The reactors.
-    pub fn reactors(&mut self) -> &mut Reactors {
+    pub(crate) fn reactors(&mut self) -> &mut Reactors {
         &mut self.reactors
     }
 
     /// Returns the longest pause that all its clients tolerate.
-    pub fn tolerance_ms(&self) -> Option<u64> {
+    pub(crate) fn tolerance_ms(&self) -> Option<u64> {
         self.reactors.tolerance_ms(&self.core, &self.tree)
     }
 
     /// Returns its state for a reload, unless it is busy.
-    pub fn export(&self, now: Now) -> Option<State> {
+    pub(crate) fn export(&self, now: Now) -> Option<State> {
         // A reload pauses the log thread between two steps.
         if self.loading.is_some() {
             return None;
@@ -440,64 +440,64 @@ impl Member {
     }
 
     /// Accepts a connection. Returns its slot.
-    pub fn accept(&mut self, now: Now, front: usize) -> u32 {
+    pub(crate) fn accept(&mut self, now: Now, front: usize) -> u32 {
         self.reactors.accept(now, front)
     }
 
     /// Ends a connection.
-    pub fn close_connection(&mut self, now: Now, front: usize, slot: u32) {
+    pub(crate) fn close_connection(&mut self, now: Now, front: usize, slot: u32) {
         let inputs = self.reactors.close_connection(front, slot);
         self.handle(now, inputs);
     }
 
     /// Reads a frame of a client.
-    pub fn read_frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
+    pub(crate) fn read_frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
         let (flow, inputs) = self.reactors.read_frame(now, &self.tree, front, slot, bytes);
         self.handle(now, inputs);
         flow
     }
 
     /// Notes that bytes have come in on a connection that is not read.
-    pub fn note_unread_bytes(&mut self, now: Now, front: usize, slot: u32) {
+    pub(crate) fn note_unread_bytes(&mut self, now: Now, front: usize, slot: u32) {
         let inputs = self.reactors.note_unread_bytes(now, front, slot);
         self.handle(now, inputs);
     }
 
     /// Returns whether the connection's requests are served.
-    pub fn is_open(&self, front: usize, slot: u32) -> bool {
+    pub(crate) fn is_open(&self, front: usize, slot: u32) -> bool {
         self.reactors.is_open(front, slot)
     }
 
     /// Returns whether the connection waits for a leader.
-    pub fn is_waiting(&self, front: usize, slot: u32) -> bool {
+    pub(crate) fn is_waiting(&self, front: usize, slot: u32) -> bool {
         self.reactors.is_waiting(front, slot)
     }
 
     /// Connections that were kept when a role has ended, and requests that were resubmitted to
     /// another leader.
-    pub fn kept_and_resubmitted(&self) -> (u64, u64) {
+    pub(crate) fn kept_and_resubmitted(&self) -> (u64, u64) {
         let counts = self.core.counts();
         (counts.kept, counts.resubmitted)
     }
 
     /// Inputs of clients that have waited for their turn.
-    pub fn delayed_requests(&self) -> u64 {
+    pub(crate) fn delayed_requests(&self) -> u64 {
         self.core.counts().delayed
     }
 
     /// Returns whether sessions that are due wait for a later slice.
-    pub fn is_expiry_waiting(&self, now: Now) -> bool {
+    pub(crate) fn is_expiry_waiting(&self, now: Now) -> bool {
         self.core.is_expiry_waiting() || self.core.has_work_left(now.mono_ms)
     }
 
     /// Handles the inbox of a front.
-    pub fn drain(&mut self, now: Now, front: usize) {
+    pub(crate) fn drain(&mut self, now: Now, front: usize) {
         let inputs = self.reactors.drain(now, &self.tree, front);
         self.handle(now, inputs);
     }
 
     /// Lets the fronts read the lease if that is due, as reactors do before they send.
-    pub fn poll_lease(&mut self, now: Now) {
+    pub(crate) fn poll_lease(&mut self, now: Now) {
         for front in 0..self.reactors.count() {
             if self.reactors.is_due(now, front) {
                 self.drain(now, front);
@@ -506,7 +506,7 @@ impl Member {
     }
 
     /// Returns whether a leader waits for the lease of a member before it ends a session.
-    pub fn awaits_lease(&self, now: Now, session: SessionId) -> bool {
+    pub(crate) fn awaits_lease(&self, now: Now, session: SessionId) -> bool {
         let known = self.core.sessions().and_then(|all| all.get(session));
         known.is_some_and(|known| {
             self.peer().leases().earliest_expiry_ms(&known.location) > now.mono_ms
@@ -514,7 +514,7 @@ impl Member {
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
+    pub(crate) fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
         let mut seen = self.reactors.take_events(now, front);
         let touches = self.reactors.take_inputs(front);
         if !touches.is_empty() {
@@ -525,7 +525,7 @@ impl Member {
     }
 
     /// Notes that time has passed.
-    pub fn tick(&mut self, now: Now) {
+    pub(crate) fn tick(&mut self, now: Now) {
         if self.core.next_timer_ms().is_some_and(|at| at <= now.mono_ms) {
             self.ticked_base_ms = self.peer().lease_base_ms();
             self.handle(now, vec![Input::Tick]);
@@ -538,13 +538,13 @@ impl Member {
     }
 
     /// Takes a snapshot that has come in on a link.
-    pub fn receive(&mut self, now: Now, link: LinkId, received: Received) {
+    pub(crate) fn receive(&mut self, now: Now, link: LinkId, received: Received) {
         self.received = Some(received);
         self.handle(now, vec![Input::SnapshotReceived { link }]);
     }
 
     /// Gives inputs to the core and executes its outputs.
-    pub fn handle(&mut self, now: Now, inputs: Vec<Input>) {
+    pub(crate) fn handle(&mut self, now: Now, inputs: Vec<Input>) {
         let mut inputs = VecDeque::from(inputs);
         loop {
             for input in inputs.drain(..) {
@@ -627,7 +627,7 @@ impl Member {
     ///
     /// # Errors
     /// The reason why the process exits.
-    pub fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
+    pub(crate) fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
         let is_barrier = |work: &&Work| matches!(work, Work::Step(DiskStep::Barrier(_)));
         let batches = self.work.iter().filter(is_barrier).count();
 
@@ -811,7 +811,7 @@ impl Member {
     ///
     /// # Errors
     /// The reason why the process exits. A failed snapshot is not fatal.
-    pub fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
+    pub(crate) fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
         let Some(current) = &mut self.snapshot else {
             // A member that does not serve may have uncommitted transactions in its tree.
             if !self.is_serving {
@@ -835,7 +835,7 @@ impl Member {
     }
 
     /// Serialises the tree for a learner.
-    pub fn stream_snapshot(&mut self) -> oxkeeper_ledger::SnapshotStream {
+    pub(crate) fn stream_snapshot(&mut self) -> oxkeeper_ledger::SnapshotStream {
         oxkeeper_ledger::SnapshotStream::buffered(&mut self.tree)
     }
 
@@ -845,7 +845,7 @@ impl Member {
 
     /// Gives some memory back, and lets a leader search for containers and TTL nodes that are due,
     /// or remove one.
-    pub fn reap(&mut self, now: Now) {
+    pub(crate) fn reap(&mut self, now: Now) {
         self.shrinking = self.tree.shrink(self.shrinking).unwrap_or(ShrinkCursor::FIRST);
         self.core.shrink(&self.tree);
 
@@ -864,7 +864,7 @@ impl Member {
     }
 
     /// Records the last committed transaction. Returns whether there was space for it.
-    pub fn record_last_commit(&self) -> bool {
+    pub(crate) fn record_last_commit(&self) -> bool {
         let Some((committed, begins)) = self.core.peer().milestones_to_persist() else {
             return false;
         };
@@ -877,7 +877,7 @@ impl Member {
     }
 
     /// Removes old snapshots and logs.
-    pub fn purge(&mut self) {
+    pub(crate) fn purge(&mut self) {
         let _ = self.lock().purge(3);
     }
 }

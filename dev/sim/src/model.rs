@@ -46,7 +46,7 @@ struct Change {
 
 /// The naive tree and its changes.
 #[derive(Default)]
-pub struct Model {
+pub(crate) struct Model {
     nodes: BTreeMap<String, Node>,
     sessions: BTreeMap<i64, i32>,
     changes: Vec<Change>,
@@ -59,7 +59,7 @@ impl Model {
     ///
     /// # Panics
     /// When a client has read something else.
-    pub fn replay<'a>(
+    pub(crate) fn replay<'a>(
         txns: impl Iterator<Item = (i64, &'a Bytes)>,
         clients: &[&Observations],
     ) -> Self {
@@ -367,7 +367,7 @@ impl Model {
     ///
     /// # Panics
     /// When they differ.
-    pub fn compare(&self, tree: &Tree) {
+    pub(crate) fn compare(&self, tree: &Tree) {
         assert_eq!(
             tree.sessions().map(|(id, timeout)| (id.0, timeout)).collect::<BTreeMap<_, _>>(),
             self.sessions,

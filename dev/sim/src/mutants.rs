@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Queues a disk step behind everything that was asked for before it, unless a mutant lets it
 /// overtake, or drops it.
-pub fn enqueue(queue: &mut VecDeque<Work>, step: DiskStep) {
+pub(crate) fn enqueue(queue: &mut VecDeque<Work>, step: DiskStep) {
     let is_behind_epoch = matches!(queue.back(), Some(Work::Step(DiskStep::CommitEpoch(_))));
     let at = match step {
         DiskStep::AnnounceEpoch(_) if mutant!(EpochNotAnnounced) => return,
@@ -30,12 +30,12 @@ pub fn enqueue(queue: &mut VecDeque<Work>, step: DiskStep) {
 
 /// Returns whether the log thread leaves its work alone: a mutant logs nothing before the member
 /// serves.
-pub fn is_log_idle(queue: &VecDeque<Work>, is_serving: bool) -> bool {
+pub(crate) fn is_log_idle(queue: &VecDeque<Work>, is_serving: bool) -> bool {
     mutant!(LoggedAfterUpToDate) && !is_serving && queue.front().is_some_and(is_append)
 }
 
 /// Drops what was never logged because the role has ended before the member served.
-pub fn end_role(queue: &mut VecDeque<Work>, was_serving: bool) {
+pub(crate) fn end_role(queue: &mut VecDeque<Work>, was_serving: bool) {
     if mutant!(LoggedAfterUpToDate) && !was_serving {
         queue.retain(|work| !is_append(work));
     }
@@ -46,18 +46,18 @@ fn is_append(work: &Work) -> bool {
 }
 
 /// Returns the step that a mutant takes when this packet comes in, before the member handles it.
-pub fn early_step(packet: PacketKind, epoch: i64) -> Option<DiskStep> {
+pub(crate) fn early_step(packet: PacketKind, epoch: i64) -> Option<DiskStep> {
     (mutant!(EpochBeforeHistory) && packet == PacketKind::DIFF)
         .then_some(DiskStep::CommitEpoch(epoch))
 }
 
 /// Returns whether the running tree stays although this step has made another one.
-pub fn keeps_tree(step: DiskStep) -> bool {
+pub(crate) fn keeps_tree(step: DiskStep) -> bool {
     mutant!(SnapKeptInMemory) && step == DiskStep::AbandonSnapshot
 }
 
 /// Returns the disk of a member, on which mutants lose operations.
-pub fn disk(disk: &SimDisk) -> DiskRef {
+pub(crate) fn disk(disk: &SimDisk) -> DiskRef {
     let mutants = [
         Mutant::SnapshotNotSynced,
         Mutant::CutNotSynced,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// An answer to a read.
 #[derive(Clone, Debug)]
-pub struct Read {
+pub(crate) struct Read {
     /// The zxid of the state that was read.
     pub zxid: i64,
     pub path: String,
@@ -16,7 +16,7 @@ pub struct Read {
 
 /// The content, with names sorted.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub(crate) enum Answer {
     NoNode,
     Stat(Stat),
     Data(Option<Vec<u8>>, Stat),
@@ -25,11 +25,11 @@ pub enum Answer {
 }
 
 /// The permissions, scheme and id of each entry.
-pub type Acl = Vec<(i32, String, String)>;
+pub(crate) type Acl = Vec<(i32, String, String)>;
 
 /// The table in which a client keeps a one-shot watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum WatchKind {
+pub(crate) enum WatchKind {
     /// For an existing znode.
     Node,
     /// For a missing znode.
@@ -40,7 +40,7 @@ pub enum WatchKind {
 
 /// A one-shot watch.
 #[derive(Clone, Debug)]
-pub struct Watch {
+pub(crate) struct Watch {
     pub watch_kind: WatchKind,
     pub path: String,
     /// The zxid of the answer that has set it; `None` if it was set again with a new connection.
@@ -53,7 +53,7 @@ pub struct Watch {
 
 /// The events of a persistent watch between two answers on one connection.
 #[derive(Clone, Debug)]
-pub struct PersistentWatch {
+pub(crate) struct PersistentWatch {
     pub path: String,
     pub is_recursive: bool,
     pub since_zxid: Option<i64>,
@@ -64,7 +64,7 @@ pub struct PersistentWatch {
 
 /// What a client has observed.
 #[derive(Default)]
-pub struct Observations {
+pub(crate) struct Observations {
     pub client: usize,
     pub reads: Vec<Read>,
     /// One-shot watches that have ended.
@@ -80,12 +80,12 @@ pub struct Observations {
 
 impl Observations {
     /// Returns an empty record for this client.
-    pub fn new(client: usize) -> Self {
+    pub(crate) fn new(client: usize) -> Self {
         Self { client, ..Self::default() }
     }
 
     /// Notes the zxid of any answer.
-    pub fn note_reply(&mut self, zxid: i64) {
+    pub(crate) fn note_reply(&mut self, zxid: i64) {
         self.last = zxid;
         for watch in self.open.values_mut() {
             watch.since_zxid.get_or_insert(zxid);
@@ -100,7 +100,7 @@ impl Observations {
     }
 
     /// Notes that the last answer has set a one-shot watch, unless there was one.
-    pub fn note_watch(&mut self, watch_kind: WatchKind, path: &str) {
+    pub(crate) fn note_watch(&mut self, watch_kind: WatchKind, path: &str) {
         let watch = Watch {
             watch_kind,
             path: path.to_owned(),
@@ -112,7 +112,7 @@ impl Observations {
     }
 
     /// Notes that the last answer has set a persistent watch.
-    pub fn note_persistent_watch(&mut self, path: &str, is_recursive: bool) {
+    pub(crate) fn note_persistent_watch(&mut self, path: &str, is_recursive: bool) {
         let persistent = PersistentWatch {
             path: path.to_owned(),
             is_recursive,
@@ -127,7 +127,7 @@ impl Observations {
     ///
     /// # Panics
     /// When there is no such watch, or a later answer has come before.
-    pub fn watch_event(&mut self, kind: i32, path: &str, zxid: i64) {
+    pub(crate) fn watch_event(&mut self, kind: i32, path: &str, zxid: i64) {
         self.assert_in_order(path, zxid);
         let watch_kinds: &[WatchKind] = match kind {
             _ if kind == EventType::NodeChildrenChanged as i32 => &[WatchKind::Child],
@@ -151,7 +151,13 @@ impl Observations {
     ///
     /// # Panics
     /// When there is no such watch, or a later answer has come before.
-    pub fn persistent_event(&mut self, kind: i32, path: &str, zxid: i64, is_recursive: bool) {
+    pub(crate) fn persistent_event(
+        &mut self,
+        kind: i32,
+        path: &str,
+        zxid: i64,
+        is_recursive: bool,
+    ) {
         self.assert_in_order(path, zxid);
         let is_below = |persistent: &PersistentWatch| {
             path.strip_prefix(&persistent.path)
@@ -185,7 +191,7 @@ impl Observations {
 
     /// Notes that the session has a new connection. Its watches are set again; events of persistent
     /// ones, and znodes that were created and deleted meanwhile, are missed.
-    pub fn note_reconnect(&mut self) {
+    pub(crate) fn note_reconnect(&mut self) {
         for persistent in self.open_persistent.values_mut() {
             self.persistent_watches.push(persistent.clone());
             persistent.since_zxid = None;
@@ -199,7 +205,7 @@ impl Observations {
     }
 
     /// Ends all watches with the session or the run.
-    pub fn end_watches(&mut self) {
+    pub(crate) fn end_watches(&mut self) {
         self.persistent_watches.extend(std::mem::take(&mut self.open_persistent).into_values());
         let last = self.last;
         self.watches.extend(

@@ -17,7 +17,7 @@ const SESSION_EXPIRED: i32 = -112;
 const SESSION_MOVED: i32 = -118;
 
 /// Tracks and checks the state of a standalone server.
-pub struct Oracle {
+pub(crate) struct Oracle {
     /// The proposed transactions by zxid. The last ones may not be durable.
     history: BTreeMap<i64, Bytes>,
     /// The highest zxid that a client has seen.
@@ -42,7 +42,7 @@ pub struct Oracle {
 
 impl Oracle {
     /// Returns the oracle for a server with an empty directory.
-    pub fn new(reference: Tree) -> Self {
+    pub(crate) fn new(reference: Tree) -> Self {
         Self {
             history: BTreeMap::new(),
             max_seen_zxid: 0,
@@ -58,7 +58,7 @@ impl Oracle {
     }
 
     /// Takes an event of the process.
-    pub fn handle_event(&mut self, event: Event) {
+    pub(crate) fn handle_event(&mut self, event: Event) {
         match event {
             Event::Proposed(zxid, payload) => {
                 self.check_request_order(zxid, &payload);
@@ -106,12 +106,12 @@ impl Oracle {
     }
 
     /// Returns the zxid of a write.
-    pub fn zxid_of(&self, request: (i64, i32)) -> Option<i64> {
+    pub(crate) fn zxid_of(&self, request: (i64, i32)) -> Option<i64> {
         self.names.get(&request).copied()
     }
 
     /// Checks what a client has learned.
-    pub fn check_client_event(&mut self, event: ClientEvent) {
+    pub(crate) fn check_client_event(&mut self, event: ClientEvent) {
         match event {
             ClientEvent::Write { session, xid, error: SYSTEM_ERROR, .. } => {
                 self.refusals += 1;
@@ -174,7 +174,7 @@ impl Oracle {
     ///
     /// # Panics
     /// When something is missing, invented or different.
-    pub fn check_recovery(&mut self, start: &Recovery, tree: &Tree) {
+    pub(crate) fn check_recovery(&mut self, start: &Recovery, tree: &Tree) {
         let last = start.last.0;
         self.names.retain(|_, zxid| *zxid <= last);
         assert!(
@@ -226,7 +226,7 @@ impl Oracle {
 
     /// Replays the history up to the last recovery on the naive tree, and compares what clients
     /// have observed. Returns the cases of ClickHouse Keeper's dialect among that.
-    pub fn replay(&self, clients: &[&Observations]) -> ClickHouseCounts {
+    pub(crate) fn replay(&self, clients: &[&Observations]) -> ClickHouseCounts {
         let txns = self.transactions.iter().map(|(zxid, payload)| (*zxid, payload));
         let model = Model::replay(txns, clients);
         model.compare(&self.reference);

@@ -21,17 +21,17 @@ thread_local! {
 }
 
 /// The clock of the fronts. Each reading ends a slice.
-pub fn clock_us() -> u64 {
+pub(crate) fn clock_us() -> u64 {
     CLOCK_US.replace(CLOCK_US.get() + SLICE_US)
 }
 
 /// Returns whether the servers of this seed run under overload.
-pub fn applies_to(seed: u64) -> bool {
+pub(crate) fn applies_to(seed: u64) -> bool {
     Random::new(seed ^ 0x57_4a14).one_in(3)
 }
 
 /// The conditions of one process.
-pub struct Overload {
+pub(crate) struct Overload {
     random: Random,
     pub fronts: usize,
     pub limits: Arc<Limits>,
@@ -43,7 +43,7 @@ pub struct Overload {
 }
 
 impl Overload {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut random = Random::new(seed);
         let fronts = if random.one_in(50) { 64 } else { [1, 1, 3, 8][random.below(4) as usize] };
         let mut limits = Limits::default();
@@ -62,7 +62,7 @@ impl Overload {
     }
 
     /// Begins the turn of a reactor, sometimes with new conditions.
-    pub fn begin_turn(&mut self, now_ms: u64) {
+    pub(crate) fn begin_turn(&mut self, now_ms: u64) {
         CLOCK_US.set(now_ms * 1000);
         if !self.is_over && self.random.one_in(TURNS_PER_CHANGE) {
             self.change();
@@ -70,17 +70,17 @@ impl Overload {
     }
 
     /// Returns whether a connection has to wait for a later turn, as on a busy reactor.
-    pub fn skips_slice(&mut self) -> bool {
+    pub(crate) fn skips_slice(&mut self) -> bool {
         !self.is_over && self.random.one_in(4)
     }
 
     /// Returns whether a socket refuses output.
-    pub fn is_socket_full(&self, slot: u32) -> bool {
+    pub(crate) fn is_socket_full(&self, slot: u32) -> bool {
         self.full_sockets.rotate_right(slot) & 1 == 1
     }
 
     /// Lifts all limits permanently.
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.is_over = true;
         self.background_bytes = 0;
         self.full_sockets = 0;

@@ -31,7 +31,7 @@ const TICK_MS: u64 = 500;
 const RESERVE_BYTES: u64 = 16 << 10;
 
 /// An event for the oracle.
-pub enum Event {
+pub(crate) enum Event {
     /// A transaction was proposed.
     Proposed(Zxid, Bytes),
     /// The log has refused everything from this zxid on, for lack of space.
@@ -39,7 +39,7 @@ pub enum Event {
 }
 
 /// A running server.
-pub struct Process {
+pub(crate) struct Process {
     schemes: Arc<Schemes>,
     store: Store,
     log: TxnLog,
@@ -62,7 +62,7 @@ impl Process {
     ///
     /// # Errors
     /// The reason why the server exits.
-    pub fn start(
+    pub(crate) fn start(
         disk: &DiskRef,
         now: Now,
         slices: SliceLimits,
@@ -105,51 +105,51 @@ impl Process {
     }
 
     /// Switches ClickHouse Keeper's dialect on or off.
-    pub fn set_keeper_extensions(&mut self, is_enabled: bool) {
+    pub(crate) fn set_keeper_extensions(&mut self, is_enabled: bool) {
         self.reactors.set_keeper_extensions(&mut self.core, is_enabled);
     }
 
     /// The committed tree.
-    pub fn tree(&self) -> &Tree {
+    pub(crate) fn tree(&self) -> &Tree {
         &self.tree
     }
 
     /// Whether writes are refused for lack of space.
-    pub fn is_disk_full(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         self.core.is_disk_full()
     }
 
     /// Accepts a connection. Returns its slot.
-    pub fn accept(&mut self, now: Now, front: usize) -> u32 {
+    pub(crate) fn accept(&mut self, now: Now, front: usize) -> u32 {
         self.reactors.accept(now, front)
     }
 
     /// Ends a connection.
-    pub fn close_connection(&mut self, now: Now, front: usize, slot: u32) {
+    pub(crate) fn close_connection(&mut self, now: Now, front: usize, slot: u32) {
         let inputs = self.reactors.close_connection(front, slot);
         self.handle(now, inputs);
     }
 
     /// Reads a frame of a client.
-    pub fn read_frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
+    pub(crate) fn read_frame(&mut self, now: Now, front: usize, slot: u32, bytes: &[u8]) -> Flow {
         let (flow, inputs) = self.reactors.read_frame(now, &self.tree, front, slot, bytes);
         self.handle(now, inputs);
         flow
     }
 
     /// Handles the inbox of a front.
-    pub fn drain(&mut self, now: Now, front: usize) {
+    pub(crate) fn drain(&mut self, now: Now, front: usize) {
         let inputs = self.reactors.drain(now, &self.tree, front);
         self.handle(now, inputs);
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
+    pub(crate) fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
         self.reactors.take_events(now, front)
     }
 
     /// Notes that time has passed.
-    pub fn tick(&mut self, now: Now) {
+    pub(crate) fn tick(&mut self, now: Now) {
         if self.core.next_work_ms().is_some_and(|at| at <= now.mono_ms) {
             self.handle(now, vec![Input::Tick]);
         }
@@ -184,7 +184,7 @@ impl Process {
     ///
     /// # Errors
     /// The reason why the process exits.
-    pub fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
+    pub(crate) fn run_log_thread(&mut self, now: Now) -> Result<(), ExitReason> {
         if self.waiting.is_empty() {
             return Ok(());
         }
@@ -219,7 +219,7 @@ impl Process {
     }
 
     /// Does the work of the thread that preallocates log space.
-    pub fn preallocate_log(&mut self) {
+    pub(crate) fn preallocate_log(&mut self) {
         self.store.durable_end().record(MAX_UNRECORDED_BYTES);
         if let Some(work) = self.zeros.take() {
             // Like the server, ignores a failure.
@@ -228,7 +228,7 @@ impl Process {
     }
 
     /// Notes that a full disk has space again.
-    pub fn note_space_available(&mut self, now: Now) {
+    pub(crate) fn note_space_available(&mut self, now: Now) {
         self.handle(now, vec![Input::DiskSpaceAvailable]);
     }
 
@@ -236,7 +236,7 @@ impl Process {
     ///
     /// # Errors
     /// The reason why the process exits. A failed snapshot is not fatal.
-    pub fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
+    pub(crate) fn step_snapshot(&mut self, random: &mut Random) -> Result<(), ExitReason> {
         let Some(current) = &mut self.snapshot else {
             self.log.roll_if_possible().map_err(|error| ExitReason::Log(error.0))?;
             self.snapshot = Some(SnapshotTask::begin(&mut self.tree, &self.store, random));
@@ -252,7 +252,7 @@ impl Process {
     }
 
     /// Removes old snapshots and logs.
-    pub fn purge(&mut self) {
+    pub(crate) fn purge(&mut self) {
         let _ = self.store.purge(3);
     }
 
@@ -260,7 +260,7 @@ impl Process {
     ///
     /// # Errors
     /// Those of [`Process::run_log_thread`].
-    pub fn close(mut self, now: Now) -> Result<(), ExitReason> {
+    pub(crate) fn close(mut self, now: Now) -> Result<(), ExitReason> {
         self.run_log_thread(now)?;
         self.log.close().map_err(|error| ExitReason::Log(error.0))
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// Returns whether the members in favour are a quorum: more than half of the voters or, where there
 /// are groups, more than half of the groups with weight, each by more than half of its weight.
-pub fn is_quorum_of(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
+pub(crate) fn is_quorum_of(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
     let agrees = |sid: &Sid| config.is_voter(*sid) && in_favour(*sid);
     if config.groups.is_empty() {
         return 2 * config.voters().filter(agrees).count() > config.voters().count();
@@ -26,12 +26,12 @@ pub fn is_quorum_of(config: &Config, in_favour: impl Fn(Sid) -> bool) -> bool {
 }
 
 /// Returns whether the ensemble has a quorum without any one of its voters.
-pub fn tolerates_any_voter_failure(config: &Config) -> bool {
+pub(crate) fn tolerates_any_voter_failure(config: &Config) -> bool {
     config.voters().all(|sid| is_quorum_of(config, |other| other != sid))
 }
 
 /// Draws groups and weights for the same members. Some have no weight, but not all.
-pub fn with_random_groups(config: &Config, random: &mut Random) -> Config {
+pub(crate) fn with_random_groups(config: &Config, random: &mut Random) -> Config {
     loop {
         let count = 1 + random.below(3);
         let mut groups: BTreeMap<u64, Vec<Sid>> = BTreeMap::new();
@@ -51,7 +51,7 @@ pub fn with_random_groups(config: &Config, random: &mut Random) -> Config {
 }
 
 /// Returns the lines of a configuration, as a client sends them.
-pub fn reconfig_members(config: &Config) -> String {
+pub(crate) fn reconfig_members(config: &Config) -> String {
     let text = config.to_text();
     text.lines().filter(|line| !line.starts_with("version=")).collect::<Vec<_>>().join(",")
 }

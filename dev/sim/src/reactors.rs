@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 /// The number of reactors of a process without [`Overload`].
-pub const DEFAULT_FRONTS: usize = 2;
+pub(crate) const DEFAULT_FRONTS: usize = 2;
 
 /// Something that a client sees on its connection.
-pub enum ConnectionEvent {
+pub(crate) enum ConnectionEvent {
     /// Bytes from the server.
     Bytes(u32, Vec<u8>),
     /// The server has closed the connection.
@@ -168,7 +168,7 @@ impl Reactor {
 }
 
 /// The reactors of a process.
-pub struct Reactors {
+pub(crate) struct Reactors {
     all: Vec<Reactor>,
     overload: Option<Overload>,
 }
@@ -176,7 +176,7 @@ pub struct Reactors {
 impl Reactors {
     /// Returns the reactors of a member or of a standalone server. Those of a member serve on
     /// request, and ask the leader for syncs.
-    pub fn new(
+    pub(crate) fn new(
         schemes: &Arc<Schemes>,
         core: &CoreOptions,
         is_member: bool,
@@ -222,12 +222,12 @@ impl Reactors {
     }
 
     /// Returns the number of reactors.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.all.len()
     }
 
     /// Ends the overload, if there is any.
-    pub fn end_overload(&mut self) {
+    pub(crate) fn end_overload(&mut self) {
         if let Some(overload) = &mut self.overload {
             overload.end();
         }
@@ -257,7 +257,7 @@ impl Reactors {
     }
 
     /// Returns whether flow control forbids reading a connection.
-    pub fn is_paused(&self, front: usize, slot: u32) -> bool {
+    pub(crate) fn is_paused(&self, front: usize, slot: u32) -> bool {
         let Reactor { front, outputs, .. } = &self.all[front];
         let is_full = self.overload.as_ref().is_some_and(|overload| overload.is_socket_full(slot));
         let output = outputs.by_slot.get(slot as usize).filter(|_| is_full);
@@ -265,7 +265,7 @@ impl Reactors {
     }
 
     /// Takes the inputs of a front for the core.
-    pub fn take_inputs(&mut self, front: usize) -> Vec<Input> {
+    pub(crate) fn take_inputs(&mut self, front: usize) -> Vec<Input> {
         let Reactor { front, outputs, .. } = &mut self.all[front];
         let inputs = std::mem::take(front.submissions());
         for input in inputs.iter().filter(|_| self.overload.is_some()) {
@@ -279,17 +279,17 @@ impl Reactors {
     }
 
     /// Takes a [`ConnectionEvent::KeptAlive`] for each touch among these inputs.
-    pub fn take_kept_alive(&mut self, front: usize) -> Vec<ConnectionEvent> {
+    pub(crate) fn take_kept_alive(&mut self, front: usize) -> Vec<ConnectionEvent> {
         std::mem::take(&mut self.all[front].outputs.kept_alive)
     }
 
     /// Accepts a connection. Returns its slot.
-    pub fn accept(&mut self, now: Now, front: usize) -> u32 {
+    pub(crate) fn accept(&mut self, now: Now, front: usize) -> u32 {
         self.all[front].front.accept(now, SocketAddr::from((Ipv4Addr::LOCALHOST, 1)))
     }
 
     /// Ends a connection. Returns inputs for the core.
-    pub fn close_connection(&mut self, front: usize, slot: u32) -> Vec<Input> {
+    pub(crate) fn close_connection(&mut self, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
         reactor.front.closed(slot);
         reactor.outputs.clear(slot);
@@ -297,7 +297,7 @@ impl Reactors {
     }
 
     /// Reads a frame. Also returns inputs for the core.
-    pub fn read_frame(
+    pub(crate) fn read_frame(
         &mut self,
         now: Now,
         tree: &Tree,
@@ -315,37 +315,37 @@ impl Reactors {
     }
 
     /// Notes that bytes have come in on a connection that is not read. Returns inputs for the core.
-    pub fn note_unread_bytes(&mut self, now: Now, front: usize, slot: u32) -> Vec<Input> {
+    pub(crate) fn note_unread_bytes(&mut self, now: Now, front: usize, slot: u32) -> Vec<Input> {
         let reactor = &mut self.all[front];
         reactor.front.record_unread_input(now, slot);
         self.take_inputs(front)
     }
 
     /// Returns whether the connection's requests are served.
-    pub fn is_open(&self, front: usize, slot: u32) -> bool {
+    pub(crate) fn is_open(&self, front: usize, slot: u32) -> bool {
         self.all[front].front.is_open(slot)
     }
 
     /// Returns whether the connection waits for a leader.
-    pub fn is_waiting(&self, front: usize, slot: u32) -> bool {
+    pub(crate) fn is_waiting(&self, front: usize, slot: u32) -> bool {
         self.all[front].front.is_waiting(slot)
     }
 
     /// Handles the inbox of a front. Returns inputs for the core.
-    pub fn drain(&mut self, now: Now, tree: &Tree, front: usize) -> Vec<Input> {
+    pub(crate) fn drain(&mut self, now: Now, tree: &Tree, front: usize) -> Vec<Input> {
         self.begin_turn(now, tree, front);
         self.take_inputs(front)
     }
 
     /// Makes the reactors obey the lease of their member.
-    pub fn set_lease(&mut self, leases: &Leases) {
+    pub(crate) fn set_lease(&mut self, leases: &Leases) {
         for reactor in &mut self.all {
             reactor.front.set_lease(leases.lease());
         }
     }
 
     /// Switches ClickHouse Keeper's dialect on or off, in the reactors and their core.
-    pub fn set_keeper_extensions(
+    pub(crate) fn set_keeper_extensions(
         &mut self,
         core: &mut oxkeeper_replica::core::Core,
         is_enabled: bool,
@@ -358,14 +358,14 @@ impl Reactors {
     }
 
     /// Returns whether a front has to be drained before anything is sent.
-    pub fn is_due(&self, now: Now, front: usize) -> bool {
+    pub(crate) fn is_due(&self, now: Now, front: usize) -> bool {
         let front = &self.all[front].front;
         let has_timer = || front.next_timer_ms().is_some_and(|at_ms| at_ms <= now.mono_ms);
         front.is_lease_check_due(|| now.mono_ms) || (self.overload.is_some() && has_timer())
     }
 
     /// Takes what a reactor has for its clients.
-    pub fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
+    pub(crate) fn take_events(&mut self, now: Now, front: usize) -> Vec<ConnectionEvent> {
         let reactor = &mut self.all[front];
         let mut events = std::mem::take(&mut reactor.outputs.kept_alive);
         reactor.send(now, self.overload.as_ref(), &mut events);
@@ -381,14 +381,14 @@ impl Reactors {
     }
 
     /// Makes the fronts quiesce for a reload, or continue.
-    pub fn quiesce(&mut self, is_on: bool) {
+    pub(crate) fn quiesce(&mut self, is_on: bool) {
         for reactor in &mut self.all {
             reactor.front.quiesce(is_on, &mut reactor.outputs);
         }
     }
 
     /// Returns the longest pause that all clients tolerate.
-    pub fn tolerance_ms(&self, core: &Core, tree: &Tree) -> Option<u64> {
+    pub(crate) fn tolerance_ms(&self, core: &Core, tree: &Tree) -> Option<u64> {
         let tolerances =
             self.all.iter().filter_map(|reactor| reactor.front.pause_limit(core, tree));
         tolerances.min().map(|tolerance| tolerance.pause_ms)
@@ -396,7 +396,7 @@ impl Reactors {
 
     /// Returns the state for a reload, unless the server is busy. Each connection has its front and
     /// its slot in `extra`.
-    pub fn export(&self, now: Now, tree: &Tree, core: &Core) -> Option<State> {
+    pub(crate) fn export(&self, now: Now, tree: &Tree, core: &Core) -> Option<State> {
         // As in the server, the last bytes of a connection are sent before it is closed.
         if self.all.iter().any(|reactor| !reactor.outputs.closes.is_empty()) {
             return None;
@@ -416,7 +416,7 @@ impl Reactors {
     }
 
     /// Takes the connections of the process before a reload. Returns their new ids.
-    pub fn adopt(
+    pub(crate) fn adopt(
         &mut self,
         now: Now,
         tree: &Tree,
@@ -438,12 +438,12 @@ impl Reactors {
     }
 
     /// Puts something into the inbox of a front.
-    pub fn put(&self, front: usize, item: Item) {
+    pub(crate) fn put(&self, front: usize, item: Item) {
         self.all[front].shared.inbox.lock().expect("one thread").items.push(item);
     }
 
     /// Returns what is needed for applying transactions.
-    pub fn shared(&self) -> Vec<Arc<FrontShared>> {
+    pub(crate) fn shared(&self) -> Vec<Arc<FrontShared>> {
         self.all.iter().map(|reactor| reactor.shared.clone()).collect()
     }
 }

@@ -4,7 +4,7 @@ use oxkeeper_proto::{OpCode, SessionId};
 use std::collections::BTreeMap;
 
 /// A session and the xid of one of its requests.
-pub type RequestId = (i64, i32);
+pub(crate) type RequestId = (i64, i32);
 
 /// An answered read, its zxid, and a write that the session had sent before it.
 struct AnsweredRead {
@@ -15,7 +15,7 @@ struct AnsweredRead {
 
 /// The requests of all sessions.
 #[derive(Default)]
-pub struct ReadYourWritesChecker {
+pub(crate) struct ReadYourWritesChecker {
     /// Writes by the role of the server that has read them and by session, as long as the server's
     /// tree may not show them.
     writes: BTreeMap<(u64, i64), Vec<i32>>,
@@ -27,7 +27,7 @@ pub struct ReadYourWritesChecker {
 impl ReadYourWritesChecker {
     /// Notes that a server has read a request. `role_id` numbers the server's role, and
     /// `is_applied` tells whether its tree shows a write.
-    pub fn note_request(
+    pub(crate) fn note_request(
         &mut self,
         role_id: u64,
         session: SessionId,
@@ -53,7 +53,7 @@ impl ReadYourWritesChecker {
     }
 
     /// Notes that a read was answered from a tree that ends with this zxid.
-    pub fn note_reply(&mut self, session: SessionId, xid: i32, zxid: i64) {
+    pub(crate) fn note_reply(&mut self, session: SessionId, xid: i32, zxid: i64) {
         let read = (session.0, xid);
         let writes = self.before.remove(&read).unwrap_or_default();
         self.answered.extend(writes.into_iter().map(|write| AnsweredRead { read, write, zxid }));
@@ -64,7 +64,7 @@ impl ReadYourWritesChecker {
     ///
     /// # Panics
     /// When a read does not show an earlier write of its session.
-    pub fn check(&self, zxid_of: impl Fn(RequestId) -> Option<i64>) -> usize {
+    pub(crate) fn check(&self, zxid_of: impl Fn(RequestId) -> Option<i64>) -> usize {
         for AnsweredRead { read: (session, xid), write, zxid } in &self.answered {
             if let Some(written) = zxid_of((*session, *write)) {
                 assert!(

@@ -22,16 +22,16 @@ use oxkeeper_zab::Tail;
 use std::io::Write as _;
 use std::sync::Arc;
 
-pub const MAX_LENGTH: i32 = 1 << 20;
+pub(crate) const MAX_LENGTH: i32 = 1 << 20;
 /// Logs are short, since the disk is in memory.
-pub const PRE_ALLOC_BYTES: i64 = 32 << 10;
+pub(crate) const PRE_ALLOC_BYTES: i64 = 32 << 10;
 
 /// The durable end of a log is recorded after a few transactions, so that starts meet both proven
 /// and unproven logs.
-pub const MAX_UNRECORDED_BYTES: u64 = 1000;
+pub(crate) const MAX_UNRECORDED_BYTES: u64 = 1000;
 
 /// A transaction for the log.
-pub struct Entry {
+pub(crate) struct Entry {
     pub zxid: Zxid,
     pub payload: Bytes,
 }
@@ -44,7 +44,7 @@ impl AsRef<[u8]> for Entry {
 
 /// The reason why a process has exited.
 #[derive(Debug)]
-pub enum ExitReason {
+pub(crate) enum ExitReason {
     /// The directory could not be opened, or the first snapshot not be written.
     Recovery(#[allow(dead_code, reason = "only shown by Debug")] String),
     /// The directory is corrupt.
@@ -54,7 +54,7 @@ pub enum ExitReason {
 }
 
 /// The result of recovery at startup.
-pub struct Recovery {
+pub(crate) struct Recovery {
     /// The zxid of the snapshot that was loaded.
     pub snapshot: Zxid,
     /// The files show that they once contained more.
@@ -78,7 +78,7 @@ pub struct Recovery {
     pub mismatches: usize,
 }
 
-pub fn tree_options() -> TreeOptions {
+pub(crate) fn tree_options() -> TreeOptions {
     TreeOptions { extended_types: true, ..TreeOptions::default() }
 }
 
@@ -86,7 +86,10 @@ pub fn tree_options() -> TreeOptions {
 ///
 /// # Errors
 /// The reason why the server exits.
-pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Recovery), ExitReason> {
+pub(crate) fn open(
+    disk: &DiskRef,
+    options: &OpenOptions,
+) -> Result<(Store, Tree, Recovery), ExitReason> {
     open_until(disk, options, None)
 }
 
@@ -94,7 +97,7 @@ pub fn open(disk: &DiskRef, options: &OpenOptions) -> Result<(Store, Tree, Recov
 ///
 /// # Errors
 /// Those of [`open`].
-pub fn open_until(
+pub(crate) fn open_until(
     disk: &DiskRef,
     options: &OpenOptions,
     stop: Option<ReplayTarget>,
@@ -160,7 +163,7 @@ pub fn open_until(
 ///
 /// # Errors
 /// When the disk fails.
-pub fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()> {
+pub(crate) fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()> {
     let zxid = tree.last_zxid();
     let digest = tree.digest();
     let writer = store.snapshot_writer(zxid, Compression::None)?;
@@ -173,7 +176,7 @@ pub fn write_snapshot(store: &mut Store, tree: &mut Tree) -> std::io::Result<()>
 ///
 /// # Panics
 /// When the disk fails.
-pub fn initialize_at_zxid(disk: &SimDisk, zxid: Zxid) {
+pub(crate) fn initialize_at_zxid(disk: &SimDisk, zxid: Zxid) {
     let shared: DiskRef = Arc::new(disk.clone());
     let (mut store, mut tree, _) = open(&shared, &OpenOptions::default()).expect("an empty disk");
     tree.set_last_zxid(zxid);
@@ -197,7 +200,7 @@ fn end(zxid: Zxid, digest: u64) -> SnapshotEnd {
 }
 
 /// Returns the authentication schemes. With `skip_acl` everybody may do everything.
-pub fn schemes(skip_acl: bool) -> Arc<Schemes> {
+pub(crate) fn schemes(skip_acl: bool) -> Arc<Schemes> {
     Arc::new(
         Schemes::new(&SchemeOptions { skip_acl, ..SchemeOptions::default() })
             .expect("the defaults are good"),
@@ -206,7 +209,7 @@ pub fn schemes(skip_acl: bool) -> Arc<Schemes> {
 
 /// Returns how much a core does at a time. The simulated writes are short, so a quarter of the runs
 /// count them as heavy.
-pub fn draw_slices(seed: u64) -> SliceLimits {
+pub(crate) fn draw_slices(seed: u64) -> SliceLimits {
     let mut random = Random::new(seed ^ 0x0051_1ce5);
     if !random.one_in(4) {
         return SliceLimits::DEFAULT;
@@ -215,7 +218,7 @@ pub fn draw_slices(seed: u64) -> SliceLimits {
     SliceLimits { heavy: draw(0, 3), slice: draw(1, 6), window: draw(1, 12) }
 }
 
-pub fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
+pub(crate) fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
     CoreOptions {
         tick_ms,
         sid,
@@ -237,7 +240,7 @@ pub fn core_options(tick_ms: u64, sid: u8) -> CoreOptions {
 }
 
 /// A snapshot in progress.
-pub struct SnapshotTask {
+pub(crate) struct SnapshotTask {
     view: View,
     zxid: Zxid,
     digest: u64,
@@ -246,7 +249,7 @@ pub struct SnapshotTask {
 
 impl SnapshotTask {
     /// Begins a snapshot of the tree.
-    pub fn begin(tree: &mut Tree, store: &Store, random: &mut Random) -> Self {
+    pub(crate) fn begin(tree: &mut Tree, store: &Store, random: &mut Random) -> Self {
         let zxid = tree.last_zxid();
         let digest = tree.digest();
         let view = tree.begin_view();
@@ -256,7 +259,7 @@ impl SnapshotTask {
     }
 
     /// Writes a piece. Returns whether it was the last one, or could not be written.
-    pub fn write_chunk(&mut self, tree: &Tree) -> bool {
+    pub(crate) fn write_chunk(&mut self, tree: &Tree) -> bool {
         let mut chunk = Vec::new();
         let done = self.view.next_chunk(tree, &mut chunk, 1024);
         if self.writer.as_mut().is_some_and(|writer| writer.write_all(&chunk).is_err()) {
@@ -266,7 +269,7 @@ impl SnapshotTask {
     }
 
     /// Releases the tree and finishes the file. Returns whether there is one.
-    pub fn finish(self, tree: &mut Tree, store: &mut Store) -> bool {
+    pub(crate) fn finish(self, tree: &mut Tree, store: &mut Store) -> bool {
         let Self { view, zxid, digest, writer } = self;
         tree.end_view(view);
         let Some(Ok(file)) = writer.map(|writer| writer.finish(end(zxid, digest))) else {
@@ -277,7 +280,7 @@ impl SnapshotTask {
     }
 
     /// Releases the tree and drops the file.
-    pub fn abandon(self, tree: &mut Tree) {
+    pub(crate) fn abandon(self, tree: &mut Tree) {
         tree.end_view(self.view);
     }
 }

@@ -15,11 +15,11 @@ struct Activity {
 
 /// A learner's report: the last activity of each session.
 #[derive(Clone, Debug, Default)]
-pub struct ActivityReport(BTreeMap<i64, Activity>);
+pub(crate) struct ActivityReport(BTreeMap<i64, Activity>);
 
 /// The session activity that a member knows.
 #[derive(Default)]
-pub struct SessionTimeoutChecker {
+pub(crate) struct SessionTimeoutChecker {
     /// Activity seen here or reported by a learner.
     last_activity: ActivityReport,
     /// When sessions must have ended, in the time in which this member was not paused.
@@ -41,25 +41,25 @@ fn tolerance_ms(timeout_ms: u64) -> u64 {
 
 impl SessionTimeoutChecker {
     /// Begins to serve clients: all timeouts restart.
-    pub fn restart(&mut self, running_ms: u64) {
+    pub(crate) fn restart(&mut self, running_ms: u64) {
         *self = Self { serves_since_ms: running_ms, ..Self::default() };
     }
 
     /// Notes a client's request.
-    pub fn note_activity(&mut self, session: i64, at_ms: u64, timeout_ms: u64) {
+    pub(crate) fn note_activity(&mut self, session: i64, at_ms: u64, timeout_ms: u64) {
         self.last_activity.0.insert(session, Activity { at_ms, timeout_ms });
     }
 
     /// Notes that a client has asked for its session again. A shorter timeout counts even if the
     /// client does not wait for the answer.
-    pub fn note_resumption(&mut self, session: i64, timeout_ms: u64) {
+    pub(crate) fn note_resumption(&mut self, session: i64, timeout_ms: u64) {
         if let Some(activity) = self.last_activity.0.get_mut(&session) {
             activity.timeout_ms = activity.timeout_ms.min(timeout_ms);
         }
     }
 
     /// Takes what a learner reports to its leader about these sessions.
-    pub fn report(&self, is_known: impl Fn(i64) -> bool) -> ActivityReport {
+    pub(crate) fn report(&self, is_known: impl Fn(i64) -> bool) -> ActivityReport {
         ActivityReport(
             self.last_activity
                 .0
@@ -71,7 +71,7 @@ impl SessionTimeoutChecker {
     }
 
     /// Takes a learner's report.
-    pub fn merge_report(&mut self, report: ActivityReport) {
+    pub(crate) fn merge_report(&mut self, report: ActivityReport) {
         for (session, activity) in report.0 {
             let known = self.last_activity.0.entry(session).or_insert(activity);
             if known.at_ms < activity.at_ms {
@@ -81,7 +81,7 @@ impl SessionTimeoutChecker {
     }
 
     /// Notes whether this leader is about to transfer leadership.
-    pub fn note_transfer(&mut self, running_ms: u64, is_transferring: bool) {
+    pub(crate) fn note_transfer(&mut self, running_ms: u64, is_transferring: bool) {
         if std::mem::replace(&mut self.is_transferring, is_transferring) && !is_transferring {
             self.transfer_aborted_ms = running_ms;
         }
@@ -92,14 +92,14 @@ impl SessionTimeoutChecker {
     ///
     /// The core reads the base only at ticks, and last saw `ticked_base_ms`. It cannot know of
     /// confirmations between two late ticks, so it must assume an outage.
-    pub fn note_lease(&mut self, now_ms: u64, base_ms: u64, ticked_base_ms: u64) -> bool {
+    pub(crate) fn note_lease(&mut self, now_ms: u64, base_ms: u64, ticked_base_ms: u64) -> bool {
         let base_ms = base_ms.min(ticked_base_ms);
         let before_ms = std::mem::replace(&mut self.lease_base_ms, base_ms);
         now_ms.saturating_sub(before_ms.min(base_ms)) >= oxkeeper_zab::lease::MIN_RESPONSE_WINDOW_MS
     }
 
     /// Notes that a session may live longer.
-    pub fn extend_deadline(&mut self, session: i64, running_ms: u64, timeout_ms: u64) {
+    pub(crate) fn extend_deadline(&mut self, session: i64, running_ms: u64, timeout_ms: u64) {
         let until_ms = self.deadlines_ms.entry(session).or_default();
         *until_ms = (*until_ms).max(running_ms + timeout_ms);
     }
@@ -108,7 +108,7 @@ impl SessionTimeoutChecker {
     ///
     /// # Panics
     /// When it ends too early.
-    pub fn check_not_early(&self, session: i64, now_ms: u64) {
+    pub(crate) fn check_not_early(&self, session: i64, now_ms: u64) {
         if let Some(Activity { at_ms, timeout_ms }) = self.last_activity.0.get(&session) {
             let silent_ms = now_ms - at_ms;
             assert!(
@@ -123,7 +123,13 @@ impl SessionTimeoutChecker {
     ///
     /// # Panics
     /// When it should have ended before.
-    pub fn check_not_overdue(&self, session: i64, running_ms: u64, timeout_ms: u64, tick_ms: u64) {
+    pub(crate) fn check_not_overdue(
+        &self,
+        session: i64,
+        running_ms: u64,
+        timeout_ms: u64,
+        tick_ms: u64,
+    ) {
         let from_first_ms = self.serves_since_ms + timeout_ms;
         let until_ms = self
             .deadlines_ms

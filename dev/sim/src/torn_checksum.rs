@@ -15,7 +15,7 @@ const CHECKSUM_BYTES: usize = 8;
 const HEAD_BYTES: usize = CHECKSUM_BYTES + 4;
 
 /// Returns whether the reason for a refused start names such a record.
-pub fn is_torn_checksum(disk: &dyn Disk, reason: &str) -> bool {
+pub(crate) fn is_torn_checksum(disk: &dyn Disk, reason: &str) -> bool {
     let record = || {
         let (before, after) = reason.split_once(": record checksum mismatch at ")?;
         let offset = after.strip_prefix("offset ")?.split([';', '.']).next()?.parse().ok()?;

@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 /// Whether the variable is set; read once.
-pub static IS_ENABLED: LazyLock<bool> = LazyLock::new(|| {
+pub(crate) static IS_ENABLED: LazyLock<bool> = LazyLock::new(|| {
     let is_on = std::env::var_os("OXKEEPER_SIM_TRACE").is_some();
     if is_on && log::set_logger(&Lines).is_ok() {
         log::set_max_level(log::LevelFilter::Info);

@@ -15,14 +15,14 @@ const KNOWN: &[(&str, &str, u16)] = &[("x86_64", "amd64", 62), ("aarch64", "arm6
 
 /// A processor, by Rust's name for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Arch(pub &'static str);
+pub(crate) struct Arch(pub &'static str);
 
 impl Arch {
-    pub const NATIVE: Self = Self(std::env::consts::ARCH);
-    pub const ARM64: Self = Self("aarch64");
+    pub(crate) const NATIVE: Self = Self(std::env::consts::ARCH);
+    pub(crate) const ARM64: Self = Self("aarch64");
 
     /// Takes Rust's name, Debian's, or a target of Rust for Linux.
-    pub fn parse(name: &str) -> Result<Self, String> {
+    pub(crate) fn parse(name: &str) -> Result<Self, String> {
         let mut endings = ["-unknown-linux-gnu", "-unknown-linux-musl"].iter();
         let short = endings.find_map(|ending| name.strip_suffix(ending)).unwrap_or(name);
         match KNOWN.iter().find(|(rust, debian, _)| short == *rust || short == *debian) {
@@ -33,22 +33,22 @@ impl Arch {
     }
 
     /// Returns the processors that `--target` takes, this machine's first.
-    pub fn all() -> impl Iterator<Item = Self> {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
         let known = KNOWN.iter().map(|(rust, ..)| Self(rust));
         std::iter::once(Self::NATIVE).chain(known.filter(|arch| !arch.is_native()))
     }
 
-    pub fn is_native(self) -> bool {
+    pub(crate) fn is_native(self) -> bool {
         self == Self::NATIVE
     }
 
     /// Returns its name in Debian and in OCI images.
-    pub fn debian_name(self) -> &'static str {
+    pub(crate) fn debian_name(self) -> &'static str {
         KNOWN.iter().find(|(rust, ..)| *rust == self.0).map_or(self.0, |(_, debian, _)| debian)
     }
 
     /// Returns Rust's target with the usual C library.
-    pub fn triple(self) -> Result<String, String> {
+    pub(crate) fn triple(self) -> Result<String, String> {
         if self.is_native() {
             text(Command::new("rustc").args(["--print", "host-tuple"]))
         } else {
@@ -57,17 +57,17 @@ impl Arch {
     }
 
     /// Returns the name of a tool such as `gcc` or `strip`.
-    pub fn tool(self, name: &str) -> String {
+    pub(crate) fn tool(self, name: &str) -> String {
         if self.is_native() { name.to_owned() } else { format!("{}-linux-gnu-{name}", self.0) }
     }
 
     /// Returns the words that run a program of this processor on another one.
-    pub fn emulator(self) -> [String; 3] {
+    pub(crate) fn emulator(self) -> [String; 3] {
         [format!("qemu-{}", self.0), "-L".to_owned(), format!("/usr/{}-linux-gnu", self.0)]
     }
 
     /// Returns the command that runs a program of this processor on this machine.
-    pub fn run(self, program: &Path) -> Command {
+    pub(crate) fn run(self, program: &Path) -> Command {
         if self.is_native() {
             return Command::new(program);
         }
@@ -78,7 +78,7 @@ impl Arch {
     }
 
     /// Fails, before a long build does, if a tool for a foreign processor is missing.
-    pub fn check_tools(self) -> Result<(), String> {
+    pub(crate) fn check_tools(self) -> Result<(), String> {
         let [emulator, ..] = self.emulator();
         let tools = [self.tool("gcc"), emulator];
         match tools.iter().find(|tool| !crate::prerequisites::is_in_path(tool)) {
@@ -93,7 +93,7 @@ impl Arch {
     }
 
     /// Fails if a program or shared library was not built for this processor.
-    pub fn check_file(self, path: &Path) -> Result<(), String> {
+    pub(crate) fn check_file(self, path: &Path) -> Result<(), String> {
         let mut header = Vec::new();
         let file = File::open(path).map_err(path_error(path))?;
         file.take(20).read_to_end(&mut header).map_err(path_error(path))?;
@@ -112,7 +112,7 @@ impl Arch {
 }
 
 /// Installs Rust's standard library for a target, unless it is there.
-pub fn add_rust_target(triple: &str) -> Result<(), String> {
+pub(crate) fn add_rust_target(triple: &str) -> Result<(), String> {
     let library = text(Command::new("rustc").args(["--print=target-libdir", "--target", triple]))?;
     if Path::new(&library).exists() {
         return Ok(());

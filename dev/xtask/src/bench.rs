@@ -19,13 +19,13 @@ builds, counts, elections, growth, release, shapes and slow-disk run the command
 ";
 
 /// Prints all benchmarks and their options. Builds `oxkeeper-bench`, which knows most of them.
-pub fn help(root: &Path) -> Result<(), String> {
+pub(crate) fn help(root: &Path) -> Result<(), String> {
     println!("{USAGE}");
     execute(cargo(root).args(["run", "-p", "oxkeeper-bench", "--", "--help"]))
 }
 
 /// Runs the benchmark that the first argument names.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let target =
         std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
     let (first, rest) =
@@ -76,7 +76,7 @@ fn counts(root: &Path, target: &Path, arguments: &[String]) -> Result<(), String
 }
 
 /// The command that counts, for the workspace's root. If it is blessed it writes [`COUNTS`].
-pub fn count_command(target: &Path, is_blessed: bool) -> [OsString; 6] {
+pub(crate) fn count_command(target: &Path, is_blessed: bool) -> [OsString; 6] {
     [
         target.join("debug/oxkeeper-bench").into(),
         "counts".into(),

@@ -11,20 +11,21 @@ use crate::process::{cargo, execute, text};
 use crate::sysroot;
 
 /// The options that [`Build::take_option`] reads.
-pub const USAGE: &str = "  --target PROCESSOR      x86_64 or aarch64 instead of this machine's
+pub(crate) const USAGE: &str =
+    "  --target PROCESSOR      x86_64 or aarch64 instead of this machine's
   --program FILE          take this program instead of building one
   --libraries DIR         take the C library's shared libraries and archives from there
   --debug                 build with debug assertions";
 
 /// If this variable is set, binaries do not contain their commit. A commit that changes only tests
 /// or documents then causes no build.
-pub const OMIT_COMMIT: &str = "OXKEEPER_OMIT_COMMIT";
+pub(crate) const OMIT_COMMIT: &str = "OXKEEPER_OMIT_COMMIT";
 
 /// Profile in the root `Cargo.toml` for the C library.
 const LIBRARY: &str = "library";
 
 /// What is built, and what has been given or built already.
-pub struct Build {
+pub(crate) struct Build {
     pub arch: Arch,
     pub is_debug: bool,
     /// Whether to link against the old glibc of [`sysroot`] instead of this machine's.
@@ -35,21 +36,21 @@ pub struct Build {
 }
 
 /// The arguments behind an option.
-pub type RemainingArgs<'a> = std::slice::Iter<'a, String>;
+pub(crate) type RemainingArgs<'a> = std::slice::Iter<'a, String>;
 
 /// Takes the value of an option.
-pub fn value<'a>(option: &str, rest: &mut RemainingArgs<'a>) -> Result<&'a str, String> {
+pub(crate) fn value<'a>(option: &str, rest: &mut RemainingArgs<'a>) -> Result<&'a str, String> {
     let value = rest.next().filter(|value| !value.starts_with("--"));
     value.map(String::as_str).ok_or(format!("{option} needs a value"))
 }
 
 /// Takes the value of an option as an absolute path.
-pub fn path(option: &str, rest: &mut RemainingArgs<'_>) -> Result<PathBuf, String> {
+pub(crate) fn path(option: &str, rest: &mut RemainingArgs<'_>) -> Result<PathBuf, String> {
     std::path::absolute(value(option, rest)?).map_err(|error| format!("{option}: {error}"))
 }
 
 impl Build {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             arch: Arch::NATIVE,
             is_debug: false,
@@ -60,7 +61,7 @@ impl Build {
     }
 
     /// Reads one of the options of [`USAGE`].
-    pub fn take_option(
+    pub(crate) fn take_option(
         &mut self,
         option: &str,
         rest: &mut RemainingArgs<'_>,
@@ -76,7 +77,7 @@ impl Build {
     }
 
     /// Returns the program, which the first call builds.
-    pub fn program(&mut self, root: &Path) -> Result<PathBuf, String> {
+    pub(crate) fn program(&mut self, root: &Path) -> Result<PathBuf, String> {
         let program = match self.program.take() {
             Some(program) => program,
             None => self.compile(root, "release", &["oxkeeper"], &["oxkeeper"])?.join("oxkeeper"),
@@ -86,7 +87,7 @@ impl Build {
     }
 
     /// Returns the directory of the C library, which the first call builds.
-    pub fn libraries(&mut self, root: &Path) -> Result<PathBuf, String> {
+    pub(crate) fn libraries(&mut self, root: &Path) -> Result<PathBuf, String> {
         let libraries = match self.libraries.take() {
             Some(libraries) => libraries,
             None => {
@@ -101,7 +102,7 @@ impl Build {
     }
 
     /// Returns the directory of the C library if it is given or an earlier run has built it.
-    pub fn existing_libraries(&self) -> Result<Option<PathBuf>, String> {
+    pub(crate) fn existing_libraries(&self) -> Result<Option<PathBuf>, String> {
         let directory = self.libraries.clone().map_or_else(|| self.directory(LIBRARY), Ok)?;
         Ok(directory.join("libzookeeper_mt.so").exists().then_some(directory))
     }
@@ -109,7 +110,7 @@ impl Build {
     /// Builds the static program with musl if there is a C compiler for it, and Rust's target is
     /// installed or can be. Otherwise it takes the static glibc, which resolves names by files and
     /// DNS only (since 2.34).
-    pub fn static_program(&self, root: &Path) -> Result<PathBuf, String> {
+    pub(crate) fn static_program(&self, root: &Path) -> Result<PathBuf, String> {
         let arch = self.arch;
         let musl = format!("{}-unknown-linux-musl", arch.0);
         // AWS-LC calls the C library, so it must be compiled with the headers of musl.
@@ -201,7 +202,7 @@ fn linker_variable(triple: &str) -> String {
 }
 
 /// Returns the commit that `--version` prints. A tree without git, or with changes, has none.
-pub fn commit(root: &Path) -> Option<String> {
+pub(crate) fn commit(root: &Path) -> Option<String> {
     let git = |arguments: &[&str]| text(Command::new("git").args(arguments).current_dir(root)).ok();
     // An unpacked source tarball may lie inside some other repository.
     root.join(".git").exists().then_some(())?;

@@ -17,7 +17,7 @@ use crate::process::{cargo, execute};
 ///
 /// # Errors
 /// If a build fails or a file cannot be written.
-pub fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn install(root: &Path, arguments: &[String]) -> Result<(), String> {
     let parts = ["c-library", "c-programs"].map(String::from);
     let mut request = Request::parse(&[&parts, arguments].concat())?;
     request.run(root)?;
@@ -66,7 +66,7 @@ const BINDING_HEADERS: &[(&str, &str, &str)] = &[
 
 /// Downloads the sources of third-party bindings, which `compat-tests/tests/clients/c_bindings.rs`
 /// compiles.
-pub fn fetch_bindings() -> Result<(), String> {
+pub(crate) fn fetch_bindings() -> Result<(), String> {
     for (program, script, package) in BINDING_HEADERS {
         let flag = if *program == "node" { "-e" } else { "-c" };
         let found = Command::new(program)
@@ -115,7 +115,7 @@ pub fn fetch_bindings() -> Result<(), String> {
 }
 
 /// Installs ruff, which Debian 12 does not have.
-pub fn fetch_linter() -> Result<(), String> {
+pub(crate) fn fetch_linter() -> Result<(), String> {
     let venv = clients::directory("ruff");
     let requirements = clients::sources().join("ruff/requirements.txt");
     clients::refresh(&venv, &requirements, || {
@@ -128,7 +128,7 @@ pub fn fetch_linter() -> Result<(), String> {
 ///
 /// # Errors
 /// The command that failed.
-pub fn unpack_original() -> Result<(), String> {
+pub(crate) fn unpack_original() -> Result<(), String> {
     let directory = clients::target().join(DEBIAN);
     if directory.join("complete").exists()
         && UNPACKED.iter().all(|package| directory.join(package).exists())
@@ -173,7 +173,7 @@ const BENCH_ROUNDS: usize = 5;
 ///
 /// # Errors
 /// If a build or a run fails.
-pub fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn bench(root: &Path, arguments: &[String]) -> Result<(), String> {
     let seconds = arguments.first().map_or("3", String::as_str);
     prerequisites::install(&[&C_CLIENT])?;
     let directory = clients::target().join("capi-bench");

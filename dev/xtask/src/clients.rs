@@ -68,7 +68,7 @@ const APPLICATIONS: [(&str, &str, &str); 4] = [
 ///
 /// # Errors
 /// If something is missing, or the test fails.
-pub fn real(arguments: &[String]) -> Result<(), String> {
+pub(crate) fn real(arguments: &[String]) -> Result<(), String> {
     let named = |(name, ..): &&(&str, &str, &str)| arguments.len() == 1 && arguments[0] == *name;
     let Some((name, jars, filter)) = APPLICATIONS.iter().find(named) else {
         return crate::real::run(arguments.first().map_or("", String::as_str));

@@ -47,7 +47,7 @@ const NOT_MEASURED: &[&str] = &["/disk/sim.rs"];
 const ALL: &str = "*";
 
 /// Acts as cargo's compiler wrapper if this program was started as one, and returns the exit code.
-pub fn run_as_rustc_wrapper() -> Option<i32> {
+pub(crate) fn run_as_rustc_wrapper() -> Option<i32> {
     std::env::var_os(IS_COMPILER)?;
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let (compiler, arguments) = arguments.split_first()?;
@@ -67,7 +67,7 @@ pub fn run_as_rustc_wrapper() -> Option<i32> {
 ///
 /// # Errors
 /// If a test fails, or a tool is missing.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     if !arguments.is_empty() {
         return Err("usage: cargo xtask coverage".to_owned());
     }

@@ -34,7 +34,7 @@ const OLDEST_RUST: &str = env!("CARGO_PKG_RUST_VERSION");
 ///
 /// # Errors
 /// The dependencies that cannot.
-pub fn licences(root: &Path) -> Result<(), String> {
+pub(crate) fn licences(root: &Path) -> Result<(), String> {
     let mut refused = BTreeSet::new();
     for (edges, allowed) in [
         ("normal,build", PERMISSIVE.to_vec()),
@@ -78,7 +78,7 @@ fn is_allowed(expression: &str, allowed: &[&str]) -> bool {
 ///
 /// # Errors
 /// If a dependency has a known vulnerability, or cargo-audit cannot be installed.
-pub fn advisories(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn advisories(root: &Path, arguments: &[String]) -> Result<(), String> {
     let mut program = PathBuf::from("cargo-audit");
     if output(Command::new(&program).arg("--version")).is_err() {
         let tools = target().join("tools");
@@ -94,11 +94,11 @@ pub fn advisories(root: &Path, arguments: &[String]) -> Result<(), String> {
 
 /// A setting for commands that only check the code, and need not optimise the C code of
 /// dependencies.
-pub const UNOPTIMISED: &str = "profile.dev.opt-level = 0";
+pub(crate) const UNOPTIMISED: &str = "profile.dev.opt-level = 0";
 
 /// Returns cargo options that replace the build script of `aws-lc-sys` with its output, for
 /// commands that link nothing. The script compiles C code for over a minute.
-pub fn without_aws_lc_build(triple: &str) -> [String; 2] {
+pub(crate) fn without_aws_lc_build(triple: &str) -> [String; 2] {
     let mut lock = include_str!("../../../Cargo.lock").lines();
     lock.find(|line| *line == r#"name = "aws-lc-sys""#);
     let version = lock.next().and_then(|line| line.split('"').nth(1));
@@ -112,7 +112,7 @@ pub fn without_aws_lc_build(triple: &str) -> [String; 2] {
 }
 
 /// The target triple of this machine's architecture on GNU/Linux.
-pub fn native_triple() -> String {
+pub(crate) fn native_triple() -> String {
     format!("{}-unknown-linux-gnu", std::env::consts::ARCH)
 }
 
@@ -120,7 +120,7 @@ pub fn native_triple() -> String {
 ///
 /// # Errors
 /// If that Rust cannot be installed, or refuses the code.
-pub fn oldest_rust(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn oldest_rust(root: &Path, arguments: &[String]) -> Result<(), String> {
     let oldest = |program: &str| {
         let mut command = Command::new("rustup");
         command.args(["run", OLDEST_RUST, program]).current_dir(root);

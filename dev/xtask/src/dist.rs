@@ -17,16 +17,16 @@ mod image;
 mod packages;
 mod source;
 
-pub use image::digest;
+pub(crate) use image::digest;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Default of `SOURCE_DATE_EPOCH`: the date of this version's release.
 const RELEASED_EPOCH_SECONDS: u64 = 1_798_675_200;
 /// Version of ZooKeeper that the packages provide. It is above every 3.8 and 3.9 of Debian and Red
 /// Hat.
-pub const ZOOKEEPER_VERSION: &str = "3.9.6";
+pub(crate) const ZOOKEEPER_VERSION: &str = "3.9.6";
 
-pub const USAGE: &str = "\
+pub(crate) const USAGE: &str = "\
 kinds; without one, all:
   source                  the sources with all crates, for dpkg-buildpackage and rpmbuild
   tarball, static         the layout of Apache's tarball, with the usual or the static program
@@ -70,7 +70,7 @@ struct Dist {
 ///
 /// # Errors
 /// If a build fails.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     // Each of several targets gets a run of its own.
     let mut targets = (0..arguments.len()).filter(|index| arguments[*index] == "--target");
     if let (Some(first), Some(_)) = (targets.next(), targets.next()) {

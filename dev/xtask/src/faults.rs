@@ -12,7 +12,7 @@ use crate::process::{cargo, execute};
 
 /// # Errors
 /// If something cannot be installed or built, or a scenario fails.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let mut matrix = Command::new(target().join("debug/faults"));
     if !arguments.iter().any(|argument| argument == "--list") {
         prerequisites::install(&[&COMPILERS, &JAVA_CLIENTS, &KILL, &NETWORK, &TLS_TOOLS])?;
@@ -36,7 +36,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// If the build fails.
-pub fn build_previous(root: &Path) -> Result<PathBuf, String> {
+pub(crate) fn build_previous(root: &Path) -> Result<PathBuf, String> {
     if let Some(binary) = std::env::var_os("OXKEEPER_PREVIOUS_BIN") {
         return Ok(binary.into());
     }

@@ -60,7 +60,7 @@ const FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer
 ///
 /// # Errors
 /// If an argument is wrong, the build fails, or a target fails; the message names the targets.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let (options, chosen) = parse(arguments)?;
     let fuzz = root.join("dev/fuzz");
     let host = host()?;

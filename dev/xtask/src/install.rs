@@ -11,11 +11,11 @@ use crate::stage::{self, StagingDir, fill, names_in, read};
 mod archive;
 mod c_library;
 mod manual;
-pub mod notices;
+pub(crate) mod notices;
 
 use notices::Notices;
 
-pub const USAGE: &str = "\
+pub(crate) const USAGE: &str = "\
 parts; without one, all that are not in brackets:
   program                 bin/oxkeeper, its JAVA_HOME directory and its licence notices
   man                     manual pages and shell completions
@@ -31,7 +31,7 @@ options:
   --strip                 remove the debug symbols";
 
 /// What the manual's commands leave in `examples`.
-pub const EXAMPLE_BUILD_OUTPUTS: &[&str] = &["build", "lock", "__pycache__", ".ruff_cache"];
+pub(crate) const EXAMPLE_BUILD_OUTPUTS: &[&str] = &["build", "lock", "__pycache__", ".ruff_cache"];
 
 type Part = fn(&mut Request, &Path) -> Result<(), String>;
 
@@ -47,7 +47,7 @@ const PARTS: &[(&str, Part, bool)] = &[
 ];
 
 /// Where files go.
-pub struct Layout {
+pub(crate) struct Layout {
     /// Stands before every path that is written. It is `/` unless a package is being built.
     destdir: PathBuf,
     prefix: PathBuf,
@@ -60,7 +60,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub fn new(destdir: &Path, prefix: &str) -> Self {
+    pub(crate) fn new(destdir: &Path, prefix: &str) -> Self {
         let (destdir, prefix) = (destdir.to_owned(), prefix.into());
         Self {
             destdir,
@@ -72,22 +72,22 @@ impl Layout {
     }
 
     /// Returns where a directory is written, which is absolute or relative to the prefix.
-    pub fn stage(&self, directory: impl AsRef<Path>) -> StagingDir {
+    pub(crate) fn stage(&self, directory: impl AsRef<Path>) -> StagingDir {
         let installed = self.prefix.join(directory);
         StagingDir(self.destdir.join(installed.strip_prefix("/").expect("the prefix is absolute")))
     }
 
-    pub fn libraries(&self) -> StagingDir {
+    pub(crate) fn libraries(&self) -> StagingDir {
         self.stage(&self.libdir)
     }
 
-    pub fn documents(&self) -> StagingDir {
+    pub(crate) fn documents(&self) -> StagingDir {
         self.stage(self.docdir)
     }
 }
 
 /// What to install, and where.
-pub struct Request {
+pub(crate) struct Request {
     pub parts: Vec<&'static str>,
     pub layout: Layout,
     pub build: Build,
@@ -98,7 +98,7 @@ pub struct Request {
 ///
 /// # Errors
 /// If a build fails or a file cannot be written.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let mut request = Request::parse(arguments)?;
     request.run(root)?;
     println!("installed below {}", request.layout.stage("").0.display());
@@ -109,12 +109,12 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// If a build fails.
-pub fn build_only(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn build_only(root: &Path, arguments: &[String]) -> Result<(), String> {
     Request::parse(arguments)?.compile(root)
 }
 
 impl Request {
-    pub fn parse(arguments: &[String]) -> Result<Self, String> {
+    pub(crate) fn parse(arguments: &[String]) -> Result<Self, String> {
         let mut layout = Layout::new(Path::new("/"), "/usr/local");
         let mut destdir = PathBuf::from(std::env::var_os("DESTDIR").unwrap_or_default());
         let (mut parts, mut build, mut should_strip) = (Vec::new(), Build::new(), false);
@@ -149,7 +149,7 @@ impl Request {
     }
 
     /// Builds what is needed, and only then writes the first file.
-    pub fn run(&mut self, root: &Path) -> Result<(), String> {
+    pub(crate) fn run(&mut self, root: &Path) -> Result<(), String> {
         self.compile(root)?;
         stage::reset_umask();
         for (name, install, _) in PARTS {

@@ -18,7 +18,7 @@ const OUTPUTS: &[(&str, Generator)] = &[
 ///
 /// # Errors
 /// If a file cannot be read, parsed or written.
-pub fn run(root: &Path) -> Result<(), String> {
+pub(crate) fn run(root: &Path) -> Result<(), String> {
     let idl = root.join("crates/proto/zookeeper.jute");
     let text = std::fs::read_to_string(&idl).map_err(|e| format!("{}: {e}", idl.display()))?;
     let file = oxkeeper_jute_gen::parse(&text).map_err(|e| format!("{}: {e}", idl.display()))?;

@@ -17,7 +17,7 @@ const TARGET: &str = "aarch64-apple-darwin";
 ///
 /// # Errors
 /// The standard library for the target cannot be installed, or the code does not compile.
-pub fn check(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn check(root: &Path, arguments: &[String]) -> Result<(), String> {
     let mut rustc = Command::new("rustc");
     let libraries = output(rustc.args(["--print", "target-libdir", "--target", TARGET]))?;
     if !Path::new(String::from_utf8_lossy(&libraries).trim()).is_dir() {

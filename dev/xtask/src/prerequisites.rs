@@ -7,7 +7,7 @@ use crate::process::{execute, output};
 use crate::{capi, clients, secure_c};
 
 /// A prerequisite of tests.
-pub struct Prerequisite {
+pub(crate) struct Prerequisite {
     /// Its name in `cargo xtask prerequisites NAME`.
     pub name: &'static str,
     /// What must be installed before it.
@@ -32,7 +32,7 @@ impl Prerequisite {
     }
 
     /// If it is optional and missing, says what is therefore not tested.
-    pub fn skip_reason(&self) -> Option<&'static str> {
+    pub(crate) fn skip_reason(&self) -> Option<&'static str> {
         self.optional
             .as_ref()
             .filter(|optional| !(optional.is_available)())
@@ -41,30 +41,32 @@ impl Prerequisite {
 }
 
 /// `kill` and `ps`.
-pub static KILL: Prerequisite = Prerequisite::packages("kill", &["procps"]);
+pub(crate) static KILL: Prerequisite = Prerequisite::packages("kill", &["procps"]);
 /// For the C programs of the tests, and the engine of the fuzzers.
-pub static COMPILERS: Prerequisite =
+pub(crate) static COMPILERS: Prerequisite =
     Prerequisite::packages("compilers", &["gcc", "g++", "binutils"]);
 /// Namespaces with links that can be cut; Python delays packets on them.
-pub static NETWORK: Prerequisite =
+pub(crate) static NETWORK: Prerequisite =
     Prerequisite::packages("network", &["iproute2", "iptables", "python3"]);
 /// Makes certificates, and speaks HTTPS.
-pub static TLS_TOOLS: Prerequisite = Prerequisite::packages("tls-tools", &["openssl", "curl"]);
+pub(crate) static TLS_TOOLS: Prerequisite =
+    Prerequisite::packages("tls-tools", &["openssl", "curl"]);
 /// Shows that no reply comes before its fsync, and lets system calls fail.
-pub static STRACE: Prerequisite = Prerequisite::packages("strace", &["strace"]);
+pub(crate) static STRACE: Prerequisite = Prerequisite::packages("strace", &["strace"]);
 /// Counts instructions, and checks the C library's use of memory.
-pub static VALGRIND: Prerequisite = Prerequisite::packages("valgrind", &["valgrind", "libc6-dbg"]);
+pub(crate) static VALGRIND: Prerequisite =
+    Prerequisite::packages("valgrind", &["valgrind", "libc6-dbg"]);
 /// Checks our metrics and alerts.
-pub static PROMETHEUS: Prerequisite = Prerequisite::packages("prometheus", &["prometheus"]);
+pub(crate) static PROMETHEUS: Prerequisite = Prerequisite::packages("prometheus", &["prometheus"]);
 /// The library that the product loads for Kerberos.
-pub static GSSAPI: Prerequisite = Prerequisite::packages("gssapi", &["libgssapi-krb5-2"]);
+pub(crate) static GSSAPI: Prerequisite = Prerequisite::packages("gssapi", &["libgssapi-krb5-2"]);
 /// A Kerberos server with its tools, and Kerberos for the C client.
-pub static KDC: Prerequisite = Prerequisite::packages(
+pub(crate) static KDC: Prerequisite = Prerequisite::packages(
     "kdc",
     &["krb5-kdc", "krb5-admin-server", "krb5-user", "libsasl2-modules-gssapi-mit"],
 );
 /// Builds, checks and installs our packages and images.
-pub static PACKAGING: Prerequisite = Prerequisite {
+pub(crate) static PACKAGING: Prerequisite = Prerequisite {
     depends_on: &[&EXAMPLES],
     ..Prerequisite::packages(
         "packaging",
@@ -87,9 +89,9 @@ static EXAMPLES: Prerequisite = Prerequisite {
     ..Prerequisite::packages("examples", &["cmake", "make", "pkg-config", "python3-venv"])
 };
 /// Builds the static program with musl.
-pub static MUSL: Prerequisite = Prerequisite::packages("musl", &["musl-tools"]);
+pub(crate) static MUSL: Prerequisite = Prerequisite::packages("musl", &["musl-tools"]);
 /// Builds programs for arm64, and runs them.
-pub static ARM64: Prerequisite = Prerequisite {
+pub(crate) static ARM64: Prerequisite = Prerequisite {
     fetch: || crate::arch::add_rust_target("aarch64-unknown-linux-gnu"),
     ..Prerequisite::packages(
         "arm64",
@@ -97,7 +99,7 @@ pub static ARM64: Prerequisite = Prerequisite {
     )
 };
 /// The reference servers: Debian's 3.8.0 with its scripts, and the jars of 3.9.6.
-pub static JAVA: Prerequisite = Prerequisite {
+pub(crate) static JAVA: Prerequisite = Prerequisite {
     fetch: fetch_reference,
     ..Prerequisite::packages(
         "java",
@@ -105,65 +107,65 @@ pub static JAVA: Prerequisite = Prerequisite {
     )
 };
 /// The server of ZooKeeper 3.4.14, the one old release that CI runs.
-pub static JAVA_3_4: Prerequisite = Prerequisite {
+pub(crate) static JAVA_3_4: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
     fetch: || fetch_old_release("3.4.14"),
     ..Prerequisite::packages("java-3.4", &[])
 };
 /// The old releases in `compat-tests/src/subject.rs`.
-pub const OLD_RELEASES: [&str; 6] = ["3.4.5", "3.4.6", "3.4.14", "3.5.10", "3.6.4", "3.7.2"];
+pub(crate) const OLD_RELEASES: [&str; 6] = ["3.4.5", "3.4.6", "3.4.14", "3.5.10", "3.6.4", "3.7.2"];
 /// Their servers.
-pub static OLD_JAVA: Prerequisite = Prerequisite {
+pub(crate) static OLD_JAVA: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
     fetch: || OLD_RELEASES.into_iter().try_for_each(fetch_old_release),
     ..Prerequisite::packages("old-java", &[])
 };
 /// The server, client and shell of ZooKeeper 3.10.0.
-pub static JAVA_3_10: Prerequisite = Prerequisite {
+pub(crate) static JAVA_3_10: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
     fetch: fetch_3_10,
     ..Prerequisite::packages("java-3.10", &[])
 };
 /// The Java clients of 3.8 and 3.9, and Curator.
-pub static JAVA_CLIENTS: Prerequisite = Prerequisite {
+pub(crate) static JAVA_CLIENTS: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
     fetch: clients::fetch_java_clients,
     ..Prerequisite::packages("java-clients", &[])
 };
 /// The Python client. Its part for Kerberos is compiled.
-pub static KAZOO: Prerequisite = Prerequisite {
+pub(crate) static KAZOO: Prerequisite = Prerequisite {
     depends_on: &[&COMPILERS],
     fetch: clients::fetch_kazoo,
     ..Prerequisite::packages("kazoo", &["python3-venv", "python3-dev", "libkrb5-dev"])
 };
 /// ClickHouse within a Python process.
-pub static CHDB: Prerequisite = Prerequisite {
+pub(crate) static CHDB: Prerequisite = Prerequisite {
     fetch: clients::fetch_chdb,
     ..Prerequisite::packages("chdb", &["python3-venv"])
 };
-pub static NODE: Prerequisite = Prerequisite {
+pub(crate) static NODE: Prerequisite = Prerequisite {
     fetch: || clients::fetch_modules("node"),
     ..Prerequisite::packages("node", &["nodejs", "npm"])
 };
 /// The console's formatter, linter and type checker, and the library that controls the browser.
-pub static CONSOLE_TOOLS: Prerequisite = Prerequisite {
+pub(crate) static CONSOLE_TOOLS: Prerequisite = Prerequisite {
     fetch: || clients::fetch_modules("console"),
     ..Prerequisite::packages("console-tools", &["nodejs", "npm"])
 };
 /// For the console's test.
-pub static BROWSER: Prerequisite = Prerequisite {
+pub(crate) static BROWSER: Prerequisite = Prerequisite {
     depends_on: &[&CONSOLE_TOOLS],
     ..Prerequisite::packages("browser", &["chromium"])
 };
-pub static GO: Prerequisite =
+pub(crate) static GO: Prerequisite =
     Prerequisite { fetch: clients::fetch_go, ..Prerequisite::packages("go", &["golang-go"]) };
 /// The linearizability checker.
-pub static PORCUPINE: Prerequisite =
+pub(crate) static PORCUPINE: Prerequisite =
     Prerequisite { fetch: build_porcupine, ..Prerequisite::packages("porcupine", &["golang-go"]) };
-pub static RUST_CLIENT: Prerequisite =
+pub(crate) static RUST_CLIENT: Prerequisite =
     Prerequisite { fetch: clients::fetch_rust, ..Prerequisite::packages("rust-client", &[]) };
 /// Debian's C client, with its headers and programs.
-pub static C_CLIENT: Prerequisite = Prerequisite {
+pub(crate) static C_CLIENT: Prerequisite = Prerequisite {
     depends_on: &[&COMPILERS],
     fetch: capi::unpack_original,
     ..Prerequisite::packages(
@@ -172,18 +174,18 @@ pub static C_CLIENT: Prerequisite = Prerequisite {
     )
 };
 /// The same with TLS and SASL.
-pub static SECURE_C_CLIENT: Prerequisite = Prerequisite {
+pub(crate) static SECURE_C_CLIENT: Prerequisite = Prerequisite {
     depends_on: &[&JAVA, &C_CLIENT],
     fetch: secure_c::build,
     ..Prerequisite::packages("secure-c-client", &[])
 };
 /// The sources of other languages' bindings to the C library.
-pub static BINDINGS: Prerequisite = Prerequisite {
+pub(crate) static BINDINGS: Prerequisite = Prerequisite {
     depends_on: &[&C_CLIENT, &KAZOO, &NODE],
     fetch: capi::fetch_bindings,
     ..Prerequisite::packages("bindings", &[])
 };
-pub static HELM: Prerequisite = Prerequisite {
+pub(crate) static HELM: Prerequisite = Prerequisite {
     fetch: || fetch_tool("helm", "kubernetes-helm"),
     optional: Some(Optional {
         is_available: || has_tool("helm"),
@@ -192,7 +194,7 @@ pub static HELM: Prerequisite = Prerequisite {
     ..Prerequisite::packages("helm", &[])
 };
 /// Lints the hosted workflows and their scripts.
-pub static ACTIONLINT: Prerequisite = Prerequisite {
+pub(crate) static ACTIONLINT: Prerequisite = Prerequisite {
     fetch: || fetch_tool("actionlint", "actionlint"),
     optional: Some(Optional {
         is_available: || has_tool("actionlint"),
@@ -201,12 +203,12 @@ pub static ACTIONLINT: Prerequisite = Prerequisite {
     ..Prerequisite::packages("actionlint", &["shellcheck"])
 };
 /// The scripts of ZooKeeper 3.9.
-pub static ZOOKEEPER_39_SCRIPTS: Prerequisite = Prerequisite {
+pub(crate) static ZOOKEEPER_39_SCRIPTS: Prerequisite = Prerequisite {
     fetch: unpack_zookeeper_39_scripts,
     ..Prerequisite::packages("later-scripts", &[])
 };
-pub static EXT4: Prerequisite = Prerequisite::packages("ext4", &["e2fsprogs"]);
-pub static XFS: Prerequisite = Prerequisite {
+pub(crate) static EXT4: Prerequisite = Prerequisite::packages("ext4", &["e2fsprogs"]);
+pub(crate) static XFS: Prerequisite = Prerequisite {
     optional: Some(Optional {
         is_available: || {
             std::fs::read_to_string("/proc/filesystems").is_ok_and(|it| it.contains("xfs"))
@@ -215,7 +217,7 @@ pub static XFS: Prerequisite = Prerequisite {
     }),
     ..Prerequisite::packages("xfs", &["xfsprogs"])
 };
-pub static HUGE_PAGES: Prerequisite = Prerequisite {
+pub(crate) static HUGE_PAGES: Prerequisite = Prerequisite {
     optional: Some(Optional {
         is_available: || {
             let read = |path| std::fs::read_to_string(path).unwrap_or_default();
@@ -230,7 +232,7 @@ pub static HUGE_PAGES: Prerequisite = Prerequisite {
     ..Prerequisite::packages("huge-pages", &[])
 };
 /// Tests install the API server of Kubernetes, and an old glibc, with micromamba.
-pub static MICROMAMBA: Prerequisite = Prerequisite {
+pub(crate) static MICROMAMBA: Prerequisite = Prerequisite {
     optional: Some(Optional {
         is_available: || is_in_path("micromamba"),
         skip_reason: "micromamba is missing, so the tests with Kubernetes and glibc 2.17 are skipped",
@@ -238,7 +240,7 @@ pub static MICROMAMBA: Prerequisite = Prerequisite {
     ..Prerequisite::packages("micromamba", &[])
 };
 /// A host that can install and run [`KUBERNETES`].
-pub static CLUSTER_HOST: Prerequisite = Prerequisite {
+pub(crate) static CLUSTER_HOST: Prerequisite = Prerequisite {
     optional: Some(Optional {
         is_available: || {
             is_in_path("micromamba") && crate::real::kubernetes::Sandbox::check_host().is_ok()
@@ -248,17 +250,17 @@ pub static CLUSTER_HOST: Prerequisite = Prerequisite {
     ..Prerequisite::packages("cluster-host", &[])
 };
 /// A one-node cluster.
-pub static KUBERNETES: Prerequisite = Prerequisite {
+pub(crate) static KUBERNETES: Prerequisite = Prerequisite {
     depends_on: &[&GSSAPI, &KDC, &NETWORK, &TLS_TOOLS],
     fetch: crate::real::kubernetes::tools::fetch,
     ..Prerequisite::packages("kubernetes", &["busybox-static", "libseccomp2", "nftables"])
 };
-pub static KAFKA: Prerequisite = Prerequisite {
+pub(crate) static KAFKA: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
     fetch: || clients::fetch_jars("kafka", "kafka", &[]),
     ..Prerequisite::packages("kafka", &[])
 };
-pub static HBASE: Prerequisite = Prerequisite {
+pub(crate) static HBASE: Prerequisite = Prerequisite {
     depends_on: &[&JAVA],
     fetch: || {
         fetch_old_release("3.5.10")?;
@@ -269,7 +271,7 @@ pub static HBASE: Prerequisite = Prerequisite {
 };
 
 /// All that `cargo xtask test` needs.
-pub static FOR_CI: &[&Prerequisite] = &[
+pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &KILL,
     &COMPILERS,
     &NETWORK,
@@ -334,7 +336,7 @@ const LATER_DEBIAN: &str = "trixie";
 ///
 /// # Errors
 /// An unknown name, or the command that failed.
-pub fn run(names: &[String]) -> Result<(), String> {
+pub(crate) fn run(names: &[String]) -> Result<(), String> {
     if names.is_empty() {
         return install(FOR_CI);
     }
@@ -352,7 +354,7 @@ pub fn run(names: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// The command that failed, unless the prerequisite is optional.
-pub fn install(needs: &[&'static Prerequisite]) -> Result<(), String> {
+pub(crate) fn install(needs: &[&'static Prerequisite]) -> Result<(), String> {
     let needs = in_dependency_order(needs.iter().copied());
     install_packages(&needs.iter().flat_map(|need| need.packages).copied().collect::<Vec<_>>())?;
     for need in needs {
@@ -384,7 +386,7 @@ fn fetch_with_retries(
 }
 
 /// Returns each of these once, behind all that it builds on.
-pub fn in_dependency_order(
+pub(crate) fn in_dependency_order(
     needs: impl Iterator<Item = &'static Prerequisite>,
 ) -> Vec<&'static Prerequisite> {
     fn add(need: &'static Prerequisite, ordered: &mut Vec<&'static Prerequisite>) {
@@ -402,7 +404,7 @@ pub fn in_dependency_order(
 ///
 /// # Errors
 /// If apt is missing or fails.
-pub fn install_packages(packages: &[&str]) -> Result<(), String> {
+pub(crate) fn install_packages(packages: &[&str]) -> Result<(), String> {
     let is_replaced = |package: &str| {
         ALTERNATIVES.iter().any(|(replaced, program)| *replaced == package && is_in_path(program))
     };
@@ -548,7 +550,7 @@ fn is_installed(package: &str) -> bool {
     query.is_ok_and(|output| output.stdout.starts_with(b"install ok"))
 }
 
-pub fn is_in_path(program: &str) -> bool {
+pub(crate) fn is_in_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|directory| directory.join(program).is_file())
 }

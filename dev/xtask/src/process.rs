@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 ///
 /// # Errors
 /// It cannot be started.
-pub fn reexec_without_cargo_variables() -> Result<(), String> {
+pub(crate) fn reexec_without_cargo_variables() -> Result<(), String> {
     let variables = std::env::vars_os().map(|(name, _)| name);
     let variables: Vec<_> = variables
         .filter(|name| {
@@ -34,7 +34,7 @@ pub fn reexec_without_cargo_variables() -> Result<(), String> {
 ///
 /// # Errors
 /// If it cannot be started or fails.
-pub fn execute(command: &mut Command) -> Result<(), String> {
+pub(crate) fn execute(command: &mut Command) -> Result<(), String> {
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("{command:?} ended with {status}")),
@@ -46,7 +46,7 @@ pub fn execute(command: &mut Command) -> Result<(), String> {
 ///
 /// # Errors
 /// If it cannot be started or fails, with everything that it printed.
-pub fn output(command: &mut Command) -> Result<Vec<u8>, String> {
+pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>, String> {
     let output = command
         .stdin(Stdio::null())
         .stderr(Stdio::piped())
@@ -67,12 +67,12 @@ pub fn output(command: &mut Command) -> Result<Vec<u8>, String> {
 ///
 /// # Errors
 /// As [`output`].
-pub fn text(command: &mut Command) -> Result<String, String> {
+pub(crate) fn text(command: &mut Command) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&output(command)?).trim().to_owned())
 }
 
 /// Returns a command for the cargo that has started this program.
-pub fn cargo(root: &Path) -> Command {
+pub(crate) fn cargo(root: &Path) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(root);
     cargo

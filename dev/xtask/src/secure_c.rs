@@ -31,7 +31,7 @@ const DEFINITIONS: [&str; 11] = [
 ///
 /// # Errors
 /// The command that failed.
-pub fn build() -> Result<(), String> {
+pub(crate) fn build() -> Result<(), String> {
     let place =
         std::path::absolute(clients::target().join(PLACE)).map_err(|error| error.to_string())?;
     let library = place.join("libzookeeper_mt.so.2");

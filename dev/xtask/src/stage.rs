@@ -5,25 +5,25 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 /// A directory that is being filled. Missing parents of its files are created.
-pub struct StagingDir(pub PathBuf);
+pub(crate) struct StagingDir(pub PathBuf);
 
 impl StagingDir {
     /// Creates the directory, and removes what an earlier run has left in it.
-    pub fn empty(path: PathBuf) -> Result<Self, String> {
+    pub(crate) fn empty(path: PathBuf) -> Result<Self, String> {
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).map_err(path_error(&path))?;
         Ok(Self(path))
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
-    pub fn subdirectory(&self, name: &str) -> Self {
+    pub(crate) fn subdirectory(&self, name: &str) -> Self {
         Self(self.path(name))
     }
 
-    pub fn directory(&self, name: &str, mode: u32) -> Result<(), String> {
+    pub(crate) fn directory(&self, name: &str, mode: u32) -> Result<(), String> {
         let path = self.path(name);
         fs::create_dir_all(&path).map_err(path_error(&path))?;
         set_mode(&path, mode)
@@ -31,7 +31,7 @@ impl StagingDir {
 
     /// Lets `write` make a file under a temporary name, and renames it. A running server keeps the
     /// program that it has, and a reload never finds half of the new one.
-    pub fn make(
+    pub(crate) fn make(
         &self,
         name: &str,
         write: impl FnOnce(&Path) -> Result<(), String>,
@@ -48,14 +48,14 @@ impl StagingDir {
         made
     }
 
-    pub fn put(&self, name: &str, bytes: impl AsRef<[u8]>, mode: u32) -> Result<(), String> {
+    pub(crate) fn put(&self, name: &str, bytes: impl AsRef<[u8]>, mode: u32) -> Result<(), String> {
         self.make(name, |path| {
             fs::write(path, bytes).map_err(path_error(path))?;
             set_mode(path, mode)
         })
     }
 
-    pub fn copy(&self, from: &Path, name: &str, mode: u32) -> Result<(), String> {
+    pub(crate) fn copy(&self, from: &Path, name: &str, mode: u32) -> Result<(), String> {
         self.make(name, |path| {
             fs::copy(from, path)
                 .map_err(|error| format!("{} to {}: {error}", from.display(), path.display()))?;
@@ -64,40 +64,40 @@ impl StagingDir {
     }
 
     /// Writes a text, which is executable if it begins with `#!`.
-    pub fn text(&self, name: &str, text: &str) -> Result<(), String> {
+    pub(crate) fn text(&self, name: &str, text: &str) -> Result<(), String> {
         self.put(name, text, if text.starts_with("#!") { 0o755 } else { 0o644 })
     }
 
-    pub fn link(&self, to: impl AsRef<Path>, name: &str) -> Result<(), String> {
+    pub(crate) fn link(&self, to: impl AsRef<Path>, name: &str) -> Result<(), String> {
         self.make(name, |path| symlink(to, path).map_err(path_error(path)))
     }
 }
 
 /// Makes new directories readable for everybody, whatever the caller's umask is.
-pub fn reset_umask() {
+pub(crate) fn reset_umask() {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
 }
 
-pub fn set_mode(path: &Path, mode: u32) -> Result<(), String> {
+pub(crate) fn set_mode(path: &Path, mode: u32) -> Result<(), String> {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(path_error(path))
 }
 
 /// Adds a path to an error.
-pub fn path_error(path: &Path) -> impl Fn(std::io::Error) -> String {
+pub(crate) fn path_error(path: &Path) -> impl Fn(std::io::Error) -> String {
     move |error| format!("{}: {error}", path.display())
 }
 
-pub fn read(path: &Path) -> Result<String, String> {
+pub(crate) fn read(path: &Path) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&fs::read(path).map_err(path_error(path))?).into_owned())
 }
 
 /// Replaces the first text of each pair by the second.
-pub fn fill(template: &str, values: &[(&str, &str)]) -> String {
+pub(crate) fn fill(template: &str, values: &[(&str, &str)]) -> String {
     values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(name, value))
 }
 
 /// Lists the entries of a directory, sorted.
-pub fn names_in(directory: &Path) -> Result<Vec<String>, String> {
+pub(crate) fn names_in(directory: &Path) -> Result<Vec<String>, String> {
     let mut names = Vec::new();
     for entry in fs::read_dir(directory).map_err(path_error(directory))? {
         names
@@ -109,7 +109,7 @@ pub fn names_in(directory: &Path) -> Result<Vec<String>, String> {
 
 /// Lists all files and links below a directory, sorted and relative to it. Files and directories
 /// with one of the names in `except` are left out.
-pub fn files_below(directory: &Path, except: &[&str]) -> Result<Vec<String>, String> {
+pub(crate) fn files_below(directory: &Path, except: &[&str]) -> Result<Vec<String>, String> {
     let mut files = Vec::new();
     for name in names_in(directory)?.into_iter().filter(|name| !except.contains(&name.as_str())) {
         let path = directory.join(&name);

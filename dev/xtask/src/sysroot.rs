@@ -17,13 +17,13 @@ fn directory() -> PathBuf {
 
 /// Returns cargo's target directory for builds against the sysroot. The native build also links
 /// build scripts and macros against it, so a shared directory would be rebuilt at each switch.
-pub fn target_directory(arch: Arch) -> PathBuf {
+pub(crate) fn target_directory(arch: Arch) -> PathBuf {
     directory().join(arch.0)
 }
 
 /// Returns a C compiler that compiles and links against the sysroot. The first call installs the
 /// sysroot from conda-forge.
-pub fn compiler(arch: Arch) -> Result<PathBuf, String> {
+pub(crate) fn compiler(arch: Arch) -> Result<PathBuf, String> {
     let prefix = StagingDir(directory().join(format!("sysroot-{}", arch.0)));
     // The script is written last, so an interrupted installation is repeated.
     if !prefix.path("cc").exists() {
@@ -57,7 +57,7 @@ fn install(arch: Arch, prefix: &Path) -> Result<(), String> {
 
 /// Returns the content of `debian/shlibs.local`. Without it, dpkg-shlibdeps derives dependencies
 /// from this machine's packages, which demand glibc 2.34 for functions that moved in that version.
-pub fn debian_dependencies() -> String {
+pub(crate) fn debian_dependencies() -> String {
     let libraries = ["libc 6", "libm 6", "libdl 2", "libpthread 0", "librt 1", "libutil 1"];
     let loaders = ["ld-linux-x86-64 2", "ld-linux-aarch64 1"];
     let lines = libraries.iter().chain(&loaders).map(|name| format!("{name} libc6 (>= {GLIBC})\n"));
@@ -65,7 +65,7 @@ pub fn debian_dependencies() -> String {
 }
 
 /// Fails if a binary needs a newer glibc, as when `RUSTFLAGS` adds this machine's libraries.
-pub fn check(binary: &Path) -> Result<(), String> {
+pub(crate) fn check(binary: &Path) -> Result<(), String> {
     let mut readelf = Command::new("readelf");
     match too_new(&text(readelf.args(["--wide", "--version-info"]).arg(binary))?) {
         Some(version) => Err(format!(

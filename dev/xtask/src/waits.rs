@@ -10,7 +10,7 @@ use crate::process::{cargo, execute};
 
 /// # Errors
 /// If something cannot be installed or built, or a row is worse or not measured.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     if !arguments.iter().any(|argument| argument == "--list") {
         prerequisites::install(&[&COMPILERS, &JAVA, &NETWORK, &TLS_TOOLS])?;
         if std::env::var_os("OXKEEPER_BIN").is_none() {

@@ -9,14 +9,14 @@ use rcgen::{
 use std::net::IpAddr;
 use std::time::Duration;
 
-pub const SECONDS_PER_DAY: i64 = 86_400;
+pub(super) const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Certificates are backdated by this much, to tolerate clock skew.
 const BACKDATED_SECONDS: i64 = 3600;
 
 /// Why no certificate was made.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(super) enum Error {
     /// The CA key and certificate do not match, or come from another tool.
     #[error("they are not a matching pair created by `oxkeeper certs`")]
     Foreign,
@@ -29,7 +29,7 @@ pub enum Error {
 
 /// Whom a certificate is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(super) enum Role {
     /// A server, which is also a TLS client of other members.
     Member,
     Client,
@@ -37,7 +37,7 @@ pub enum Role {
 
 /// The holder of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateSubject {
+pub(super) struct CertificateSubject {
     pub role: Role,
     /// The common name: a member's host, or a client's name.
     pub name: String,
@@ -45,7 +45,7 @@ pub struct CertificateSubject {
     pub alt_names: Vec<String>,
 }
 
-pub struct CertificateAuthority {
+pub(super) struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     /// Its certificate.
     pub pem: String,
@@ -55,7 +55,7 @@ pub struct CertificateAuthority {
 
 impl CertificateAuthority {
     /// Creates a CA with a new key. Times are in seconds since 1970.
-    pub fn new(now: i64, not_after: i64) -> Result<Self, Error> {
+    pub(super) fn new(now: i64, not_after: i64) -> Result<Self, Error> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let params = with_validity(ca_params(&key), now, not_after);
         let pem = params.self_signed(&key)?.pem();
@@ -63,7 +63,7 @@ impl CertificateAuthority {
     }
 
     /// Loads a CA that [`Self::new`] created.
-    pub fn read(pem: String, key_pem: &str) -> Result<Self, Error> {
+    pub(super) fn read(pem: String, key_pem: &str) -> Result<Self, Error> {
         let key = KeyPair::from_pem(key_pem).map_err(|_| Error::Foreign)?;
         let store = oxkeeper_keystore::read(pem.as_bytes(), "", None);
         let store = store.map_err(|_| Error::Foreign)?;
@@ -74,12 +74,12 @@ impl CertificateAuthority {
         Ok(Self { issuer: Issuer::new(ca_params(&key), key), pem, not_after })
     }
 
-    pub fn key_pem(&self) -> String {
+    pub(super) fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
     /// Returns a new key followed by its certificate, which is the form of ZooKeeper's PEM stores.
-    pub fn issue(
+    pub(super) fn issue(
         &self,
         subject: &CertificateSubject,
         now: i64,

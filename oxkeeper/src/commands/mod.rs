@@ -159,7 +159,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
 ];
 
 /// Runs a subcommand, or prints the help. Returns `None` if the arguments begin with no subcommand.
-pub fn run(arguments: &[String]) -> Option<ExitCode> {
+pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
     let first = arguments.first()?.as_str();
     match first {
         "--help" | "-h" | "help" if arguments.len() == 1 => {
@@ -211,7 +211,7 @@ fn parse_and_run(command: Command, arguments: Vec<String>, action: Action) -> Ex
 
 /// Returns the arguments that were probably meant, if the first one is neither a subcommand nor a
 /// file: a similar subcommand, or `cli` before a command of the client.
-pub fn suggestion(arguments: &[String]) -> Option<String> {
+pub(crate) fn suggestion(arguments: &[String]) -> Option<String> {
     let may_be_command = |argument: &&String| {
         argument.chars().all(|c| c.is_ascii_alphabetic()) && !Path::new(argument).exists()
     };

@@ -12,7 +12,7 @@ const CLIENT_KEY_STORE: &str = "zookeeper.ssl.client.keyStore.";
 const TRUST_STORE: &str = "zookeeper.ssl.trustStore.";
 
 /// Returns the server's key store and trust store as client properties, in the form `name=value`.
-pub fn store_properties(partial_config: &PartialConfig) -> Vec<String> {
+pub(super) fn store_properties(partial_config: &PartialConfig) -> Vec<String> {
     let properties = || partial_config.properties.0.iter();
     let mut stores: Vec<String> = properties()
         .filter(|(name, _)| {
@@ -33,7 +33,7 @@ pub fn store_properties(partial_config: &PartialConfig) -> Vec<String> {
 
 /// Returns the arguments to insert after the name of a subcommand. Returns `None` if it connects to
 /// a plaintext port, or if the user has configured TLS in `arguments` or in the `environment`.
-pub fn options(
+pub(super) fn options(
     arguments: &[String],
     zoo_cfg: &Path,
     environment: &Properties,

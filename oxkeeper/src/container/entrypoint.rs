@@ -20,7 +20,7 @@ const USER: u32 = 1000;
 const EXIT_CANNOT_RUN: u8 = 127;
 
 /// Prepares the directories and runs the command.
-pub fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
+pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> Result<u8, Failure> {
     let default = ["zkServer.sh".to_owned(), "start-foreground".to_owned()];
     let arguments = if arguments.is_empty() { &default[..] } else { arguments };
     let value = |name: &str, default: &str| {

@@ -12,13 +12,13 @@ use oxkeeper_java_text::properties::escape_value;
 use std::path::Path;
 
 /// The name of the generated JAAS file.
-pub const JAAS_FILE: &str = "zoo_jaas.conf";
+pub(super) const JAAS_FILE: &str = "zoo_jaas.conf";
 
 /// The port for TLS in Bitnami's image.
 const TLS_PORT: &str = "3181";
 
 /// Every variable that is read here.
-pub const VARIABLES: &[&str] = &[
+pub(super) const VARIABLES: &[&str] = &[
     "ZOO_CLIENT_PASSWORD",
     "ZOO_CLIENT_USER",
     "ZOO_ENABLE_AUTH",
@@ -54,13 +54,13 @@ fn is_enabled(variable: Variable<'_>, name: &str) -> bool {
 }
 
 /// Returns whether clients must authenticate.
-pub fn requires_client_sasl(variable: Variable<'_>) -> bool {
+pub(super) fn requires_client_sasl(variable: Variable<'_>) -> bool {
     is_enabled(variable, "ZOO_ENABLE_AUTH")
 }
 
 /// Returns the options that require SASL. Bitnami's image instead sets an ACL on `/` at its first
 /// start.
-pub fn client_sasl_lines(variable: Variable<'_>) -> Vec<String> {
+pub(super) fn client_sasl_lines(variable: Variable<'_>) -> Vec<String> {
     let lines = [
         "authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
         "sessionRequireClientSASLAuth=true",
@@ -69,7 +69,7 @@ pub fn client_sasl_lines(variable: Variable<'_>) -> Vec<String> {
 }
 
 /// Returns the lines of zoo.cfg.
-pub fn zoo_cfg_lines(variable: Variable<'_>) -> Vec<String> {
+pub(super) fn zoo_cfg_lines(variable: Variable<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     if is_enabled(variable, "ZOO_TLS_CLIENT_ENABLE") {
         lines.push(format!(
@@ -119,7 +119,7 @@ fn stores(variable: Variable<'_>, prefix: &str, option: &str) -> Vec<String> {
 ///
 /// # Errors
 /// The file is unreadable or malformed.
-pub fn super_digest_option(
+pub(super) fn super_digest_option(
     zoo_cfg: &Path,
     variable: Variable<'_>,
 ) -> Result<Option<String>, Failure> {
@@ -141,7 +141,7 @@ pub fn super_digest_option(
 ///
 /// # Errors
 /// Users or passwords are missing, or cannot be represented in a JAAS file.
-pub fn jaas_content(variable: Variable<'_>) -> Result<Option<String>, Failure> {
+pub(super) fn jaas_content(variable: Variable<'_>) -> Result<Option<String>, Failure> {
     let mut text = String::new();
     if is_enabled(variable, "ZOO_ENABLE_AUTH") {
         text += &server_section(variable, "Server", ["ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"])?;

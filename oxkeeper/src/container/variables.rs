@@ -58,12 +58,12 @@ const OTHER_VARIABLES: &[&str] = &[
 /// Prefix of variables that set any option: `ZOO_CFG_ssl_crl` sets `ssl.crl`.
 const GENERIC_OPTION_PREFIX: &str = "ZOO_CFG_";
 
-pub fn is_yes(value: &str) -> bool {
+pub(super) fn is_yes(value: &str) -> bool {
     ["yes", "true", "1"].iter().any(|yes| value.eq_ignore_ascii_case(yes))
 }
 
 /// Returns the line of zoo.cfg for a variable such as `ZOO_CFG_ssl_crl`.
-pub fn generic_option_line(name: &str, value: &str) -> Option<String> {
+pub(super) fn generic_option_line(name: &str, value: &str) -> Option<String> {
     let option = name
         .strip_prefix(GENERIC_OPTION_PREFIX)
         .filter(|option| !option.is_empty() && name != "ZOO_CFG_EXTRA")?;
@@ -72,7 +72,7 @@ pub fn generic_option_line(name: &str, value: &str) -> Option<String> {
 
 /// Whether a variable looks like one for this image, or is one of Confluent's, and is not read.
 /// Kubernetes sets `ZOO_SERVICE_HOST`, `ZOO_PORT` and others for a service with the name `zoo`.
-pub fn is_unsupported(name: &str) -> bool {
+pub(super) fn is_unsupported(name: &str) -> bool {
     let is_known = |name: &str| {
         OTHER_VARIABLES.contains(&name)
             || security_settings::VARIABLES.contains(&name)
@@ -87,7 +87,7 @@ pub fn is_unsupported(name: &str) -> bool {
 }
 
 /// Returns a zoo.cfg made from the variables, and from further lines.
-pub fn generate_zoo_cfg(
+pub(super) fn generate_zoo_cfg(
     variable: Variable<'_>,
     extra_lines: impl Iterator<Item = String>,
 ) -> String {
@@ -164,14 +164,14 @@ fn servers(variable: Variable<'_>) -> Vec<(String, String)> {
 }
 
 /// Whether the variables say anything about the server id.
-pub fn specifies_my_id(variable: Variable<'_>) -> bool {
+pub(super) fn specifies_my_id(variable: Variable<'_>) -> bool {
     ["ZOO_MY_ID", "ZOO_SERVER_ID", "ZOO_SERVERS"].iter().any(|name| variable(name).is_some())
 }
 
 /// Returns the server id: from its variable, from the `server.N` line with this host name, or from
 /// the pod's ordinal (`zk-0` takes the first line). So all pods of a StatefulSet can share one
 /// environment. The default is 1, as in the official image.
-pub fn my_id(variable: Variable<'_>, host: &str) -> String {
+pub(super) fn my_id(variable: Variable<'_>, host: &str) -> String {
     if let Some(number) = variable("ZOO_MY_ID").or_else(|| variable("ZOO_SERVER_ID")) {
         return number;
     }
@@ -199,11 +199,11 @@ pub fn my_id(variable: Variable<'_>, host: &str) -> String {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Answers with the variables in a list.
-    pub fn fake_environment<'a>(
+    pub(crate) fn fake_environment<'a>(
         variables: &'a [(&'a str, &'a str)],
     ) -> impl Fn(&str) -> Option<String> + 'a {
         |wanted| {

@@ -13,7 +13,7 @@ use oxkeeper_driver::Properties;
 use std::path::Path;
 use std::process::ExitCode;
 
-pub fn run(arguments: &[String], variable: Variable<'_>) -> ExitCode {
+pub(super) fn run(arguments: &[String], variable: Variable<'_>) -> ExitCode {
     let file = named_file(arguments, variable);
     match arguments.first().map(String::as_str) {
         Some("start-foreground") => {

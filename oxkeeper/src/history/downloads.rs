@@ -18,7 +18,7 @@ use oxkeeper_store::names::VERSION_DIRECTORY;
 use std::path::{Path, PathBuf};
 
 /// The snapshots of `--from`.
-pub struct Downloads {
+pub(super) struct Downloads {
     /// Oldest first; never empty.
     files: Vec<Download>,
     /// Set if the zxid has fallen from one snapshot to a later one.
@@ -52,7 +52,7 @@ impl Verified {
 
 impl Downloads {
     /// Returns `None` if `--from` names anything else.
-    pub fn find(matches: &ArgMatches) -> Result<Option<Self>, Failure> {
+    pub(super) fn find(matches: &ArgMatches) -> Result<Option<Self>, Failure> {
         let Some(from) = matches.get_one::<PathBuf>("from") else { return Ok(None) };
         let entries = archive::list(from).unwrap_or_default();
         let has_server_files = || {
@@ -98,7 +98,7 @@ impl Downloads {
         Ok(Some(Self { files: files.collect(), warning: Exempt::read(from)?.warning(&entries) }))
     }
 
-    pub fn export(&self, matches: &ArgMatches, root: &str) -> Result<(), Failure> {
+    pub(super) fn export(&self, matches: &ArgMatches, root: &str) -> Result<(), Failure> {
         let before = self.bound(matches, "before")?;
         let file = self.select(self.bound(matches, "at")?, before)?;
         let display_path = file.path.display();

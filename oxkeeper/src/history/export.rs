@@ -10,7 +10,7 @@ use oxkeeper_history::{Data, Export, Kind};
 use std::io::Write as _;
 
 /// Writes the znodes to standard output, and a summary and the warnings to standard error.
-pub fn print(
+pub(super) fn print(
     matches: &ArgMatches,
     root: &str,
     exported_state: &Export,

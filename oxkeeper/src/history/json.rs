@@ -12,7 +12,7 @@ use oxkeeper_history::{
 use serde_json::{Value, json};
 use std::io::{self, Write};
 
-pub struct JsonLines<'a, W> {
+pub(super) struct JsonLines<'a, W> {
     pub out: W,
     pub local: &'a LocalZone,
     /// Whether changes have `before` and `difference`.
@@ -20,12 +20,12 @@ pub struct JsonLines<'a, W> {
 }
 
 /// Returns the line of an error, for standard error.
-pub fn error_line(message: &str) -> String {
+pub(super) fn error_line(message: &str) -> String {
     escape_controls(&json!({"type": "error", "message": message}).to_string())
 }
 
 /// Returns the line of a remark.
-pub fn remark(message: &str) -> String {
+pub(super) fn remark(message: &str) -> String {
     escape_controls(&json!({"type": "remark", "message": message}).to_string())
 }
 

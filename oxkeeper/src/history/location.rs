@@ -13,13 +13,13 @@ use oxkeeper_store::{Directories, RealDisk};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub struct Location {
+pub(super) struct Location {
     pub source: Source,
     directories: Directories,
 }
 
 impl Location {
-    pub fn find(matches: &ArgMatches) -> Result<Self, Failure> {
+    pub(super) fn find(matches: &ArgMatches) -> Result<Self, Failure> {
         let path = |name| matches.get_one::<PathBuf>(name);
         let directories = match (path("config"), path("from")) {
             (Some(config), _) => directories_of(config)?,
@@ -45,7 +45,7 @@ impl Location {
     }
 
     /// Converts an error from opening the directories.
-    pub fn explain_error(&self, error: &Error) -> Failure {
+    pub(super) fn explain_error(&self, error: &Error) -> Failure {
         match (error, &self.source.aside) {
             (Error::Empty(_), Some(label)) => no_such_label(label),
             _ => Failure::unexpected(os_error_text(error)),
@@ -53,7 +53,7 @@ impl Location {
     }
 
     /// Refuses a label that only a snapshot has, which a truncation has set aside.
-    pub fn check_label(&self, history: &History<'_>) -> Result<(), Failure> {
+    pub(super) fn check_label(&self, history: &History<'_>) -> Result<(), Failure> {
         match &self.source.aside {
             Some(label) if !history.aside_labels().any(|known| known == label) => {
                 Err(no_such_label(label))
@@ -63,7 +63,7 @@ impl Location {
     }
 
     /// Refuses a dataDir whose server has recorded other logs than those that were named.
-    pub fn check_logs(&self) -> Result<(), Failure> {
+    pub(super) fn check_logs(&self) -> Result<(), Failure> {
         let record = LogDirectory::new(&RealDisk::shared(), &self.directories);
         let mismatch = record.check().map_err(|e| Failure::of_file(&self.source.logs, &e))?;
         let has_logs = record.logs().is_ok_and(|logs| !logs.is_empty());
@@ -81,7 +81,7 @@ impl Location {
     }
 
     /// Returns where the history that is not in these files may be.
-    pub fn hints(&self, history: &History<'_>) -> Vec<String> {
+    pub(super) fn hints(&self, history: &History<'_>) -> Vec<String> {
         let mut hints = Vec::new();
         if !history.has_logs() && self.directories.data == self.directories.log {
             hints.push(format!(

@@ -35,7 +35,7 @@ trait Printer {
     fn end(&mut self, last: Option<TxnPosition>, events: u64) -> io::Result<()>;
 }
 
-pub fn run(matches: &ArgMatches) -> Result<u8, Failure> {
+pub(crate) fn run(matches: &ArgMatches) -> Result<u8, Failure> {
     execute(matches).map(|()| 0).map_err(|Failure { exit_code, message }| {
         let is_json = matches.get_flag("json") && !message.is_empty();
         Failure { exit_code, message: if is_json { json::error_line(&message) } else { message } }

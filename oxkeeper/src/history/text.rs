@@ -25,7 +25,7 @@ const SIZE: usize = 7;
 /// A session and its client, if that is known.
 type Who = (SessionId, Option<Arc<Client>>);
 
-pub struct Table<'a, W> {
+pub(super) struct Table<'a, W> {
     out: W,
     local: &'a LocalZone,
     shows_data: bool,
@@ -38,7 +38,12 @@ pub struct Table<'a, W> {
 }
 
 impl<'a, W: Write> Table<'a, W> {
-    pub fn new(out: W, local: &'a LocalZone, shows_data: bool, shows_differences: bool) -> Self {
+    pub(super) fn new(
+        out: W,
+        local: &'a LocalZone,
+        shows_data: bool,
+        shows_differences: bool,
+    ) -> Self {
         Self {
             out,
             local,
@@ -230,14 +235,14 @@ impl<W: Write> Printer for Table<'_, W> {
 }
 
 /// Reports where the retained history starts.
-pub fn describe_history_start(first: Option<TxnPosition>, local: &LocalZone) -> String {
+pub(super) fn describe_history_start(first: Option<TxnPosition>, local: &LocalZone) -> String {
     first.map_or("No history available: the logs contain no transactions.".to_owned(), |first| {
         format!("History starts at zxid {} ({}).", first.zxid, local.format_iso(first.time_ms))
     })
 }
 
 /// Returns what the operation column shows for an entry of the session log.
-pub fn event_name(activity: &SessionActivity) -> &'static str {
+pub(super) fn event_name(activity: &SessionActivity) -> &'static str {
     match activity {
         SessionActivity::Connected(_) => "connected",
         SessionActivity::Identified(_) => "identified",
@@ -308,7 +313,7 @@ fn acl_text(acl: &[AclEntry]) -> String {
 }
 
 /// Escapes whatever would end a line, or make a terminal do more than show the text.
-pub fn escape_line(text: &str) -> Cow<'_, str> {
+pub(super) fn escape_line(text: &str) -> Cow<'_, str> {
     escaped(text, false)
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One way in which two configurations differ.
 #[derive(Debug)]
-pub struct Difference {
+pub(super) struct Difference {
     pub text: String,
     /// The server that only one of them lists, and whether it is an observer.
     pub unlisted: Option<(Sid, bool)>,
@@ -19,7 +19,7 @@ impl From<String> for Difference {
 }
 
 /// Returns the differences between two lists of members.
-pub fn diff_members(local: &Config, remote: &Config) -> Vec<Difference> {
+pub(super) fn diff_members(local: &Config, remote: &Config) -> Vec<Difference> {
     let sids: BTreeSet<Sid> = local.members.keys().chain(remote.members.keys()).copied().collect();
     let mut found = Vec::new();
     for sid in sids {
@@ -47,7 +47,7 @@ pub fn diff_members(local: &Config, remote: &Config) -> Vec<Difference> {
 }
 
 /// Returns the differences between the line of member `sid` and what its `conf` says about itself.
-pub fn diff_server_line(
+pub(super) fn diff_server_line(
     local: &Config,
     sid: Sid,
     conf: &BTreeMap<String, String>,

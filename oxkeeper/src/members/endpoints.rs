@@ -10,14 +10,14 @@ use oxkeeper_zab::{Config, HostPort, Member, Sid};
 use std::time::Duration;
 
 /// A client port, and how to connect to it.
-pub struct Endpoint {
+pub(super) struct Endpoint {
     pub address: Address,
     pub security: Security,
 }
 
 impl Endpoint {
     /// Returns an endpoint with the TLS settings of this process.
-    pub fn new(address: Address) -> Self {
+    pub(super) fn new(address: Address) -> Self {
         Self { address, security: Security::of_process() }
     }
 
@@ -25,24 +25,24 @@ impl Endpoint {
     ///
     /// # Errors
     /// As [`query::send_command`].
-    pub fn send(&self, command: &str, timeout: Duration) -> Result<String, Failure> {
+    pub(super) fn send(&self, command: &str, timeout: Duration) -> Result<String, Failure> {
         query::send_command_with(&self.security, &self.address, command, timeout)
     }
 
     /// Returns the answer, unless the server is unreachable or its whitelist refuses the command.
-    pub fn try_send(&self, command: &str, timeout: Duration) -> Option<String> {
+    pub(super) fn try_send(&self, command: &str, timeout: Duration) -> Option<String> {
         self.send(command, timeout).ok().filter(|text| !text.contains("is not executed because"))
     }
 }
 
 /// Whether a line has a TLS port and no plaintext port.
-pub fn is_tls_only(member: &Member) -> bool {
+pub(super) fn is_tls_only(member: &Member) -> bool {
     member.client.is_none() && member.secure_client.is_some()
 }
 
 /// Returns the ports to try for a member, the most likely one first. `tls` has the settings for the
 /// TLS ports in `server.N` lines.
-pub fn find(
+pub(super) fn find(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
     sid: Sid,

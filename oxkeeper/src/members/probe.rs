@@ -15,12 +15,12 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// Limit for each request.
-pub const TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
 const SESSION_TIMEOUT_MS: i32 = 4000;
 
 /// The answers of one member.
 #[derive(Debug)]
-pub struct ServerInfo {
+pub(crate) struct ServerInfo {
     /// Its client address, and its name in the report.
     pub address: String,
     /// As [`parse_version`] returns it.
@@ -40,7 +40,7 @@ pub struct ServerInfo {
 
 /// Why a member has not answered.
 #[derive(Debug)]
-pub struct ProbeFailure {
+pub(crate) struct ProbeFailure {
     pub reason: String,
     /// Whether its election port is open.
     pub may_be_running: bool,
@@ -108,18 +108,18 @@ fn probe_failure(member: &MemberAddress, failure: &str) -> ProbeFailure {
 }
 
 /// Returns the version in the answer to `srvr`: Oxkeeper's in full, ZooKeeper's without the build.
-pub fn parse_version(srvr: &str) -> &str {
+pub(crate) fn parse_version(srvr: &str) -> &str {
     let srvr = Srvr(srvr);
     if srvr.is_oxkeeper() { srvr.version() } else { srvr.release() }.unwrap_or_default()
 }
 
 /// Returns the ZooKeeper build in the answer to `srvr`.
-pub fn parse_build(srvr: &str) -> Option<Build> {
+pub(crate) fn parse_build(srvr: &str) -> Option<Build> {
     Build::parse(Srvr(srvr).version()?)
 }
 
 /// Returns the lines of a server's `conf`, and its members or why they are not known.
-pub fn fetch_configuration(
+pub(crate) fn fetch_configuration(
     server: &Address,
     timeout: Duration,
 ) -> (BTreeMap<String, String>, Result<Config, String>) {
@@ -137,13 +137,13 @@ fn configuration_at(
 }
 
 /// Parses lines of the form `key<separator>value`, as in `conf` and `mntr`.
-pub fn pairs(text: &str, separator: char) -> BTreeMap<String, String> {
+pub(crate) fn pairs(text: &str, separator: char) -> BTreeMap<String, String> {
     let lines = text.lines().filter_map(|line| line.split_once(separator));
     lines.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 /// Parses the lines of `conf` or `/zookeeper/config` that describe members.
-pub fn parse_membership(text: &str) -> Result<Config, String> {
+pub(crate) fn parse_membership(text: &str) -> Result<Config, String> {
     if !text.lines().any(|line| line.starts_with("server.")) {
         return Err("it lists no members".to_owned());
     }

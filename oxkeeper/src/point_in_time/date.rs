@@ -48,7 +48,7 @@ struct Parts<'a> {
 }
 
 /// Returns whether digits are `YYYYMMDD`, optionally followed by hours, minutes and seconds.
-pub fn is_compact(digits: &str) -> bool {
+pub(super) fn is_compact(digits: &str) -> bool {
     matches!(digits.len(), 8 | 10 | 12 | 14)
         && ("1970".."2100").contains(&&digits[..4])
         && digits[..8].parse::<Date>().is_ok()
@@ -56,7 +56,7 @@ pub fn is_compact(digits: &str) -> bool {
 }
 
 /// Returns the milliseconds since 1970 of a text in lower case.
-pub fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
+pub(super) fn parse(text: &str, local: &LocalZone, now_ms: i64) -> Result<i64, Error> {
     let mut parts = Parts { has_txnlog_form: has_txnlog_form(text), ..Parts::default() };
     for word in text.split_whitespace().map(|word| word.trim_end_matches(',')) {
         parts.add(word).ok_or(Error::Time)?;

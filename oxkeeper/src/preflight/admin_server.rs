@@ -10,7 +10,7 @@ const WARNING: &str = "set admin.enableServer=false: ZooKeeper 3.10 disables the
                        instead";
 
 /// `replaced` is the running release. If it is unknown, `oxkeeper.compatibleWith` stands for it.
-pub fn warning(config: &ServerConfig, replaced: Option<Release>) -> Option<&'static str> {
+pub(super) fn warning(config: &ServerConfig, replaced: Option<Release>) -> Option<&'static str> {
     let is_off_by_default = match replaced {
         Some(release) => release >= Release(3, 10, 0),
         None => config.compatible_with >= Some(ZooKeeperVersion::V3_10),

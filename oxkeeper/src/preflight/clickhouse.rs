@@ -7,7 +7,7 @@ use oxkeeper_store::Directories;
 
 /// Returns a warning if the newest state, of snapshot and logs together, has such znodes. Files
 /// that cannot be read are left to the other checks.
-pub fn warning(data_dirs: &Directories) -> Option<String> {
+pub(super) fn warning(data_dirs: &Directories) -> Option<String> {
     let source = Source::new(data_dirs.snapshots(), data_dirs.logs());
     let history = History::open(&source, Budget::UNLIMITED).ok()?;
     let nodes = history.export("/keeper", Point::End).ok()?.nodes;

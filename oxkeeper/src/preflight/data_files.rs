@@ -15,7 +15,7 @@ use std::fs;
 use std::path::Path;
 
 /// Returns whether both directories are there and can be read.
-pub fn check_directories(
+pub(super) fn check_directories(
     report: &mut Report,
     data_dirs: &Directories,
     replaced: Option<&Process>,
@@ -76,7 +76,7 @@ fn check_directory(
 }
 
 /// Checks that the logs are those that belong to the data directory.
-pub fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_member: bool) {
+pub(super) fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_member: bool) {
     // Unreadable files are reported by the other checks.
     let Ok(Some(mismatch)) = LogDirectory::new(&RealDisk::shared(), data_dirs).check() else {
         return;
@@ -96,7 +96,11 @@ pub fn check_log_directory(report: &mut Report, data_dirs: &Directories, is_memb
 }
 
 /// Checks that transaction logs have a snapshot. `trusts_logs` is `snapshot.trust.empty`.
-pub fn check_first_snapshot(report: &mut Report, data_dirs: &Directories, trusts_logs: bool) {
+pub(super) fn check_first_snapshot(
+    report: &mut Report,
+    data_dirs: &Directories,
+    trusts_logs: bool,
+) {
     let list = |directory: &Path| RealDisk.list(directory).unwrap_or_default();
     let has_logs = list(&data_dirs.logs()).iter().any(|file| names::log_zxid(&file.name).is_some());
     let has_snapshots = list(&data_dirs.snapshots())
@@ -114,13 +118,13 @@ pub fn check_first_snapshot(report: &mut Report, data_dirs: &Directories, trusts
 }
 
 /// Returns whether a server has the files open. Its process may be invisible to this one.
-pub fn is_in_use(data_dirs: &Directories) -> bool {
+pub(super) fn is_in_use(data_dirs: &Directories) -> bool {
     let lock = data_dirs.snapshots().join(names::LOCK);
     let is_locked = lock.exists() && matches!(RealDisk.lock(&lock), Ok(None));
     is_locked || check_no_log_writer(data_dirs).is_err()
 }
 
-pub fn check_files(
+pub(super) fn check_files(
     report: &mut Report,
     data_dirs: &Directories,
     is_running: bool,

@@ -5,7 +5,7 @@ use oxkeeper_java_text::encoding;
 use roxmltree::{Document, Node, ParsingOptions};
 
 /// With this key, HBase logs the server in without a JAAS file. It is returned among the options.
-pub const KEYTAB: &str = "hbase.zookeeper.server.keytab.file";
+pub(super) const KEYTAB: &str = "hbase.zookeeper.server.keytab.file";
 const OPTION_PREFIX: &str = "hbase.zookeeper.property.";
 /// Hadoop's limit for one value.
 const MAX_SUBSTITUTIONS: usize = 20;
@@ -21,7 +21,7 @@ const DEFAULTS: [(&str, &str); 8] = [
     ("zookeeper.session.timeout", "90000"),
 ];
 
-pub struct Site {
+pub(super) struct Site {
     /// With the keys of zoo.cfg.
     pub options: Entries,
     /// What could not be interpreted.
@@ -32,7 +32,11 @@ pub struct Site {
 ///
 /// # Errors
 /// The file is not XML. The message quotes none of its content.
-pub fn parse(bytes: &[u8], properties: &Entries, environment: &Entries) -> Result<Site, String> {
+pub(super) fn parse(
+    bytes: &[u8],
+    properties: &Entries,
+    environment: &Entries,
+) -> Result<Site, String> {
     let text = encoding::decode(bytes);
     let parsing = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
     let document = Document::parse_with_options(&text, parsing)

@@ -45,7 +45,7 @@ struct Source {
 
 /// Returns a warning for each JVM feature that is lost. `definitions` are the `-D` flags of the
 /// command line, without `-D`.
-pub fn warnings(
+pub(super) fn warnings(
     zoo_cfg: &Path,
     definitions: &[String],
     running: Option<&RunningServer>,

@@ -4,11 +4,11 @@ use super::running::Entries;
 use oxkeeper_config::ServerConfig;
 
 /// In the order of the values in [`warnings`].
-pub const KEYS: [&str; 4] =
+pub(super) const KEYS: [&str; 4] =
     ["minSessionTimeout", "maxSessionTimeout", "maxClientCnxns", "maxCnxns"];
 
 /// Adds ZooKeeper's defaults for the limits that these options do not set.
-pub fn with_defaults(mut options: Entries) -> Entries {
+pub(super) fn with_defaults(mut options: Entries) -> Entries {
     let tick_ms = options.get("tickTime").map_or(Ok(3000), |text| text.parse::<u32>());
     for (key, ticks) in [("minSessionTimeout", 2), ("maxSessionTimeout", 20)] {
         if let Ok(tick_ms) = tick_ms
@@ -26,7 +26,7 @@ pub fn with_defaults(mut options: Entries) -> Entries {
 
 /// Returns a warning for each limit that is higher on one of these named servers. It names the
 /// last one with the highest value.
-pub fn warnings(config: &ServerConfig, servers: &[(String, Entries)]) -> Vec<String> {
+pub(super) fn warnings(config: &ServerConfig, servers: &[(String, Entries)]) -> Vec<String> {
     let clients = &config.clients;
     let own_values: [i64; 4] = [
         clients.min_session_timeout_ms.into(),

@@ -5,7 +5,7 @@ use oxkeeper_config::args::Request;
 use std::fs;
 use std::path::Path;
 
-pub fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
+pub(super) fn check(report: &Report, request: &Request, zoo_cfg: &Path) {
     for name in ["logback.xml", "log4j.properties"] {
         let file = zoo_cfg.with_file_name(name);
         let mut appenders = fs::read(&file)

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv6Addr, ToSocketAddrs as _};
 const ALL_ADDRESSES: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 
 /// Returns the ports of this configuration that only the replaced server keeps it from binding.
-pub fn released(config: &ServerConfig, listeners: &[Listener]) -> Vec<u16> {
+pub(super) fn released(config: &ServerConfig, listeners: &[Listener]) -> Vec<u16> {
     let wanted = listen_addresses(config);
     let is_in_the_way = |listener: &&Listener| {
         let bound = listener.address;

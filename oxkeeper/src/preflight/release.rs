@@ -6,11 +6,11 @@ use std::fmt;
 
 /// Major, minor and patch number. Older releases compare as less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Release(pub u32, pub u32, pub u32);
+pub(crate) struct Release(pub u32, pub u32, pub u32);
 
 impl Release {
     /// Parses a version such as `3.4.14` or a vendor's `3.5.5.7.1.6.0`. `None` for Oxkeeper's.
-    pub fn parse_zookeeper(version: &str) -> Option<Self> {
+    pub(crate) fn parse_zookeeper(version: &str) -> Option<Self> {
         if version.contains("-oxkeeper") {
             return None;
         }
@@ -19,17 +19,17 @@ impl Release {
     }
 
     /// Returns the value of `oxkeeper.compatibleWith` for this release, if there is one.
-    pub fn compatible_with_value(self) -> Option<ZooKeeperVersion> {
+    pub(crate) fn compatible_with_value(self) -> Option<ZooKeeperVersion> {
         ZooKeeperVersion::from_release(&self.to_string())
     }
 
     /// Whether its quorum protocol predates the one that Oxkeeper speaks.
-    pub fn is_too_old(self) -> bool {
+    pub(crate) fn is_too_old(self) -> bool {
         self < Self(3, 4, 0)
     }
 
     /// Returns a warning that continues the sentence "server.1 runs 3.9.3, ".
-    pub fn caveat(self) -> Option<&'static str> {
+    pub(crate) fn caveat(self) -> Option<&'static str> {
         match self {
             Self(3, 9, 3) => Some(
                 "which may drop committed transactions if it becomes leader after a sync \
@@ -56,7 +56,7 @@ impl fmt::Display for Release {
 
 /// A release with its vendor's patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Build {
+pub(crate) struct Build {
     /// The Apache release whose options and defaults it has.
     pub features: Release,
     pub release: Release,
@@ -64,7 +64,7 @@ pub struct Build {
 
 impl Build {
     /// Parses a full version such as `3.4.5-cdh6.3.2--1`. `None` for Oxkeeper's.
-    pub fn parse(version: &str) -> Option<Self> {
+    pub(crate) fn parse(version: &str) -> Option<Self> {
         let release = Release::parse_zookeeper(version)?;
         let cdh = version.split_once("-cdh").and_then(|(_, cdh)| Release::parse_zookeeper(cdh));
         // Cloudera has backported quorum SASL and the whitelist of four-letter commands.

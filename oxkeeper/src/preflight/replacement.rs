@@ -10,7 +10,7 @@ use std::path::Path;
 
 const NO_PROCESS: &str = "no server process with this zoo.cfg, dataDir or client port is visible";
 
-pub fn check(
+pub(super) fn check(
     report: &Report,
     config: &ServerConfig,
     running: Option<&RunningServer>,
@@ -146,7 +146,7 @@ fn report_gaps(report: &Report, running: &RunningServer, has_conf: bool) {
 }
 
 /// Merges the properties and the zoo.cfg entries that take effect, by the names of the options.
-pub fn settings(properties: &Entries, mut options: Entries) -> Entries {
+pub(super) fn settings(properties: &Entries, mut options: Entries) -> Entries {
     let scope = |name: &str| table::find(name).map(|row| row.scope);
     options.retain(|name, _| scope(name) != Some(Scope::BareProperty));
 

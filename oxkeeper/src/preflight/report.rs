@@ -6,29 +6,29 @@ use oxkeeper_server::preflight::Finding;
 
 /// The results of all checks.
 #[derive(Default)]
-pub struct Report {
+pub(crate) struct Report {
     /// The exit code of the first problem that keeps a server from starting.
     pub(super) code: u8,
 }
 
 impl Report {
-    pub fn ok(&self, message: &str) {
+    pub(crate) fn ok(&self, message: &str) {
         say!("ok       {message}");
     }
 
-    pub fn warn(&self, message: &str) {
+    pub(crate) fn warn(&self, message: &str) {
         // It may quote the command line of another user's process.
         say!("warning  {}", Escaped::new(message, Notation::Rust));
     }
 
-    pub fn fail(&mut self, code: u8, message: &str) {
+    pub(crate) fn fail(&mut self, code: u8, message: &str) {
         say!("PROBLEM  {message}");
         if self.code == 0 {
             self.code = code;
         }
     }
 
-    pub fn add(&mut self, findings: Vec<Finding>) {
+    pub(crate) fn add(&mut self, findings: Vec<Finding>) {
         for finding in findings {
             match finding {
                 Finding::Passed(message) => self.ok(&message),
@@ -39,6 +39,6 @@ impl Report {
     }
 }
 
-pub fn code_of(exit_code: i32) -> u8 {
+pub(super) fn code_of(exit_code: i32) -> u8 {
     u8::try_from(exit_code).unwrap_or(EXIT_UNEXPECTED_ERROR)
 }

@@ -17,7 +17,11 @@ use oxkeeper_config::{ServerConfig, ZooKeeperVersion};
 use std::path::Path;
 
 /// `running` is the release of the ZooKeeper server to be replaced, if there is one.
-pub fn warnings(request: &Request, config: &ServerConfig, running: Option<Release>) -> Vec<String> {
+pub(super) fn warnings(
+    request: &Request,
+    config: &ServerConfig,
+    running: Option<Release>,
+) -> Vec<String> {
     let Some(version) = config.compatible_with else { return Vec::new() };
 
     let definitions = request.definitions.iter();

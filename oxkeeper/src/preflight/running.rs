@@ -20,9 +20,9 @@ const MAX_FILE_BYTES: u64 = 16 << 20;
 const START_TIME_TOLERANCE: Duration = Duration::from_millis(1100);
 
 /// Values by name. They may be secrets.
-pub type Entries = BTreeMap<String, String>;
+pub(super) type Entries = BTreeMap<String, String>;
 
-pub struct RunningServer {
+pub(super) struct RunningServer {
     process: Process,
     /// Its JVM flags from all sources. Later ones take precedence.
     pub flags: Vec<String>,
@@ -56,7 +56,7 @@ impl fmt::Display for RunningServer {
 }
 
 impl RunningServer {
-    pub fn find(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) -> Option<Self> {
+    pub(super) fn find(processes: impl Iterator<Item = Process>, zoo_cfg: &Path) -> Option<Self> {
         let config = PartialConfig::read(zoo_cfg).ok();
         let servers = processes.filter_map(|process| Self::inspect(process, zoo_cfg));
         let matches =
@@ -66,26 +66,26 @@ impl RunningServer {
     }
 
     /// Returns its process, if that is certain to be stopped before the new server starts.
-    pub fn replaced_process(&self) -> Option<&Process> {
+    pub(super) fn replaced_process(&self) -> Option<&Process> {
         self.is_identified.then_some(&self.process)
     }
 
     /// Returns its `-D` properties.
-    pub fn properties(&self) -> Entries {
+    pub(super) fn properties(&self) -> Entries {
         let definitions = self.flags.iter().filter_map(|flag| flag.strip_prefix("-D"));
         let pairs = definitions.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 
     /// Returns whether a path of the server and one of this process lead to the same file.
-    pub fn is_same_file(&self, its_path: impl AsRef<Path>, own_path: &Path) -> bool {
+    pub(super) fn is_same_file(&self, its_path: impl AsRef<Path>, own_path: &Path) -> bool {
         let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
         let own = identity(own_path);
         own.is_some() && own == identity(&self.process.resolve(its_path.as_ref()))
     }
 
     /// Returns its configuration file if that was modified after its start.
-    pub fn modified_file(&self) -> Option<&Path> {
+    pub(super) fn modified_file(&self) -> Option<&Path> {
         let file = self.file.as_deref()?;
         let modified = fs::metadata(self.process.resolve(file)).ok()?.modified().ok()?;
         let latest_start = UNIX_EPOCH + self.process.start_time()? + START_TIME_TOLERANCE;
@@ -250,7 +250,7 @@ fn split_operands(arguments: Vec<String>) -> (Vec<String>, Vec<String>) {
     })
 }
 
-pub fn parse_zoo_cfg(bytes: &[u8]) -> Option<Entries> {
+pub(super) fn parse_zoo_cfg(bytes: &[u8]) -> Option<Entries> {
     let entries = properties::parse(bytes).ok()?.into_iter();
     Some(
         entries.map(|entry| (trim(&entry.key).to_owned(), trim(&entry.value).to_owned())).collect(),

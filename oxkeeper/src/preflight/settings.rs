@@ -87,7 +87,7 @@ const HOSTNAME_VERIFICATION: ChangedDefault = ChangedDefault {
 };
 
 /// Reports what this configuration needs beside, or in place of, this release.
-pub fn check(report: &mut Report, config: &ServerConfig, build: Build) {
+pub(crate) fn check(report: &mut Report, config: &ServerConfig, build: Build) {
     match missing_option(config, build.release) {
         Some(text) if config.ensemble.is_some() => report.fail(EXIT_UNEXPECTED_ERROR, &text),
         // Nothing has to follow a standalone server, so only a rollback depends on the option.
@@ -181,7 +181,7 @@ pub(super) mod tests {
     use super::*;
     use oxkeeper_config::args::Request;
 
-    pub fn load(lines: &str) -> ServerConfig {
+    pub(crate) fn load(lines: &str) -> ServerConfig {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("zoo.cfg");
         std::fs::write(directory.path().join("myid"), "1").unwrap();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The servers to ask, and why others may be missing.
 #[derive(Default)]
-pub struct Cluster {
+pub(super) struct Cluster {
     pub servers: Vec<String>,
     pub problems: Vec<String>,
 }
@@ -19,7 +19,7 @@ pub struct Cluster {
 type Found = (Option<i64>, Address);
 
 /// Asks each named server for its members.
-pub fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
+pub(super) fn discover(named: &[&str], timeout: Duration) -> Result<Cluster, Failure> {
     let mut cluster = Cluster::default();
     let mut seen: Vec<Found> = Vec::new();
     let id_at = |address: &Address| membership(address, timeout)?.0;

@@ -17,7 +17,7 @@ pub(super) struct Report {
 
 impl Report {
     /// Prints the JSON object, or the text below the servers' lines. Returns the exit code.
-    pub fn finish(&self, is_json: bool) -> u8 {
+    pub(super) fn finish(&self, is_json: bool) -> u8 {
         let is_ok = self.servers.iter().all(|(_, responses)| responses.is_ok())
             && self.conflicts.is_empty()
             && self.warnings.is_empty();

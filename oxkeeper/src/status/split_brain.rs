@@ -12,7 +12,7 @@ use std::net::IpAddr;
 
 /// Two servers that acknowledge writes independently of each other.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Conflict {
+pub(super) enum Conflict {
     /// `lister` has the standalone `server` as a member.
     Standalone { lister: String, server: String },
     /// `server` runs standalone on a member's data, and `other` does not report its members.
@@ -51,7 +51,7 @@ impl fmt::Display for Conflict {
 }
 
 /// Whether the roles alone show several leaders or standalone servers, with a member among them.
-pub fn is_suspected(views: &[ServerView]) -> bool {
+pub(super) fn is_suspected(views: &[ServerView]) -> bool {
     let count = |role: Role| views.iter().filter(|view| view.role == role).count();
     let leaders: BTreeSet<i64> = views.iter().filter_map(reported_leader).collect();
     (1..views.len()).contains(&count(Role::Standalone))
@@ -61,7 +61,10 @@ pub fn is_suspected(views: &[ServerView]) -> bool {
 }
 
 /// Returns the conflicts, at most one for each standalone server and each pair of leaders.
-pub fn conflicts(views: &[ServerView], resolve: &dyn Fn(&str) -> Vec<IpAddr>) -> Vec<Conflict> {
+pub(super) fn conflicts(
+    views: &[ServerView],
+    resolve: &dyn Fn(&str) -> Vec<IpAddr>,
+) -> Vec<Conflict> {
     // A ZooKeeper leader beside Oxkeeper followers is not suspect, yet it may not be their leader.
     let has_unnamed_leader = views.iter().any(|it| it.role == Role::Leader && it.id.is_none())
         && views.iter().any(|it| reported_leader(it).is_some());

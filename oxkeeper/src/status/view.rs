@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The role of a server, as far as a split brain is concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(super) enum Role {
     Standalone,
     Leader,
     /// A follower or an observer, with the id of its leader if it reports it.
@@ -24,7 +24,7 @@ pub enum Role {
 
 /// A `server.N` line.
 #[derive(Clone, Debug)]
-pub struct ServerLine {
+pub(super) struct ServerLine {
     pub host: String,
     pub quorum_port: u16,
     /// The line's plaintext address, or its TLS address if this process uses TLS.
@@ -37,7 +37,7 @@ pub struct ServerLine {
 
 /// One serving server.
 #[derive(Clone, Debug)]
-pub struct ServerView {
+pub(super) struct ServerView {
     /// Where it was queried.
     pub address: Address,
     pub role: Role,
@@ -54,7 +54,7 @@ pub struct ServerView {
 impl ServerView {
     /// Reads the answers to `srvr` and `hlth`. `None` if the server has no leader, since it then
     /// acknowledges no write.
-    pub fn new(address: &Address, srvr: &str, hlth: Option<&str>) -> Option<Self> {
+    pub(super) fn new(address: &Address, srvr: &str, hlth: Option<&str>) -> Option<Self> {
         let health: Health = hlth.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
         let (id, members) = members_in_health(&health);
         let mut findings = health.findings.iter();
@@ -79,7 +79,7 @@ impl ServerView {
     }
 
     /// Asks a ZooKeeper member for its id and its members.
-    pub fn query_members(&mut self, timeout: Duration) {
+    pub(super) fn query_members(&mut self, timeout: Duration) {
         if self.role == Role::Standalone || !self.members.is_empty() {
             return;
         }
@@ -89,23 +89,23 @@ impl ServerView {
     }
 
     /// Returns the address for messages.
-    pub fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         self.address.to_string()
     }
 }
 
 /// The id of a server and its members, as far as it reports them.
-pub type Membership = (Option<i64>, BTreeMap<i64, ServerLine>);
+pub(super) type Membership = (Option<i64>, BTreeMap<i64, ServerLine>);
 
 /// Reads the answer to `hlth`, which has the members even without a leader.
-pub fn members_in_health(health: &Health) -> Membership {
+pub(super) fn members_in_health(health: &Health) -> Membership {
     let listed = || health.members.iter();
     let id = listed().find(|it| it.is_self).map(|it| it.sid);
     (id, listed().filter_map(listed_in_health).collect())
 }
 
 /// Asks a server that does not answer `hlth`.
-pub fn query_members(server: &Address, timeout: Duration) -> Membership {
+pub(super) fn query_members(server: &Address, timeout: Duration) -> Membership {
     let (conf, config) = probe::fetch_configuration(server, timeout);
     let members = config.iter().flat_map(|config| &config.members);
     (
@@ -143,7 +143,7 @@ fn uses_plaintext() -> bool {
 
 /// Returns the addresses of a host. A network address of this machine also counts as 127.0.0.1, so
 /// that a server which is asked as `localhost` is recognised under its name.
-pub fn resolve(host: &str) -> Vec<IpAddr> {
+pub(super) fn resolve(host: &str) -> Vec<IpAddr> {
     let found = (host, 0).to_socket_addrs().into_iter().flatten();
     let mut addresses: Vec<IpAddr> = found.map(|address| address.ip().to_canonical()).collect();
     if addresses.iter().any(|ip| !ip.is_loopback() && !ip.is_unspecified() && is_local(*ip)) {

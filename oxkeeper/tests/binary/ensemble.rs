@@ -11,20 +11,20 @@ use oxkeeper_driver::{Acl, ZooKeeper};
 use oxkeeper_testkit::launcher::{self, MemberPorts, Process};
 use oxkeeper_testkit::{TIMEOUT, wait_for};
 
-pub struct Ensemble {
+pub(crate) struct Ensemble {
     pub directory: tempfile::TempDir,
     ports: Vec<MemberPorts>,
     running: BTreeMap<usize, Process>,
 }
 
 impl Ensemble {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let ports = MemberPorts::reserve(3).unwrap();
         Self { directory: tempfile::tempdir().unwrap(), ports, running: BTreeMap::new() }
     }
 
     /// Starts a server with `oxkeeper.autoReconfig`, whose zoo.cfg lists the first servers.
-    pub fn start(&mut self, id: usize, listed: usize, option: &str) {
+    pub(crate) fn start(&mut self, id: usize, listed: usize, option: &str) {
         let options = format!(
             "standaloneEnabled=false\noxkeeper.autoReconfig=true\n\
              oxkeeper.ensembleSizeFile=../size\n{option}"
@@ -33,7 +33,7 @@ impl Ensemble {
         self.spawn(id);
     }
 
-    pub fn configure(&self, id: usize, listed: usize, options: &str) {
+    pub(crate) fn configure(&self, id: usize, listed: usize, options: &str) {
         let text = format!(
             "dataDir=.\ntickTime=500\ninitLimit=40\nsyncLimit=20\nadmin.enableServer=false\n\
              4lw.commands.whitelist=*\n{options}\n{}",
@@ -44,7 +44,7 @@ impl Ensemble {
     }
 
     /// Starts a server on its files as they are.
-    pub fn spawn(&mut self, id: usize) {
+    pub(crate) fn spawn(&mut self, id: usize) {
         let home = self.home(id);
         let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
         command.arg("./zoo.cfg").current_dir(&home);
@@ -52,48 +52,48 @@ impl Ensemble {
     }
 
     /// Returns the directory with a server's zoo.cfg and data.
-    pub fn home(&self, id: usize) -> PathBuf {
+    pub(crate) fn home(&self, id: usize) -> PathBuf {
         self.directory.path().join(id.to_string())
     }
 
     /// Returns the `server.N` lines of the first servers.
-    pub fn server_lines(&self, count: usize) -> String {
+    pub(crate) fn server_lines(&self, count: usize) -> String {
         let lines = (1..=count).zip(&self.ports);
         lines
             .map(|(id, ports)| format!("{};{}\n", ports.server_line(id), ports.client_address()))
             .collect()
     }
 
-    pub fn kill_all(&mut self) {
+    pub(crate) fn kill_all(&mut self) {
         self.running.clear();
     }
 
-    pub fn restore(&self, arguments: &str) {
+    pub(crate) fn restore(&self, arguments: &str) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
         command.args(["restore", "--member", "--move-aside"]).args(arguments.split(' '));
         let output = command.current_dir(&self.directory).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
-    pub fn address(&self, id: usize) -> SocketAddr {
+    pub(crate) fn address(&self, id: usize) -> SocketAddr {
         self.ports[id - 1].client_address()
     }
 
     /// Waits until the response to a four-letter command contains a text. Returns what follows it.
-    pub fn expect(&self, id: usize, command: &str, text: &str) -> String {
+    pub(crate) fn expect(&self, id: usize, command: &str, text: &str) -> String {
         wait_for(format!("{text:?} in {command} of server {id}"), || {
             let response = launcher::four_letter(self.address(id), command.as_bytes()).ok()?;
             Some(response.split_once(text)?.1.to_owned())
         })
     }
 
-    pub fn connect(&self, id: usize) -> ZooKeeper {
+    pub(crate) fn connect(&self, id: usize) -> ZooKeeper {
         let client = ZooKeeper::connect(&self.address(id).to_string(), 10_000).unwrap();
         assert!(client.wait_connected(TIMEOUT).is_connected());
         client
     }
 
-    pub fn create(&self, id: usize, path: &str) {
+    pub(crate) fn create(&self, id: usize, path: &str) {
         self.connect(id).create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
     }
 }

@@ -34,7 +34,7 @@ const REBIND_PAUSE_MS: u64 = 1000;
 /// Names the plaintext port in the health check `port-unserved`.
 const PLAIN_PURPOSE: &str = "client";
 
-pub struct ClientPort {
+pub(crate) struct ClientPort {
     /// `None` if the server does not have this port, or while it rebinds the same port number.
     listener: Option<Listener>,
     limits: Arc<ConnectionLimits>,
@@ -47,7 +47,7 @@ pub struct ClientPort {
 }
 
 /// The result of one accept attempt.
-pub enum AcceptOutcome {
+pub(crate) enum AcceptOutcome {
     Connection(Accepted),
     /// A connection that was closed: a limit is reached, or its socket has failed.
     Refused,
@@ -61,7 +61,7 @@ struct Rebind {
 }
 
 /// Logs and counts a connection that a limit has rejected.
-pub fn record_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
+pub(crate) fn record_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
     match refusal {
         Refusal::PerAddress(count) => {
             warn!("Too many connections from /{} - max is {count}", peer.ip())
@@ -78,7 +78,7 @@ pub fn record_refusal(refusal: Refusal, peer: SocketAddr, recorder: &Recorder) {
 }
 
 /// Describes why a port of this server's `server.N` line cannot be bound.
-pub fn bind_failure(address: SocketAddr, error: &io::Error) -> SecurePortFailure {
+pub(crate) fn bind_failure(address: SocketAddr, error: &io::Error) -> SecurePortFailure {
     let remedy = match error.kind() {
         ErrorKind::AddrInUse => "; stop the process that listens on this port, or change the line",
         ErrorKind::AddrNotAvailable => "; use an address that is assigned to this machine",
@@ -90,13 +90,13 @@ pub fn bind_failure(address: SocketAddr, error: &io::Error) -> SecurePortFailure
 }
 
 /// Returns the limits for one port.
-pub fn connection_limits(config: &ServerConfig) -> Arc<ConnectionLimits> {
+pub(crate) fn connection_limits(config: &ServerConfig) -> Arc<ConnectionLimits> {
     let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
     ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize))
 }
 
 impl ClientPort {
-    pub fn new(listener: Option<Listener>, limits: Arc<ConnectionLimits>) -> Self {
+    pub(crate) fn new(listener: Option<Listener>, limits: Arc<ConnectionLimits>) -> Self {
         Self {
             listener,
             limits,
@@ -110,26 +110,30 @@ impl ClientPort {
     /// Creates the secure client port. As in ZooKeeper, a connection counts towards the configured
     /// limits only after its handshake, so idle connections cannot lock out other clients with the
     /// same IP address. One address may have at most `handshakes` in progress.
-    pub fn secure(listener: Option<Listener>, config: &ServerConfig, handshakes: usize) -> Self {
+    pub(crate) fn secure(
+        listener: Option<Listener>,
+        config: &ServerConfig,
+        handshakes: usize,
+    ) -> Self {
         Self {
             handshake_limits: Some(ConnectionLimits::new(handshakes, 0)),
             ..Self::new(listener, connection_limits(config))
         }
     }
 
-    pub fn listener(&self) -> Option<&Listener> {
+    pub(crate) fn listener(&self) -> Option<&Listener> {
         self.listener.as_ref()
     }
 
     /// Changes how many connections may wait for `accept`.
-    pub fn set_backlog(&self, backlog: i32) {
+    pub(crate) fn set_backlog(&self, backlog: i32) {
         if let Some(listener) = &self.listener {
             oxkeeper_net::set_backlog(listener, backlog);
         }
     }
 
     /// Registers the listener with the poll of its reactor.
-    pub fn register(&mut self, registry: &Registry, token: Token) {
+    pub(crate) fn register(&mut self, registry: &Registry, token: Token) {
         if let Some(listener) = &mut self.listener {
             listener
                 .register(registry, token, Interest::READABLE)
@@ -138,22 +142,22 @@ impl ClientPort {
     }
 
     /// Returns when [`Self::accept`] or [`Self::rebind_if_due`] has something to do.
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         earlier(self.accept_at_ms, self.pending_rebind.map(|pending| pending.at_ms))
     }
 
     /// Records that connections may be waiting from this time on.
-    pub fn schedule_accept(&mut self, at_ms: u64) {
+    pub(crate) fn schedule_accept(&mut self, at_ms: u64) {
         self.accept_at_ms = Some(at_ms);
     }
 
     /// Returns whether connections may be waiting, and clears that flag.
-    pub fn is_accept_due(&mut self, now_ms: u64) -> bool {
+    pub(crate) fn is_accept_due(&mut self, now_ms: u64) -> bool {
         self.accept_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
     }
 
     /// Accepts the next connection if the limits allow it.
-    pub fn accept(
+    pub(crate) fn accept(
         &mut self,
         services: &Services,
         recorder: &Recorder,
@@ -216,16 +220,16 @@ impl ClientPort {
     }
 
     /// Moves to another address in the next turn.
-    pub fn schedule_rebind(&mut self, address: SocketAddr, now_ms: u64) {
+    pub(crate) fn schedule_rebind(&mut self, address: SocketAddr, now_ms: u64) {
         self.pending_rebind = Some(Rebind { address, at_ms: now_ms });
     }
 
-    pub fn cancel_rebind(&mut self) {
+    pub(crate) fn cancel_rebind(&mut self) {
         self.pending_rebind = None;
     }
 
     /// Stops listening, until the next [`Self::schedule_rebind`].
-    pub fn close(&mut self, services: &Services) {
+    pub(crate) fn close(&mut self, services: &Services) {
         if let Some(address) = self.address() {
             info!("Closing the client port {address}: it was removed from the server.N line");
         }
@@ -242,7 +246,7 @@ impl ClientPort {
 
     /// Rebinds to the pending address. Unlike in ZooKeeper, the old port stays open until that
     /// succeeds, unless both have the same number.
-    pub fn rebind_if_due(
+    pub(crate) fn rebind_if_due(
         &mut self,
         registry: &Registry,
         token: Token,

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The phase of a connection. It only ever advances through these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// The first four bytes tell whether it is a four-letter command or a client.
     DetectingProtocol,
     /// Requests are read.
@@ -29,17 +29,17 @@ pub enum Phase {
 }
 
 impl Phase {
-    pub fn reads_requests(self) -> bool {
+    pub(crate) fn reads_requests(self) -> bool {
         matches!(self, Self::DetectingProtocol | Self::Requests)
     }
 
     /// Whether the connection is closed when its output has been sent.
-    pub fn is_closing(self) -> bool {
+    pub(crate) fn is_closing(self) -> bool {
         matches!(self, Self::Responding | Self::Closing | Self::Lingering)
     }
 
     /// The phase that follows when the connection has to be closed.
-    pub fn closing_phase(self) -> Self {
+    pub(crate) fn closing_phase(self) -> Self {
         match self {
             Self::DetectingProtocol | Self::Requests | Self::Handshake | Self::Closing => {
                 Self::Closing
@@ -52,7 +52,7 @@ impl Phase {
 
 /// The times that the deadline of a connection is computed from.
 #[derive(Clone, Copy)]
-pub struct ActivityTimes {
+pub(crate) struct ActivityTimes {
     pub start_ms: u64,
     /// When bytes were last received or sent. Watch events count only while it is not read.
     pub last_active_ms: u64,
@@ -60,7 +60,7 @@ pub struct ActivityTimes {
 
 /// The last kind of deadline that was scheduled for a connection. Each is scheduled once.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum DeadlineKind {
+pub(crate) enum DeadlineKind {
     /// For establishing a session. When it is due, the idle timeout takes its place.
     Initial,
     /// The idle timeout of a watcher, which may be due before the initial deadline.
@@ -69,7 +69,7 @@ pub enum DeadlineKind {
     Final,
 }
 
-pub struct Connection {
+pub(crate) struct Connection {
     pub stream: Stream,
     pub input: ReadBuffer,
     pub peer: SocketAddr,
@@ -98,7 +98,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(
+    pub(crate) fn new(
         Accepted { stream, peer, admission, .. }: Accepted,
         serial: u64,
         now_ms: u64,
@@ -124,13 +124,13 @@ impl Connection {
         }
     }
 
-    pub fn id(&self, slot: u32) -> ConnectionId {
+    pub(crate) fn id(&self, slot: u32) -> ConnectionId {
         ConnectionId { slot, serial: self.serial }
     }
 }
 
 /// A new connection on its way to its reactor.
-pub struct Accepted {
+pub(crate) struct Accepted {
     pub stream: Stream,
     pub peer: SocketAddr,
     pub admission: Admission,
@@ -142,13 +142,13 @@ pub struct Accepted {
 }
 
 /// Adds the size of a four-letter command's response to a shared total until it is dropped.
-pub struct UnsentResponse {
+pub(crate) struct UnsentResponse {
     total: Arc<AtomicUsize>,
     bytes: usize,
 }
 
 impl UnsentResponse {
-    pub fn new(total: &Arc<AtomicUsize>, bytes: usize) -> Self {
+    pub(crate) fn new(total: &Arc<AtomicUsize>, bytes: usize) -> Self {
         total.fetch_add(bytes, Ordering::Relaxed);
         Self { total: total.clone(), bytes }
     }

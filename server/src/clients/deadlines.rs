@@ -10,32 +10,32 @@ const PRECISION_MS: u64 = 100;
 
 /// A connection of a reactor. Slots are reused, serial numbers are not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConnectionId {
+pub(crate) struct ConnectionId {
     pub slot: u32,
     pub serial: u64,
 }
 
 /// One entry for each connection. Entries of closed connections stay until they are due.
 #[derive(Default)]
-pub struct Deadlines {
+pub(crate) struct Deadlines {
     by_time: BTreeMap<u64, Vec<ConnectionId>>,
     /// The earliest deadline, cached because every loop iteration needs it.
     next_ms: Option<u64>,
 }
 
 impl Deadlines {
-    pub fn add(&mut self, at_ms: u64, connection: ConnectionId) {
+    pub(crate) fn add(&mut self, at_ms: u64, connection: ConnectionId) {
         let at_ms = at_ms.div_ceil(PRECISION_MS) * PRECISION_MS;
         self.by_time.entry(at_ms).or_default().push(connection);
         self.next_ms = earlier(self.next_ms, Some(at_ms));
     }
 
-    pub fn next_ms(&self) -> Option<u64> {
+    pub(crate) fn next_ms(&self) -> Option<u64> {
         self.next_ms
     }
 
     /// Removes and returns the connections that are due.
-    pub fn take_due(&mut self, now_ms: u64) -> Vec<ConnectionId> {
+    pub(crate) fn take_due(&mut self, now_ms: u64) -> Vec<ConnectionId> {
         if self.next_ms.is_none_or(|at_ms| at_ms > now_ms) {
             return Vec::new();
         }
@@ -47,7 +47,7 @@ impl Deadlines {
 }
 
 /// Returns the earlier of two times that may be missing.
-pub fn earlier(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+pub(crate) fn earlier(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
         _ => one.or(other),

@@ -20,7 +20,7 @@ const MAX_WAIT_MS: u64 = 1000;
 const POLL_INTERVAL_MS: u64 = 10;
 
 /// The result of one accept attempt.
-pub enum Arrival {
+pub(super) enum Arrival {
     Connection(Stream, SocketAddr),
     /// A connection was closed for lack of descriptors.
     Refused,
@@ -29,7 +29,7 @@ pub enum Arrival {
 
 /// Accepts the connections of one client port.
 #[derive(Default)]
-pub struct FdReserve {
+pub(super) struct FdReserve {
     waiting: VecDeque<Unclassified>,
 }
 
@@ -47,7 +47,7 @@ impl FdReserve {
     ///
     /// # Errors
     /// See [`Listener::accept`].
-    pub fn accept(
+    pub(super) fn accept(
         &mut self,
         listener: &Listener,
         accepts_commands: bool,
@@ -80,7 +80,7 @@ impl FdReserve {
     }
 
     /// Returns when [`Self::accept`] has to be called again, even without a new connection.
-    pub fn next_poll_ms(&self, now_ms: u64) -> Option<u64> {
+    pub(super) fn next_poll_ms(&self, now_ms: u64) -> Option<u64> {
         (!self.waiting.is_empty()).then_some(now_ms + POLL_INTERVAL_MS)
     }
 

@@ -43,7 +43,7 @@ const NICENESS: i32 = 10;
 const STARTS_PER_TURN: usize = 4;
 
 /// A handle for submitting connections to the pool.
-pub struct Handshakes {
+pub(crate) struct Handshakes {
     /// One for each thread.
     queues: Vec<Arc<Queue<PendingHandshake>>>,
     next_queue: AtomicUsize,
@@ -73,7 +73,7 @@ impl Handshakes {
     ///
     /// # Errors
     /// A thread or its poll cannot be created.
-    pub fn start(
+    pub(crate) fn start(
         threads: &mut ThreadGroup,
         services: &Arc<Services>,
         tasks: &TaskQueues,
@@ -117,13 +117,13 @@ impl Handshakes {
     }
 
     /// Returns the limit on concurrent handshakes per IP address, which leaves capacity for others.
-    pub fn max_per_address(&self) -> usize {
+    pub(crate) fn max_per_address(&self) -> usize {
         (self.max_concurrent / 2).max(1)
     }
 
     /// Begins a handshake, unless there are too many. `received` are bytes that have been read
     /// already.
-    pub fn begin(&self, accepted: Accepted, received: Vec<u8>, recorder: &Recorder) {
+    pub(crate) fn begin(&self, accepted: Accepted, received: Vec<u8>, recorder: &Recorder) {
         let permit = HandshakePermit(self.in_progress.clone());
         let before = self.in_progress.fetch_add(1, Ordering::Relaxed);
         let peer = accepted.peer;
@@ -142,7 +142,7 @@ impl Handshakes {
     }
 
     /// Submits a connection from the secure port. Returns false if the accept queue was empty.
-    pub fn submit_accepted(&self, outcome: AcceptOutcome, recorder: &Recorder) -> bool {
+    pub(crate) fn submit_accepted(&self, outcome: AcceptOutcome, recorder: &Recorder) -> bool {
         match outcome {
             AcceptOutcome::Connection(accepted) => self.begin(accepted, Vec::new(), recorder),
             AcceptOutcome::Refused => {}

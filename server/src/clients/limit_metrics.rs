@@ -7,7 +7,7 @@ use oxkeeper_replica::limits::rates::Limit;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns the metric families. The per-rule families are omitted if there are no rules.
-pub fn families(limits: &Limits) -> Vec<Family> {
+pub(crate) fn families(limits: &Limits) -> Vec<Family> {
     let family = |name: &str, kind, help: &str, samples| Family {
         name: name.to_owned(),
         kind,

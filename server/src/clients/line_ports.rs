@@ -30,7 +30,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(3);
 ///
 /// # Errors
 /// The thread cannot be created.
-pub fn start(
+pub(crate) fn start(
     services: &Services,
     tasks: &TaskQueues,
     context: &Arc<ClientContext>,
@@ -52,7 +52,7 @@ pub fn start(
 
 /// Loads the certificates for the TLS port that this server's line has at startup, and returns the
 /// address to bind. Returns `None` if there is no such port.
-pub fn prepare_configured_port(
+pub(crate) fn prepare_configured_port(
     config: &ServerConfig,
     context: &ClientContext,
 ) -> Option<Result<SocketAddr, SecurePortFailure>> {
@@ -61,7 +61,7 @@ pub fn prepare_configured_port(
 }
 
 /// Returns the address of the TLS port in this server's line at startup, if its host resolves.
-pub fn configured_address(config: &ServerConfig) -> Option<SocketAddr> {
+pub(crate) fn configured_address(config: &ServerConfig) -> Option<SocketAddr> {
     resolve(config.security.secure_line_address.as_ref()?).ok()
 }
 

@@ -3,14 +3,14 @@
 //! Each [`reactor`] is an event loop that owns a share of the connections. Slow work runs in thread
 //! pools ([`handshakes`], [`sasl_pool`]), which return their results as [`tasks`].
 
-pub mod client_port;
-pub mod connection;
-pub mod deadlines;
+pub(crate) mod client_port;
+pub(crate) mod connection;
+pub(crate) mod deadlines;
 mod fd_reserve;
-pub mod handshakes;
-pub mod limit_metrics;
-pub mod line_ports;
-pub mod rate_limits;
-pub mod reactor;
-pub mod sasl_pool;
-pub mod tasks;
+pub(crate) mod handshakes;
+pub(crate) mod limit_metrics;
+pub(crate) mod line_ports;
+pub(crate) mod rate_limits;
+pub(crate) mod reactor;
+pub(crate) mod sasl_pool;
+pub(crate) mod tasks;

@@ -29,7 +29,10 @@ struct Report {
 ///
 /// # Errors
 /// A thread cannot be spawned.
-pub fn start(threads: &mut ThreadGroup, dispatcher: &Arc<Dispatcher>) -> Result<(), Failure> {
+pub(crate) fn start(
+    threads: &mut ThreadGroup,
+    dispatcher: &Arc<Dispatcher>,
+) -> Result<(), Failure> {
     let Some(path) = dispatcher.services.config.clients.rate_limits_file.clone() else {
         return Ok(());
     };

@@ -23,8 +23,8 @@ mod shutdown;
 mod size_limits;
 mod stopwatch;
 
-pub use event_loop::SharedReactor;
-pub use reloading::InheritedConnection;
+pub(crate) use event_loop::SharedReactor;
+pub(crate) use reloading::InheritedConnection;
 
 use crate::clients::client_port::{AcceptOutcome, ClientPort};
 use crate::clients::connection::{Accepted, Connection, Phase, UnsentResponse};
@@ -74,7 +74,7 @@ const MAX_LINGERING: usize = 256;
 
 /// The client ports. Only the first reactor has any.
 #[derive(Default)]
-pub struct Ports {
+pub(crate) struct Ports {
     pub plain: Option<ClientPort>,
     /// The TLS-only port.
     pub secure: Option<ClientPort>,
@@ -90,7 +90,7 @@ impl Ports {
 
 /// Handles to the threads that do slow work for the reactors.
 #[derive(Clone)]
-pub struct Workers {
+pub(crate) struct Workers {
     pub four_letter_commands: Sender<FourLetterRequest>,
     /// `None` if no port accepts TLS.
     pub handshakes: Option<Arc<Handshakes>>,
@@ -98,7 +98,7 @@ pub struct Workers {
     pub sasl_steps: Option<Sender<Step>>,
 }
 
-pub struct Reactor {
+pub(crate) struct Reactor {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
     queues: TaskQueues,
@@ -147,7 +147,7 @@ impl Reactor {
     ///
     /// # Errors
     /// There is no descriptor left for its poll.
-    pub fn open(
+    pub(crate) fn open(
         dispatcher: &Arc<Dispatcher>,
         queues: &TaskQueues,
         index: usize,

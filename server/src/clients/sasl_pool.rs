@@ -18,7 +18,7 @@ const THREADS: usize = 4;
 
 /// A SASL step and the reactor that gets its result. The queue is bounded because a connection has
 /// at most one step pending.
-pub struct Step {
+pub(crate) struct Step {
     pub reactor: usize,
     pub step: SaslStep,
 }
@@ -27,7 +27,7 @@ pub struct Step {
 ///
 /// # Errors
 /// A thread cannot be spawned.
-pub fn start(
+pub(crate) fn start(
     threads: &mut ThreadGroup,
     services: &Services,
     tasks: &TaskQueues,

@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 const MAX_TASKS: usize = 1 << 16;
 
 /// A task that another thread gives to a reactor.
-pub enum ReactorTask {
+pub(crate) enum ReactorTask {
     Serve(Accepted),
     /// For the first reactor, which has the listeners.
     ChangePort(PortChange),
@@ -36,14 +36,14 @@ pub enum ReactorTask {
 
 /// One of the two client ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PortKind {
+pub(crate) enum PortKind {
     Plain,
     Secure,
 }
 
 /// What a changed `server.N` line means for a client port.
 #[derive(Debug, PartialEq, Eq)]
-pub enum PortChange {
+pub(crate) enum PortChange {
     /// Opens the port, or moves it. Its connections stay.
     Move(PortKind, SocketAddr),
     /// Closes the port and its connections.
@@ -54,7 +54,7 @@ pub enum PortChange {
 
 /// The stages in which a reload pauses a reactor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReloadStep {
+pub(crate) enum ReloadStep {
     /// Stops accepting connections, and closes TLS connections when they are idle.
     StopAccepting,
     /// Also stops reading, except for SASL exchanges in progress.
@@ -65,7 +65,7 @@ pub enum ReloadStep {
 
 /// What a reload waits for.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct PendingWork {
+pub(crate) struct PendingWork {
     pub requests: bool,
     pub sasl_steps: bool,
     /// Four-letter commands, and the last output of other connections that are being closed.
@@ -77,7 +77,7 @@ pub struct PendingWork {
 }
 
 impl PendingWork {
-    pub fn merge(self, other: Self) -> Self {
+    pub(crate) fn merge(self, other: Self) -> Self {
         Self {
             requests: self.requests || other.requests,
             sasl_steps: self.sasl_steps || other.sasl_steps,
@@ -89,15 +89,15 @@ impl PendingWork {
 }
 
 /// The task queue of each reactor. A new task wakes its reactor.
-pub type TaskQueues = Arc<[Arc<Queue<ReactorTask>>]>;
+pub(crate) type TaskQueues = Arc<[Arc<Queue<ReactorTask>>]>;
 
-pub fn queues(reactors: &[ReactorHandle]) -> TaskQueues {
+pub(crate) fn queues(reactors: &[ReactorHandle]) -> TaskQueues {
     reactors.iter().map(|reactor| Queue::new(MAX_TASKS, reactor.wakeup.clone())).collect()
 }
 
 /// A four-letter command from a connection.
 #[derive(Clone, Debug)]
-pub struct FourLetterRequest {
+pub(crate) struct FourLetterRequest {
     pub reactor: usize,
     pub connection: ConnectionId,
     pub command: Command,

@@ -17,7 +17,11 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const MAX_UNRECORDED_BYTES: u64 = 256 << 10;
 
 /// Runs until the sender of `requests` is dropped. Each request starts a round at once.
-pub fn run(dispatcher: &Dispatcher, files: &SharedIntegrityChecker, requests: &Receiver<()>) {
+pub(crate) fn run(
+    dispatcher: &Dispatcher,
+    files: &SharedIntegrityChecker,
+    requests: &Receiver<()>,
+) {
     let durable_end = unpoisoned(dispatcher.services.store.lock()).durable_end();
     let writes = &dispatcher.services.health.disk_writes;
     let mut last = None;

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 const MAX_REPAIRS: usize = 3;
 
 #[derive(Clone, Copy)]
-pub enum CheckDepth {
+pub(crate) enum CheckDepth {
     /// Presence, identity and length.
     Quick,
     /// Checksums, too. This also brings the files into the page cache.
@@ -28,15 +28,15 @@ pub enum CheckDepth {
 }
 
 /// A reload holds this lock until the exec, so that no repair is in progress then.
-pub type SharedIntegrityChecker = Arc<Mutex<IntegrityChecker>>;
+pub(crate) type SharedIntegrityChecker = Arc<Mutex<IntegrityChecker>>;
 
-pub struct IntegrityChecker {
+pub(crate) struct IntegrityChecker {
     dispatcher: Arc<Dispatcher>,
     snapshots: SnapshotRequests,
 }
 
 impl IntegrityChecker {
-    pub fn shared(
+    pub(crate) fn shared(
         dispatcher: Arc<Dispatcher>,
         snapshots: SnapshotRequests,
     ) -> SharedIntegrityChecker {
@@ -47,7 +47,7 @@ impl IntegrityChecker {
     ///
     /// # Errors
     /// A restart might not recover the current state from the files.
-    pub fn check_and_repair(&self, depth: CheckDepth) -> io::Result<()> {
+    pub(crate) fn check_and_repair(&self, depth: CheckDepth) -> io::Result<()> {
         let services = &self.dispatcher.services;
         self.report_directories();
 
@@ -84,7 +84,7 @@ impl IntegrityChecker {
         Ok(())
     }
 
-    pub fn snapshots(&self) -> &SnapshotRequests {
+    pub(crate) fn snapshots(&self) -> &SnapshotRequests {
         &self.snapshots
     }
 
@@ -131,12 +131,12 @@ impl IntegrityChecker {
 }
 
 /// Runs the quick check. An inconclusive one finds nothing.
-pub fn find_corruption(dispatcher: &Dispatcher) -> Option<Corruption> {
+pub(crate) fn find_corruption(dispatcher: &Dispatcher) -> Option<Corruption> {
     unpoisoned(dispatcher.services.store.lock()).check().ok()?.into_iter().next()
 }
 
 /// Reports corruption in the log and in health.
-pub fn report(dispatcher: &Dispatcher, corruption: &Corruption) -> FileCorruption {
+pub(crate) fn report(dispatcher: &Dispatcher, corruption: &Corruption) -> FileCorruption {
     let health = &dispatcher.services.health;
     let earlier = health.file_corruption().filter(|it| it.repair != Repair::Done);
     let since_ms = earlier.as_ref().map_or(clock::now_ms(), |earlier| earlier.since_ms);
@@ -151,7 +151,7 @@ pub fn report(dispatcher: &Dispatcher, corruption: &Corruption) -> FileCorruptio
 }
 
 /// Saves the tree before an exit with missing or corrupt files. Returns the text to log.
-pub fn write_rescue_snapshot(dispatcher: &Dispatcher) -> String {
+pub(crate) fn write_rescue_snapshot(dispatcher: &Dispatcher) -> String {
     let config = &dispatcher.services.config;
     let mut store = unpoisoned(dispatcher.services.store.lock());
     let mut tree = dispatcher.tree_for_writing();

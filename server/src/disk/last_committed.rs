@@ -10,7 +10,7 @@ use oxkeeper_monitor::health::DiskWrite;
 use oxkeeper_proto::Milestone;
 
 /// Writes a record if it differs from the last one. Returns the record that is on the disk now.
-pub fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milestone> {
+pub(crate) fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milestone> {
     let services = &dispatcher.services;
     record_utf8_epoch(dispatcher);
 

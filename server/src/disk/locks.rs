@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 
 /// The real disk, which also remembers the files of its locks.
-pub struct LockingDisk {
+pub(crate) struct LockingDisk {
     disk: DiskRef,
     /// Weak, so that dropping the store releases its locks.
     locks: Mutex<Vec<Weak<File>>>,
@@ -22,13 +22,13 @@ pub struct LockingDisk {
 
 impl LockingDisk {
     /// `inherited` are locked already. The caller keeps them until the store is open.
-    pub fn new(inherited: &[Arc<File>]) -> Arc<Self> {
+    pub(crate) fn new(inherited: &[Arc<File>]) -> Arc<Self> {
         let locks = Mutex::new(inherited.iter().map(Arc::downgrade).collect());
         Arc::new(Self { disk: RealDisk::shared(), locks })
     }
 
     /// Returns the files whose locks are held.
-    pub fn held_locks(&self) -> Vec<Arc<File>> {
+    pub(crate) fn held_locks(&self) -> Vec<Arc<File>> {
         unpoisoned(self.locks.lock()).iter().filter_map(Weak::upgrade).collect()
     }
 

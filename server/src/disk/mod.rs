@@ -2,18 +2,18 @@
 //! recovery and restore. File formats and crash-safe ordering belong to `oxkeeper-store` and
 //! `oxkeeper-ledger`.
 
-pub mod data_file_monitor;
-pub mod integrity;
-pub mod last_committed;
-pub mod locks;
+pub(crate) mod data_file_monitor;
+pub(crate) mod integrity;
+pub(crate) mod last_committed;
+pub(crate) mod locks;
 mod pacing;
-pub mod purge;
-pub mod recovery;
+pub(crate) mod purge;
+pub(crate) mod recovery;
 mod rejoin;
 mod repair;
-pub mod restore;
-pub mod session_log;
-pub mod snapshots;
-pub mod streaming;
-pub mod transaction_writer;
+pub(crate) mod restore;
+pub(crate) mod session_log;
+pub(crate) mod snapshots;
+pub(crate) mod streaming;
+pub(crate) mod transaction_writer;
 mod write_probe;

@@ -11,7 +11,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 
 /// Paces one job.
-pub struct Pacer<'a> {
+pub(super) struct Pacer<'a> {
     dispatcher: &'a Dispatcher,
     last_zxid: Zxid,
     /// Writes are expected until then.
@@ -21,7 +21,7 @@ pub struct Pacer<'a> {
 }
 
 impl<'a> Pacer<'a> {
-    pub fn new(dispatcher: &'a Dispatcher) -> Self {
+    pub(super) fn new(dispatcher: &'a Dispatcher) -> Self {
         let tree = dispatcher.tree();
         let now = Instant::now();
         let busy_until = if tree.session_count() > 0 { now + QUIET_PERIOD } else { now };
@@ -29,7 +29,7 @@ impl<'a> Pacer<'a> {
     }
 
     /// Returns the pace for the next piece of work.
-    pub fn pace(&mut self) -> Pace {
+    pub(super) fn pace(&mut self) -> Pace {
         let zxid = self.dispatcher.tree().last_zxid();
         let now = Instant::now();
         if std::mem::replace(&mut self.last_zxid, zxid) != zxid {
@@ -44,7 +44,7 @@ impl<'a> Pacer<'a> {
     }
 
     /// If clients are writing, sleeps for a percentage of the time since the last pause.
-    pub fn pause(&mut self, percent: u32) -> Pace {
+    pub(super) fn pause(&mut self, percent: u32) -> Pace {
         let pace = self.pace();
         if pace == Pace::Background {
             std::thread::sleep((self.resumed.elapsed() * percent / 100).min(MAX_PAUSE));

@@ -20,7 +20,7 @@ const PAUSE_PERCENT: u32 = 200;
 const LOCK_GAP: Duration = Duration::from_micros(100);
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub fn purge(dispatcher: &Dispatcher) {
+pub(crate) fn purge(dispatcher: &Dispatcher) {
     info!("Purge task started.");
     if let Err(error) = verify_and_remove(dispatcher) {
         warn!("Failed to purge old snapshots and transaction logs: {error}");

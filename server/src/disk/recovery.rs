@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-pub struct Recovered {
+pub(crate) struct Recovered {
     pub store: Store,
     pub tree: Tree,
     /// The zxid of the newest snapshot.
@@ -45,7 +45,7 @@ pub struct Recovered {
 ///
 /// # Errors
 /// As [`recover`].
-pub fn recover_after_restore(
+pub(crate) fn recover_after_restore(
     config: &ServerConfig,
     metrics: &Metrics,
     now: Now,
@@ -70,7 +70,11 @@ pub fn recover_after_restore(
 ///
 /// # Errors
 /// The files cannot be read, are corrupt, or belong to a running server.
-pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Recovered, Failure> {
+pub(crate) fn recover(
+    config: &ServerConfig,
+    metrics: &Metrics,
+    now: Now,
+) -> Result<Recovered, Failure> {
     check_no_log_writer(&config.directories())?;
     recover_after_reload(config, metrics, now, &[], None, &LogHandoff::default())
 }
@@ -80,7 +84,7 @@ pub fn recover(config: &ServerConfig, metrics: &Metrics, now: Now) -> Result<Rec
 ///
 /// # Errors
 /// As [`recover`].
-pub fn recover_after_reload(
+pub(crate) fn recover_after_reload(
     config: &ServerConfig,
     metrics: &Metrics,
     now: Now,

@@ -13,7 +13,7 @@ const BATCH_BYTES: u64 = 4 << 20;
 ///
 /// Serving, elections and read-only mode all wait for a barrier behind that step. A reload, a
 /// repair and a shutdown wait for the writer itself.
-pub fn release_tree(dispatcher: &Dispatcher) {
+pub(super) fn release_tree(dispatcher: &Dispatcher) {
     debug_assert!(!dispatcher.services.status.get().is_serving());
     let placeholder = dispatcher.tree().placeholder();
     let old = std::mem::replace(&mut *dispatcher.tree_for_writing(), placeholder);
@@ -24,7 +24,7 @@ pub fn release_tree(dispatcher: &Dispatcher) {
 }
 
 /// Reports a barrier to the core, which may apply a batch of a DIFF in response.
-pub fn complete_barrier(dispatcher: &Dispatcher, now: Now, step: u64) {
+pub(super) fn complete_barrier(dispatcher: &Dispatcher, now: Now, step: u64) {
     let before = dispatcher.tree().last_zxid();
     dispatcher.handle(now, [Input::Done { step }]);
 

@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// The files are still missing or corrupt.
-pub fn run(
+pub(super) fn run(
     dispatcher: &Dispatcher,
     snapshots: &SnapshotRequests,
     log: Option<&mut TxnLog>,

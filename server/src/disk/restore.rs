@@ -25,14 +25,14 @@ use std::time::{Duration, Instant};
 /// Bytes that are received between two checks whether the server is stopping.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Interval of these checks while nothing is received.
-pub const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An upload without progress fails after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A complete and checked snapshot in a temporary file, which the next start deletes if it is not
 /// installed.
 #[derive(Debug)]
-pub struct StagedSnapshot {
+pub(crate) struct StagedSnapshot {
     path: PathBuf,
     compression: Compression,
     /// The last transaction that it contains.
@@ -40,23 +40,23 @@ pub struct StagedSnapshot {
 }
 
 /// Asks the main thread to stop the server and install a staged snapshot.
-pub struct RestoreRequest {
+pub(crate) struct RestoreRequest {
     staged: Mutex<Option<StagedSnapshot>>,
     signals: Handle,
 }
 
 impl RestoreRequest {
     /// The main thread waits on `signals`, so closing that handle stops the server.
-    pub fn new(signals: Handle) -> Self {
+    pub(crate) fn new(signals: Handle) -> Self {
         Self { staged: Mutex::default(), signals }
     }
 
-    pub fn submit(&self, staged: StagedSnapshot) {
+    pub(crate) fn submit(&self, staged: StagedSnapshot) {
         *unpoisoned(self.staged.lock()) = Some(staged);
         self.signals.close();
     }
 
-    pub fn take(&self) -> Option<StagedSnapshot> {
+    pub(crate) fn take(&self) -> Option<StagedSnapshot> {
         unpoisoned(self.staged.lock()).take()
     }
 }
@@ -65,7 +65,7 @@ impl RestoreRequest {
 ///
 /// # Errors
 /// The snapshot is invalid, the upload timed out, the server is stopping, or the disk failed.
-pub fn stage(services: &Services, from: &mut dyn Read) -> io::Result<StagedSnapshot> {
+pub(crate) fn stage(services: &Services, from: &mut dyn Read) -> io::Result<StagedSnapshot> {
     // The restart that installs the snapshot opens the configured paths.
     services.data.check_not_moved()?;
 
@@ -159,7 +159,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
 ///
 /// # Errors
 /// Those of the disk.
-pub fn install(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::Result<()> {
+pub(crate) fn install(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::Result<()> {
     let directory = dispatcher.services.config.snap_dir();
     let zxid = staged.zxid.max(dispatcher.tree().last_zxid());
     let name = names::snapshot_name(zxid, staged.compression);

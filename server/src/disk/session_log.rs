@@ -23,7 +23,7 @@ use std::time::{Duration, UNIX_EPOCH};
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Converts connection events into session records.
-pub struct SessionRecorder(pub Arc<Queue>);
+pub(crate) struct SessionRecorder(pub Arc<Queue>);
 
 impl SessionListener for SessionRecorder {
     fn on_event(
@@ -58,7 +58,7 @@ impl SessionListener for SessionRecorder {
 /// Returns the time after which no connection of the previous process can have made a transaction
 /// in its logs. Call it before anything is written to them. Later transactions of the same sessions
 /// have come through other servers.
-pub fn last_logged_ms(directory: &Path) -> Option<i64> {
+pub(crate) fn last_logged_ms(directory: &Path) -> Option<i64> {
     /// The kernel stamps files with a clock that lags by up to a tick.
     const TICK_MS: i64 = 10;
     let logs = std::fs::read_dir(directory).ok()?.flatten();
@@ -68,7 +68,7 @@ pub fn last_logged_ms(directory: &Path) -> Option<i64> {
 }
 
 /// Writes entries until the queue is closed.
-pub fn run(dispatcher: &Dispatcher) {
+pub(crate) fn run(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
     // Beside the logs, so that the same permissions guard both.
     let directory = services.config.log_dir();

@@ -36,10 +36,10 @@ const RETRY_PAUSE_FACTOR: u64 = 10;
 const RETRY_LOG_SPACE_BYTES: u64 = 4 << 20;
 
 /// The zxid and the path of a snapshot.
-pub type WrittenSnapshot = (Zxid, PathBuf);
+pub(crate) type WrittenSnapshot = (Zxid, PathBuf);
 
 /// A snapshot to be written.
-pub struct Job {
+pub(crate) struct Job {
     view: View,
     zxid: Zxid,
     digest: u64,
@@ -72,14 +72,14 @@ struct SnapshotState {
 
 /// A handle for requesting snapshots. The thread exits when the last handle is dropped.
 #[derive(Clone)]
-pub struct SnapshotRequests {
+pub(crate) struct SnapshotRequests {
     jobs: SyncSender<Job>,
     state: Arc<SnapshotState>,
 }
 
 /// Whether a snapshot was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartOutcome {
+pub(crate) enum StartOutcome {
     Started,
     /// Another one is being written.
     Busy,
@@ -87,7 +87,7 @@ pub enum StartOutcome {
 
 impl SnapshotRequests {
     /// Starts a snapshot in the background, unless one is running.
-    pub fn begin(&self, dispatcher: &Dispatcher) -> StartOutcome {
+    pub(crate) fn begin(&self, dispatcher: &Dispatcher) -> StartOutcome {
         if self.state.is_running.swap(true, Ordering::SeqCst) {
             return StartOutcome::Busy;
         }
@@ -99,7 +99,7 @@ impl SnapshotRequests {
 
     /// Starts a snapshot that the server can do without, and that fails rather than take the last
     /// `log_space_bytes` from the log. Returns false if one is running or there is no quorum.
-    pub fn begin_optional(&self, dispatcher: &Dispatcher, log_space_bytes: u64) -> bool {
+    pub(crate) fn begin_optional(&self, dispatcher: &Dispatcher, log_space_bytes: u64) -> bool {
         if self.state.is_running.swap(true, Ordering::SeqCst) {
             return false;
         }
@@ -119,24 +119,24 @@ impl SnapshotRequests {
 
     /// Retries a failed snapshot. The next regular one, which would clear the warning, may be days
     /// away.
-    pub fn retry_failed(&self, dispatcher: &Dispatcher) {
+    pub(crate) fn retry_failed(&self, dispatcher: &Dispatcher) {
         let has_failed = dispatcher.services.health.disk_writes.is_failing(DiskWrite::Snapshot);
         if has_failed && clock::now_ms() >= self.state.retry_at_ms.load(Ordering::SeqCst) {
             self.begin_optional(dispatcher, RETRY_LOG_SPACE_BYTES);
         }
     }
 
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.state.is_running.load(Ordering::SeqCst)
     }
 
     /// Reduces the throttling of the running snapshot.
-    pub fn raise_urgency(&self) {
+    pub(crate) fn raise_urgency(&self) {
         self.state.urgency.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Cancels the running snapshot and waits until it has stopped.
-    pub fn cancel(&self) {
+    pub(crate) fn cancel(&self) {
         self.state.is_cancelled.store(true, Ordering::SeqCst);
         while self.state.is_running.load(Ordering::SeqCst) {
             std::thread::sleep(Duration::from_millis(1));
@@ -148,7 +148,7 @@ impl SnapshotRequests {
     ///
     /// # Errors
     /// The server is not serving, another snapshot takes too long, or the disk has failed.
-    pub fn take(&self, dispatcher: &Dispatcher) -> io::Result<WrittenSnapshot> {
+    pub(crate) fn take(&self, dispatcher: &Dispatcher) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
         self.write(dispatcher, |_| dispatcher.services.status.get().is_serving())
     }
@@ -157,7 +157,11 @@ impl SnapshotRequests {
     ///
     /// # Errors
     /// The tree is not at `committed`, another snapshot takes too long, or the disk has failed.
-    pub fn take_at(&self, dispatcher: &Dispatcher, committed: Zxid) -> io::Result<WrittenSnapshot> {
+    pub(crate) fn take_at(
+        &self,
+        dispatcher: &Dispatcher,
+        committed: Zxid,
+    ) -> io::Result<WrittenSnapshot> {
         self.wait_for_turn(&dispatcher.services)?;
         self.write(dispatcher, |zxid| zxid == committed)
     }
@@ -207,20 +211,20 @@ impl SnapshotRequests {
 }
 
 /// The state of the snapshot thread.
-pub struct SnapshotThread {
+pub(crate) struct SnapshotThread {
     jobs: Receiver<Job>,
     state: Arc<SnapshotState>,
 }
 
 impl SnapshotThread {
-    pub fn new() -> (SnapshotRequests, Self) {
+    pub(crate) fn new() -> (SnapshotRequests, Self) {
         let (sender, jobs) = sync_channel(1);
         let state = Arc::new(SnapshotState::default());
         (SnapshotRequests { jobs: sender, state: state.clone() }, Self { jobs, state })
     }
 
     /// Runs until all [`SnapshotRequests`] have been dropped.
-    pub fn run(self, dispatcher: &Dispatcher) {
+    pub(crate) fn run(self, dispatcher: &Dispatcher) {
         let recorder = dispatcher.services.metrics.recorder();
         while let Ok(job) = self.jobs.recv() {
             self.execute(dispatcher, &recorder, job);

@@ -29,7 +29,7 @@ impl SharedTree for Dispatcher {
 ///
 /// # Errors
 /// The tree lags, or may hold transactions that are not committed.
-pub fn begin(
+pub(crate) fn begin(
     dispatcher: &Arc<Dispatcher>,
     through: Zxid,
     wait: WaitForCapacity,

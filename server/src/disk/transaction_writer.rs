@@ -10,7 +10,7 @@ mod rollback;
 mod snapshot_schedule;
 mod waiting;
 
-pub use pausing::PausedWriter;
+pub(crate) use pausing::PausedWriter;
 
 use self::snapshot_schedule::SnapshotSchedule;
 use self::waiting::{AppendOutcome, Stopped};
@@ -66,7 +66,7 @@ fn observe_waits(recorder: &Batch<'_>, summary: Summary, entries: &[LogEntry], n
 }
 
 /// The state of the transaction log thread.
-pub struct TransactionWriter {
+pub(crate) struct TransactionWriter {
     pub dispatcher: Arc<Dispatcher>,
     pub ledger: Ledger,
     pub wakeup: Arc<Wakeup>,
@@ -82,7 +82,7 @@ pub struct TransactionWriter {
 
 impl TransactionWriter {
     /// Runs until the server stops and all queued transactions are durable and applied.
-    pub fn run(mut self) {
+    pub(crate) fn run(mut self) {
         if self.process_queue().is_err() {
             warn!(
                 "Shutting down while the disk is not writable: queued transactions are not logged"
@@ -287,7 +287,7 @@ impl TransactionWriter {
 }
 
 /// Preallocates log space by writing zeros, until the sender is dropped. Runs on its own thread.
-pub fn preallocate(jobs: Receiver<ZeroAhead>) {
+pub(crate) fn preallocate(jobs: Receiver<ZeroAhead>) {
     // On a full disk each write asks for space again.
     let mut has_warned = false;
     for job in jobs {

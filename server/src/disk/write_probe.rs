@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 /// Returns the first error, with its directory.
-pub fn run(services: &Services) -> io::Result<()> {
+pub(super) fn run(services: &Services) -> io::Result<()> {
     for parent in BTreeSet::from([&services.config.data_dir, &services.config.data_log_dir]) {
         let directory = parent.join(names::VERSION_DIRECTORY);
         probe(&*services.data, &directory)

@@ -45,7 +45,7 @@ use std::sync::{
 use std::thread::Thread;
 
 /// Sets of reactors are stored as `u64` bit masks.
-pub const MAX_REACTORS: usize = 64;
+pub(crate) const MAX_REACTORS: usize = 64;
 /// A learner stops reading from the leader while more than this waits for its disk.
 const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
 /// Replies of one batch that the applying thread sends for all sleeping reactors together. More
@@ -54,9 +54,9 @@ const MAX_DIRECT_REPLIES: u32 = 4;
 /// Work per acquisition of the core or tree lock, in znodes.
 const SLICE: usize = SliceLimits::DEFAULT.slice;
 
-pub type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
+pub(crate) type CoreGuard<'a> = Timed<MutexGuard<'a, RecordedCore>>;
 
-pub struct Dispatcher {
+pub(crate) struct Dispatcher {
     pub services: Arc<Services>,
     pub reactors: Vec<ReactorHandle>,
     /// The transaction writer's queue, bounded by the per-connection limits on outstanding
@@ -101,7 +101,7 @@ struct Unapplied {
 }
 
 /// The core and its metrics recorder, which share one lock.
-pub struct RecordedCore {
+pub(crate) struct RecordedCore {
     core: Core,
     preparation: PreparationRecorder,
     /// A reusable buffer for the log writer's work; empty between batches.
@@ -124,19 +124,19 @@ impl DerefMut for RecordedCore {
 
 /// A lazily acquired read lock on the tree for one reactor turn. All reactors contend for the
 /// lock's cache line, so a turn locks only once unless a writer is waiting.
-pub struct LazyTreeGuard<'a> {
+pub(crate) struct LazyTreeGuard<'a> {
     dispatcher: &'a Dispatcher,
     guard: Option<TreeGuard<RwLockReadGuard<'a, Tree>>>,
 }
 
 impl<'a> LazyTreeGuard<'a> {
-    pub fn new(dispatcher: &'a Dispatcher) -> Self {
+    pub(crate) fn new(dispatcher: &'a Dispatcher) -> Self {
         Self { dispatcher, guard: None }
     }
 
     /// Returns the tree. Calls `on_lock` first if the lock had to be acquired, since the tree may
     /// have changed.
-    pub fn get(&mut self, on_lock: impl FnOnce(&Tree)) -> &Tree {
+    pub(crate) fn get(&mut self, on_lock: impl FnOnce(&Tree)) -> &Tree {
         let dispatcher = self.dispatcher;
         self.guard.get_or_insert_with(|| {
             let tree = dispatcher.tree();
@@ -146,12 +146,12 @@ impl<'a> LazyTreeGuard<'a> {
     }
 
     /// Unlocks the tree. Call this before anything that may take long, such as logging.
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         self.guard = None;
     }
 
     /// Unlocks the tree if a thread waits to change it.
-    pub fn yield_to_writers(&mut self) {
+    pub(crate) fn yield_to_writers(&mut self) {
         if self.guard.is_some() && self.dispatcher.waiting_writers.load(Ordering::Relaxed) > 0 {
             self.release();
         }
@@ -159,7 +159,7 @@ impl<'a> LazyTreeGuard<'a> {
 }
 
 impl Dispatcher {
-    pub fn new(
+    pub(crate) fn new(
         services: Arc<Services>,
         reactors: Vec<ReactorHandle>,
         log: Arc<Queue<LogWork>>,
@@ -209,7 +209,7 @@ impl Dispatcher {
     }
 
     #[track_caller]
-    pub fn core(&self) -> CoreGuard<'_> {
+    pub(crate) fn core(&self) -> CoreGuard<'_> {
         assert_tree_not_locked();
         let core = self.core.try_lock().ok().unwrap_or_else(|| self.wait_for_core());
         Timed::new(Lock::Core, core)
@@ -232,14 +232,14 @@ impl Dispatcher {
     }
 
     #[track_caller]
-    pub fn tree(&self) -> TreeGuard<RwLockReadGuard<'_, Tree>> {
+    pub(crate) fn tree(&self) -> TreeGuard<RwLockReadGuard<'_, Tree>> {
         assert_tree_not_locked();
         let wait = || unpoisoned(self.waiters.wait(|| self.tree.read()));
         TreeGuard::new(self.tree.try_read().ok().unwrap_or_else(wait))
     }
 
     #[track_caller]
-    pub fn tree_for_writing(&self) -> TreeGuard<RwLockWriteGuard<'_, Tree>> {
+    pub(crate) fn tree_for_writing(&self) -> TreeGuard<RwLockWriteGuard<'_, Tree>> {
         assert_tree_not_locked();
         self.waiting_writers.fetch_add(1, Ordering::Relaxed);
         let tree = unpoisoned(self.waiters.wait(|| self.tree.write()));
@@ -260,19 +260,19 @@ impl Dispatcher {
 
     /// Yields to threads that are waiting for the core or the tree. Call it between slices of work,
     /// with no lock held.
-    pub fn yield_to_waiters(&self) {
+    pub(crate) fn yield_to_waiters(&self) {
         assert_tree_not_locked();
         self.waiters.yield_to_waiters();
     }
 
     /// Registers the current thread to be unparked when the core has deferred work. It must then
     /// send [`Input::Tick`].
-    pub fn register_tick_thread(&self) {
+    pub(crate) fn register_tick_thread(&self) {
         let _ = self.tick_thread.set(std::thread::current());
     }
 
     /// Releases the spare capacity that a burst of writes has left in the queues.
-    pub fn shrink_queues(&self) {
+    pub(crate) fn shrink_queues(&self) {
         self.core().shrink(&self.tree());
         self.lock_commits().commits.shrink();
     }
@@ -281,18 +281,18 @@ impl Dispatcher {
     ///
     /// # Panics
     /// On a standalone server, whose core never sends to another server.
-    pub fn links(&self) -> &Arc<Links> {
+    pub(crate) fn links(&self) -> &Arc<Links> {
         self.links.as_ref().expect("only the core of a member has outputs for links")
     }
 
     /// Whether this server orders writes, as a leader or a standalone server.
-    pub fn orders_writes(&self) -> bool {
+    pub(crate) fn orders_writes(&self) -> bool {
         self.core().peer().role() == Role::Leading
     }
 
     /// Passes inputs to the core and executes its outputs, a slice at a time. `now` is when the
     /// inputs were read.
-    pub fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
+    pub(crate) fn handle(&self, now: Now, inputs: impl IntoIterator<Item = Input>) {
         let mut inputs = inputs.into_iter();
         while self.handle_slice(now, &mut inputs) {
             self.yield_to_waiters();
@@ -401,7 +401,7 @@ impl Dispatcher {
 
     /// Returns whether commits wait to be applied. While the caller holds the core and the tree,
     /// that does not change.
-    pub fn has_unapplied(&self) -> bool {
+    pub(crate) fn has_unapplied(&self) -> bool {
         !self.lock_commits().commits.is_empty()
     }
 
@@ -426,7 +426,7 @@ impl Dispatcher {
 
     /// Withdraws all queued transactions from this zxid on, because they cannot be logged. The core
     /// lock keeps new ones out meanwhile.
-    pub fn reject_unlogged_from(&self, from: Zxid) {
+    pub(crate) fn reject_unlogged_from(&self, from: Zxid) {
         debug_assert!(
             self.links.is_none(),
             "full-disk-withdraws: other servers may already have these proposals"
@@ -444,7 +444,7 @@ impl Dispatcher {
         self.handle(now, []);
     }
 
-    pub fn wake_reactors(&self) {
+    pub(crate) fn wake_reactors(&self) {
         for reactor in &self.reactors {
             reactor.wakeup.wake();
         }
@@ -461,7 +461,7 @@ impl Dispatcher {
 
     /// Publishes the core's new service level. Returns the level for clients, which is none on a
     /// leader with `leaderServes=no`.
-    pub fn change_service(&self, service: Service, role: Role, now_ms: u64) -> Service {
+    pub(crate) fn change_service(&self, service: Service, role: Role, now_ms: u64) -> Service {
         if matches!(service, Service::Full { .. } | Service::ReadOnly) {
             self.services.begin_service(now_ms);
         }
@@ -504,7 +504,7 @@ impl Dispatcher {
     }
 
     /// Fills in `/zookeeper/config` in a freshly loaded tree.
-    pub fn prepare_tree(&self, tree: &mut Tree) {
+    pub(crate) fn prepare_tree(&self, tree: &mut Tree) {
         let active = self.core().peer().config().clone();
         prepare_tree(&self.services.config, &active, tree, self.services.now());
         self.count_config_node();
@@ -522,7 +522,7 @@ impl Dispatcher {
     }
 
     /// Describes the state for a thread dump, without waiting for a lock.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let core = match self.core.try_lock() {
             Ok(core) => {
                 format!("{:?}, {} outstanding requests", core.peer().role(), core.in_flight())
@@ -571,7 +571,7 @@ impl Host for Dispatcher {
 
 /// Fills in `/zookeeper/config` in a freshly loaded tree. Without `reconfigEnabled`, it shows this
 /// server's own configuration file.
-pub fn prepare_tree(config: &ServerConfig, active: &Config, tree: &mut Tree, now: Now) {
+pub(crate) fn prepare_tree(config: &ServerConfig, active: &Config, tree: &mut Tree, now: Now) {
     let Some(ensemble) = &config.ensemble else { return };
     if config.reconfig_enabled {
         let is_edited = ensemble.is_edited && active.version == ensemble.config.version;

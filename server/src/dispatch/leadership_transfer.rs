@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The role requested for this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequestedRole {
+pub(crate) enum RequestedRole {
     /// Become the leader.
     Lead,
     /// Give up the leadership.
@@ -27,7 +27,7 @@ pub enum RequestedRole {
 
 /// Requests a leadership transfer unless this server already has that role. Returns false if none
 /// is possible, for example because the other servers run ZooKeeper.
-pub fn request(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
+pub(crate) fn request(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
     let to = {
         let core = dispatcher.core();
         let peer = core.peer();
@@ -55,14 +55,14 @@ pub fn request(dispatcher: &Dispatcher, requested: RequestedRole) -> bool {
 }
 
 /// Sets whether this server is about to stop or reload, so that no leader names it as successor.
-pub fn set_stopping(dispatcher: &Dispatcher, is_stopping: bool) {
+pub(crate) fn set_stopping(dispatcher: &Dispatcher, is_stopping: bool) {
     if dispatcher.links.is_some() {
         dispatcher.handle(dispatcher.services.now(), [Input::Stopping(is_stopping)]);
     }
 }
 
 /// Drains the client connections, then transfers the leadership if this server has it.
-pub fn before_stop(dispatcher: &Dispatcher) {
+pub(crate) fn before_stop(dispatcher: &Dispatcher) {
     set_stopping(dispatcher, true);
     dispatcher.services.start_draining();
     dispatcher.wake_reactors();

@@ -14,7 +14,7 @@ const MAX_BLOCKED_BYTES: usize = 32 << 20;
 const MAX_UNWRITTEN_BYTES: usize = 512 << 20;
 
 /// Makes this server give up the leadership if too much waits for its log.
-pub fn resign_if_behind(dispatcher: &Dispatcher) {
+pub(crate) fn resign_if_behind(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
     let is_blocked = services.log_gate.is_blocked();
     let bytes = dispatcher.unwritten_bytes.load(Ordering::Relaxed);

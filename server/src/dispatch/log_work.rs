@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 
 /// Work for the transaction writer, which keeps its order.
-pub enum LogWork {
+pub(crate) enum LogWork {
     Append(LogEntry),
     /// A disk operation for a role change, such as saving an epoch or truncating the log.
     Step(DiskStep),
@@ -23,14 +23,14 @@ pub enum LogWork {
 }
 
 impl LogWork {
-    pub fn entry(&self) -> Option<&LogEntry> {
+    pub(crate) fn entry(&self) -> Option<&LogEntry> {
         if let Self::Append(entry) = self { Some(entry) } else { None }
     }
 }
 
 /// Keeps the writer from appending to a lost log. Unlike [`LogWork`], it overtakes the queue.
 #[derive(Default)]
-pub struct LogGate {
+pub(crate) struct LogGate {
     must_roll: AtomicBool,
     is_held: AtomicBool,
     is_waiting: AtomicBool,
@@ -38,39 +38,39 @@ pub struct LogGate {
 
 impl LogGate {
     /// Makes the next batch begin a new log.
-    pub fn request_roll(&self) {
+    pub(crate) fn request_roll(&self) {
         self.must_roll.store(true, Ordering::SeqCst);
     }
 
-    pub fn must_roll(&self) -> bool {
+    pub(crate) fn must_roll(&self) -> bool {
         self.must_roll.load(Ordering::SeqCst)
     }
 
-    pub fn mark_rolled(&self) {
+    pub(crate) fn mark_rolled(&self) {
         self.must_roll.store(false, Ordering::SeqCst);
     }
 
     /// While the gate is held, the writer behaves as on a full disk.
-    pub fn set_held(&self, is_held: bool) {
+    pub(crate) fn set_held(&self, is_held: bool) {
         self.is_held.store(is_held, Ordering::SeqCst);
     }
 
-    pub fn is_held(&self) -> bool {
+    pub(crate) fn is_held(&self) -> bool {
         self.is_held.load(Ordering::SeqCst)
     }
 
-    pub fn set_waiting(&self, is_waiting: bool) {
+    pub(crate) fn set_waiting(&self, is_waiting: bool) {
         self.is_waiting.store(is_waiting, Ordering::SeqCst);
     }
 
     /// Whether the writer cannot write, for any reason.
-    pub fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.is_held() || self.is_waiting.load(Ordering::SeqCst)
     }
 }
 
 /// The writer's side of the channels that control a pause.
-pub struct Pause {
+pub(crate) struct Pause {
     pub paused: Sender<LogFlush>,
     /// A message tells the writer to close the log. Dropping the sender resumes it.
     pub close_requests: Receiver<()>,
@@ -79,7 +79,7 @@ pub struct Pause {
 }
 
 /// A transaction to be appended.
-pub struct LogEntry {
+pub(crate) struct LogEntry {
     pub zxid: Zxid,
     pub payload: Bytes,
     /// When it was queued.
@@ -93,7 +93,12 @@ impl AsRef<[u8]> for LogEntry {
 }
 
 /// Records the latencies of proposals that are about to be acknowledged.
-pub fn record_proposals(recorder: &Recorder, entries: &[LogEntry], is_learner: bool, now: Now) {
+pub(crate) fn record_proposals(
+    recorder: &Recorder,
+    entries: &[LogEntry],
+    is_learner: bool,
+    now: Now,
+) {
     for entry in entries {
         record_proposal(recorder, &entry.payload, entry.queued.mono_ms, is_learner, now);
     }

@@ -4,12 +4,12 @@
 //! reaches the transaction log writer through a queue ([`log_work`]) and the client I/O threads
 //! through handles ([`reactor_handle`]), so it depends on neither module.
 
-pub mod dispatcher;
-pub mod leadership_transfer;
-pub mod log_lag;
-pub mod log_work;
-pub mod reactor_handle;
-pub mod secure_port;
-pub mod services;
-pub mod status;
-pub mod watermarks;
+pub(crate) mod dispatcher;
+pub(crate) mod leadership_transfer;
+pub(crate) mod log_lag;
+pub(crate) mod log_work;
+pub(crate) mod reactor_handle;
+pub(crate) mod secure_port;
+pub(crate) mod services;
+pub(crate) mod status;
+pub(crate) mod watermarks;

@@ -16,12 +16,12 @@ use std::time::Duration;
 use std::{io, thread};
 
 /// The token of a reactor's waker.
-pub const WAKE: Token = Token(usize::MAX);
+pub(crate) const WAKE: Token = Token(usize::MAX);
 /// Polling interval while waiting for a turn to finish.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What other threads may ask of a running reactor, without waiting for it.
-pub trait RunningReactor: Send + Sync {
+pub(crate) trait RunningReactor: Send + Sync {
     /// Handles the items of the inbox on the calling thread. Returns false if the reactor has to
     /// be woken for them.
     fn reply_directly(&self, now: Now, handle: &ReactorHandle, max_replies: usize) -> bool;
@@ -29,7 +29,7 @@ pub trait RunningReactor: Send + Sync {
 
 /// Aligned so that two handles share no cache line, which x86 fetches in pairs.
 #[repr(align(128))]
-pub struct ReactorHandle {
+pub(crate) struct ReactorHandle {
     pub shared: Arc<FrontShared>,
     /// Locked by the reactor during each turn.
     pub front: Mutex<Front>,
@@ -45,7 +45,7 @@ pub struct ReactorHandle {
 impl ReactorHandle {
     /// # Errors
     /// The waker cannot be registered with the poll.
-    pub fn new(
+    pub(crate) fn new(
         index: usize,
         poll: &Poll,
         services: &Services,
@@ -82,7 +82,7 @@ impl ReactorHandle {
     ///
     /// # Panics
     /// If it has one already.
-    pub fn connect(&self, reactor: Weak<dyn RunningReactor>) {
+    pub(crate) fn connect(&self, reactor: Weak<dyn RunningReactor>) {
         assert!(self.reactor.set(reactor).is_ok(), "a handle has one reactor");
     }
 
@@ -90,13 +90,13 @@ impl ReactorHandle {
         self.reactor.get()?.upgrade()
     }
 
-    pub fn has_inbox_items(&self) -> bool {
+    pub(crate) fn has_inbox_items(&self) -> bool {
         !unpoisoned(self.shared.inbox.lock()).is_empty()
     }
 
     /// Gets new inbox items processed. If the reactor is asleep and they are at most `max_replies`
     /// replies, this thread sends them; otherwise the reactor does.
-    pub fn serve_or_wake(&self, now: Now, max_replies: usize) {
+    pub(crate) fn serve_or_wake(&self, now: Now, max_replies: usize) {
         let reply_directly =
             |reactor: Arc<dyn RunningReactor>| reactor.reply_directly(now, self, max_replies);
         if self.wakeup.is_asleep()
@@ -107,19 +107,19 @@ impl ReactorHandle {
     }
 
     /// Records when the current turn began, or with `None` that it has ended.
-    pub fn set_turn_start(&self, started_ms: Option<u64>) {
+    pub(crate) fn set_turn_start(&self, started_ms: Option<u64>) {
         self.turn_started_ms.store(started_ms.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// Returns when the current turn began, or `None` while the reactor waits for events. Takes no
     /// lock.
-    pub fn turn_started_ms(&self) -> Option<u64> {
+    pub(crate) fn turn_started_ms(&self) -> Option<u64> {
         Some(self.turn_started_ms.load(Ordering::Relaxed)).filter(|started_ms| *started_ms > 0)
     }
 
     /// Blocks until the current turn has finished. Taking the reactor's lock instead could starve,
     /// because a busy reactor relocks immediately.
-    pub fn wait_for_end_of_turn(&self) {
+    pub(crate) fn wait_for_end_of_turn(&self) {
         let started_ms = self.turn_started_ms();
         while started_ms.is_some() && self.turn_started_ms() == started_ms {
             thread::sleep(POLL_INTERVAL);

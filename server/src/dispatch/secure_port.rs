@@ -8,14 +8,14 @@ use std::sync::Mutex;
 
 /// Written at startup, and then only by the reactor that owns the listener.
 #[derive(Default)]
-pub struct SecurePort {
+pub(crate) struct SecurePort {
     address: Mutex<Option<SocketAddr>>,
     failure: Mutex<Option<SecurePortFailure>>,
 }
 
 /// Why the TLS port of this server's `server.N` line is not served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SecurePortFailure {
+pub(crate) struct SecurePortFailure {
     /// The port in the line.
     pub port: u16,
     /// The cause, which names the option, file or address.
@@ -24,32 +24,32 @@ pub struct SecurePortFailure {
 
 impl SecurePort {
     /// Logs the failure, if there is one.
-    pub fn new(address: Option<SocketAddr>, failure: Option<SecurePortFailure>) -> Self {
+    pub(crate) fn new(address: Option<SocketAddr>, failure: Option<SecurePortFailure>) -> Self {
         let port = Self { address: Mutex::new(address), failure: Mutex::default() };
         port.set_failure(failure);
         port
     }
 
     /// Returns the address that accepts connections. After a failed move, that is the old one.
-    pub fn address(&self) -> Option<SocketAddr> {
+    pub(crate) fn address(&self) -> Option<SocketAddr> {
         *unpoisoned(self.address.lock())
     }
 
-    pub fn number(&self) -> Option<u16> {
+    pub(crate) fn number(&self) -> Option<u16> {
         self.address().map(|address| address.port())
     }
 
-    pub fn set_address(&self, address: Option<SocketAddr>) {
+    pub(crate) fn set_address(&self, address: Option<SocketAddr>) {
         *unpoisoned(self.address.lock()) = address;
     }
 
     /// Returns `None` if the line's port is served, or if there is none to serve.
-    pub fn failure(&self) -> Option<SecurePortFailure> {
+    pub(crate) fn failure(&self) -> Option<SecurePortFailure> {
         unpoisoned(self.failure.lock()).clone()
     }
 
     /// Records the outcome of an attempt. Only a change is logged, because attempts are repeated.
-    pub fn set_failure(&self, failure: Option<SecurePortFailure>) {
+    pub(crate) fn set_failure(&self, failure: Option<SecurePortFailure>) {
         let previous = std::mem::replace(&mut *unpoisoned(self.failure.lock()), failure.clone());
         if previous == failure {
             return;

@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-pub struct Services {
+pub(crate) struct Services {
     pub config: ServerConfig,
     pub status: SharedStatus,
     pub schemes: Arc<Schemes>,
@@ -69,7 +69,7 @@ pub struct Services {
 
 /// What startup has opened or found out. Each field becomes that of [`Services`] with its name.
 #[derive(Default)]
-pub struct StartupState {
+pub(crate) struct StartupState {
     pub audit: Option<Arc<AuditLog>>,
     pub reports: Arc<SessionReportCounter>,
     pub earlier_connections_end_ms: Option<i64>,
@@ -78,7 +78,7 @@ pub struct StartupState {
 }
 
 impl Services {
-    pub fn new(
+    pub(crate) fn new(
         config: ServerConfig,
         schemes: Arc<Schemes>,
         metrics: Metrics,
@@ -123,82 +123,82 @@ impl Services {
         }
     }
 
-    pub fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         clock::now()
     }
 
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.status.is_stopping()
     }
 
     /// Starts draining for shutdown: reactors stop reading requests, and close each connection once
     /// its replies are sent.
-    pub fn start_draining(&self) {
+    pub(crate) fn start_draining(&self) {
         self.set_reading_paused(true);
         self.is_draining.store(true, Ordering::SeqCst);
     }
 
     /// Pauses or resumes reading requests.
-    pub fn set_reading_paused(&self, is_paused: bool) {
+    pub(crate) fn set_reading_paused(&self, is_paused: bool) {
         self.is_reading_paused.store(is_paused, Ordering::SeqCst);
     }
 
-    pub fn is_reading_paused(&self) -> bool {
+    pub(crate) fn is_reading_paused(&self) -> bool {
         self.is_reading_paused.load(Ordering::Relaxed)
     }
 
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Relaxed)
     }
 
     /// Resets the uptime and the statistics. ZooKeeper does so by creating a new server object
     /// after each election.
-    pub fn begin_service(&self, now_ms: u64) {
+    pub(crate) fn begin_service(&self, now_ms: u64) {
         self.serving_since_ms.store(now_ms, Ordering::Relaxed);
         self.metrics.reset_server_stats();
     }
 
     /// Returns the time since the server last started serving.
-    pub fn uptime_ms(&self) -> u64 {
+    pub(crate) fn uptime_ms(&self) -> u64 {
         clock::now_ms().saturating_sub(self.serving_since_ms.load(Ordering::Relaxed))
     }
 
     /// Moves sampled paths into the statistics of the busiest ones.
-    pub fn record_paths(&self, now: Now, paths: &mut PathSampler) {
+    pub(crate) fn record_paths(&self, now: Now, paths: &mut PathSampler) {
         if !paths.is_empty() {
             self.busy_paths.record(now.mono_ms, |add_sample| paths.drain(add_sample));
         }
     }
 
-    pub fn client_address(&self) -> Option<SocketAddr> {
+    pub(crate) fn client_address(&self) -> Option<SocketAddr> {
         *unpoisoned(self.client_address.lock())
     }
 
-    pub fn set_client_address(&self, address: Option<SocketAddr>) {
+    pub(crate) fn set_client_address(&self, address: Option<SocketAddr>) {
         *unpoisoned(self.client_address.lock()) = address;
     }
 
     /// Returns the plaintext port, also when the system has chosen it; 0 if there is none.
-    pub fn client_port(&self) -> u16 {
+    pub(crate) fn client_port(&self) -> u16 {
         self.client_address().map_or(0, |address| address.port())
     }
 }
 
 /// The last slow fsync of the transaction log, to explain slow requests.
 #[derive(Default)]
-pub struct SlowSync {
+pub(crate) struct SlowSync {
     ended_ms: AtomicU64,
     duration_ms: AtomicU64,
 }
 
 impl SlowSync {
-    pub fn record(&self, ended_ms: u64, duration_ms: u64) {
+    pub(crate) fn record(&self, ended_ms: u64, duration_ms: u64) {
         self.ended_ms.store(ended_ms, Ordering::Relaxed);
         self.duration_ms.store(duration_ms, Ordering::Relaxed);
     }
 
     /// Returns the duration of the fsync if it accounts for most of a request that has just ended.
-    pub fn delay_caused_ms(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
+    pub(crate) fn delay_caused_ms(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
         let duration_ms = self.duration_ms.load(Ordering::Relaxed);
         let was_within = now_ms.saturating_sub(self.ended_ms.load(Ordering::Relaxed)) <= latency_ms;
         (was_within && duration_ms * 2 >= latency_ms).then_some(duration_ms)

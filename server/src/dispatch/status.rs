@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum Status {
+pub(crate) enum Status {
     /// A member that elects a leader or is being synchronised. Its tree may hold transactions that
     /// were never committed, so it answers reads at most (`readonlymode.enabled`).
     Joining,
@@ -23,39 +23,39 @@ impl Status {
         [Self::Joining, Self::Serving, Self::Leading, Self::LeadingWithoutClients, Self::Stopping];
 
     /// Whether the tree holds committed transactions only, and writes are executed.
-    pub fn is_serving(self) -> bool {
+    pub(crate) fn is_serving(self) -> bool {
         matches!(self, Self::Serving | Self::Leading | Self::LeadingWithoutClients)
     }
 
     /// Whether clients may connect and write.
-    pub fn accepts_clients(self) -> bool {
+    pub(crate) fn accepts_clients(self) -> bool {
         matches!(self, Self::Serving | Self::Leading)
     }
 
-    pub fn leads_ensemble(self) -> bool {
+    pub(crate) fn leads_ensemble(self) -> bool {
         matches!(self, Self::Leading | Self::LeadingWithoutClients)
     }
 }
 
 /// The status that the threads share.
-pub struct SharedStatus(AtomicU8);
+pub(crate) struct SharedStatus(AtomicU8);
 
 impl SharedStatus {
-    pub fn new(status: Status) -> Self {
+    pub(crate) fn new(status: Status) -> Self {
         Self(AtomicU8::new(status as u8))
     }
 
-    pub fn get(&self) -> Status {
+    pub(crate) fn get(&self) -> Status {
         Status::ALL[usize::from(self.0.load(Ordering::SeqCst))]
     }
 
     /// Changes the status, unless the server is stopping: that is final.
-    pub fn set(&self, status: Status) {
+    pub(crate) fn set(&self, status: Status) {
         let is_running = |current| (current != Status::Stopping as u8).then_some(status as u8);
         let _ = self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, is_running);
     }
 
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.0.load(Ordering::Relaxed) == Status::Stopping as u8
     }
 }

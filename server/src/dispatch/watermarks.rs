@@ -36,14 +36,14 @@ impl Watermark {
     }
 }
 
-pub struct InputWatermarks {
+pub(crate) struct InputWatermarks {
     reactors: Vec<Watermark>,
     /// `None` on a standalone server.
     peers: Option<Watermark>,
 }
 
 impl InputWatermarks {
-    pub fn new(reactors: usize, is_member: bool, now_ms: u64) -> Self {
+    pub(crate) fn new(reactors: usize, is_member: bool, now_ms: u64) -> Self {
         Self {
             reactors: (0..reactors).map(|_| Watermark::new(now_ms)).collect(),
             peers: is_member.then(|| Watermark::new(now_ms)),
@@ -53,7 +53,7 @@ impl InputWatermarks {
     /// Records that a reactor has finished the turn that began at this time. `is_full`: its poll
     /// may have had more events than the turn took.
     #[inline]
-    pub fn finish_reactor_turn(&self, reactor: usize, began_ms: u64, is_full: bool) {
+    pub(crate) fn finish_reactor_turn(&self, reactor: usize, began_ms: u64, is_full: bool) {
         let watermark = &self.reactors[reactor];
         if !is_full {
             watermark.through_ms.store(began_ms, Ordering::Release);
@@ -63,7 +63,7 @@ impl InputWatermarks {
     }
 
     /// Records that the `QuorumPeer` thread has finished an iteration and starts the next.
-    pub fn begin_peer_iteration(&self, now_ms: u64) {
+    pub(crate) fn begin_peer_iteration(&self, now_ms: u64) {
         if let Some(peers) = &self.peers {
             peers.next_round(now_ms);
         }
@@ -71,7 +71,7 @@ impl InputWatermarks {
 
     /// Returns the lowest watermark. A sleeping thread's watermark does not advance until it is
     /// woken.
-    pub fn through_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn through_ms(&self, now_ms: u64) -> u64 {
         let times =
             self.reactors.iter().chain(&self.peers).map(|at| at.through_ms.load(Ordering::Acquire));
         times.fold(now_ms, u64::min).max(now_ms.saturating_sub(MAX_DELAY_MS))

@@ -11,19 +11,19 @@ const INTERVAL_MS: u64 = 1000;
 const ZNODE_BYTES: u64 = 64;
 const SESSION_BYTES: u64 = 2048;
 
-pub struct FreeMemory {
+pub(super) struct FreeMemory {
     /// `None` if it is unknown, or if an explicit `oxkeeper.maxUnsentBytes` sets the ceiling.
     limit_bytes: Option<u64>,
     next_ms: u64,
 }
 
 impl FreeMemory {
-    pub fn new(dispatcher: &Dispatcher) -> Self {
+    pub(super) fn new(dispatcher: &Dispatcher) -> Self {
         let is_explicit = dispatcher.services.config.clients.max_unsent_bytes.is_some();
         Self { limit_bytes: if is_explicit { None } else { limit_bytes() }, next_ms: 0 }
     }
 
-    pub fn report_if_due(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
+    pub(super) fn report_if_due(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
         let Some(limit_bytes) = self.limit_bytes.filter(|_| now_ms >= self.next_ms) else { return };
         self.next_ms = now_ms + INTERVAL_MS;
 
@@ -34,7 +34,7 @@ impl FreeMemory {
 }
 
 /// Estimates the memory of the tree and its sessions.
-pub fn tree_bytes(tree: &Tree) -> u64 {
+pub(super) fn tree_bytes(tree: &Tree) -> u64 {
     tree.approximate_data_size().max(0).cast_unsigned()
         + tree.node_count() as u64 * ZNODE_BYTES
         + tree.session_count() as u64 * SESSION_BYTES

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The listening sockets of the client ports.
-pub struct Listeners {
+pub(crate) struct Listeners {
     pub plain: Option<Listener>,
     /// The TLS-only port.
     pub secure: Option<Listener>,
@@ -27,7 +27,7 @@ pub struct Listeners {
 
 /// Returns whether there is a plaintext client port. Port 0 lets the system choose one, unless the
 /// configuration has only a TLS port, or is a member's without any.
-pub fn has_plain_port(config: &ServerConfig) -> bool {
+pub(super) fn has_plain_port(config: &ServerConfig) -> bool {
     let is_absent = config.security.is_secure_only
         || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.has_client_port);
     config.clients.client_port != 0 || !is_absent
@@ -36,7 +36,7 @@ pub fn has_plain_port(config: &ServerConfig) -> bool {
 impl Listeners {
     /// Binds the ports that the configuration has, unless they are inherited. A member may have
     /// none.
-    pub fn bind(
+    pub(crate) fn bind(
         config: &ServerConfig,
         client_tls: &ClientContext,
         sockets: &mut Sockets,
@@ -63,7 +63,7 @@ impl Listeners {
         Ok(Self { plain, secure, secure_failure, limits: connection_limits(config) })
     }
 
-    pub fn ready_message(&self, is_member: bool) -> String {
+    pub(crate) fn ready_message(&self, is_member: bool) -> String {
         let prefix = if is_member { "Looking for a leader; listening on" } else { "Serving on" };
         match (address_of(self.plain.as_ref()), address_of(self.secure.as_ref())) {
             (Some(plain), Some(secure)) => format!("{prefix} {plain}, and with TLS on {secure}"),
@@ -74,7 +74,7 @@ impl Listeners {
     }
 }
 
-pub fn address_of(listener: Option<&Listener>) -> Option<SocketAddr> {
+pub(super) fn address_of(listener: Option<&Listener>) -> Option<SocketAddr> {
     listener?.local_address().ok()
 }
 

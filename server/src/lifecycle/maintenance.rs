@@ -27,7 +27,7 @@ const SEARCH_BATCH_SIZE: usize = 8192;
 const DELETE_BATCH_SIZE: usize = 256;
 const MINUTE_MS: f64 = 60_000.0;
 
-pub struct Maintenance {
+pub(super) struct Maintenance {
     dispatcher: Arc<Dispatcher>,
     reaper: Reaper,
     next_purge_ms: u64,
@@ -52,7 +52,7 @@ struct Reaper {
 }
 
 impl Maintenance {
-    pub fn new(dispatcher: Arc<Dispatcher>) -> Self {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>) -> Self {
         let start_ms = dispatcher.services.now().mono_ms;
         let options = dispatcher.services.config.nodes.container_reaping.clone();
         let search_interval_ms = u64::from(options.check_interval_ms).max(1);
@@ -78,7 +78,7 @@ impl Maintenance {
     }
 
     /// Runs until the server stops and this thread is unparked.
-    pub fn run(mut self) {
+    pub(super) fn run(mut self) {
         let dispatcher = self.dispatcher.clone();
         let services = &dispatcher.services;
         dispatcher.register_tick_thread();

@@ -5,11 +5,11 @@ mod free_memory;
 mod listeners;
 mod maintenance;
 mod operator_ports;
-pub mod reload;
+pub(crate) mod reload;
 mod server;
 mod signals;
 mod thread_dump;
 mod threads;
 mod trimming;
 
-pub use server::serve;
+pub(crate) use server::serve;

@@ -16,7 +16,7 @@ use oxkeeper_monitor::health::UnservedPort;
 use std::net::TcpListener;
 use std::sync::Arc;
 
-pub struct OperatorPorts {
+pub(super) struct OperatorPorts {
     metrics: Option<Arc<MetricsServer>>,
     admin: Option<Arc<AdminServer>>,
     /// The listening sockets, by option, which a reload passes on.
@@ -25,7 +25,7 @@ pub struct OperatorPorts {
 }
 
 impl OperatorPorts {
-    pub fn open(config: &ServerConfig, sockets: &mut Sockets) -> Result<Self, Failure> {
+    pub(super) fn open(config: &ServerConfig, sockets: &mut Sockets) -> Result<Self, Failure> {
         let metrics = MetricsServer::start(config, sockets)?;
         let admin = match AdminServer::start(config, sockets) {
             // As in ZooKeeper, a member runs without its AdminServer if necessary.
@@ -41,7 +41,7 @@ impl OperatorPorts {
     }
 
     /// Lets the ports answer for a server that has started.
-    pub fn attach(
+    pub(super) fn attach(
         &self,
         dispatcher: &Arc<Dispatcher>,
         snapshots: &SnapshotRequests,
@@ -64,7 +64,7 @@ impl OperatorPorts {
         }
     }
 
-    pub fn detach(&self) {
+    pub(super) fn detach(&self) {
         if let Some(admin) = &self.admin {
             admin.detach();
         }

@@ -47,7 +47,7 @@ use std::time::Instant;
 ///
 /// # Errors
 /// The server cannot start, or has to exit.
-pub fn serve(
+pub(crate) fn serve(
     config: ServerConfig,
     reloader: Reloader,
     inherited_state: Option<InheritedState>,

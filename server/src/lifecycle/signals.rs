@@ -9,7 +9,7 @@ use signal_hook::iterator::Signals;
 ///
 /// # Errors
 /// A signal handler cannot be installed.
-pub fn register_shutdown_signals() -> Result<Signals, Failure> {
+pub(super) fn register_shutdown_signals() -> Result<Signals, Failure> {
     let signals = [SIGTERM, SIGINT, SIGHUP]
         .into_iter()
         .filter(|&signal| signal == SIGTERM || !oxkeeper_kernel::process::ignores(signal));

@@ -67,7 +67,7 @@ const PURPOSES: &[(&str, &str)] = &[
 ///
 /// # Errors
 /// The signal cannot be caught, or a thread cannot be spawned.
-pub fn handle_sigquit() -> io::Result<()> {
+pub(super) fn handle_sigquit() -> io::Result<()> {
     let mut signals = Signals::new([SIGQUIT])?;
     let print_dumps = move || {
         for _ in signals.forever() {
@@ -79,7 +79,7 @@ pub fn handle_sigquit() -> io::Result<()> {
 }
 
 /// Sets the server that a dump describes.
-pub fn set_server(dispatcher: &Arc<Dispatcher>) {
+pub(super) fn set_server(dispatcher: &Arc<Dispatcher>) {
     *unpoisoned(SERVER.lock()) = Arc::downgrade(dispatcher);
 }
 

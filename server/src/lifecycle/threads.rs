@@ -41,7 +41,7 @@ use std::sync::{Arc, Weak, mpsc};
 const MAX_DEFAULT_REACTORS: usize = 8;
 
 /// Creates the handle and the poll of each reactor.
-pub fn open_reactors(
+pub(super) fn open_reactors(
     services: &Services,
     now: Now,
 ) -> Result<(Vec<ReactorHandle>, Vec<Poll>), Failure> {
@@ -77,13 +77,13 @@ fn reactor_count(config: &ServerConfig) -> usize {
 
 /// The thread of the transaction writer, while it waits for that writer. The writer needs the
 /// dispatcher, the dispatcher needs the log's queue, and the queue needs the thread that it wakes.
-pub struct LogThread {
+pub(super) struct LogThread {
     wakeup: Arc<Wakeup>,
     writer: mpsc::SyncSender<TransactionWriter>,
 }
 
 impl LogThread {
-    pub fn spawn(threads: &mut ThreadGroup) -> Result<Self, Failure> {
+    pub(super) fn spawn(threads: &mut ThreadGroup) -> Result<Self, Failure> {
         let (writer, receiver) = mpsc::sync_channel::<TransactionWriter>(1);
         let thread = threads.spawn(ShutdownStage::Log, "SyncThread:0", move || {
             if let Ok(writer) = receiver.recv() {
@@ -93,13 +93,13 @@ impl LogThread {
         Ok(Self { wakeup: Wakeup::for_thread(thread), writer })
     }
 
-    pub fn new_queue(&self) -> Arc<Queue<LogWork>> {
+    pub(super) fn new_queue(&self) -> Arc<Queue<LogWork>> {
         Queue::new(usize::MAX, self.wakeup.clone())
     }
 
     /// Passes the writer to the thread, and starts its preallocation thread. `replayed` counts
     /// towards the next snapshot.
-    pub fn start_writer(
+    pub(super) fn start_writer(
         self,
         threads: &mut ThreadGroup,
         dispatcher: &Arc<Dispatcher>,
@@ -130,7 +130,7 @@ impl LogThread {
 }
 
 /// Starts the background threads for snapshots, file checks, session records and huge pages.
-pub fn start_background_threads(
+pub(super) fn start_background_threads(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<(SnapshotRequests, SharedIntegrityChecker), Failure> {
@@ -222,7 +222,7 @@ fn start_huge_pages(threads: &mut ThreadGroup) -> Result<(), Failure> {
 }
 
 /// Starts the maintenance threads, and those to which the reactors pass slow work.
-pub fn start_workers(
+pub(super) fn start_workers(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
     tasks: &TaskQueues,
@@ -254,7 +254,7 @@ pub fn start_workers(
 
 /// Starts the threads that serve clients. After a reload, `adopted` has the connections of each
 /// reactor.
-pub fn start_reactors(
+pub(super) fn start_reactors(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
     tasks: &TaskQueues,
@@ -299,7 +299,7 @@ fn may_serve_tls(config: &ServerConfig) -> bool {
 }
 
 /// Starts the election thread and the peer thread.
-pub fn start_peers(
+pub(super) fn start_peers(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
     sockets: PeerSockets,

@@ -15,7 +15,7 @@ const MIN_LOSS_DIVISOR: u64 = 8;
 /// Trimming locks the allocator, so wait this multiple of its duration before the next check.
 const TRIM_PAUSE_FACTOR: u64 = 20;
 
-pub struct MemoryTrimmer {
+pub(super) struct MemoryTrimmer {
     was_serving: bool,
     next_check_ms: u64,
     /// The peak size since the last trim. `None` forces a trim.
@@ -27,7 +27,7 @@ pub struct MemoryTrimmer {
 }
 
 impl MemoryTrimmer {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             was_serving: false,
             next_check_ms: 0,
@@ -38,7 +38,7 @@ impl MemoryTrimmer {
     }
 
     /// Takes a step if one is due. Returns whether another one follows at once.
-    pub fn run(&mut self, dispatcher: &Dispatcher, now_ms: u64) -> bool {
+    pub(super) fn run(&mut self, dispatcher: &Dispatcher, now_ms: u64) -> bool {
         let is_serving = dispatcher.services.status.get().is_serving();
         if is_serving && !self.was_serving {
             // The transactions of a replay or a synchronisation are applied by then.

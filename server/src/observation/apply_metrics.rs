@@ -7,7 +7,7 @@ use oxkeeper_replica::apply::Commit;
 use oxkeeper_replica::meter::{Meter, NamespaceBytes, PathSampler, PathUse, STAT_BYTES, namespace};
 
 /// Records transactions while they are applied. Used under the tree's lock.
-pub struct ApplyRecorder {
+pub(crate) struct ApplyRecorder {
     pub recorder: Recorder,
     pub paths: PathSampler,
     pub written: NamespaceBytes,
@@ -17,7 +17,7 @@ pub struct ApplyRecorder {
 }
 
 impl ApplyRecorder {
-    pub fn new(recorder: Recorder) -> Self {
+    pub(crate) fn new(recorder: Recorder) -> Self {
         Self {
             recorder,
             paths: PathSampler::default(),
@@ -29,7 +29,7 @@ impl ApplyRecorder {
 }
 
 /// The [`Meter`] of one batch of transactions.
-pub struct ApplyMeter<'a> {
+pub(crate) struct ApplyMeter<'a> {
     pub recorder: &'a Recorder,
     pub paths: &'a mut PathSampler,
     /// The bytes written to each namespace.
@@ -52,7 +52,7 @@ pub struct ApplyMeter<'a> {
 
 impl ApplyMeter<'_> {
     /// Records what was collected in the batch.
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         self.record_delays();
         let recorder = self.recorder;
         self.written.drain(|name, bytes, times| {

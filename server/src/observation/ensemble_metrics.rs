@@ -28,7 +28,7 @@ fn observe_latency(recorder: &Recorder, summary: Summary, latency_ms: i64) {
 
 /// Records how long a proposal took to arrive here, and to be acknowledged. It was queued for the
 /// log at `queued_ms`.
-pub fn record_proposal(
+pub(crate) fn record_proposal(
     recorder: &Recorder,
     payload: &[u8],
     queued_ms: u64,
@@ -45,7 +45,7 @@ pub fn record_proposal(
 }
 
 /// Commits that are applied together. ZooKeeper's commit processor takes them one by one.
-pub struct CommitBatch {
+pub(crate) struct CommitBatch {
     start_ms: u64,
     txns: u64,
     /// Reads that clients had submitted between two of their writes.
@@ -57,7 +57,7 @@ pub struct CommitBatch {
 impl CommitBatch {
     /// Records the queueing metrics of a batch whose first commit was ready at `ready_ms`. As in
     /// ZooKeeper, a leader counts all writes as local.
-    pub fn begin(
+    pub(crate) fn begin(
         recorder: &Recorder,
         commits: &[Commit],
         is_leading: bool,
@@ -103,7 +103,7 @@ impl CommitBatch {
     }
 
     /// Records how long it took to apply them.
-    pub fn end(self, recorder: &Recorder, now_ms: u64) {
+    pub(crate) fn end(self, recorder: &Recorder, now_ms: u64) {
         if self.txns == 0 {
             return;
         }
@@ -129,7 +129,7 @@ const MAX_AGE_MS: i64 = 60_000;
 
 /// Times how long each voter takes to acknowledge a proposal of this leader: one proposal in
 /// `leader.ackLoggingFrequency`.
-pub struct AckLatencyTracker {
+pub(crate) struct AckLatencyTracker {
     /// The sampling interval; 0 disables sampling.
     sample_interval: i64,
     timed: Mutex<VecDeque<TimedProposal>>,
@@ -144,7 +144,7 @@ struct TimedProposal {
 }
 
 impl AckLatencyTracker {
-    pub fn new(sample_interval: i64) -> Self {
+    pub(crate) fn new(sample_interval: i64) -> Self {
         Self {
             sample_interval: sample_interval.max(0),
             timed: Mutex::default(),
@@ -153,7 +153,7 @@ impl AckLatencyTracker {
     }
 
     /// Starts timing a proposal, if it is among the sampled ones.
-    pub fn record_proposal(&self, zxid: Zxid, payload: &[u8]) {
+    pub(crate) fn record_proposal(&self, zxid: Zxid, payload: &[u8]) {
         if self.sample_interval == 0 || zxid.0 % self.sample_interval != 0 {
             return;
         }
@@ -168,12 +168,12 @@ impl AckLatencyTracker {
     }
 
     /// Returns whether any proposal is being timed.
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.count.load(Ordering::Relaxed) > 0
     }
 
     /// Records that a voter has acknowledged everything through this zxid.
-    pub fn record_ack(&self, recorder: &Recorder, voter: Sid, through: Zxid, now_ms: i64) {
+    pub(crate) fn record_ack(&self, recorder: &Recorder, voter: Sid, through: Zxid, now_ms: i64) {
         let mut timed = unpoisoned(self.timed.lock());
         for proposal in timed
             .iter_mut()

@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-pub use limits::{LimitObservations, Resources};
+pub(crate) use limits::{LimitObservations, Resources};
 
 /// Number of recent leader changes to remember.
 const MAX_LEADER_CHANGES: usize = 16;
@@ -49,7 +49,7 @@ const STALL_MS: u64 = 5_000;
 const BACKLOG_MS: u64 = 3_000;
 
 /// The health observations that the core does not track itself.
-pub struct HealthObservations {
+pub(crate) struct HealthObservations {
     pub started_ms: u64,
     pub pause_tracker: PauseTracker,
     pub limits: LimitObservations,
@@ -95,7 +95,7 @@ struct ServiceLog {
 }
 
 impl HealthObservations {
-    pub fn new(now_ms: u64, is_serving: bool) -> Self {
+    pub(crate) fn new(now_ms: u64, is_serving: bool) -> Self {
         Self {
             started_ms: now_ms,
             pause_tracker: PauseTracker::new(now_ms),
@@ -133,7 +133,7 @@ impl HealthObservations {
     }
 
     /// Returns the facts about the ensemble, for a member that was started with `startup_config`.
-    pub fn ensemble(
+    pub(crate) fn ensemble(
         &self,
         startup_config: &EnsembleConfig,
         peer: &Peer,
@@ -181,32 +181,32 @@ impl HealthObservations {
 
     /// Returns when the server last started or stopped serving, and the times of recent leader
     /// changes.
-    pub fn service_history(&self) -> (u64, Vec<u64>) {
+    pub(crate) fn service_history(&self) -> (u64, Vec<u64>) {
         let service = unpoisoned(self.service.lock());
         (service.since_ms, service.leader_changes_ms.clone())
     }
 
-    pub fn disk_full_since_ms(&self) -> Option<u64> {
+    pub(crate) fn disk_full_since_ms(&self) -> Option<u64> {
         load_time(&self.disk_full_since_ms)
     }
 
-    pub fn file_corruption(&self) -> Option<FileCorruption> {
+    pub(crate) fn file_corruption(&self) -> Option<FileCorruption> {
         unpoisoned(self.file_corruption.lock()).clone()
     }
 
-    pub fn set_file_corruption(&self, corruption: FileCorruption) {
+    pub(crate) fn set_file_corruption(&self, corruption: FileCorruption) {
         *unpoisoned(self.file_corruption.lock()) = Some(corruption);
     }
 
-    pub fn directory_problem(&self) -> Option<DirectoryProblem> {
+    pub(crate) fn directory_problem(&self) -> Option<DirectoryProblem> {
         unpoisoned(self.directory_problem.lock()).clone()
     }
 
-    pub fn set_directory_problem(&self, problem: Option<DirectoryProblem>) {
+    pub(crate) fn set_directory_problem(&self, problem: Option<DirectoryProblem>) {
         *unpoisoned(self.directory_problem.lock()) = problem;
     }
 
-    pub fn fsyncs(&self, config: &ServerConfig, now_ms: u64) -> FsyncFacts {
+    pub(crate) fn fsyncs(&self, config: &ServerConfig, now_ms: u64) -> FsyncFacts {
         let threshold_ms = config.storage.fsync_warning_threshold_ms.max(1).unsigned_abs();
         let is_median_slow = !config.storage.is_fsync_threshold_set
             && unpoisoned(self.fsync_median.lock()).is_slow(now_ms);
@@ -219,41 +219,41 @@ impl HealthObservations {
         }
     }
 
-    pub fn clock(&self, now: Now) -> ClockFacts {
+    pub(crate) fn clock(&self, now: Now) -> ClockFacts {
         unpoisoned(self.clock.lock()).facts(now)
     }
 
     /// Returns whether only the leader's time can tell replication lag from clock skew.
-    pub fn needs_leader_time(&self, now_ms: u64) -> bool {
+    pub(crate) fn needs_leader_time(&self, now_ms: u64) -> bool {
         unpoisoned(self.clock.lock()).needs_measurement(now_ms)
     }
 
     /// Records how far this clock is ahead of the leader's; `None` if the leader has not said.
-    pub fn record_clock_skew(&self, now_ms: u64, ahead_ms: Option<i64>) {
+    pub(crate) fn record_clock_skew(&self, now_ms: u64, ahead_ms: Option<i64>) {
         unpoisoned(self.clock.lock()).record_measurement(now_ms, ahead_ms);
     }
 
     /// Returns since when a member's election connection has been open.
-    pub fn connected_since_ms(&self, sid: Sid) -> Option<u64> {
+    pub(crate) fn connected_since_ms(&self, sid: Sid) -> Option<u64> {
         let contacts = unpoisoned(self.contacts.lock());
         contacts.get(&sid).filter(|contact| contact.is_connected).map(|contact| contact.changed_ms)
     }
 
-    pub fn set_tls_mismatches(&self, mismatches: BTreeMap<Sid, TlsMismatch>) {
+    pub(crate) fn set_tls_mismatches(&self, mismatches: BTreeMap<Sid, TlsMismatch>) {
         *unpoisoned(self.tls_mismatches.lock()) = mismatches;
     }
 
-    pub fn sasl_without_jaas(&self) -> u64 {
+    pub(crate) fn sasl_without_jaas(&self) -> u64 {
         self.sasl_without_jaas.load(Ordering::Relaxed)
     }
 
     /// Counts a SASL authentication that failed because the provider has no JAAS section.
-    pub fn record_sasl_without_jaas(&self) {
+    pub(crate) fn record_sasl_without_jaas(&self) {
         self.sasl_without_jaas.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Runs the health checks on these facts, tracking how long each has been failing.
-    pub fn assess(&self, facts: &Facts) -> Health {
+    pub(crate) fn assess(&self, facts: &Facts) -> Health {
         assess(facts, &mut unpoisoned(self.history.lock()))
     }
 
@@ -269,7 +269,7 @@ impl HealthObservations {
 
     /// Records that the server starts or stops serving. When it starts, returns how long it was
     /// unavailable.
-    pub fn service_changed(&self, is_serving: bool, now_ms: u64) -> Option<u64> {
+    pub(crate) fn service_changed(&self, is_serving: bool, now_ms: u64) -> Option<u64> {
         let mut service = unpoisoned(self.service.lock());
         if is_serving == service.is_serving {
             return None;
@@ -284,7 +284,7 @@ impl HealthObservations {
     ///
     /// What is in its log at that moment was made before it joined, perhaps long before, and is
     /// applied only now. Such transactions say nothing about clocks or latencies.
-    pub fn role_changed(&self, peer: &Peer, is_serving: bool, now_ms: u64) {
+    pub(crate) fn role_changed(&self, peer: &Peer, is_serving: bool, now_ms: u64) {
         let through = if is_serving { peer.last_logged().0 } else { i64::MAX };
         self.replayed_through.store(through, Ordering::Relaxed);
         // The next leader has another clock.
@@ -308,12 +308,12 @@ impl HealthObservations {
     }
 
     /// Returns the last transaction that is replayed history.
-    pub fn replayed_through(&self) -> Zxid {
+    pub(crate) fn replayed_through(&self) -> Zxid {
         Zxid(self.replayed_through.load(Ordering::Relaxed))
     }
 
     /// Samples write progress. Returns since when a write has been pending without any commit.
-    pub fn sample_write_progress(&self, core: &Core, now_ms: u64) -> Option<u64> {
+    pub(crate) fn sample_write_progress(&self, core: &Core, now_ms: u64) -> Option<u64> {
         let peer = core.peer();
         let since_ms = unpoisoned(self.commits.lock()).sample(
             now_ms,
@@ -332,7 +332,7 @@ impl HealthObservations {
     }
 
     /// Records what the inputs of a member tell about other members.
-    pub fn record_peer_inputs(&self, now_ms: u64, inputs: &[Input]) {
+    pub(crate) fn record_peer_inputs(&self, now_ms: u64, inputs: &[Input]) {
         for input in inputs {
             match input {
                 Input::Packet { link, .. } if link.0 & LinkId::OUTGOING_BIT != 0 => {
@@ -390,17 +390,17 @@ impl HealthObservations {
     }
 
     /// Records that the disk has no room for the log, or has room again.
-    pub fn set_disk_full(&self, is_full: bool, now_ms: u64) {
+    pub(crate) fn set_disk_full(&self, is_full: bool, now_ms: u64) {
         self.disk_full_since_ms.store(if is_full { now_ms } else { 0 }, Ordering::Relaxed);
     }
 
     /// Records the start of an fsync.
-    pub fn fsync_started(&self, now_ms: u64) {
+    pub(crate) fn fsync_started(&self, now_ms: u64) {
         self.fsync_started_ms.store(now_ms, Ordering::Relaxed);
     }
 
     /// Records the end of an fsync; `slow_ms` is its duration if it was slow.
-    pub fn fsync_finished(&self, now_ms: u64, slow_ms: Option<u64>) {
+    pub(crate) fn fsync_finished(&self, now_ms: u64, slow_ms: Option<u64>) {
         let started_ms = self.fsync_started_ms.swap(0, Ordering::Relaxed);
         unpoisoned(self.fsync_median.lock()).record(now_ms, now_ms.saturating_sub(started_ms));
 
@@ -421,7 +421,7 @@ impl HealthObservations {
 
     /// Records a batch's minimum propagation delay: our wall clock minus the leader's timestamp. A
     /// backlog only increases it, so small and negative values are always valid samples.
-    pub fn record_propagation_delay(&self, now_ms: u64, delay_ms: i64) {
+    pub(crate) fn record_propagation_delay(&self, now_ms: u64, delay_ms: i64) {
         if delay_ms > STALL_MS as i64 && now_ms < self.backlog_until_ms.load(Ordering::Relaxed) {
             return;
         }

@@ -8,7 +8,7 @@
 //! | `apply_metrics` | the transactions that are applied to the tree |
 //! | `ensemble_metrics` | proposals, ACKs and commits, which only members have |
 
-pub mod apply_metrics;
-pub mod ensemble_metrics;
-pub mod health;
-pub mod prepare_metrics;
+pub(crate) mod apply_metrics;
+pub(crate) mod ensemble_metrics;
+pub(crate) mod health;
+pub(crate) mod prepare_metrics;

@@ -9,13 +9,13 @@ use oxkeeper_replica::meter::namespace;
 use oxkeeper_zab::{Peer, PeerCounts, Role};
 
 /// Smaller batches finish within the clock's resolution, so they are not timed.
-pub const MIN_TIMED_INPUTS: u64 = 16;
+pub(crate) const MIN_TIMED_INPUTS: u64 = 16;
 
 /// Interval between warnings about one quota that stays exceeded.
 const QUOTA_WARNING_INTERVAL_MS: u64 = 1000;
 
 /// When a batch of inputs reached each stage, on the monotonic clock.
-pub struct BatchTimes {
+pub(crate) struct BatchTimes {
     /// The batch was read from its connections.
     pub read_ms: u64,
     /// The core began to handle it.
@@ -25,7 +25,7 @@ pub struct BatchTimes {
 }
 
 /// Records what the core did with each batch. Used under the core's lock.
-pub struct PreparationRecorder {
+pub(crate) struct PreparationRecorder {
     metrics: Metrics,
     is_member: bool,
     recorder: Recorder,
@@ -61,7 +61,7 @@ struct QuotaWarning {
 
 impl PreparationRecorder {
     /// Starts from zero, so that the first batch counts the election that is already running.
-    pub fn new(metrics: &Metrics, is_member: bool) -> Self {
+    pub(crate) fn new(metrics: &Metrics, is_member: bool) -> Self {
         Self {
             metrics: metrics.clone(),
             is_member,
@@ -73,7 +73,7 @@ impl PreparationRecorder {
     }
 
     /// Records a batch of inputs, of which `requests` came from clients.
-    pub fn record(&mut self, core: &mut Core, requests: u64, times: &BatchTimes) {
+    pub(crate) fn record(&mut self, core: &mut Core, requests: u64, times: &BatchTimes) {
         let after = WriteCounts::of(core);
         let is_member = self.is_member;
         if requests == 0 && after == self.before && !is_member {
@@ -174,7 +174,7 @@ impl PreparationRecorder {
 }
 
 /// Returns the number of learners that are being synchronised.
-pub fn syncing_learner_count(peer: &Peer) -> i64 {
+pub(crate) fn syncing_learner_count(peer: &Peer) -> i64 {
     peer.learners().iter().filter(|learner| !learner.is_synced).count() as i64
 }
 

@@ -53,7 +53,7 @@ use std::sync::{Arc, Condvar, Mutex, RwLock};
 use std::time::Duration;
 
 /// Java's exit code for an AdminServer that cannot start.
-pub const EXIT_ADMIN_SERVER: i32 = 4;
+pub(crate) const EXIT_ADMIN_SERVER: i32 = 4;
 
 /// The port is not tried again in the background: that could take it from its owner during a
 /// restart of that service.
@@ -61,7 +61,7 @@ const UNSERVED_REMEDY: &str = "this server has no probes or console. Correct the
                                another admin.serverPort or set admin.enableServer=false; then \
                                reload or restart the server";
 
-pub struct AdminServer {
+pub(crate) struct AdminServer {
     config: AdminConfig,
     attached: RwLock<Option<Arc<AttachedServer>>>,
     /// Counts calls of [`Self::attach`]. A restore waits for the next one.
@@ -79,7 +79,7 @@ pub struct AdminServer {
 }
 
 /// The running server, as far as the AdminServer needs it.
-pub struct AttachedServer {
+pub(crate) struct AttachedServer {
     pub dispatcher: Arc<Dispatcher>,
     pub services: Arc<Services>,
     views: Views,
@@ -101,7 +101,7 @@ impl AdminServer {
     /// # Errors
     /// The port cannot be bound, for which the exit code is 4 as in Java, or its certificates
     /// cannot be used. A member continues, so the failure is also recorded in `sockets`.
-    pub fn start(
+    pub(crate) fn start(
         config: &ServerConfig,
         sockets: &mut Sockets,
     ) -> Result<Option<Arc<Self>>, Failure> {
@@ -186,14 +186,14 @@ impl AdminServer {
     }
 
     /// Connects the AdminServer with a running server.
-    pub fn attach(&self, attached: AttachedServer) {
+    pub(crate) fn attach(&self, attached: AttachedServer) {
         *unpoisoned(self.attached.write()) = Some(Arc::new(attached));
         *unpoisoned(self.attachments.lock()) += 1;
         self.attached_again.notify_all();
     }
 
     /// Disconnects the server, and waits for the response that is being rendered.
-    pub fn detach(&self) {
+    pub(crate) fn detach(&self) {
         *unpoisoned(self.attached.write()) = None;
         drop(unpoisoned(self.response_lock.lock()));
     }
@@ -438,7 +438,7 @@ fn without_server(command: AdminCommand) -> String {
 }
 
 impl AttachedServer {
-    pub fn new(
+    pub(crate) fn new(
         dispatcher: Arc<Dispatcher>,
         tasks: TaskQueues,
         snapshots: SnapshotRequests,

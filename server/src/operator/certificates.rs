@@ -5,7 +5,7 @@ use crate::tls::{self, Side};
 use oxkeeper_monitor::health::certificates::CertificateStatus;
 
 /// Returns the credentials of all active TLS contexts, without reading any file.
-pub fn active_certificates(is_serving: bool) -> Vec<CertificateStatus> {
+pub(super) fn active_certificates(is_serving: bool) -> Vec<CertificateStatus> {
     let mut contexts = tls::active_contexts();
     // A certificate that the AdminServer shares with the quorum connections is reported once, for
     // the links, where it matters more.

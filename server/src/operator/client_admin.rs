@@ -20,11 +20,11 @@ mod clients;
 mod end_session;
 mod fan_out;
 mod handlers;
-pub mod throttle;
+pub(crate) mod throttle;
 mod who;
 
-pub use clients::may_see_clients;
-pub use end_session::{EndAction, Operator};
+pub(crate) use clients::may_see_clients;
+pub(crate) use end_session::{EndAction, Operator};
 
 use crate::clients::tasks::TaskQueues;
 use crate::dispatch::dispatcher::Dispatcher;
@@ -46,7 +46,7 @@ const MAX_WAITING: usize = 16;
 
 /// A failed request: an HTTP status, and a message with the cause and remedy.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Refusal(pub u16, pub String);
+pub(crate) struct Refusal(pub u16, pub String);
 
 impl Refusal {
     fn new(status: u16, text: impl Into<String>) -> Self {
@@ -55,7 +55,7 @@ impl Refusal {
 }
 
 /// What the AdminServer and the threads of this module share.
-pub struct ClientAdmin {
+pub(crate) struct ClientAdmin {
     dispatcher: Arc<Dispatcher>,
     tasks: TaskQueues,
     views: Views,
@@ -73,7 +73,7 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// A thread cannot be spawned.
-    pub fn start(
+    pub(crate) fn start(
         threads: &mut ThreadGroup,
         dispatcher: &Arc<Dispatcher>,
         tasks: &TaskQueues,
@@ -143,7 +143,7 @@ impl ClientAdmin {
 
     /// Returns whether the other serving voters would lose their quorum without this server. False
     /// for a sole voter.
-    pub fn is_needed_for_quorum(&self) -> bool {
+    pub(crate) fn is_needed_for_quorum(&self) -> bool {
         let Some(members) = &self.members else { return false };
         let core = self.dispatcher.core();
         let me = core.peer().me();
@@ -192,7 +192,7 @@ fn parse_session(text: &str) -> Result<SessionId, Refusal> {
 }
 
 /// Truncates client-supplied text.
-pub fn truncate(text: &str, max_chars: usize) -> String {
+pub(crate) fn truncate(text: &str, max_chars: usize) -> String {
     match text.char_indices().nth(max_chars) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),

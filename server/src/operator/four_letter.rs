@@ -27,7 +27,7 @@ const UNSENT_LIMIT_BYTES: usize = 64 << 20;
 /// Retry interval for those commands.
 const UNSENT_PAUSE: Duration = Duration::from_millis(5);
 
-pub struct FourLetterCommands {
+pub(crate) struct FourLetterCommands {
     dispatcher: Arc<Dispatcher>,
     views: Views,
     tasks: TaskQueues,
@@ -35,13 +35,13 @@ pub struct FourLetterCommands {
 }
 
 impl FourLetterCommands {
-    pub fn new(dispatcher: Arc<Dispatcher>, tasks: TaskQueues) -> Self {
+    pub(crate) fn new(dispatcher: Arc<Dispatcher>, tasks: TaskQueues) -> Self {
         let whitelist = dispatcher.services.config.four_letter_whitelist;
         Self { views: Views::new(dispatcher.clone()), dispatcher, tasks, whitelist }
     }
 
     /// Runs until all reactors have exited.
-    pub fn run(self, requests: &Receiver<FourLetterRequest>) {
+    pub(crate) fn run(self, requests: &Receiver<FourLetterRequest>) {
         let commands = &self;
         let unsent = &Arc::new(AtomicUsize::new(0));
 

@@ -19,12 +19,12 @@ use std::sync::atomic::Ordering;
 const CHECK_INTERVAL_MS: u64 = 1_000;
 
 /// Returns the current health, with only the details that unauthenticated clients may see.
-pub fn check(dispatcher: &Dispatcher) -> Health {
+pub(crate) fn check(dispatcher: &Dispatcher) -> Health {
     check_for(dispatcher, Audience::Client(&[]))
 }
 
 /// Returns the current health. Briefly locks the core and the tree.
-pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
+pub(crate) fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
     let services = &dispatcher.services;
     let config = &services.config;
     let observations = &services.health;
@@ -102,7 +102,7 @@ pub fn check_for(dispatcher: &Dispatcher, audience: Audience<'_>) -> Health {
 
 /// Returns how long the reactor that is furthest behind has been in its current turn; 0 if all wait
 /// for events. Takes no lock.
-pub fn longest_turn_ms(dispatcher: &Dispatcher, now_ms: u64) -> u64 {
+pub(crate) fn longest_turn_ms(dispatcher: &Dispatcher, now_ms: u64) -> u64 {
     dispatcher
         .reactors
         .iter()
@@ -112,7 +112,7 @@ pub fn longest_turn_ms(dispatcher: &Dispatcher, now_ms: u64) -> u64 {
 }
 
 /// Describes the last election for the log and the console: leader, duration and cause.
-pub fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
+pub(crate) fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
     let cause = match counts.last_cause {
         ElectionCause::Start => "this server was started",
         ElectionCause::LinkLost => "the connection to the leader was lost",
@@ -128,7 +128,7 @@ pub fn describe_election(leader: Sid, counts: &PeerCounts) -> String {
 
 /// Reports each change once: to the log, and to the service manager.
 #[derive(Default)]
-pub struct HealthReporter {
+pub(crate) struct HealthReporter {
     next_ms: u64,
     /// The number of elections when the last one was logged.
     logged_elections: u64,
@@ -138,7 +138,7 @@ pub struct HealthReporter {
 }
 
 impl HealthReporter {
-    pub fn poll(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
+    pub(crate) fn poll(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
         if now_ms < self.next_ms {
             return;
         }

@@ -14,7 +14,7 @@ use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 ///
 /// # Errors
 /// The stores cannot be used, or certificates are asked for on a port without TLS.
-pub fn admin_server_tls(
+pub(super) fn admin_server_tls(
     config: &ServerConfig,
     admin: &AdminConfig,
 ) -> Result<Option<TlsPort>, Failure> {
@@ -29,7 +29,7 @@ pub fn admin_server_tls(
 ///
 /// # Errors
 /// The stores cannot be used.
-pub fn metrics_tls(
+pub(super) fn metrics_tls(
     config: &ServerConfig,
     metrics: &MetricsTls,
     mode: PortMode,
@@ -58,7 +58,10 @@ fn open(
 ///
 /// The handshake validated it against the quorum trust store. As in ZooKeeper, client identities
 /// must be trusted by the client trust store, so both must be the same file.
-pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Vec<Identity>> {
+pub(super) fn identities(
+    config: &ServerConfig,
+    certificate: &Certificate,
+) -> Option<Vec<Identity>> {
     static OTHER_STORES: SharedLogLimiter = SharedLogLimiter::new();
     if !shares_client_trust_store(config) {
         if let Some(suppressed) = OTHER_STORES.allow() {
@@ -76,7 +79,7 @@ pub fn identities(config: &ServerConfig, certificate: &Certificate) -> Option<Ve
 }
 
 /// Returns whether the AdminServer has the trust store and the CRLs of the client port.
-pub fn shares_client_trust_store(config: &ServerConfig) -> bool {
+pub(super) fn shares_client_trust_store(config: &ServerConfig) -> bool {
     let properties = &config.security.tls.0;
     let quorum_store = properties.get("ssl.quorum.trustStore.location");
     let crl = properties.get("ssl.revocationList.location").filter(|file| !file.is_empty());

@@ -27,7 +27,7 @@ const POLL_INTERVAL_FACTOR: u32 = 100;
 /// The recipient of a health report. The report is public, but znode paths and client details are
 /// not.
 #[derive(Clone, Copy)]
-pub enum Audience<'a> {
+pub(crate) enum Audience<'a> {
     /// The log and the service manager, which get all names.
     Operator,
     /// A caller who could connect as a client with these identities.
@@ -37,7 +37,7 @@ pub enum Audience<'a> {
 }
 
 impl Audience<'_> {
-    pub fn sees_clients(self, services: &Services) -> bool {
+    pub(crate) fn sees_clients(self, services: &Services) -> bool {
         match self {
             Self::Operator => true,
             Self::Client(ids) => services.schemes.admits(ids),
@@ -57,7 +57,12 @@ impl Audience<'_> {
 
 /// Returns whether these identities may read the znode at a path and each one above it. Only the
 /// znode itself may be missing: the ACL of a deleted parent may have hidden the name.
-pub fn can_read_path(services: &Services, tree: &Tree, ids: &[Identity], path: &str) -> bool {
+pub(crate) fn can_read_path(
+    services: &Services,
+    tree: &Tree,
+    ids: &[Identity],
+    path: &str,
+) -> bool {
     let schemes = &services.schemes;
     let readable = tree.nodes_on_path(path).try_fold(0, |count, node| {
         schemes.permits(node.acl(), perms::READ, ids).then_some(count + 1)
@@ -66,14 +71,14 @@ pub fn can_read_path(services: &Services, tree: &Tree, ids: &[Identity], path: &
 }
 
 /// Returns whether no ACL can deny these identities anything, as for the super user.
-pub fn bypasses_acls(schemes: &Schemes, ids: &[Identity]) -> bool {
+pub(crate) fn bypasses_acls(schemes: &Schemes, ids: &[Identity]) -> bool {
     let nobody = [AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }];
     schemes.permits(&nobody, perms::READ, ids)
 }
 
 /// Polls disk, descriptor and memory usage until shutdown. It runs on its own thread, so that a
 /// hung disk blocks neither probes nor session expiry.
-pub fn watch_resources(services: &Services) {
+pub(crate) fn watch_resources(services: &Services) {
     while !services.is_stopping() {
         let started = Instant::now();
         let disks = disks(&services.config, |path| services.data.current_path(&path));
@@ -87,7 +92,10 @@ pub fn watch_resources(services: &Services) {
 }
 
 /// Returns the disks of the log and of the snapshots. `locate` follows a moved directory.
-pub fn disks(config: &ServerConfig, locate: impl Fn(PathBuf) -> PathBuf) -> Vec<(PathBuf, Disk)> {
+pub(crate) fn disks(
+    config: &ServerConfig,
+    locate: impl Fn(PathBuf) -> PathBuf,
+) -> Vec<(PathBuf, Disk)> {
     // `version-2` may be a mount or a link of its own. Before the first start it may be missing.
     let disk = |directory: &PathBuf| {
         let disk = resources::disk(&locate(directory.join("version-2")));
@@ -101,7 +109,7 @@ pub fn disks(config: &ServerConfig, locate: impl Fn(PathBuf) -> PathBuf) -> Vec<
 }
 
 /// Returns the usage of each limit. Briefly locks the core, and then the tree.
-pub fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> Vec<Usage> {
+pub(crate) fn usages(dispatcher: &Dispatcher, audience: Audience<'_>, now_ms: u64) -> Vec<Usage> {
     let services = &*dispatcher.services;
     let mut usages = resource_usages(services.health.limits.resources());
 
@@ -157,7 +165,7 @@ fn resource_usages(Resources { disks, descriptors, memory }: Resources) -> Vec<U
 }
 
 /// Returns the bytes and inodes that are used on these disks.
-pub fn disk_usages(disks: &[(PathBuf, Disk)]) -> impl Iterator<Item = Usage> {
+pub(crate) fn disk_usages(disks: &[(PathBuf, Disk)]) -> impl Iterator<Item = Usage> {
     disks
         .iter()
         .flat_map(|(directory, disk)| {

@@ -30,7 +30,7 @@ const CHANGE_XID: i32 = 2;
 const CLOSE_XID: i32 = 3;
 
 /// A change of a znode.
-pub enum Change<'a> {
+pub(super) enum Change<'a> {
     /// Creates it, persistent.
     Create { data: &'a [u8], acl: AclList },
     /// Sets its data if the version matches.
@@ -42,7 +42,7 @@ pub enum Change<'a> {
 }
 
 /// Why a change was not executed.
-pub enum ChangeError {
+pub(super) enum ChangeError {
     Refused(ErrorCode),
     /// The server does not answer.
     Unreachable(io::Error),
@@ -58,7 +58,7 @@ impl From<io::Error> for ChangeError {
 ///
 /// # Errors
 /// The server refuses the change or does not answer.
-pub fn execute_change(
+pub(super) fn execute_change(
     tasks: &TaskQueues,
     peer: SocketAddr,
     identities: Vec<Identity>,
@@ -73,7 +73,7 @@ pub fn execute_change(
 ///
 /// # Errors
 /// As [`execute_change`], or the error of `check`.
-pub fn execute_checked_change(
+pub(super) fn execute_checked_change(
     tasks: &TaskQueues,
     peer: SocketAddr,
     identities: Vec<Identity>,
@@ -139,7 +139,7 @@ fn submit(stream: &mut UnixStream, path: &str, change: &Change<'_>) -> Result<()
 ///
 /// # Errors
 /// As [`execute_change`].
-pub fn close_session(
+pub(super) fn close_session(
     tasks: &TaskQueues,
     identities: Vec<Identity>,
     session: SessionId,

@@ -34,7 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The handle of the thread that keeps this server in the configuration.
-pub struct Membership {
+pub(crate) struct Membership {
     context: Context,
     thread: Thread,
     /// Disconnects when the thread has exited.
@@ -46,7 +46,7 @@ impl Membership {
     ///
     /// # Errors
     /// The data directory cannot be written, or a thread cannot be started.
-    pub fn start(
+    pub(crate) fn start(
         threads: &mut ThreadGroup,
         dispatcher: &Arc<Dispatcher>,
         tasks: &TaskQueues,
@@ -87,7 +87,7 @@ impl Membership {
     }
 
     /// Delays a shutdown while this server, or another that needs its vote, leaves the voters.
-    pub fn before_stop(&self) {
+    pub(crate) fn before_stop(&self) {
         leadership_transfer::set_stopping(&self.context.dispatcher, true);
         unpoisoned(self.context.state.lock()).stop(clock::now_ms());
         self.thread.unpark();
@@ -103,7 +103,7 @@ impl Membership {
 }
 
 /// Returns the signalled number of voters, and what the server waits for.
-pub fn report(dispatcher: &Dispatcher) -> (Option<usize>, Option<Wait>) {
+pub(crate) fn report(dispatcher: &Dispatcher) -> (Option<usize>, Option<Wait>) {
     let Some(state) = &dispatcher.services.membership else { return (None, None) };
     let view = dispatcher.core().peer().membership_view();
     let state = unpoisoned(state.lock());
@@ -112,7 +112,7 @@ pub fn report(dispatcher: &Dispatcher) -> (Option<usize>, Option<Wait>) {
 
 /// Returns the response to `/readyz`, which fails until a new server votes and is reachable. A
 /// rollout stops the next pod as soon as this one is ready.
-pub fn readiness(response: Response, dispatcher: Option<&Dispatcher>) -> Response {
+pub(crate) fn readiness(response: Response, dispatcher: Option<&Dispatcher>) -> Response {
     let state = dispatcher.and_then(|it| it.services.membership.as_ref());
     if response.status != 200 || state.is_none_or(|state| unpoisoned(state.lock()).is_ready()) {
         return response;

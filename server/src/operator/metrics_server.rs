@@ -24,7 +24,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// ZooKeeper's exit code for any unexpected error.
 const EXIT_METRICS: i32 = 1;
 
-pub struct MetricsServer {
+pub(crate) struct MetricsServer {
     process_info: bool,
     views: RwLock<Option<Arc<Views>>>,
 }
@@ -34,7 +34,7 @@ impl MetricsServer {
     ///
     /// # Errors
     /// A port cannot be bound, or its certificates cannot be used.
-    pub fn start(
+    pub(crate) fn start(
         config: &ServerConfig,
         sockets: &mut Sockets,
     ) -> Result<Option<Arc<Self>>, Failure> {
@@ -94,12 +94,12 @@ impl MetricsServer {
     }
 
     /// Shows the metrics of this server from now on.
-    pub fn attach(&self, dispatcher: &Arc<Dispatcher>) {
+    pub(crate) fn attach(&self, dispatcher: &Arc<Dispatcher>) {
         *unpoisoned(self.views.write()) = Some(Arc::new(Views::new(dispatcher.clone())));
     }
 
     /// Shows only metrics of the process from now on.
-    pub fn detach(&self) {
+    pub(crate) fn detach(&self) {
         *unpoisoned(self.views.write()) = None;
     }
 }

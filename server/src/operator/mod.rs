@@ -2,17 +2,17 @@
 //! and health checks. They collect [`views`] of the running server, which `oxkeeper-monitor`
 //! formats.
 
-pub mod admin;
+pub(crate) mod admin;
 mod certificates;
-pub mod client_admin;
-pub mod four_letter;
-pub mod health;
+pub(crate) mod client_admin;
+pub(crate) mod four_letter;
+pub(crate) mod health;
 mod https;
-pub mod limits;
+pub(crate) mod limits;
 mod loopback;
-pub mod membership;
-pub mod metrics_server;
-pub mod peer_checks;
-pub mod ports;
+pub(crate) mod membership;
+pub(crate) mod metrics_server;
+pub(crate) mod peer_checks;
+pub(crate) mod ports;
 mod slices;
 mod views;

@@ -37,7 +37,7 @@ struct PeerChecks {
 ///
 /// # Errors
 /// The thread cannot be spawned.
-pub fn start(
+pub(crate) fn start(
     threads: &mut ThreadGroup,
     dispatcher: &Arc<Dispatcher>,
     peers: PeerRpc,

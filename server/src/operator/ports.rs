@@ -10,15 +10,15 @@ use std::net::{IpAddr, TcpListener};
 use std::sync::Arc;
 
 /// The options that name ports. A reload hands each listening socket over under its option.
-pub const CLIENTS: &str = "clientPort";
-pub const SECURE_CLIENTS: &str = "secureClientPort";
-pub const ADMIN: &str = "admin.serverPort";
-pub const METRICS: &str = "metricsProvider.httpPort";
-pub const SECURE_METRICS: &str = "metricsProvider.httpsPort";
+pub(crate) const CLIENTS: &str = "clientPort";
+pub(crate) const SECURE_CLIENTS: &str = "secureClientPort";
+pub(crate) const ADMIN: &str = "admin.serverPort";
+pub(crate) const METRICS: &str = "metricsProvider.httpPort";
+pub(crate) const SECURE_METRICS: &str = "metricsProvider.httpsPort";
 
 /// Listening sockets, by option.
 #[derive(Default)]
-pub struct Sockets {
+pub(crate) struct Sockets {
     /// The sockets inherited through a reload, until they are taken.
     pub inherited: Vec<(&'static str, TcpListener)>,
     /// The sockets that serve HTTP.
@@ -28,7 +28,7 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    pub fn take(&mut self, option: &str) -> Option<TcpListener> {
+    pub(crate) fn take(&mut self, option: &str) -> Option<TcpListener> {
         let at = self.inherited.iter().position(|(name, _)| *name == option)?;
         Some(self.inherited.swap_remove(at).1)
     }
@@ -37,7 +37,7 @@ impl Sockets {
     ///
     /// # Errors
     /// See [`http::bind`].
-    pub fn http_listener(
+    pub(crate) fn http_listener(
         &mut self,
         option: &'static str,
         address: Option<IpAddr>,
@@ -51,7 +51,7 @@ impl Sockets {
     }
 
     /// Records that the port of this option is not served, and closes it if it was bound.
-    pub fn abandon(&mut self, option: &str, port: UnservedPort) {
+    pub(crate) fn abandon(&mut self, option: &str, port: UnservedPort) {
         self.inherited.retain(|(name, _)| *name != option);
         self.http.retain(|(name, _)| *name != option);
         self.unserved.push(port);
@@ -59,7 +59,7 @@ impl Sockets {
 }
 
 /// Tells the health checks which HTTP ports are bound, and which have failed.
-pub fn record_http_ports(
+pub(crate) fn record_http_ports(
     services: &Services,
     bound: &[(&'static str, Arc<TcpListener>)],
     unserved: &[UnservedPort],
@@ -75,7 +75,7 @@ pub fn record_http_ports(
 }
 
 /// Returns the configured ports that the server runs without.
-pub fn unserved(services: &Services) -> Vec<UnservedPort> {
+pub(crate) fn unserved(services: &Services) -> Vec<UnservedPort> {
     let mut ports = services.health.ports.unserved();
     if let Some(failure) = services.secure_port.failure() {
         ports.push(UnservedPort {
@@ -90,7 +90,7 @@ pub fn unserved(services: &Services) -> Vec<UnservedPort> {
 }
 
 /// Returns the ports that the server listens on, with their security settings.
-pub fn list(services: &Services) -> Vec<Port> {
+pub(crate) fn list(services: &Services) -> Vec<Port> {
     let config = &services.config;
     let needs_certificate = |family| {
         tls::options(config, family).is_ok_and(|options| options.client_auth() == ClientAuth::Need)

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 /// Items in a slice; a long path counts as several. That is less than a millisecond.
-pub const ITEMS_PER_SLICE: usize = 2048;
+pub(super) const ITEMS_PER_SLICE: usize = 2048;
 /// Long enough for a thread that has been woken to run.
 const PAUSE: Duration = Duration::from_micros(50);
 
 /// Calls `slice` with a cursor and a budget until it returns no further cursor. It takes the locks
 /// that it needs, and the caller holds none.
-pub fn walk<C>(first: C, mut slice: impl FnMut(C, &mut usize) -> Option<C>) {
+pub(super) fn walk<C>(first: C, mut slice: impl FnMut(C, &mut usize) -> Option<C>) {
     let mut cursor = first;
     while let Some(next) = slice(cursor, &mut { ITEMS_PER_SLICE }) {
         cursor = next;
@@ -22,6 +22,6 @@ pub fn walk<C>(first: C, mut slice: impl FnMut(C, &mut usize) -> Option<C>) {
 ///
 /// The standard library's locks are not fair. Releasing one wakes a waiter, but this thread would
 /// take the lock again before that one runs, slice after slice.
-pub fn pause() {
+pub(super) fn pause() {
     std::thread::sleep(PAUSE);
 }

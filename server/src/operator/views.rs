@@ -10,7 +10,7 @@ mod listings;
 mod sessions;
 mod watches;
 
-pub use connections::connections_of;
+pub(super) use connections::connections_of;
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::dispatch::services::Services;
@@ -34,7 +34,7 @@ use std::time::Instant;
 
 const BUSIEST_PATHS: usize = 100;
 
-pub struct Views {
+pub(super) struct Views {
     dispatcher: Arc<Dispatcher>,
     services: Arc<Services>,
     version: String,
@@ -43,7 +43,7 @@ pub struct Views {
 }
 
 impl Views {
-    pub fn new(dispatcher: Arc<Dispatcher>) -> Self {
+    pub(super) fn new(dispatcher: Arc<Dispatcher>) -> Self {
         let services = dispatcher.services.clone();
         Self {
             version: oxkeeper_monitor::version::full(),
@@ -56,17 +56,17 @@ impl Views {
 
     /// Gathers the `needs`, under one lock at a time, and passes the view to `with`. A
     /// leader without clients answers, too.
-    pub fn gather<R>(&self, needs: ViewParts, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
+    pub(super) fn gather<R>(&self, needs: ViewParts, with: impl FnOnce(&ServerView<'_>) -> R) -> R {
         self.gather_as(needs, Status::is_serving, with)
     }
 
     /// Whether requests are answered, at least reads.
-    pub fn is_serving(&self) -> bool {
+    pub(super) fn is_serving(&self) -> bool {
         self.mode_and_service(Status::is_serving).1
     }
 
     /// As [`Self::gather`]; `serves` decides whether the server counts as serving.
-    pub fn gather_as<R>(
+    pub(super) fn gather_as<R>(
         &self,
         needs: ViewParts,
         serves: fn(Status) -> bool,
@@ -151,7 +151,7 @@ impl Views {
     }
 
     /// Returns all metrics for Prometheus, whatever provider is configured.
-    pub fn families(&self, process_info: bool) -> Vec<Family> {
+    pub(super) fn families(&self, process_info: bool) -> Vec<Family> {
         let Self { services, dispatcher, .. } = self;
         // Histograms cost memory, so they are enabled by the first scrape.
         services.metrics.keep_all_distributions();

@@ -34,13 +34,13 @@ struct Watched {
 }
 
 /// Keeps the library's copy of `krb5.conf` for the life of the process.
-pub fn set_configuration(configuration: Configuration) {
+pub(crate) fn set_configuration(configuration: Configuration) {
     lock().essentials = configuration.essentials();
     *unpoisoned(CONFIGURATION.lock()) = Some(configuration);
 }
 
 /// Opens a keytab, and watches it until the result is dropped.
-pub fn open_keytab(login: &KerberosLogin) -> Result<Arc<Acceptor>, KerberosError> {
+pub(crate) fn open_keytab(login: &KerberosLogin) -> Result<Arc<Acceptor>, KerberosError> {
     let acceptor = Arc::new(Kerberos::load()?.acceptor(login)?);
     let mut watched = lock();
     watched.acceptors.retain(|acceptor| acceptor.strong_count() > 0);
@@ -49,12 +49,12 @@ pub fn open_keytab(login: &KerberosLogin) -> Result<Arc<Acceptor>, KerberosError
 }
 
 /// Watches the tickets until they are dropped.
-pub fn set_tickets(tickets: &Arc<PeerTickets>) {
+pub(crate) fn set_tickets(tickets: &Arc<PeerTickets>) {
     lock().tickets = Arc::downgrade(tickets);
 }
 
 /// Starts the threads, unless they run or Kerberos is not used.
-pub fn start() -> io::Result<()> {
+pub(crate) fn start() -> io::Result<()> {
     let mut watched = lock();
     let tickets = watched.tickets.upgrade();
     if !watched.has_thread && (tickets.is_some() || !watched.acceptors.is_empty()) {
@@ -65,19 +65,19 @@ pub fn start() -> io::Result<()> {
 }
 
 /// Returns the current problems, without reading any file.
-pub fn problems() -> Vec<KerberosProblem> {
+pub(crate) fn problems() -> Vec<KerberosProblem> {
     let mut problems = lock().file_problems.clone();
     problems.extend(tickets().iter().flat_map(|tickets| tickets.problems()));
     problems
 }
 
 /// Whether the library reads a copy of this configuration file.
-pub fn has_copy_of(file: &str) -> bool {
+pub(crate) fn has_copy_of(file: &str) -> bool {
     lock().essentials.files.iter().any(|copied| copied == file)
 }
 
 /// Describes the files in use for [`check_reload`] in the new binary.
-pub fn export() -> Value {
+pub(crate) fn export() -> Value {
     let keytabs: Vec<String> = acceptors().iter().map(|it| it.keytab().to_owned()).collect();
     let watched = lock();
     // Without the thread, Kerberos is not in use and the copy may be outdated.
@@ -95,7 +95,7 @@ pub fn export() -> Value {
 
 /// Checks that the files that the `running` server uses are still usable, if `config` needs them.
 /// A start can succeed without them, with another login module or the library's defaults.
-pub fn check_reload(config: &ServerConfig, running: &Value) -> Result<(), String> {
+pub(crate) fn check_reload(config: &ServerConfig, running: &Value) -> Result<(), String> {
     let logins = configured_logins(config);
     if running.is_null() || logins.is_empty() {
         return Ok(());

@@ -17,7 +17,7 @@ use std::thread::{self, Builder, Thread};
 use std::time::Duration;
 
 /// The host in a service principal that stands for that of the dialled server.
-pub const ANY_HOST: &str = "_HOST";
+pub(crate) const ANY_HOST: &str = "_HOST";
 
 /// How often the scheduler looks for renewals that are due.
 const TICK: Duration = Duration::from_millis(500);
@@ -27,14 +27,14 @@ const RECONNECT_INTERVAL_MS: u64 = 10_000;
 const RELOGIN_INTERVAL_MS: u64 = 60_000;
 
 /// `quorum.auth.kerberos.servicePrincipal`: the principal of the other members.
-pub struct ServicePrincipal {
+pub(crate) struct ServicePrincipal {
     service: String,
     host: String,
     realm: Option<String>,
 }
 
 impl ServicePrincipal {
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (name, realm) = text.split_once('@').unzip();
         let (service, host) = name.unwrap_or(text).split_once('/')?;
         let is_simple = |part: &str| !part.contains(['/', '@']);
@@ -58,7 +58,7 @@ impl ServicePrincipal {
     }
 }
 
-pub struct PeerTickets {
+pub(crate) struct PeerTickets {
     initiator: Initiator,
     target: ServicePrincipal,
     renewals: Mutex<Renewals>,
@@ -79,12 +79,12 @@ struct Peer {
 }
 
 impl PeerTickets {
-    pub fn new(initiator: Initiator, target: ServicePrincipal) -> Arc<Self> {
+    pub(crate) fn new(initiator: Initiator, target: ServicePrincipal) -> Arc<Self> {
         Arc::new(Self { initiator, target, renewals: Mutex::default(), scheduler: OnceLock::new() })
     }
 
     /// Starts the background renewal unless it runs. It ends when the tickets are dropped.
-    pub fn start(self: &Arc<Self>) -> io::Result<()> {
+    pub(crate) fn start(self: &Arc<Self>) -> io::Result<()> {
         if self.scheduler.get().is_some() {
             return Ok(());
         }
@@ -102,7 +102,7 @@ impl PeerTickets {
     }
 
     /// Sets the hosts of the other members.
-    pub fn set_hosts<'a>(&self, hosts: impl Iterator<Item = &'a str>) {
+    pub(crate) fn set_hosts<'a>(&self, hosts: impl Iterator<Item = &'a str>) {
         let instances: BTreeSet<String> = hosts.map(|host| self.target.instance(host)).collect();
         self.update(|renewals| {
             renewals.peers.retain(|instance, _| instances.contains(instance));
@@ -113,7 +113,7 @@ impl PeerTickets {
     }
 
     /// Returns a ticket for the member on a host. Waits for the KDC only without a valid one.
-    pub fn ticket(&self, host: &str) -> Result<ServiceTicket, KerberosError> {
+    pub(crate) fn ticket(&self, host: &str) -> Result<ServiceTicket, KerberosError> {
         let instance = self.target.instance(host);
         if let Some(peer) = self.lock().peers.get(&instance)
             && let Some(ticket) = peer.tickets.choose(host, now_ms())
@@ -128,7 +128,7 @@ impl PeerTickets {
 
     /// Handles a ticket that the member on this host has rejected. Its key may be older or newer,
     /// so this both switches to another held ticket and fetches a new one.
-    pub fn on_rejected(&self, host: &str, key_version: u32) {
+    pub(crate) fn on_rejected(&self, host: &str, key_version: u32) {
         self.update(|renewals| {
             if let Some(peer) = renewals.peers.get_mut(&self.target.instance(host)) {
                 peer.tickets.on_rejected(host, key_version);
@@ -139,17 +139,17 @@ impl PeerTickets {
 
     /// Replaces all tickets, because members are often restarted for a key rotation. Otherwise a
     /// stale ticket would be found only by the next failover, which would then need the KDC.
-    pub fn on_peer_connected(&self) {
+    pub(crate) fn on_peer_connected(&self) {
         self.update(|it| it.granting.request_if_older(RECONNECT_INTERVAL_MS, now_ms()));
     }
 
     /// Replaces all tickets, which also shows whether the KDC accepts the new files.
-    pub fn on_files_changed(&self) {
+    pub(crate) fn on_files_changed(&self) {
         self.update(|renewals| renewals.granting.request());
     }
 
     /// Returns the renewals that are overdue.
-    pub fn problems(&self) -> Vec<KerberosProblem> {
+    pub(crate) fn problems(&self) -> Vec<KerberosProblem> {
         let renewals = self.lock();
         let now_ms = now_ms();
         if renewals.peers.is_empty() {

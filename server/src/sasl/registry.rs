@@ -15,7 +15,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 /// The credentials against which clients are authenticated.
-pub enum CredentialSource {
+pub(crate) enum CredentialSource {
     /// SASL is disabled.
     Nobody,
     Passwords(Arc<Users>),
@@ -27,14 +27,14 @@ pub enum CredentialSource {
 }
 
 impl CredentialSource {
-    pub fn from_keytab(login: &KerberosLogin) -> Self {
+    pub(crate) fn from_keytab(login: &KerberosLogin) -> Self {
         let keys = login.keytab.as_ref().and_then(|file| std::fs::read(file).ok());
         let principal = login.principal.clone().unwrap_or_default();
         Self::Keytab { principal, keys: keys.unwrap_or_default() }
     }
 }
 
-pub struct SaslRegistry {
+pub(crate) struct SaslRegistry {
     credentials: CredentialSource,
     scheme: Arc<SaslScheme>,
     /// Holds only authenticated names, so the JAAS file or the KDC bounds its size.
@@ -48,18 +48,21 @@ impl fmt::Debug for SaslRegistry {
 }
 
 impl SaslRegistry {
-    pub fn new(credentials: CredentialSource, scheme: Arc<SaslScheme>) -> Arc<Self> {
+    pub(crate) fn new(credentials: CredentialSource, scheme: Arc<SaslScheme>) -> Arc<Self> {
         Arc::new(Self { credentials, scheme, names: Mutex::default() })
     }
 
     /// Wraps an acceptor so that it records each authenticated name.
-    pub fn wrap_acceptor(self: &Arc<Self>, acceptor: impl Acceptor + 'static) -> Box<dyn Acceptor> {
+    pub(crate) fn wrap_acceptor(
+        self: &Arc<Self>,
+        acceptor: impl Acceptor + 'static,
+    ) -> Box<dyn Acceptor> {
         Box::new(RecordingAcceptor { acceptor, sasl_registry: self.clone() })
     }
 
     /// Serialises the users with these ids for [`Self::revalidate`] in the new binary. Includes the
     /// Kerberos replay cache, so that used tokens cannot be replayed after a reload.
-    pub fn export(&self, ids: &BTreeSet<&str>) -> Value {
+    pub(crate) fn export(&self, ids: &BTreeSet<&str>) -> Value {
         let describe = |name: &String| {
             let (id, is_super) = self.rights_of(name).filter(|(id, _)| ids.contains(&**id))?;
             let password = self.password_hash(name);
@@ -80,7 +83,7 @@ impl SaslRegistry {
 
     /// Revalidates the users from before a reload, and records those that are still valid. Returns
     /// each id, with a reason if its connections must be closed.
-    pub fn revalidate(&self, exported: &Value) -> BTreeMap<String, Option<&'static str>> {
+    pub(crate) fn revalidate(&self, exported: &Value) -> BTreeMap<String, Option<&'static str>> {
         // Versions before 0.3.0 send none.
         let replay_cache = exported["replay_cache"].as_str().unwrap_or_default();
         oxkeeper_kerberos::import_replay_cache(&STANDARD.decode(replay_cache).unwrap_or_default());

@@ -24,9 +24,9 @@ const MAX_RUNNING: u32 = 4;
 const EXPIRY_MARGIN_MS: u64 = 1_000;
 
 /// A ticket and its lifetime in seconds, or why there is none.
-pub type Fetched<T> = Result<(T, u32), FetchError>;
+pub(super) type Fetched<T> = Result<(T, u32), FetchError>;
 
-pub struct Renewal<T> {
+pub(super) struct Renewal<T> {
     held: Option<Held<T>>,
     due_ms: u64,
     last_start_ms: u64,
@@ -40,19 +40,19 @@ pub struct Renewal<T> {
 }
 
 /// A ticket and its times.
-pub struct Held<T> {
+pub(super) struct Held<T> {
     ticket: T,
     pub requested_ms: u64,
     expires_ms: u64,
 }
 
 impl<T> Held<T> {
-    pub fn new(ticket: T, lifetime_s: u32, requested_ms: u64, now_ms: u64) -> Self {
+    pub(super) fn new(ticket: T, lifetime_s: u32, requested_ms: u64, now_ms: u64) -> Self {
         Self { ticket, requested_ms, expires_ms: now_ms + u64::from(lifetime_s) * 1_000 }
     }
 
     /// Returns the ticket unless it has expired.
-    pub fn ticket(&self, now_ms: u64) -> Option<&T> {
+    pub(super) fn ticket(&self, now_ms: u64) -> Option<&T> {
         (now_ms + EXPIRY_MARGIN_MS < self.expires_ms).then_some(&self.ticket)
     }
 }
@@ -74,28 +74,28 @@ impl<T> Default for Renewal<T> {
 
 impl<T> Renewal<T> {
     /// Returns the ticket unless it has expired.
-    pub fn ticket(&self, now_ms: u64) -> Option<&T> {
+    pub(super) fn ticket(&self, now_ms: u64) -> Option<&T> {
         self.held.as_ref()?.ticket(now_ms)
     }
 
     /// Asks for a replacement as soon as the rate limit allows.
-    pub fn request(&mut self) {
+    pub(super) fn request(&mut self) {
         self.is_requested = true;
     }
 
     /// Asks for a replacement unless a fetch is pending, or began within `age_ms`.
-    pub fn request_if_older(&mut self, age_ms: u64, now_ms: u64) {
+    pub(super) fn request_if_older(&mut self, age_ms: u64, now_ms: u64) {
         self.is_requested |=
             self.pending_since_ms.is_none() && now_ms >= self.last_start_ms + age_ms;
     }
 
-    pub fn is_due(&self, now_ms: u64) -> bool {
+    pub(super) fn is_due(&self, now_ms: u64) -> bool {
         let is_wanted = self.is_requested && now_ms >= self.last_start_ms + MIN_INTERVAL_MS;
         self.running < MAX_RUNNING && (is_wanted || now_ms >= self.due_ms)
     }
 
     /// Records the start of a fetch. [`Self::finish`] must follow.
-    pub fn start(&mut self, now_ms: u64) {
+    pub(super) fn start(&mut self, now_ms: u64) {
         self.running += 1;
         self.is_requested = false;
         self.last_start_ms = now_ms;
@@ -103,7 +103,7 @@ impl<T> Renewal<T> {
         self.pending_since_ms.get_or_insert(now_ms);
     }
 
-    pub fn finish(&mut self, fetched: Fetched<T>, started_ms: u64, now_ms: u64) {
+    pub(super) fn finish(&mut self, fetched: Fetched<T>, started_ms: u64, now_ms: u64) {
         // A member can be removed and added again during a fetch.
         self.running = self.running.saturating_sub(1);
         if self.held.as_ref().is_some_and(|held| held.requested_ms > started_ms) {
@@ -134,7 +134,7 @@ impl<T> Renewal<T> {
     }
 
     /// Returns why the renewal is overdue, if it is.
-    pub fn problem(&self, now_ms: u64) -> Option<&str> {
+    pub(super) fn problem(&self, now_ms: u64) -> Option<&str> {
         let is_overdue = now_ms >= self.pending_since_ms? + OVERDUE_MS;
         is_overdue.then(|| self.error.as_deref().unwrap_or("a KDC does not answer"))
     }

@@ -7,7 +7,7 @@ use super::renewal::Held;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-pub struct TicketVersions<T> {
+pub(super) struct TicketVersions<T> {
     by_key_version: BTreeMap<u32, Held<T>>,
     /// The key versions that each host has rejected, the latest last. Hosts that share a principal
     /// get its new key at different times.
@@ -21,12 +21,12 @@ impl<T> Default for TicketVersions<T> {
 }
 
 impl<T> TicketVersions<T> {
-    pub fn contains(&self, key_version: u32) -> bool {
+    pub(super) fn contains(&self, key_version: u32) -> bool {
         self.by_key_version.contains_key(&key_version)
     }
 
     /// Replaces an older ticket for the same key, and drops the expired ones.
-    pub fn insert(&mut self, key_version: u32, new: Held<T>, now_ms: u64) {
+    pub(super) fn insert(&mut self, key_version: u32, new: Held<T>, now_ms: u64) {
         self.by_key_version.retain(|_, held| held.ticket(now_ms).is_some());
 
         let previous = self.by_key_version.get(&key_version);
@@ -37,7 +37,7 @@ impl<T> TicketVersions<T> {
 
     /// Returns the newest valid ticket that the host has not rejected, or else the one that it
     /// rejected longest ago.
-    pub fn choose(&self, host: &str, now_ms: u64) -> Option<&T> {
+    pub(super) fn choose(&self, host: &str, now_ms: u64) -> Option<&T> {
         let rejection =
             |version: &u32| self.rejected.get(host)?.iter().position(|it| it == version);
         let valid = self.by_key_version.iter().filter(|(_, held)| held.ticket(now_ms).is_some());
@@ -47,7 +47,7 @@ impl<T> TicketVersions<T> {
     }
 
     /// Makes this key the last choice for the host, even after a renewal of its ticket.
-    pub fn on_rejected(&mut self, host: &str, key_version: u32) {
+    pub(super) fn on_rejected(&mut self, host: &str, key_version: u32) {
         let rejected = self.rejected.entry(host.to_owned()).or_default();
         rejected.retain(|it| *it != key_version && self.by_key_version.contains_key(it));
         rejected.push(key_version);

@@ -11,14 +11,14 @@ const MONOTONIC_OFFSET_S: u64 = 86_400;
 
 /// Reads both clocks. Wall time comes from libc, so that a preloaded library can fake it, as it can
 /// for a JVM.
-pub fn now() -> Now {
+pub(crate) fn now() -> Now {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Now { mono_ms: now_ms(), wall_ms: wall.as_millis() as i64 }
 }
 
 /// A clock for hot loops, which reads the wall clock only occasionally.
 #[derive(Default)]
-pub struct CachedClock {
+pub(crate) struct CachedClock {
     /// When the wall clock was read last.
     last_read: Now,
 }
@@ -29,7 +29,7 @@ const WALL_CLOCK_AGE_MS: u64 = 10;
 impl CachedClock {
     /// Returns both clocks.
     #[inline]
-    pub fn now(&mut self) -> Now {
+    pub(crate) fn now(&mut self) -> Now {
         let mono_ms = now_ms();
         if mono_ms.saturating_sub(self.last_read.mono_ms) < WALL_CLOCK_AGE_MS {
             return advance_to(self.last_read, mono_ms);
@@ -40,23 +40,23 @@ impl CachedClock {
 }
 
 /// Returns the current time, assuming that the wall clock has not been set since `then`.
-pub fn now_from(then: Now) -> Now {
+pub(crate) fn now_from(then: Now) -> Now {
     advance_to(then, now_ms())
 }
 
 /// Advances `then` to a later monotonic time.
-pub fn advance_to(then: Now, mono_ms: u64) -> Now {
+pub(crate) fn advance_to(then: Now, mono_ms: u64) -> Now {
     Now { mono_ms, wall_ms: then.wall_ms + mono_ms.saturating_sub(then.mono_ms).cast_signed() }
 }
 
 /// Returns the monotonic clock.
-pub fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Monotonic);
     (tv_sec.cast_unsigned() + MONOTONIC_OFFSET_S) * 1000 + tv_nsec.cast_unsigned() / 1_000_000
 }
 
 /// Returns the monotonic clock in microseconds.
-pub fn now_us() -> u64 {
+pub(crate) fn now_us() -> u64 {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Monotonic);
     (tv_sec.cast_unsigned() + MONOTONIC_OFFSET_S) * 1_000_000 + tv_nsec.cast_unsigned() / 1000
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What is measured.
 #[derive(Clone, Copy)]
-pub enum Lock {
+pub(crate) enum Lock {
     Core,
     Tree,
     /// One iteration of a reactor's event loop.
@@ -29,18 +29,18 @@ static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 static MAX_HOLDS: Mutex<[Option<Hold>; 3]> = Mutex::new([None; 3]);
 
 /// Starts measuring if the environment asks for it.
-pub fn enable_if_requested() {
+pub(crate) fn enable_if_requested() {
     if std::env::var_os("OXKEEPER_MEASURE_HOLDS").is_some_and(|value| value == "1") {
         IS_ENABLED.store(true, Ordering::Relaxed);
     }
 }
 
-pub fn reset() {
+pub(crate) fn reset() {
     *unpoisoned(MAX_HOLDS.lock()) = [None; 3];
 }
 
 /// Returns the lines for `mntr`; none unless holds are measured.
-pub fn mntr_lines() -> String {
+pub(crate) fn mntr_lines() -> String {
     if !IS_ENABLED.load(Ordering::Relaxed) {
         return String::new();
     }
@@ -63,12 +63,12 @@ fn cpu_time_us() -> u64 {
 }
 
 /// Measures until it is dropped, on the same thread.
-pub struct Stopwatch(Option<(Lock, Hold)>);
+pub(crate) struct Stopwatch(Option<(Lock, Hold)>);
 
 impl Stopwatch {
     #[inline]
     #[track_caller]
-    pub fn start(lock: Lock) -> Self {
+    pub(crate) fn start(lock: Lock) -> Self {
         if IS_ENABLED.load(Ordering::Relaxed) {
             Self(Some((lock, (cpu_time_us(), Location::caller()))))
         } else {
@@ -96,7 +96,7 @@ fn record(lock: Lock, (start_us, at): Hold) {
 }
 
 /// The guard of a lock, with a stopwatch.
-pub struct Timed<G> {
+pub(crate) struct Timed<G> {
     guard: G,
     _stopwatch: Stopwatch,
 }
@@ -104,7 +104,7 @@ pub struct Timed<G> {
 impl<G> Timed<G> {
     #[inline]
     #[track_caller]
-    pub fn new(lock: Lock, guard: G) -> Self {
+    pub(crate) fn new(lock: Lock, guard: G) -> Self {
         Self { guard, _stopwatch: Stopwatch::start(lock) }
     }
 }

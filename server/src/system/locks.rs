@@ -13,7 +13,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-pub use oxkeeper_base::unpoisoned;
+pub(crate) use oxkeeper_base::unpoisoned;
 
 thread_local! {
     static HOLDS_TREE: Cell<bool> = const { Cell::new(false) };
@@ -23,7 +23,7 @@ thread_local! {
 ///
 /// # Panics
 /// In builds with debug assertions, if this thread holds the tree.
-pub fn assert_tree_not_locked() {
+pub(crate) fn assert_tree_not_locked() {
     debug_assert!(
         !HOLDS_TREE.get(),
         "lock order: a thread that holds the tree lock must not lock the core or the tree"
@@ -31,12 +31,12 @@ pub fn assert_tree_not_locked() {
 }
 
 /// A guard of the tree lock. In debug builds, it records that this thread holds the tree.
-pub struct TreeGuard<G>(Timed<G>);
+pub(crate) struct TreeGuard<G>(Timed<G>);
 
 impl<G> TreeGuard<G> {
     #[inline]
     #[track_caller]
-    pub fn new(guard: G) -> Self {
+    pub(crate) fn new(guard: G) -> Self {
         if cfg!(debug_assertions) {
             HOLDS_TREE.set(true);
         }
@@ -71,7 +71,7 @@ impl<G: DerefMut> DerefMut for TreeGuard<G> {
 /// The locks of the standard library are not fair. A thread that works in slices would take its
 /// lock again long before a waiting one has woken up, and so hold it for all of its work after all.
 #[derive(Default)]
-pub struct Waiters {
+pub(crate) struct Waiters {
     started: AtomicU64,
     finished: AtomicU64,
 }
@@ -83,7 +83,7 @@ impl Waiters {
 
     /// Calls `lock`, and counts this thread as waiting until it returns.
     #[cold]
-    pub fn wait<G>(&self, lock: impl FnOnce() -> G) -> G {
+    pub(crate) fn wait<G>(&self, lock: impl FnOnce() -> G) -> G {
         self.started.fetch_add(1, Ordering::Relaxed);
         let guard = lock();
         self.finished.fetch_add(1, Ordering::Relaxed);
@@ -91,7 +91,7 @@ impl Waiters {
     }
 
     /// Blocks until as many threads have acquired their locks as are waiting now.
-    pub fn yield_to_waiters(&self) {
+    pub(crate) fn yield_to_waiters(&self) {
         let waiting = self.started.load(Ordering::Relaxed);
         let has_waiters = || self.finished.load(Ordering::Relaxed) < waiting;
         if has_waiters() {

@@ -6,7 +6,7 @@ use oxkeeper_replica::core::Input;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A pause detector for a thread that enforces timeouts.
-pub struct PauseDetector {
+pub(crate) struct PauseDetector {
     last_ms: u64,
     max_gap_ms: u64,
 }
@@ -14,19 +14,19 @@ pub struct PauseDetector {
 impl PauseDetector {
     /// The thread calls [`Self::tick`] at least every `interval_ms`. A delay of half a tick counts
     /// as a pause.
-    pub fn new(now_ms: u64, interval_ms: u64, tick_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64, interval_ms: u64, tick_ms: u64) -> Self {
         Self { last_ms: now_ms, max_gap_ms: interval_ms + tick_ms / 2 }
     }
 
     /// Returns the input for the core if the process was paused. The core must handle it before
     /// any other.
-    pub fn tick(&mut self, now_ms: u64) -> Option<Input> {
+    pub(crate) fn tick(&mut self, now_ms: u64) -> Option<Input> {
         let since_ms = std::mem::replace(&mut self.last_ms, now_ms);
         (now_ms.saturating_sub(since_ms) > self.max_gap_ms).then_some(Input::Stalled { since_ms })
     }
 
     /// Counts a tick that another thread has made while this one slept. Call before [`Self::tick`].
-    pub fn include(&mut self, ticks: &DelegatedTicks) {
+    pub(crate) fn include(&mut self, ticks: &DelegatedTicks) {
         self.last_ms = self.last_ms.max(ticks.last_ms.load(Ordering::Relaxed));
     }
 }

@@ -7,7 +7,7 @@ use std::thread::{Builder, JoinHandle, Thread};
 
 /// Shutdown order. A thread may send work to later stages until it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ShutdownStage {
+pub(crate) enum ShutdownStage {
     Reactors,
     Peers,
     Maintenance,
@@ -22,7 +22,7 @@ pub enum ShutdownStage {
 }
 
 #[derive(Default)]
-pub struct ThreadGroup {
+pub(crate) struct ThreadGroup {
     members: Vec<Member>,
 }
 
@@ -38,7 +38,7 @@ impl ThreadGroup {
     ///
     /// # Errors
     /// A thread cannot be spawned.
-    pub fn spawn(
+    pub(crate) fn spawn(
         &mut self,
         stage: ShutdownStage,
         name: &str,
@@ -51,7 +51,7 @@ impl ThreadGroup {
     ///
     /// # Errors
     /// As [`Self::spawn`].
-    pub fn spawn_with_stop(
+    pub(crate) fn spawn_with_stop(
         &mut self,
         stage: ShutdownStage,
         name: &str,
@@ -72,7 +72,7 @@ impl ThreadGroup {
     }
 
     /// Stops and joins the threads in order. The server's status must be `Stopping`.
-    pub fn join(mut self) {
+    pub(crate) fn join(mut self) {
         self.members.sort_by_key(|member| member.stage);
         for Member { thread, stop, .. } in self.members {
             stop();

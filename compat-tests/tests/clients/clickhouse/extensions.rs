@@ -14,65 +14,65 @@ use oxkeeper_compat_tests::wire::{Reader, Request, Truncated, Writer, op, open, 
 use oxkeeper_testkit::TIMEOUT;
 use std::net::SocketAddr;
 
-pub const FILTERED_LIST: i32 = 500;
-pub const CHECK_NOT_EXISTS: i32 = 501;
-pub const CREATE_IF_NOT_EXISTS: i32 = 502;
-pub const REMOVE_RECURSIVE: i32 = 503;
+pub(super) const FILTERED_LIST: i32 = 500;
+pub(super) const CHECK_NOT_EXISTS: i32 = 501;
+pub(super) const CREATE_IF_NOT_EXISTS: i32 = 502;
+pub(super) const REMOVE_RECURSIVE: i32 = 503;
 
-pub const FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
+pub(super) const FEATURE_FLAGS_PATH: &str = "/keeper/feature_flags";
 /// Flags 0 to 5, and those of them that need no leader.
-pub const ALL_FLAGS: &str = r"'\xfc' v0";
-pub const READ_ONLY_FLAGS: &str = r"'\xc4' v0";
+pub(super) const ALL_FLAGS: &str = r"'\xfc' v0";
+pub(super) const READ_ONLY_FLAGS: &str = r"'\xc4' v0";
 
 /// The kinds of a filtered list.
-pub const LIST_ALL: u8 = 0;
-pub const LIST_PERSISTENT: u8 = 1;
-pub const LIST_EPHEMERAL: u8 = 2;
+pub(super) const LIST_ALL: u8 = 0;
+pub(super) const LIST_PERSISTENT: u8 = 1;
+pub(super) const LIST_EPHEMERAL: u8 = 2;
 
-pub fn filtered_list(path: &str, kind: u8, watch: bool) -> Request {
+pub(super) fn filtered_list(path: &str, kind: u8, watch: bool) -> Request {
     let body = Writer::new().string(path).boolean(watch).byte(kind);
     Request::raw(FILTERED_LIST, format!("{path} kind {kind}"), body)
 }
 
-pub fn check_not_exists(path: &str, version: i32) -> Request {
+pub(super) fn check_not_exists(path: &str, version: i32) -> Request {
     Request { op: CHECK_NOT_EXISTS, ..request::check(path, version) }
 }
 
-pub fn create_if_absent(path: &str, data: &str) -> Request {
+pub(super) fn create_if_absent(path: &str, data: &str) -> Request {
     create_if_absent_with_flags(path, data, 0)
 }
 
-pub fn create_if_absent_with_flags(path: &str, data: &str, flags: i32) -> Request {
+pub(super) fn create_if_absent_with_flags(path: &str, data: &str, flags: i32) -> Request {
     request::create_as(CREATE_IF_NOT_EXISTS, path, Some(data.as_bytes()), &open(), flags)
 }
 
-pub fn remove_recursive(path: &str, limit: u32) -> Request {
+pub(super) fn remove_recursive(path: &str, limit: u32) -> Request {
     let body = Writer::new().string(path).raw(&limit.to_be_bytes());
     Request::raw(REMOVE_RECURSIVE, format!("{path} limit {limit}"), body)
 }
 
-pub fn get(path: &str) -> Request {
+pub(super) fn get(path: &str) -> Request {
     request::read(op::DATA, path, false)
 }
 
-pub fn exists(path: &str) -> Request {
+pub(super) fn exists(path: &str) -> Request {
     request::read(op::EXISTS, path, false)
 }
 
-pub fn set(path: &str, data: &str) -> Request {
+pub(super) fn set(path: &str, data: &str) -> Request {
     request::set_data(path, Some(data.as_bytes()), -1)
 }
 
-pub fn multi(parts: &[Request]) -> Request {
+pub(super) fn multi(parts: &[Request]) -> Request {
     request::multi(op::MULTI, parts)
 }
 
-pub fn multi_read(parts: &[Request]) -> Request {
+pub(super) fn multi_read(parts: &[Request]) -> Request {
     request::multi(op::MULTI_READ, parts)
 }
 
 /// Opens a session as ZooKeeper's clients do.
-pub fn connect_plain(address: SocketAddr) -> Client {
+pub(super) fn connect_plain(address: SocketAddr) -> Client {
     let request = ConnectRequest {
         timeout_ms: super::SESSION_TIMEOUT_MS,
         read_only: Some(1),
@@ -83,19 +83,19 @@ pub fn connect_plain(address: SocketAddr) -> Client {
 
 /// Opens a session and reads the feature flags, which enables the dialect on the connection.
 #[track_caller]
-pub fn connect_expecting_flags(address: SocketAddr, flags: &str) -> Client {
+pub(super) fn connect_expecting_flags(address: SocketAddr, flags: &str) -> Client {
     let mut client = connect_plain(address);
     client.expect(get(FEATURE_FLAGS_PATH), flags);
     client
 }
 
 #[track_caller]
-pub fn connect_as_clickhouse(address: SocketAddr) -> Client {
+pub(super) fn connect_as_clickhouse(address: SocketAddr) -> Client {
     connect_expecting_flags(address, ALL_FLAGS)
 }
 
 /// Lets a [`Client`] return and check replies in their text form.
-pub trait TextReplies {
+pub(super) trait TextReplies {
     /// Returns the next reply, or `None` if the server has closed the connection.
     fn receive_text(&mut self) -> Option<String>;
 

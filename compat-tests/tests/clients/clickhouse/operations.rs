@@ -394,7 +394,7 @@ fn clickhouse_writes_appear_in_the_audit_log() {
 }
 
 /// Creates so many children with names of 1,000 bytes.
-pub fn create_long_children(client: &mut Client, parent: &str, count: usize) {
+pub(super) fn create_long_children(client: &mut Client, parent: &str, count: usize) {
     client.create(&[parent]);
     let creates: Vec<Request> =
         (0..count).map(|n| create_if_absent(&format!("{parent}/{n:01000}"), "")).collect();

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 const REMEDY: &str = "deleteall /keeper";
 
 /// Returns the names of the flags that `ftfl` shows as offered.
-pub fn enabled_feature_flags(address: SocketAddr) -> String {
+pub(super) fn enabled_feature_flags(address: SocketAddr) -> String {
     let response = four_letter(address, b"ftfl").expect("an answer");
     assert_eq!(response.lines().count(), 16, "{response}");
     response.lines().filter_map(|line| line.strip_suffix("\t1")).collect::<Vec<_>>().join(" ")

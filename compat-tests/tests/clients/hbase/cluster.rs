@@ -31,15 +31,15 @@ const LOGGING: &str = "log4j.rootLogger=INFO,err\nlog4j.appender.err=org.apache.
                        ConversionPattern=%d %p [%t] %c{2}: %m%n\n";
 
 /// Properties of a configuration file.
-pub type Settings = Vec<(String, String)>;
+pub(super) type Settings = Vec<(String, String)>;
 
 /// Makes settings from names and texts.
-pub fn settings<const N: usize>(pairs: [(&str, &str); N]) -> Settings {
+pub(super) fn settings<const N: usize>(pairs: [(&str, &str); N]) -> Settings {
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
 }
 
 /// Dropping the value kills the processes. After a failure their logs are kept.
-pub struct Cluster {
+pub(super) struct Cluster {
     pub directory: TemporaryDirectory,
     jars: PathBuf,
     /// Further options of each JVM, by the name of the process.
@@ -64,7 +64,7 @@ impl Drop for Cluster {
 
 impl Cluster {
     /// `jars` is the directory of the libraries among the clients, which `cargo xtask real` fills.
-    pub fn new(jars: &str, options: fn(&Cluster, &str) -> Vec<String>) -> Cluster {
+    pub(super) fn new(jars: &str, options: fn(&Cluster, &str) -> Vec<String>) -> Cluster {
         let jars = target_directory().join("clients").join(jars);
         assert!(
             jars.join("made-from").exists(),
@@ -81,17 +81,17 @@ impl Cluster {
         cluster
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.directory.path.join(name)
     }
 
     /// Returns the URL of a path in the cluster's directory.
-    pub fn url(&self, name: &str) -> String {
+    pub(super) fn url(&self, name: &str) -> String {
         format!("file://{}", self.path(name).display())
     }
 
     /// Writes a configuration file of one process.
-    pub fn configure(&self, process: &str, file: &str, settings: &Settings) {
+    pub(super) fn configure(&self, process: &str, file: &str, settings: &Settings) {
         let directory = self.path(&format!("conf-{process}"));
         fs::create_dir_all(&directory).expect("a directory");
         let properties: String = settings
@@ -106,7 +106,7 @@ impl Cluster {
     }
 
     /// Returns the command that runs a Java class as a configured process, which writes to a log.
-    pub fn java(&self, process: &str, class: &str, arguments: &[&str]) -> Command {
+    pub(super) fn java(&self, process: &str, class: &str, arguments: &[&str]) -> Command {
         let log = File::options()
             .create(true)
             .append(true)
@@ -138,18 +138,18 @@ impl Cluster {
     }
 
     /// Starts a server without waiting.
-    pub fn start(&mut self, process: &str, class: &str, arguments: &[&str]) {
+    pub(super) fn start(&mut self, process: &str, class: &str, arguments: &[&str]) {
         let child = ChildGuard::spawn(&mut self.java(process, class, arguments));
         assert!(self.processes.insert(process.to_owned(), child).is_none(), "{process} runs");
     }
 
     /// Returns what a process has logged.
-    pub fn log(&self, process: &str) -> String {
+    pub(super) fn log(&self, process: &str) -> String {
         fs::read_to_string(self.path("log").join(format!("{process}.log"))).unwrap_or_default()
     }
 
     /// Starts a server again if it has ended by itself, as a service manager does.
-    pub fn restart_if_exited(&mut self, process: &str, class: &str) {
+    pub(super) fn restart_if_exited(&mut self, process: &str, class: &str) {
         let child =
             self.processes.get_mut(process).unwrap_or_else(|| panic!("{process} was not started"));
         if child.try_wait().expect("waitable").is_some() {
@@ -159,13 +159,13 @@ impl Cluster {
     }
 
     /// Runs a tool to its end.
-    pub fn run(&self, process: &str, class: &str, arguments: &[&str]) {
+    pub(super) fn run(&self, process: &str, class: &str, arguments: &[&str]) {
         let status = self.java(process, class, arguments).status().expect("java runs");
         assert!(status.success(), "{class} {arguments:?} ended with {status}");
     }
 
     /// Kills a server with SIGKILL.
-    pub fn kill(&mut self, process: &str) {
+    pub(super) fn kill(&mut self, process: &str) {
         let mut child =
             self.processes.remove(process).unwrap_or_else(|| panic!("{process} does not run"));
         let _ = child.kill();
@@ -174,7 +174,7 @@ impl Cluster {
 
     /// Compiles the client programs, and runs one. Each of its lines that begins with `@` asks for
     /// something that `execute` does.
-    pub fn run_client(
+    pub(super) fn run_client(
         &mut self,
         program: &str,
         arguments: &[&str],

@@ -327,7 +327,7 @@ fn secure_hbase_survives_new_certificates_and_lost_servers() {
 }
 
 /// Returns the ephemeral znodes on a server, each with the session that owns it.
-pub fn ephemerals(address: SocketAddr) -> BTreeSet<(String, String)> {
+pub(super) fn ephemerals(address: SocketAddr) -> BTreeSet<(String, String)> {
     let dump = four_letter(address, b"dump").expect("an answer to dump");
     let (_, list) = dump.split_once("Sessions with Ephemerals").expect("a list of ephemerals");
     let (mut session, mut found) = ("", BTreeSet::new());

@@ -21,8 +21,8 @@ use serde_json::Value;
 use crate::containers::helm::{Manifests, RELEASE, array_items, text, write_file};
 use crate::containers::run_ok;
 
-pub const MAX_PODS: usize = 5;
-pub const POLL: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
+pub(super) const MAX_PODS: usize = 5;
+pub(super) const POLL: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
 /// A user and group such as OpenShift gives to a pod that names none.
 const OPENSHIFT_UID: u32 = 1_000_680_000;
 
@@ -36,7 +36,7 @@ struct Pod {
     process: ChildGuard,
 }
 
-pub struct Cluster {
+pub(super) struct Cluster {
     pods: BTreeMap<usize, Pod>,
     network: Network,
     directory: TemporaryDirectory,
@@ -45,7 +45,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         let (network, directory) = (Network::new(MAX_PODS), TemporaryDirectory::new());
         let image = directory.path.join("image");
         let binary = oxkeeper_binary();
@@ -74,22 +74,22 @@ impl Cluster {
         cluster
     }
 
-    pub fn address(&self, ordinal: usize, port: u16) -> SocketAddr {
+    pub(super) fn address(&self, ordinal: usize, port: u16) -> SocketAddr {
         (self.network.site().hosts[ordinal], port).into()
     }
 
-    pub fn ordinals(&self) -> Vec<usize> {
+    pub(super) fn ordinals(&self) -> Vec<usize> {
         self.pods.keys().copied().collect()
     }
 
     /// Returns the directory of a pod's volume, which outlasts the pod if it is claimed.
-    pub fn volume(&self, name: &str, ordinal: usize) -> PathBuf {
+    pub(super) fn volume(&self, name: &str, ordinal: usize) -> PathBuf {
         self.directory.path.join(format!("{name}-{RELEASE}-{ordinal}"))
     }
 
     /// Writes a Secret as the kubelet does: into a new directory, to which it then turns the link
     /// `..data`. The files are links through that one.
-    pub fn write_secret(&mut self, name: &str, files: &[(&str, &str)]) {
+    pub(super) fn write_secret(&mut self, name: &str, files: &[(&str, &str)]) {
         let secret = self.directory.path.join("secrets").join(name);
         self.writes += 1;
         let version = format!("..{}", self.writes);
@@ -112,7 +112,7 @@ impl Cluster {
     /// last pod to the first, it replaces those of another template, and waits until each is ready.
     ///
     /// `while_pods_down` is called whenever pods have ended, before the next one starts.
-    pub fn apply(&mut self, manifests: &Manifests, mut while_pods_down: impl FnMut(&Self)) {
+    pub(super) fn apply(&mut self, manifests: &Manifests, mut while_pods_down: impl FnMut(&Self)) {
         assert_eq!(manifests.stateful_set_spec()["podManagementPolicy"], "Parallel");
         assert!(manifests.stateful_set_spec()["updateStrategy"].is_null());
         let replicas =
@@ -144,7 +144,7 @@ impl Cluster {
         assert!(terminating.is_empty(), "the template has the list of members");
     }
 
-    pub fn create(&mut self, ordinal: usize, manifests: &Manifests) {
+    pub(super) fn create(&mut self, ordinal: usize, manifests: &Manifests) {
         let volumes = array_items(&manifests.pod()["volumes"]);
         for volume in volumes.iter().filter(|volume| volume["emptyDir"].is_object()) {
             let _ = fs::remove_dir_all(self.volume(text(&volume["name"]), ordinal));
@@ -165,7 +165,7 @@ impl Cluster {
     }
 
     /// Runs the container of a Job, in the network namespace of the last pod.
-    pub fn run_job(&self, manifests: &Manifests, job: &Value) {
+    pub(super) fn run_job(&self, manifests: &Manifests, job: &Value) {
         let pod = &job["spec"]["template"]["spec"];
         self.run_to_completion(MAX_PODS - 1, manifests, pod, &pod["containers"][0]);
     }
@@ -183,7 +183,7 @@ impl Cluster {
     }
 
     /// Sends SIGTERM to all these pods at once, and waits for their end.
-    pub fn delete(&mut self, ordinals: &[usize]) {
+    pub(super) fn delete(&mut self, ordinals: &[usize]) {
         let ids = ordinals.iter().map(|ordinal| self.pods[ordinal].process.id().to_string());
         run_ok(Command::new("kill").arg("-TERM").args(ids));
         for ordinal in ordinals {
@@ -194,20 +194,20 @@ impl Cluster {
     }
 
     /// Ends a pod as the failure of its node does.
-    pub fn kill(&mut self, ordinal: usize) {
+    pub(super) fn kill(&mut self, ordinal: usize) {
         self.pods.remove(&ordinal).expect("a pod");
         self.publish_dns();
     }
 
     /// Runs a command in a pod, as `kubectl exec` does. Returns all that it prints.
-    pub fn exec(&self, ordinal: usize, arguments: &[&str]) -> String {
+    pub(super) fn exec(&self, ordinal: usize, arguments: &[&str]) -> String {
         let output = self.command(ordinal, &self.pods[&ordinal].manifests, arguments).output();
         let output = output.expect("ip runs");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     }
 
     /// Returns the body of the answer to a GET on a named port, if its status is 200.
-    pub fn get(&self, ordinal: usize, port: &str, path: &str) -> Option<String> {
+    pub(super) fn get(&self, ordinal: usize, port: &str, path: &str) -> Option<String> {
         let ports = array_items(&self.pods[&ordinal].manifests.container()["ports"]);
         let port = ports.iter().find(|one| one["name"] == port).expect("a port of that name");
         let port = port["containerPort"].as_u64().expect("a number") as u16;
@@ -215,7 +215,7 @@ impl Cluster {
         (response.status == 200).then(|| response.text())
     }
 
-    pub fn wait_for_probe(&mut self, ordinal: usize, name: &str) {
+    pub(super) fn wait_for_probe(&mut self, ordinal: usize, name: &str) {
         let probe = self.pods[&ordinal].manifests.container()[name]["httpGet"].clone();
         let succeeds = POLL.holds(|| {
             let is_running = self.pods.get_mut(&ordinal).expect("a pod").process.is_running();
@@ -226,7 +226,7 @@ impl Cluster {
     }
 
     /// Waits until each pod counts exactly the running ones as voters, and one of them leads.
-    pub fn wait_for_voters(&self) {
+    pub(super) fn wait_for_voters(&self) {
         let size = format!("\nquorum_size {}", self.pods.len());
         let followers = format!("\nsynced_followers {}", self.pods.len() - 1);
         let is_reached = POLL.holds(|| {
@@ -239,7 +239,7 @@ impl Cluster {
     }
 
     /// Returns the end of each pod's log, for the message of a failure.
-    pub fn logs(&self) -> String {
+    pub(super) fn logs(&self) -> String {
         let log_tail = |ordinal| {
             let log = fs::read_to_string(self.volume("log", ordinal)).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();

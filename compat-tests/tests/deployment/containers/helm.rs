@@ -9,19 +9,19 @@ use oxkeeper_compat_tests::subject::{TemporaryDirectory, target_directory, works
 use serde_json::Value;
 
 /// The name of each release, as in `packaging/kubernetes`.
-pub const RELEASE: &str = "oxkeeper";
+pub(super) const RELEASE: &str = "oxkeeper";
 
-pub fn chart_directory() -> PathBuf {
+pub(super) fn chart_directory() -> PathBuf {
     workspace().join("packaging/helm/oxkeeper")
 }
 
 /// The directory with the defaults of the chart 0.1.0, and the manifests that it made of them.
-pub fn chart_0_1_0_directory() -> PathBuf {
+pub(super) fn chart_0_1_0_directory() -> PathBuf {
     workspace().join("compat-tests/vectors/chart-0.1.0")
 }
 
 /// Returns what `helm template` prints, or its error.
-pub fn helm_template(chart: &Path, arguments: &[&str]) -> Result<String, String> {
+pub(super) fn helm_template(chart: &Path, arguments: &[&str]) -> Result<String, String> {
     let installed = target_directory().join("clients/helm/bin/helm");
     let mut command = Command::new(if installed.exists() { installed } else { "helm".into() });
     let output = command.args(["template", RELEASE]).arg(chart).args(arguments).output();
@@ -31,7 +31,7 @@ pub fn helm_template(chart: &Path, arguments: &[&str]) -> Result<String, String>
 }
 
 /// Writes a file and the directories above it. Returns its path.
-pub fn write_file(directory: &Path, name: &str, text: &str) -> String {
+pub(super) fn write_file(directory: &Path, name: &str, text: &str) -> String {
     let file = directory.join(name);
     fs::create_dir_all(file.parent().expect("a directory")).expect("writable");
     fs::write(&file, text).expect("writable");
@@ -39,7 +39,7 @@ pub fn write_file(directory: &Path, name: &str, text: &str) -> String {
 }
 
 /// Makes a chart that has no templates yet.
-pub fn empty_chart() -> TemporaryDirectory {
+pub(super) fn empty_chart() -> TemporaryDirectory {
     let directory = TemporaryDirectory::new();
     write_file(&directory.path, "Chart.yaml", "apiVersion: v2\nname: test\nversion: 1.0.0\n");
     directory
@@ -47,11 +47,11 @@ pub fn empty_chart() -> TemporaryDirectory {
 
 /// The objects of a release.
 #[derive(Clone)]
-pub struct Manifests(pub Vec<Value>);
+pub(super) struct Manifests(pub Vec<Value>);
 
 impl Manifests {
     /// Renders the chart with a values file of this text, and with further arguments.
-    pub fn render(values: &str, arguments: &[&str]) -> Self {
+    pub(super) fn render(values: &str, arguments: &[&str]) -> Self {
         let directory = TemporaryDirectory::new();
         let values = write_file(&directory.path, "values.yaml", values);
         let rendered = helm_template(&chart_directory(), &[&["-f", &values], arguments].concat());
@@ -59,14 +59,14 @@ impl Manifests {
     }
 
     /// Returns the objects that the chart 0.1.0 made of its defaults.
-    pub fn from_chart_0_1_0() -> Self {
+    pub(super) fn from_chart_0_1_0() -> Self {
         Self::parse(
             &fs::read_to_string(chart_0_1_0_directory().join("manifests.yaml")).expect("a file"),
         )
     }
 
     /// Lets helm translate the YAML, so that it is read as Kubernetes reads it.
-    pub fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Self {
         const TRANSLATION: &str = "{{ range .Files.Get \"text\" | splitList \"\\n---\\n\" }}\n\
                                    # {{ fromYaml . | toJson }}\n{{ end }}\nkind: Translation\n";
         let translator = empty_chart();
@@ -80,25 +80,25 @@ impl Manifests {
     }
 
     /// Returns the last object of a kind.
-    pub fn object(&self, kind: &str) -> &Value {
+    pub(super) fn object(&self, kind: &str) -> &Value {
         self.0.iter().rfind(|object| object["kind"] == kind).unwrap_or_else(|| panic!("no {kind}"))
     }
 
     /// Returns the `spec` of the StatefulSet.
-    pub fn stateful_set_spec(&self) -> &Value {
+    pub(super) fn stateful_set_spec(&self) -> &Value {
         &self.object("StatefulSet")["spec"]
     }
 
-    pub fn pod(&self) -> &Value {
+    pub(super) fn pod(&self) -> &Value {
         &self.stateful_set_spec()["template"]["spec"]
     }
 
-    pub fn container(&self) -> &Value {
+    pub(super) fn container(&self) -> &Value {
         &self.pod()["containers"][0]
     }
 
     /// Returns the container's variables, each of which it must have only once.
-    pub fn variables(&self) -> BTreeMap<&str, &str> {
+    pub(super) fn variables(&self) -> BTreeMap<&str, &str> {
         let all = array_items(&self.container()["env"]);
         let variables: BTreeMap<_, _> =
             all.iter().map(|one| (text(&one["name"]), text(&one["value"]))).collect();
@@ -108,11 +108,11 @@ impl Manifests {
 }
 
 /// Returns the items of a list, which may be missing.
-pub fn array_items(list: &Value) -> &[Value] {
+pub(super) fn array_items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
 #[track_caller]
-pub fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_else(|| panic!("{value} is no string"))
 }

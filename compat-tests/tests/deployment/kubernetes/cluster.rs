@@ -12,7 +12,7 @@ use crate::kubernetes::shell::{CLUSTER_WAIT, NODE_SHELL};
 use crate::kubernetes::volumes;
 
 /// xtask saves this directory after the run.
-pub const LOG_DIRECTORY: &str = "/var/log/kept";
+pub(super) const LOG_DIRECTORY: &str = "/var/log/kept";
 
 const FILES: [(&str, &str); 6] = [
     (".kube/config", include_str!("config/kubeconfig.yaml")),
@@ -24,7 +24,7 @@ const FILES: [(&str, &str); 6] = [
 ];
 
 /// Returns when the cluster is ready. The first call starts it.
-pub fn ensure_running() {
+pub(super) fn ensure_running() {
     static START: Once = Once::new();
     node::assert_sandboxed();
     START.call_once(|| {

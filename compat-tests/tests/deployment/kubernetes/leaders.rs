@@ -9,10 +9,10 @@ use crate::kubernetes::pods::{Pod, Pods};
 
 /// The pods that claim to lead, with their last zxids.
 #[derive(Debug, Default)]
-pub struct Leaders(pub BTreeMap<String, String>);
+pub(super) struct Leaders(pub BTreeMap<String, String>);
 
 impl Leaders {
-    pub fn query(pods: &Pods) -> Self {
+    pub(super) fn query(pods: &Pods) -> Self {
         let claim = |pod: Pod| {
             let timeout = Duration::from_secs(1);
             let response =
@@ -27,7 +27,7 @@ impl Leaders {
     ///
     /// Two claims alone prove nothing: the pods are asked one after another, and ZAB lets a deposed
     /// leader believe that it leads. But that leader cannot commit.
-    pub fn is_split_brain_since(&self, earlier: &Self) -> bool {
+    pub(super) fn is_split_brain_since(&self, earlier: &Self) -> bool {
         let advanced =
             |(pod, zxid): &(&String, &String)| earlier.0.get(*pod).is_some_and(|old| old != *zxid);
         self.0.iter().filter(advanced).count() > 1

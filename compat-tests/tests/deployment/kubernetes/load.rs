@@ -16,7 +16,7 @@ use crate::kubernetes::pods::Pods;
 use crate::kubernetes::shell::CLUSTER_WAIT;
 
 /// The parent of all written znodes.
-pub const PARENT_ZNODE: &str = "/load";
+pub(super) const PARENT_ZNODE: &str = "/load";
 
 /// The load is light, because dozens of servers share the host with the control plane. But after
 /// `MAX_SILENCE` without a reply, all clients write, so that a pause is not one client's reconnect.
@@ -27,7 +27,7 @@ const TICK: Duration = Duration::from_millis(100);
 const MAX_MEMBERS: usize = 7;
 
 /// Runs until it is dropped.
-pub struct Load(Arc<Shared>);
+pub(super) struct Load(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -44,18 +44,18 @@ struct Write {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Route {
+pub(super) enum Route {
     Service,
     Pod,
 }
 
-pub fn connect(address: SocketAddr, security: &Security) -> ZooKeeper {
+pub(super) fn connect(address: SocketAddr, security: &Security) -> ZooKeeper {
     let builder = Builder::new(&address.to_string(), 30_000).expect("an address");
     builder.security(security.clone()).start().expect("a client")
 }
 
 impl Load {
-    pub fn start(service: SocketAddr, pods: &Arc<Pods>, security: &Security) -> Self {
+    pub(super) fn start(service: SocketAddr, pods: &Arc<Pods>, security: &Security) -> Self {
         let load = Self(Arc::default());
         load.add_client(Route::Service, security.clone(), move || Some(service));
         for index in 0..MAX_MEMBERS {
@@ -68,11 +68,11 @@ impl Load {
     }
 
     /// Returns the names of the acknowledged znodes.
-    pub fn acknowledged(&self) -> BTreeSet<String> {
+    pub(super) fn acknowledged(&self) -> BTreeSet<String> {
         self.0.acknowledged.lock().unwrap().iter().map(|write| write.znode.clone()).collect()
     }
 
-    pub fn wait_for_write(&self) {
+    pub(super) fn wait_for_write(&self) {
         let now = Instant::now();
         CLUSTER_WAIT.until("a write through the Service", || {
             !self.times(now, &[Route::Service]).is_empty()
@@ -80,12 +80,12 @@ impl Load {
     }
 
     /// Returns the longest time in which no write on these routes was acknowledged.
-    pub fn longest_pause(&self, since: Instant, routes: &[Route]) -> Duration {
+    pub(super) fn longest_pause(&self, since: Instant, routes: &[Route]) -> Duration {
         let times = [vec![since], self.times(since, routes), vec![Instant::now()]].concat();
         times.windows(2).map(|pair| pair[1] - pair[0]).max().expect("two times")
     }
 
-    pub fn assert_no_split_brain(&self) {
+    pub(super) fn assert_no_split_brain(&self) {
         let leaders = self.0.split_brain.lock().unwrap().take();
         assert!(leaders.is_none(), "two leaders committed at the same time: {leaders:?}");
     }

@@ -7,12 +7,12 @@ use crate::kubernetes::shell::Shell;
 const PAGE: &str = "docs/operate/kubernetes.md";
 
 /// An `sh` block, with the `text` block that follows it, if any.
-pub struct CommandBlock {
+pub(super) struct CommandBlock {
     script: String,
     expected: String,
 }
 
-pub fn command_blocks(heading: &str) -> Vec<CommandBlock> {
+pub(super) fn command_blocks(heading: &str) -> Vec<CommandBlock> {
     let page = fs::read_to_string(PAGE).expect(PAGE);
     let (_, rest) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
     let section = rest.split("\n## ").next().unwrap_or_default();
@@ -32,7 +32,7 @@ pub fn command_blocks(heading: &str) -> Vec<CommandBlock> {
 
 impl CommandBlock {
     /// Runs the commands in the scenario's own directory, and checks their output.
-    pub fn run(&self, shell: Shell) {
+    pub(super) fn run(&self, shell: Shell) {
         let script = self.script.replace("packaging/helm/oxkeeper", "~/chart");
         let output = shell.run(&format!("mkdir -p {0}; cd {0}\n{script}", shell.namespace));
         for part in self.expected.lines().flat_map(|line| line.split("...")) {

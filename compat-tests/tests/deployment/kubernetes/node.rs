@@ -5,10 +5,10 @@ use std::fs;
 use crate::kubernetes::shell::NODE_SHELL;
 
 /// The node's address on the pods' bridge. The files in `config` have it too.
-pub const ADDRESS: &str = "10.244.0.1";
-pub const SERVICE_RANGE: &str = "10.96.0.0/16";
+pub(super) const ADDRESS: &str = "10.244.0.1";
+pub(super) const SERVICE_RANGE: &str = "10.96.0.0/16";
 
-pub fn prepare() {
+pub(super) fn prepare() {
     assert_eq!(NODE_SHELL.run("ip -o link show up"), "", "the sandbox must have no network");
     NODE_SHELL.run(
         "hostname node
@@ -32,7 +32,7 @@ pub fn prepare() {
 }
 
 /// Protects the host from a plain `cargo test -- --ignored`.
-pub fn assert_sandboxed() {
+pub(super) fn assert_sandboxed() {
     let map = fs::read_to_string("/proc/self/uid_map").expect("uid_map");
     let maps_real_root = map.lines().any(|line| line.split_whitespace().nth(1) == Some("0"));
     assert!(

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 /// A pod that has an address.
 #[derive(Clone, Debug)]
-pub struct Pod {
+pub(super) struct Pod {
     pub name: String,
     /// Its client port. No two pods of a run get the same address.
     pub address: SocketAddr,
@@ -20,13 +20,13 @@ pub struct Pod {
     pub restarts: u64,
 }
 
-pub struct Pods {
+pub(super) struct Pods {
     by_name: Arc<Mutex<BTreeMap<String, Pod>>>,
     _kubectl: ChildGuard,
 }
 
 impl Pods {
-    pub fn watch(namespace: &str) -> Self {
+    pub(super) fn watch(namespace: &str) -> Self {
         let mut kubectl = Command::new("kubectl");
         kubectl.args(["get", "--raw"]).arg(format!(
             "/api/v1/namespaces/{namespace}/pods?watch=true&timeoutSeconds=86400&\
@@ -48,11 +48,11 @@ impl Pods {
         Self { by_name, _kubectl: kubectl }
     }
 
-    pub fn all(&self) -> Vec<Pod> {
+    pub(super) fn all(&self) -> Vec<Pod> {
         self.by_name.lock().unwrap().values().cloned().collect()
     }
 
-    pub fn address(&self, name: &str) -> Option<SocketAddr> {
+    pub(super) fn address(&self, name: &str) -> Option<SocketAddr> {
         self.by_name.lock().unwrap().get(name).map(|pod| pod.address)
     }
 }

@@ -14,10 +14,10 @@ use crate::kubernetes::pods::{Pod, Pods};
 use crate::kubernetes::shell::{CLUSTER_WAIT, Shell};
 
 /// A Kubernetes namespace at the Pod Security level `restricted`. Dropping the value deletes it.
-pub struct Namespace(pub Shell);
+pub(super) struct Namespace(pub Shell);
 
 impl Namespace {
-    pub fn new(namespace: &'static str) -> Self {
+    pub(super) fn new(namespace: &'static str) -> Self {
         cluster::ensure_running();
         let shell = Shell { namespace };
         shell.run(&format!(
@@ -39,7 +39,7 @@ impl Drop for Namespace {
 }
 
 /// Returns the settings of a client that has these Java properties.
-pub fn client_security(definitions: &[&str]) -> Security {
+pub(super) fn client_security(definitions: &[&str]) -> Security {
     let mut properties = Properties::of_environment(|_| None);
     for definition in definitions {
         properties.define(definition);
@@ -47,7 +47,7 @@ pub fn client_security(definitions: &[&str]) -> Security {
     Security::from_properties(&properties).expect("the client's settings")
 }
 
-pub struct Release {
+pub(super) struct Release {
     pub shell: Shell,
     pub load: Load,
     pods: Arc<Pods>,
@@ -56,13 +56,13 @@ pub struct Release {
 }
 
 impl Release {
-    pub fn install(namespace: &'static str, members: usize) -> Self {
+    pub(super) fn install(namespace: &'static str, members: usize) -> Self {
         let arguments = format!("./chart --set members={members}");
         Self::install_with(Namespace::new(namespace), &arguments, Security::default())
     }
 
     /// `arguments` are the chart and the flags of `helm install`.
-    pub fn install_with(namespace: Namespace, arguments: &str, security: Security) -> Self {
+    pub(super) fn install_with(namespace: Namespace, arguments: &str, security: Security) -> Self {
         let shell = namespace.0;
         let pods = Arc::new(Pods::watch(shell.namespace));
         // The default request would fit only 20 pods on two cores.
@@ -74,7 +74,7 @@ impl Release {
     }
 
     /// Runs an operation that replaces the release and its data, and starts a new load.
-    pub fn reinstall(self, operation: impl FnOnce()) -> Self {
+    pub(super) fn reinstall(self, operation: impl FnOnce()) -> Self {
         drop(self.load);
         operation();
         let load = Load::start(service_address(self.shell), &self.pods, &self.security);
@@ -83,7 +83,7 @@ impl Release {
     }
 
     /// Runs an operation, waits until it is complete, checks the ensemble and prints the pauses.
-    pub fn run_and_check(&self, name: &str, operation: impl FnOnce()) {
+    pub(super) fn run_and_check(&self, name: &str, operation: impl FnOnce()) {
         let start_time = Instant::now();
         operation();
         self.shell.run("kubectl rollout status statefulset/zk --timeout 10m");
@@ -103,22 +103,22 @@ impl Release {
     }
 
     /// A [`Self::run_and_check`] that consists of a script.
-    pub fn run(&self, name: &str, script: &str) {
+    pub(super) fn run(&self, name: &str, script: &str) {
         self.run_and_check(name, || drop(self.shell.run(script)));
     }
 
-    pub fn scale(&self, members: usize) {
+    pub(super) fn scale(&self, members: usize) {
         let name = format!("scale from {} to {members}", self.pods.all().len());
         let flags = format!("--reuse-values --timeout 10m --set members={members}");
         self.run(&name, &format!("helm upgrade zk ./chart {flags}"));
     }
 
-    pub fn rolling_restart(&self) {
+    pub(super) fn rolling_restart(&self) {
         self.run("rolling restart", "kubectl rollout restart statefulset/zk");
     }
 
     /// Waits for `running` ready pods, and checks that each has every acknowledged write.
-    pub fn check_ensemble(&self, running: usize, voters: usize) {
+    pub(super) fn check_ensemble(&self, running: usize, voters: usize) {
         let pods = CLUSTER_WAIT.for_ok(format!("{running} ready pods"), || {
             self.load.assert_no_split_brain();
             let pods = self.pods.all();
@@ -139,7 +139,7 @@ impl Release {
         self.load.assert_no_split_brain();
     }
 
-    pub fn assert_present(&self, znodes: &BTreeSet<String>) {
+    pub(super) fn assert_present(&self, znodes: &BTreeSet<String>) {
         for pod in self.pods.all() {
             let lost = znodes - &self.znodes(&pod);
             let (name, count, first) = (pod.name, lost.len(), lost.first());
@@ -147,12 +147,12 @@ impl Release {
         }
     }
 
-    pub fn leader(&self) -> String {
+    pub(super) fn leader(&self) -> String {
         CLUSTER_WAIT.for_some("a leader", || Leaders::query(&self.pods).0.into_keys().next())
     }
 
     /// Checks that `preflight` and `cli` work in a pod without any flag.
-    pub fn check_tools(&self, identity: &str) {
+    pub(super) fn check_tools(&self, identity: &str) {
         let oxkeeper = |line| self.shell.run(&format!("kubectl exec zk-0 -- oxkeeper {line}"));
         oxkeeper("cli create /from-a-pod hello");
         assert!(oxkeeper("cli get /from-a-pod").contains("hello"));
@@ -162,7 +162,7 @@ impl Release {
         assert!(!report.contains("PROBLEM"), "{report}");
     }
 
-    pub fn assert_refuses_anonymous_clients(&self) {
+    pub(super) fn assert_refuses_anonymous_clients(&self) {
         let client = load::connect(service_address(self.shell), &Security::default());
         let refusal = client.children("/", false).expect_err("authentication is required");
         assert_eq!(refusal.code(), ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH);

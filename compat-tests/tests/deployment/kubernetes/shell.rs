@@ -7,20 +7,20 @@ use oxkeeper_compat_tests::tools;
 use oxkeeper_testkit::Wait;
 
 /// For anything that Kubernetes does. A rollout waits for the DNS cache once for each pod.
-pub const CLUSTER_WAIT: Wait =
+pub(super) const CLUSTER_WAIT: Wait =
     Wait::DEFAULT.within(Duration::from_secs(600)).every(Duration::from_millis(500));
 
 /// A shell in which kubectl and helm default to one Kubernetes namespace.
 #[derive(Clone, Copy)]
-pub struct Shell {
+pub(super) struct Shell {
     pub namespace: &'static str,
 }
 
 /// For commands that concern the node or the whole cluster.
-pub const NODE_SHELL: Shell = Shell { namespace: "default" };
+pub(super) const NODE_SHELL: Shell = Shell { namespace: "default" };
 
 impl Shell {
-    pub fn command(self, script: &str) -> Command {
+    pub(super) fn command(self, script: &str) -> Command {
         let mut bash = Command::new("bash");
         let kubectl = r#"kubectl() { command kubectl --namespace "$HELM_NAMESPACE" "$@"; }"#;
         bash.args(["-e", "-o", "pipefail", "-c", &format!("{kubectl}\n{script}")]);
@@ -29,7 +29,7 @@ impl Shell {
     }
 
     /// Returns the standard output, or all output if the script fails.
-    pub fn try_run(self, script: &str) -> Result<String, String> {
+    pub(super) fn try_run(self, script: &str) -> Result<String, String> {
         let outcome = tools::run(self.command(script), ".".as_ref(), "");
         match outcome.code {
             Some(0) => Ok(outcome.output),
@@ -38,7 +38,7 @@ impl Shell {
     }
 
     #[track_caller]
-    pub fn run(self, script: &str) -> String {
+    pub(super) fn run(self, script: &str) -> String {
         match self.try_run(script) {
             Ok(output) => output,
             Err(error) => panic!("{error}"),

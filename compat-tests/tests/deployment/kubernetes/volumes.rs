@@ -9,7 +9,7 @@ use crate::kubernetes::shell::{NODE_SHELL, Shell};
 /// Enough for all scenarios.
 const COUNT: usize = 80;
 
-pub fn create() {
+pub(super) fn create() {
     let volume = |index| {
         let (name, path) = (format!("volume-{index}"), format!("/var/lib/volumes/{index}"));
         fs::create_dir_all(&path).expect("a volume's directory");
@@ -33,14 +33,14 @@ pub fn create() {
 }
 
 /// Keeps the pod pending after its next restart, as if the node with its volume were down.
-pub fn take_offline(shell: Shell, pod: &str) {
+pub(super) fn take_offline(shell: Shell, pod: &str) {
     shell.run(&format!("kubectl label node node offline/{}=true", volume_of(shell, pod)));
 }
 
-pub fn bring_online(shell: Shell, pod: &str) {
+pub(super) fn bring_online(shell: Shell, pod: &str) {
     shell.run(&format!("kubectl label node node offline/{}-", volume_of(shell, pod)));
 }
 
-pub fn volume_of(shell: Shell, pod: &str) -> String {
+pub(super) fn volume_of(shell: Shell, pod: &str) -> String {
     shell.run(&format!("kubectl get pvc data-{pod} -o jsonpath={{.spec.volumeName}}"))
 }

@@ -12,12 +12,12 @@ const CONTAINER: i32 = 4;
 const WITH_TTL: i32 = 5;
 const STAT_BYTES: usize = 68;
 
-pub fn create_container(path: &str) -> Request {
+pub(super) fn create_container(path: &str) -> Request {
     request::create_as(op::CREATE_CONTAINER, path, Some(b""), &open(), CONTAINER)
 }
 
 /// Writes what every version knows below `root`: multis, ephemerals and ACLs.
-pub fn write_with_3_4_requests(address: SocketAddr, root: &str) {
+pub(super) fn write_with_3_4_requests(address: SocketAddr, root: &str) {
     let child = |name: &str| format!("{root}/{name}");
     let mut client = Client::connect(address);
     let read_and_admin = [acl(17, "world", "anyone"), acl(31, "ip", "192.0.2.1")];
@@ -43,7 +43,7 @@ pub fn write_with_3_4_requests(address: SocketAddr, root: &str) {
 }
 
 /// Sends `create2`, alone and in a multi, to an Oxkeeper server. Each reply must have its Stat.
-pub fn write_create2(address: SocketAddr, root: &str) {
+pub(super) fn write_create2(address: SocketAddr, root: &str) {
     let mut client = Client::connect(address);
     let first = format!("{root}/first");
     let second = format!("{root}/second");
@@ -69,7 +69,7 @@ pub fn write_create2(address: SocketAddr, root: &str) {
 
 /// Sends containers and TTL nodes to an Oxkeeper server. With 3.4 they must be refused, in their
 /// turn and without closing the connection.
-pub fn write_containers(address: SocketAddr, root: &str, is_3_4: bool) {
+pub(super) fn write_containers(address: SocketAddr, root: &str, is_3_4: bool) {
     let child = |name: &str| format!("{root}/{name}");
     let mut client = Client::connect(address);
     let multi = [request::create(&child("beside"), ""), create_container(&child("in-multi"))];
@@ -88,7 +88,7 @@ pub fn write_containers(address: SocketAddr, root: &str, is_3_4: bool) {
 }
 
 /// Closes a session whose ephemeral paths together exceed the size limit of 3.4 and 3.5.
-pub fn close_large_session(address: SocketAddr, root: &str) {
+pub(super) fn close_large_session(address: SocketAddr, root: &str) {
     let mut client = Client::connect(address);
     client.call_ok(&request::create(root, ""));
     let create = |n| request::create_flags(&format!("{root}/{n:010000}"), EPHEMERAL);

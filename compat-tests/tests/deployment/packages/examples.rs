@@ -11,11 +11,11 @@ use oxkeeper_testkit::{ChildGuard, Wait};
 use super::{built_packages, entries, run_ok, text};
 
 /// The server and the lock in the manual's commands.
-pub const SERVER_ADDRESS: &str = "localhost:2181";
+pub(super) const SERVER_ADDRESS: &str = "localhost:2181";
 const LOCK: &str = "/my-lock";
 
 /// Returns the blocks of commands in the manual that begin with a text.
-pub fn documented_commands(beginning: &str) -> Vec<String> {
+pub(super) fn documented_commands(beginning: &str) -> Vec<String> {
     let page = oxkeeper_testkit::manual::Page::read("docs/reference/c-library.md");
     let expected = page.examples("sh").filter(|block| block.text.starts_with(beginning));
     let found: Vec<String> = expected.map(|block| block.text.trim_end().to_owned()).collect();
@@ -24,7 +24,7 @@ pub fn documented_commands(beginning: &str) -> Vec<String> {
 }
 
 /// Returns the command that runs a script on the packages that were unpacked in a directory.
-pub fn shell_in_sysroot(unpacked: &Path, script: &str) -> Command {
+pub(super) fn shell_in_sysroot(unpacked: &Path, script: &str) -> Command {
     let libraries = &entries(&unpacked.join("usr/lib"), "-linux-gnu")[0];
     let mut shell = Command::new("sh");
     shell.args(["-ec", script]).current_dir(unpacked);
@@ -68,7 +68,7 @@ impl Contender {
 
 /// Builds the examples and lets them contend for one lock. `shell` runs a script in a directory
 /// that contains `examples`, and `stop` ends the server.
-pub fn build_and_run_lock_examples(
+pub(super) fn build_and_run_lock_examples(
     shell: impl Fn(&str) -> Command,
     server: &str,
     stop: impl FnOnce(),

@@ -7,10 +7,10 @@ use oxkeeper_compat_tests::subject::TemporaryDirectory;
 use super::{built_packages, run_ok, text};
 
 /// The directory, relative to `/usr`.
-pub const IN_PACKAGES: &str = "lib/oxkeeper/java-home";
+pub(super) const IN_PACKAGES: &str = "lib/oxkeeper/java-home";
 
 /// Asserts that the only `java` below the prefix is in this directory, and is the prefix's binary.
-pub fn assert_installed(prefix: &Path, java_home: &str) {
+pub(super) fn assert_installed(prefix: &Path, java_home: &str) {
     let java = prefix.join(java_home).join("bin/java");
     assert_eq!(run_ok("find", &[text(prefix), "-name", "java"]).trim(), text(&java));
     assert_eq!(java.canonicalize().unwrap(), prefix.join("bin/oxkeeper").canonicalize().unwrap());

@@ -73,7 +73,7 @@ impl Service<'_> {
 }
 
 /// The service must be running, and its two packages must lie in `/root`.
-pub fn check_service_reloads(root: &DebianRoot, port: u16) {
+pub(super) fn check_service_reloads(root: &DebianRoot, port: u16) {
     let service = Service { root, address: (Ipv4Addr::LOCALHOST, port).into() };
     root.run_ok(
         "cp /etc/zookeeper/conf/zoo.cfg /root/first; echo maxSessionTimeout=60000 >> \

@@ -15,7 +15,7 @@ use super::{is_root, run_command, run_ok, text};
 
 /// The network of a booted root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Network {
+pub(super) enum Network {
     /// This machine's: apt works, and services must use free ports.
     Host,
     /// Only a loopback of its own, on which services can have their default ports.
@@ -57,7 +57,7 @@ impl Drop for Mounted {
 
 /// A root directory with a distribution. After [`DebianRoot::boot`], systemd runs in it as process
 /// 1 of its own namespaces.
-pub struct DebianRoot {
+pub(super) struct DebianRoot {
     pub path: PathBuf,
     directory: TemporaryDirectory,
     _proc: Mounted,
@@ -184,7 +184,7 @@ impl Drop for Booted {
 
 impl DebianRoot {
     /// Makes a bare Debian 12 with systemd, in which apt asks no questions.
-    pub fn create() -> DebianRoot {
+    pub(super) fn create() -> DebianRoot {
         assert!(is_root(), "this test needs root for its chroot");
         let directory = TemporaryDirectory::new();
         let path = directory.path.join("root");
@@ -201,20 +201,20 @@ impl DebianRoot {
     }
 
     /// Prevents packages from starting services, whose ports may be in use on this machine.
-    pub fn forbid_service_starts(&self) {
+    pub(super) fn forbid_service_starts(&self) {
         let policy = self.path.join("usr/sbin/policy-rc.d");
         fs::write(&policy, "#!/bin/sh\nexit 101\n").expect("writable");
         run_ok("chmod", &["755", text(&policy)]);
     }
 
     /// Starts systemd; from now on packages start their services.
-    pub fn boot(&mut self, network: Network) {
+    pub(super) fn boot(&mut self, network: Network) {
         fs::remove_file(self.path.join("usr/sbin/policy-rc.d")).expect("there");
         self.booted = Some(Booted::start(&self.path, network));
     }
 
     /// Copies files to `/root`.
-    pub fn copy_in(&self, files: &[PathBuf]) {
+    pub(super) fn copy_in(&self, files: &[PathBuf]) {
         for file in files {
             let name = file.file_name().expect("a name");
             fs::copy(file, self.path.join("root").join(name)).expect("copy");
@@ -222,7 +222,7 @@ impl DebianRoot {
     }
 
     /// Returns the command that runs a script in `/root`, without this machine's settings for Rust.
-    pub fn shell(&self, script: &str) -> Command {
+    pub(super) fn shell(&self, script: &str) -> Command {
         let mut command = match &self.booted {
             None => {
                 let mut command = Command::new("chroot");
@@ -253,22 +253,22 @@ impl DebianRoot {
         command
     }
 
-    pub fn run(&self, script: &str) -> Outcome {
+    pub(super) fn run(&self, script: &str) -> Outcome {
         run(self.shell(script), &self.directory.path, "")
     }
 
-    pub fn run_ok(&self, script: &str) -> String {
+    pub(super) fn run_ok(&self, script: &str) -> String {
         let outcome = self.run(script);
         assert_eq!(outcome.code, Some(0), "{script}: {}{}", outcome.output, outcome.errors);
         outcome.output
     }
 
     /// Returns a property of the service.
-    pub fn service_property(&self, name: &str) -> String {
+    pub(super) fn service_property(&self, name: &str) -> String {
         self.run_ok(&format!("systemctl show -P {name} oxkeeper")).trim().to_owned()
     }
 
-    pub fn wait_until(&self, what: &str, condition: impl Fn() -> bool) {
+    pub(super) fn wait_until(&self, what: &str, condition: impl Fn() -> bool) {
         let report =
             "systemctl status --no-pager oxkeeper; journalctl --no-pager -n 40 -u oxkeeper";
         let wait = Wait::DEFAULT.every(Duration::from_millis(100));

@@ -13,7 +13,7 @@ use oxkeeper_compat_tests::reload::{Installation, try_reload};
 use oxkeeper_compat_tests::subject::{Server, TemporaryDirectory, oxkeeper_binary};
 use oxkeeper_compat_tests::tools::Outcome;
 
-pub struct PausedReload {
+pub(super) struct PausedReload {
     fifo: PathBuf,
     command: JoinHandle<Outcome>,
     _directory: TemporaryDirectory,
@@ -21,7 +21,7 @@ pub struct PausedReload {
 
 impl PausedReload {
     /// Begins a reload, and waits until the old binary is gone.
-    pub fn begin(server: &Server, installation: &Installation) -> PausedReload {
+    pub(super) fn begin(server: &Server, installation: &Installation) -> PausedReload {
         let directory = TemporaryDirectory::new();
         let [fifo, reached] = ["gate", "reached"].map(|name| directory.path.join(name));
         assert!(Command::new("mkfifo").arg(&fifo).status().expect("mkfifo runs").success());
@@ -40,13 +40,13 @@ impl PausedReload {
     }
 
     /// Lets the new binary begin, and returns the result of the reload.
-    pub fn resume(self) -> Outcome {
+    pub(super) fn resume(self) -> Outcome {
         fs::write(&self.fifo, "\n").expect("the script reads it");
         self.outcome()
     }
 
     /// Waits for the result of the reload.
-    pub fn outcome(self) -> Outcome {
+    pub(super) fn outcome(self) -> Outcome {
         self.command.join().expect("no panic")
     }
 }

@@ -7,30 +7,30 @@ use oxkeeper_compat_tests::client_security;
 use oxkeeper_compat_tests::connection::ReceiveError;
 use oxkeeper_compat_tests::wire::{op, request};
 
-pub const SESSION_TIMEOUT_MS: i32 = 600_000;
-pub const NO_NODE: i32 = -101;
-pub const NO_AUTH: i32 = -102;
+pub(super) const SESSION_TIMEOUT_MS: i32 = 600_000;
+pub(super) const NO_NODE: i32 = -101;
+pub(super) const NO_AUTH: i32 = -102;
 // The modes of addWatch.
-pub const PERSISTENT_WATCH: i32 = 0;
-pub const RECURSIVE_WATCH: i32 = 1;
+pub(super) const PERSISTENT_WATCH: i32 = 0;
+pub(super) const RECURSIVE_WATCH: i32 = 1;
 // The types of events.
-pub const NODE_CREATED: i32 = 1;
-pub const NODE_DELETED: i32 = 2;
-pub const NODE_DATA_CHANGED: i32 = 3;
-pub const NODE_CHILDREN_CHANGED: i32 = 4;
+pub(super) const NODE_CREATED: i32 = 1;
+pub(super) const NODE_DELETED: i32 = 2;
+pub(super) const NODE_DATA_CHANGED: i32 = 3;
+pub(super) const NODE_CHILDREN_CHANGED: i32 = 4;
 
 #[track_caller]
-pub fn connect(address: SocketAddr) -> Client {
+pub(super) fn connect(address: SocketAddr) -> Client {
     Client::with_session_timeout(address, SESSION_TIMEOUT_MS)
 }
 
-pub fn connect_with_digest(address: SocketAddr, credentials: &str) -> Client {
+pub(super) fn connect_with_digest(address: SocketAddr, credentials: &str) -> Client {
     let mut client = connect(address);
     client.add_digest_auth(credentials);
     client
 }
 
-pub fn connect_with_sasl(address: SocketAddr, user: &str, password: &str) -> Client {
+pub(super) fn connect_with_sasl(address: SocketAddr, user: &str, password: &str) -> Client {
     let mut client = connect(address);
     client_security::authenticate_with_sasl(&mut client.connection, user, password);
     client
@@ -38,21 +38,21 @@ pub fn connect_with_sasl(address: SocketAddr, user: &str, password: &str) -> Cli
 
 /// Syncs, and returns the type and the path of each watch event since the last call.
 #[track_caller]
-pub fn events_after_sync(client: &mut Client) -> Vec<(i32, String)> {
+pub(super) fn events_after_sync(client: &mut Client) -> Vec<(i32, String)> {
     client.sync();
     client.take_events().into_iter().map(|event| (event.kind, event.path)).collect()
 }
 
 /// Returns the next reply, or `None` if the server has closed the connection.
 #[track_caller]
-pub fn receive_unless_closed(client: &mut Client) -> Option<Reply> {
+pub(super) fn receive_unless_closed(client: &mut Client) -> Option<Reply> {
     match client.try_receive() {
         Err(ReceiveError::Closed) => None,
         reply => Some(reply.expect("a reply")),
     }
 }
 
-pub fn is_connected(client: &mut Client) -> bool {
+pub(super) fn is_connected(client: &mut Client) -> bool {
     client.send(&request::read(op::EXISTS, "/", false));
     receive_unless_closed(client).is_some()
 }

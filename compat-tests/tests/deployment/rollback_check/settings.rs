@@ -3,7 +3,7 @@
 //! `$CLIENT` and `$TLS` are the client ports, `$PORTS` those of a member, `$PEER` its whole
 //! address, and `$FILES` the directory that `files.sh` fills.
 
-pub struct Case {
+pub(super) struct Case {
     pub name: &'static str,
     /// Lines of zoo.cfg, which override earlier ones. A key without `=` removes the option.
     pub lines: &'static [&'static str],
@@ -56,7 +56,7 @@ const PASSWORD: &str = "ssl.keyStore.password=secret";
 const SASL_PROVIDER: &str =
     "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 
-pub const CASES: &[Case] = &[
+pub(super) const CASES: &[Case] = &[
     // Values.
     Case {
         name: "harmless settings",

@@ -11,7 +11,7 @@ const NO_IDS: &str = "subjectKeyIdentifier=none\nauthorityKeyIdentifier=none";
 const ONLY_IDS: &str = "subjectKeyIdentifier=hash";
 const UNKNOWN: &str = "1.3.6.1.4.1.32473.9=critical,DER:0500";
 
-pub struct ChainCase {
+pub(super) struct ChainCase {
     pub name: String,
     pub trust_store: String,
     pub key_store: String,
@@ -25,7 +25,7 @@ struct ChainCases<'a> {
 }
 
 /// Those whose names begin with `key` differ in the key that signs the handshake.
-pub fn all(files: &CertificateFactory) -> Vec<ChainCase> {
+pub(super) fn all(files: &CertificateFactory) -> Vec<ChainCase> {
     let root = files.request(ROOT, None, CA_EXTENSIONS).issue();
     let leaf = files.request(APP, Some(&root), LEAF_EXTENSIONS).issue();
     let mut chain_cases = ChainCases { files, root, leaf, all: Vec::new() };

@@ -6,32 +6,33 @@ use std::process::Command;
 
 use oxkeeper_compat_tests::subject::TemporaryDirectory;
 
-pub const CA_EXTENSIONS: &str = "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign,cRLSign";
-pub const LEAF_EXTENSIONS: &str = "basicConstraints=CA:FALSE";
+pub(super) const CA_EXTENSIONS: &str =
+    "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign,cRLSign";
+pub(super) const LEAF_EXTENSIONS: &str = "basicConstraints=CA:FALSE";
 /// The first and the last day of a certificate.
-pub const EXPIRED: [&str; 2] = ["20200101", "20210101"];
-pub const NOT_YET_VALID: [&str; 2] = ["20990101", "21000101"];
+pub(super) const EXPIRED: [&str; 2] = ["20200101", "20210101"];
+pub(super) const NOT_YET_VALID: [&str; 2] = ["20990101", "21000101"];
 
 const SETTINGS: &str = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\n\
                         rand_serial=yes\nunique_subject=no\ndefault_md=sha256\npolicy=any\n\
                         default_crl_days=30\n[any]\nCN=optional\n";
 
 /// A directory with keys and certificates.
-pub struct CertificateFactory {
+pub(super) struct CertificateFactory {
     directory: TemporaryDirectory,
     count: Cell<u32>,
 }
 
 /// The files of a certificate and its key.
 #[derive(Clone)]
-pub struct IssuedCertificate {
+pub(super) struct IssuedCertificate {
     pub certificate: String,
     pub key: String,
 }
 
 /// A certificate to be made.
 #[must_use]
-pub struct CertificateRequest<'a> {
+pub(super) struct CertificateRequest<'a> {
     files: &'a CertificateFactory,
     subject: &'a str,
     issuer: Option<&'a IssuedCertificate>,
@@ -42,7 +43,7 @@ pub struct CertificateRequest<'a> {
 }
 
 impl CertificateFactory {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         let files = Self { directory: TemporaryDirectory::new(), count: Cell::new(0) };
         fs::write(files.directory.path.join("settings"), SETTINGS).unwrap();
         files
@@ -72,7 +73,7 @@ impl CertificateFactory {
     }
 
     /// Without an issuer the certificate signs itself. Without extensions it has version 1.
-    pub fn request<'a>(
+    pub(super) fn request<'a>(
         &'a self,
         subject: &'a str,
         issuer: Option<&'a IssuedCertificate>,
@@ -90,25 +91,29 @@ impl CertificateFactory {
         }
     }
 
-    pub fn concatenate<'a>(&self, parts: impl Iterator<Item = &'a String>) -> String {
+    pub(super) fn concatenate<'a>(&self, parts: impl Iterator<Item = &'a String>) -> String {
         let path = self.new_path();
         let text: String = parts.map(|part| fs::read_to_string(part).unwrap()).collect();
         fs::write(&path, text).unwrap();
         path
     }
 
-    pub fn trust_store(&self, all: &[&IssuedCertificate]) -> String {
+    pub(super) fn trust_store(&self, all: &[&IssuedCertificate]) -> String {
         self.concatenate(all.iter().map(|one| &one.certificate))
     }
 
-    pub fn key_store(&self, chain: &[&IssuedCertificate]) -> String {
+    pub(super) fn key_store(&self, chain: &[&IssuedCertificate]) -> String {
         self.concatenate(
             [&chain[0].key].into_iter().chain(chain.iter().map(|one| &one.certificate)),
         )
     }
 
     /// Returns the file of a CRL with one entry.
-    pub fn crl_revoking(&self, issuer: &IssuedCertificate, revoked: &IssuedCertificate) -> String {
+    pub(super) fn crl_revoking(
+        &self,
+        issuer: &IssuedCertificate,
+        revoked: &IssuedCertificate,
+    ) -> String {
         let (path, signer) =
             (self.new_path(), ["-cert", &issuer.certificate, "-keyfile", &issuer.key]);
         self.openssl_ca("", &[&signer[..], &["-revoke", &revoked.certificate]].concat());
@@ -117,7 +122,7 @@ impl CertificateFactory {
     }
 
     /// Returns the file of a CRL. `scope` has the fields of its issuing distribution point.
-    pub fn scoped_crl(
+    pub(super) fn scoped_crl(
         &self,
         issuer: &IssuedCertificate,
         scope: &str,
@@ -165,20 +170,20 @@ impl CertificateFactory {
 
 impl<'a> CertificateRequest<'a> {
     /// A curve, `ED25519`, `RSA:2048` and the like, or the file of another certificate's key.
-    pub fn key(self, key: &'a str) -> Self {
+    pub(super) fn key(self, key: &'a str) -> Self {
         Self { key, ..self }
     }
 
     /// Options of `openssl ca`.
-    pub fn signing_options(self, signing_options: &'a str) -> Self {
+    pub(super) fn signing_options(self, signing_options: &'a str) -> Self {
         Self { signing_options, ..self }
     }
 
-    pub fn validity(self, validity: [&'a str; 2]) -> Self {
+    pub(super) fn validity(self, validity: [&'a str; 2]) -> Self {
         Self { validity, ..self }
     }
 
-    pub fn issue(self) -> IssuedCertificate {
+    pub(super) fn issue(self) -> IssuedCertificate {
         let Self {
             files,
             subject,

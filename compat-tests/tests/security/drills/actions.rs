@@ -15,7 +15,7 @@ const STAGE_INTERVAL: Duration = Duration::from_secs(5);
 /// The format version, which precedes the entries of a keytab.
 const KEYTAB_HEADER_BYTES: usize = 2;
 
-pub fn apply(site: &mut Site, action: Action, affected: &[usize]) {
+pub(super) fn apply(site: &mut Site, action: Action, affected: &[usize]) {
     for &index in affected {
         let member = &site.members[index];
         match action {
@@ -38,7 +38,7 @@ pub fn apply(site: &mut Site, action: Action, affected: &[usize]) {
     }
 }
 
-pub fn repair(site: &mut Site, action: Action, affected: &[usize]) {
+pub(super) fn repair(site: &mut Site, action: Action, affected: &[usize]) {
     for &index in affected {
         match action {
             Action::Renew | Action::RotateCa(_) | Action::RotateKeytab(_) => {}

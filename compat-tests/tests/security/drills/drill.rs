@@ -22,7 +22,7 @@ const CLEAN_POLLS: u32 = 6;
 const CLIENT_RETRY: Wait = Wait::DEFAULT.every(Duration::from_millis(500));
 
 /// Runs the drill of a seed. Returns the number of acknowledged writes, or a report of the failure.
-pub fn run(seed: u64, binary: &Path) -> Result<usize, String> {
+pub(super) fn run(seed: u64, binary: &Path) -> Result<usize, String> {
     let Plan { layout, steps } = Plan::generate(seed);
     let needs_disks = steps.iter().any(|(action, _)| *action == Action::FailDataDisk);
     let mut drill = Drill { site: Site::prepare(layout, needs_disks, binary), journal: Vec::new() };

@@ -16,19 +16,19 @@ use serde_json::Value;
 use crate::drills::plan::{Directory, Layout};
 use crate::drills::realm::LOGIN_MODULE;
 
-pub const KEY_STORE: &str = "key.pem";
-pub const TRUST_STORE: &str = "trust.pem";
-pub const CRL: &str = "crl.pem";
-pub const KEYTAB: &str = "zookeeper.keytab";
-pub const KRB5_CONF: &str = "krb5.conf";
-pub const DROP_INS: &str = "krb5.conf.d";
+pub(super) const KEY_STORE: &str = "key.pem";
+pub(super) const TRUST_STORE: &str = "trust.pem";
+pub(super) const CRL: &str = "crl.pem";
+pub(super) const KEYTAB: &str = "zookeeper.keytab";
+pub(super) const KRB5_CONF: &str = "krb5.conf";
+pub(super) const DROP_INS: &str = "krb5.conf.d";
 const JAAS: &str = "jaas.conf";
 
 /// Large enough not to cause `disk-low`. The image is sparse.
 const DISK_MIB: u64 = 2048;
 const NOBODY: u32 = 65_534;
 
-pub struct Member {
+pub(super) struct Member {
     pub id: usize,
     pub host: Ipv4Addr,
     pub server: Server,
@@ -37,7 +37,7 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn new(
+    pub(super) fn new(
         id: usize,
         layout: Layout,
         needs_disk: bool,
@@ -74,25 +74,25 @@ impl Member {
         member
     }
 
-    pub fn principal(&self) -> String {
+    pub(super) fn principal(&self) -> String {
         format!("zookeeper/{}@{REALM}", self.host)
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.server.directory.join(name)
     }
 
     /// Replaces a file atomically.
-    pub fn install(&self, name: &str, content: impl AsRef<[u8]>) {
+    pub(super) fn install(&self, name: &str, content: impl AsRef<[u8]>) {
         fs::write(self.path("staged"), content).expect(name);
         fs::rename(self.path("staged"), self.path(name)).expect(name);
     }
 
-    pub fn make_unreadable(&self, name: &str) {
+    pub(super) fn make_unreadable(&self, name: &str) {
         fs::set_permissions(self.path(name), Permissions::from_mode(0o600)).expect(name);
     }
 
-    pub fn set_writable(&self, directory: Directory, is_writable: bool) {
+    pub(super) fn set_writable(&self, directory: Directory, is_writable: bool) {
         let path = match directory {
             Directory::Data => self.server.data_directory(),
             Directory::Log => self.log_directory.clone(),
@@ -103,18 +103,18 @@ impl Member {
         run_ok(Command::new("chmod").arg(mode).arg(path.join("version-2")).arg(path));
     }
 
-    pub fn fail_data_disk(&self) {
+    pub(super) fn fail_data_disk(&self) {
         self.data_disk.as_ref().expect("a disk").abort();
     }
 
-    pub fn repair_data_disk(&mut self) {
+    pub(super) fn repair_data_disk(&mut self) {
         self.server.kill();
         self.data_disk.as_ref().expect("a disk").remount_image();
         self.server.spawn();
     }
 
     /// Returns the warnings and critical findings, except for `elections`, which the drill causes.
-    pub fn warnings(&self) -> Result<Vec<Value>, String> {
+    pub(super) fn warnings(&self) -> Result<Vec<Value>, String> {
         let response = four_letter(self.server.address(), b"hlth");
         let response = response.map_err(|error| format!("server {}: {error}", self.id))?;
         let health: Value = serde_json::from_str(&response).unwrap_or_default();
@@ -125,7 +125,7 @@ impl Member {
     }
 
     /// Whether one of these checks has a finding. Only `files-damaged` may be critical.
-    pub fn reports(&self, checks: &[&str]) -> bool {
+    pub(super) fn reports(&self, checks: &[&str]) -> bool {
         let mut findings =
             self.warnings().unwrap_or_else(|error| panic!("no health report: {error}"));
         findings.retain(|finding| checks.iter().any(|check| finding["kind"] == *check));

@@ -11,7 +11,7 @@ use rcgen::{
 
 use crate::drills::plan::CertificateFault;
 
-pub struct Pki {
+pub(super) struct Pki {
     pub root_pem: String,
     intermediate_pem: String,
     intermediate: Issuer<'static, KeyPair>,
@@ -23,7 +23,7 @@ pub struct Pki {
 
 impl Pki {
     /// All instances have the same subjects but different keys, as after a CA renewal.
-    pub fn generate() -> Pki {
+    pub(super) fn generate() -> Pki {
         let root_key = KeyPair::generate().unwrap();
         let root_pem = ca_fields("root").self_signed(&root_key).unwrap().pem();
         let root = Issuer::new(ca_fields("root"), root_key);
@@ -41,7 +41,7 @@ impl Pki {
     }
 
     /// Returns a PEM key store with a new key.
-    pub fn issue(&mut self, host: Ipv4Addr, fault: Option<CertificateFault>) -> String {
+    pub(super) fn issue(&mut self, host: Ipv4Addr, fault: Option<CertificateFault>) -> String {
         self.last_serial += 1;
         self.serials.insert(host, self.last_serial);
 
@@ -72,11 +72,11 @@ impl Pki {
     }
 
     /// Revokes a host's newest certificate.
-    pub fn revoke(&mut self, host: Ipv4Addr) {
+    pub(super) fn revoke(&mut self, host: Ipv4Addr) {
         self.revoked.push(self.serials[&host]);
     }
 
-    pub fn crl_pem(&self) -> String {
+    pub(super) fn crl_pem(&self) -> String {
         let entry = |&serial: &u64| RevokedCertParams {
             serial_number: serial.into(),
             revocation_time: date_time_ymd(2020, 1, 1),

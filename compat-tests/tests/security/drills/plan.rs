@@ -4,29 +4,29 @@ use std::time::Duration;
 
 use oxkeeper_testkit::Rng;
 
-pub const SHORT_TICKET_LIFETIME: Duration = Duration::from_secs(100);
+pub(super) const SHORT_TICKET_LIFETIME: Duration = Duration::from_secs(100);
 
-pub struct Plan {
+pub(super) struct Plan {
     pub layout: Layout,
     pub steps: Vec<(Action, Target)>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Layout {
+pub(super) struct Layout {
     pub has_log_directory: bool,
     /// Whether tickets must be renewed during the drill.
     pub has_short_tickets: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub(super) enum Target {
     Leader,
     Follower,
     All,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(super) enum Action {
     Renew,
     RotateCa(Rotation),
     RenewWrongly(CertificateFault),
@@ -45,14 +45,14 @@ pub enum Action {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rotation {
+pub(super) enum Rotation {
     /// The new CA or key is added beside the old one.
     Staged,
     AtOnce,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CertificateFault {
+pub(super) enum CertificateFault {
     ServerOnly,
     ClientOnly,
     UnknownCa,
@@ -64,7 +64,7 @@ pub enum CertificateFault {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeytabFault {
+pub(super) enum KeytabFault {
     Unreadable,
     Deleted,
     Empty,
@@ -74,7 +74,7 @@ pub enum KeytabFault {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConfigFault {
+pub(super) enum ConfigFault {
     PrivateDropIn,
     MalformedDropIn,
     NoIncludeDirectory,
@@ -83,13 +83,13 @@ pub enum ConfigFault {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Directory {
+pub(super) enum Directory {
     Data,
     Log,
 }
 
 impl Plan {
-    pub fn generate(seed: u64) -> Plan {
+    pub(super) fn generate(seed: u64) -> Plan {
         let mut rng = Rng::with_seed(seed);
         let layout = Layout { has_log_directory: rng.bool(), has_short_tickets: rng.bool() };
         let steps = (0..rng.u8(1..=4)).map(|_| step(&mut rng, layout)).collect();

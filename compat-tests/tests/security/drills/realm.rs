@@ -14,16 +14,16 @@ use oxkeeper_compat_tests::tools;
 use oxkeeper_testkit::launcher::{Process, Signal};
 use oxkeeper_testkit::wait_for_ok;
 
-pub const LOGIN_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
+pub(super) const LOGIN_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
 
-pub struct Realm {
+pub(super) struct Realm {
     /// The members' KDCs with their ports.
     replicas: Vec<(Process, u16)>,
     primary: Kdc,
 }
 
 impl Realm {
-    pub fn start() -> Realm {
+    pub(super) fn start() -> Realm {
         let mut realm = Realm { replicas: Vec::new(), primary: Kdc::start() };
         realm.replicas = vec![realm.start_replica(), realm.start_replica()];
         realm.admin(&["modprinc", "+requires_preauth", "alice"]);
@@ -36,7 +36,7 @@ impl Realm {
     }
 
     /// Returns a member's `krb5.conf`.
-    pub fn krb5_conf(&self, drop_ins: &Path) -> String {
+    pub(super) fn krb5_conf(&self, drop_ins: &Path) -> String {
         let kdcs: Vec<_> =
             self.replicas.iter().map(|(_, port)| format!("kdc = 127.0.0.1:{port}")).collect();
         format!(
@@ -48,7 +48,7 @@ impl Realm {
         )
     }
 
-    pub fn add_principal(&self, principal: &str, ticket_lifetime: Duration) {
+    pub(super) fn add_principal(&self, principal: &str, ticket_lifetime: Duration) {
         let lifetime = format!("{}sec", ticket_lifetime.as_secs());
         self.admin(&[
             "addprinc",
@@ -61,29 +61,29 @@ impl Realm {
     }
 
     /// Gives a principal a new key, and returns a keytab with only that key.
-    pub fn rotate_key(&self, principal: &str) -> Vec<u8> {
+    pub(super) fn rotate_key(&self, principal: &str) -> Vec<u8> {
         self.export(&[principal])
     }
 
     /// Returns a keytab with a principal's current key.
-    pub fn keytab(&self, principal: &str) -> Vec<u8> {
+    pub(super) fn keytab(&self, principal: &str) -> Vec<u8> {
         self.export(&["-norandkey", principal])
     }
 
-    pub fn hang(&self, count: usize) {
+    pub(super) fn hang(&self, count: usize) {
         for (process, _) in &self.replicas[..count] {
             process.pause().expect("SIGSTOP");
         }
     }
 
-    pub fn resume(&self) {
+    pub(super) fn resume(&self) {
         for (process, _) in &self.replicas {
             process.signal(Signal::CONT).expect("SIGCONT");
         }
     }
 
     /// Replaces the client's tickets with new ones for these services.
-    pub fn fetch_client_tickets(&self, services: impl Iterator<Item = String>) {
+    pub(super) fn fetch_client_tickets(&self, services: impl Iterator<Item = String>) {
         run_ok(
             self.command("kinit").arg("-kt").arg(self.primary.file("alice.keytab")).arg("alice"),
         );
@@ -91,7 +91,11 @@ impl Realm {
     }
 
     /// Connects as the client, and creates a znode with an ACL that requires authentication.
-    pub fn write_as_client(&self, server: SocketAddr, timeout: Duration) -> Result<(), String> {
+    pub(super) fn write_as_client(
+        &self,
+        server: SocketAddr,
+        timeout: Duration,
+    ) -> Result<(), String> {
         // To `timeout`, zero means no limit.
         let seconds = format!("{:.3}", timeout.as_secs_f64().max(0.001));
         let jaas = self.primary.file("client.jaas");

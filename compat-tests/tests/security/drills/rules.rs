@@ -5,12 +5,12 @@ use crate::drills::plan::{Action, KeytabFault};
 
 impl Action {
     /// Whether it must cause no warning.
-    pub fn is_correct(self) -> bool {
+    pub(super) fn is_correct(self) -> bool {
         matches!(self, Self::Renew | Self::RotateCa(_) | Self::RotateKeytab(_))
     }
 
     /// The health checks that report it. No other warning excuses a failed election.
-    pub fn health_checks(self) -> &'static [&'static str] {
+    pub(super) fn health_checks(self) -> &'static [&'static str] {
         match self {
             Self::Renew | Self::RotateCa(_) | Self::RotateKeytab(_) => &[],
             Self::RenewWrongly(_) | Self::RevokeActive | Self::TrustOnlyOtherCa => &["certificate"],
@@ -23,7 +23,7 @@ impl Action {
     }
 
     /// Whether a failover must succeed even if health reports the action.
-    pub fn must_survive(self) -> bool {
+    pub(super) fn must_survive(self) -> bool {
         match self {
             Self::RenewWrongly(_) | Self::BreakKrb5Conf(_) => true,
             Self::HangKdcs(_) | Self::HangKdcsPastExpiry(1) => true,
@@ -33,7 +33,7 @@ impl Action {
     }
 
     /// Whether each affected member must report it even if a failover succeeds.
-    pub fn must_be_reported(self) -> bool {
+    pub(super) fn must_be_reported(self) -> bool {
         self.reload_refusal().is_some()
             || matches!(
                 self,
@@ -46,7 +46,7 @@ impl Action {
     }
 
     /// If a reload must be refused, the cause that the refusal must name.
-    pub fn reload_refusal(self) -> Option<&'static str> {
+    pub(super) fn reload_refusal(self) -> Option<&'static str> {
         match self {
             Self::RenewWrongly(_) => Some(KEY_STORE),
             Self::BreakKrb5Conf(_) => Some("the Kerberos configuration is unusable"),

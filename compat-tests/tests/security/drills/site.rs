@@ -15,11 +15,11 @@ use crate::drills::pki::Pki;
 use crate::drills::plan::{CertificateFault, Layout, SHORT_TICKET_LIFETIME};
 use crate::drills::realm::Realm;
 
-pub const MEMBERS: usize = 3;
+pub(super) const MEMBERS: usize = 3;
 const LONG_TICKET_LIFETIME: Duration = Duration::from_secs(10 * 3600);
 const REPORTED_LOG_LINES: usize = 25;
 
-pub struct Site {
+pub(super) struct Site {
     pub members: Vec<Member>,
     pub workload: Workload,
     pub pki: Pki,
@@ -30,7 +30,7 @@ pub struct Site {
 
 impl Site {
     /// Creates all files, but starts no member. `needs_disks` puts each `dataDir` on its own ext4.
-    pub fn prepare(layout: Layout, needs_disks: bool, binary: &Path) -> Site {
+    pub(super) fn prepare(layout: Layout, needs_disks: bool, binary: &Path) -> Site {
         let directory = TemporaryDirectory::new();
         let hosts = MemberHosts::loopback(MEMBERS).hosts;
         let members: Vec<_> = (1..=MEMBERS)
@@ -58,14 +58,14 @@ impl Site {
     }
 
     /// Replaces the trust stores and CRLs of all members.
-    pub fn install_trust(&self, cas: &[&Pki]) {
+    pub(super) fn install_trust(&self, cas: &[&Pki]) {
         for member in &self.members {
             member.install(TRUST_STORE, cas.iter().map(|ca| &*ca.root_pem).collect::<String>());
             member.install(CRL, cas.iter().map(|ca| ca.crl_pem()).collect::<String>());
         }
     }
 
-    pub fn renew_certificate(&mut self, index: usize, fault: Option<CertificateFault>) {
+    pub(super) fn renew_certificate(&mut self, index: usize, fault: Option<CertificateFault>) {
         let store = self.pki.issue(self.members[index].host, fault);
         if fault == Some(CertificateFault::Revoked) {
             self.install_trust(&[&self.pki]);
@@ -73,13 +73,13 @@ impl Site {
         self.members[index].install(KEY_STORE, store);
     }
 
-    pub fn install_keytab(&self, index: usize) {
+    pub(super) fn install_keytab(&self, index: usize) {
         let member = &self.members[index];
         member.install(KEYTAB, self.realm.keytab(&member.principal()));
     }
 
     /// Installs a valid `krb5.conf` with an empty include directory.
-    pub fn install_krb5_conf(&self, index: usize) {
+    pub(super) fn install_krb5_conf(&self, index: usize) {
         let member = &self.members[index];
         let drop_ins = member.path(DROP_INS);
         fs::create_dir_all(&drop_ins).expect("mkdir");
@@ -89,11 +89,11 @@ impl Site {
         member.install(KRB5_CONF, self.realm.krb5_conf(&drop_ins));
     }
 
-    pub fn fetch_client_tickets(&self) {
+    pub(super) fn fetch_client_tickets(&self) {
         self.realm.fetch_client_tickets(self.members.iter().map(Member::principal));
     }
 
-    pub fn leader(&self) -> usize {
+    pub(super) fn leader(&self) -> usize {
         POLL.for_some("a leader", || {
             let modes: Vec<_> = self.members.iter().map(|it| mode(it.server.address())).collect();
             find_leader(&modes, 1)
@@ -101,7 +101,7 @@ impl Site {
     }
 
     /// Fails with the first warning of any member.
-    pub fn check_health(&self) -> Result<(), String> {
+    pub(super) fn check_health(&self) -> Result<(), String> {
         for member in &self.members {
             if let Some(warning) = member.warnings()?.first() {
                 return Err(format!("server {}: {warning}", member.id));
@@ -111,7 +111,7 @@ impl Site {
     }
 
     /// Describes each member's health and the end of its log.
-    pub fn report(&self) -> String {
+    pub(super) fn report(&self) -> String {
         let mut report = String::new();
         for member in &self.members {
             writeln!(report, "\n--- {}", member.server.log_path().display()).unwrap();

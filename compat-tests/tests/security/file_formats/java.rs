@@ -16,12 +16,12 @@ static JAVA: LazyLock<Mutex<Child>> = LazyLock::new(|| {
     Mutex::new(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("java"))
 });
 
-pub fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns Java's answer, or its exception.
-pub fn call_java(request: &[&str]) -> Result<Vec<String>, String> {
+pub(super) fn call_java(request: &[&str]) -> Result<Vec<String>, String> {
     let mut java = JAVA.lock().expect("a JVM that answers");
     let fields: Vec<String> = request.iter().map(|field| hex(field.as_bytes())).collect();
     writeln!(java.stdin.as_mut().expect("piped"), "{}", fields.join(",")).expect("a request");

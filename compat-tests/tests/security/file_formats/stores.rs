@@ -7,11 +7,11 @@ use oxkeeper_keystore::{StoreError, read, read_trusted, with_password_file};
 use oxkeeper_testkit::rng;
 use std::process::Command;
 
-pub const STORE_DIRECTORY: &str =
+pub(super) const STORE_DIRECTORY: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/keystore/tests/stores");
 
 /// Runs `openssl` in a directory. The arguments are separated by blanks.
-pub fn openssl(directory: &TemporaryDirectory, arguments: &str) {
+pub(super) fn openssl(directory: &TemporaryDirectory, arguments: &str) {
     let mut command = Command::new("openssl");
     let output = command.args(arguments.split_whitespace()).current_dir(&directory.path).output();
     let output = output.expect("openssl");

@@ -17,7 +17,7 @@ use crate::drills::workload::Workload;
 const REPORTED_LOG_LINES: usize = 25;
 const RESCUE_SNAPSHOT: Files = Files::Newest("oxkeeper.rescue.snapshot.");
 
-pub struct Cluster {
+pub(super) struct Cluster {
     pub machines: Vec<Machine>,
     pub workload: Workload,
     pub oracle: Oracle,
@@ -28,7 +28,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(layout: Layout, binary: &Path) -> Cluster {
+    pub(super) fn new(layout: Layout, binary: &Path) -> Cluster {
         let directory = TemporaryDirectory::new();
         let hosts = MemberHosts::loopback(layout.servers).hosts;
         let machines: Vec<Machine> = (1..=layout.servers)
@@ -39,11 +39,11 @@ impl Cluster {
         Cluster { machines, workload, oracle, backup: None, journal: Vec::new(), directory }
     }
 
-    pub fn indices(&self) -> std::ops::Range<usize> {
+    pub(super) fn indices(&self) -> std::ops::Range<usize> {
         0..self.machines.len()
     }
 
-    pub fn stop(&mut self, index: usize) {
+    pub(super) fn stop(&mut self, index: usize) {
         if self.machines[index].is_running {
             let server = &mut self.machines[index].server;
             let status = server.exit_status().unwrap_or_else(|| server.terminate());
@@ -51,19 +51,19 @@ impl Cluster {
         }
     }
 
-    pub fn stop_all(&mut self) {
+    pub(super) fn stop_all(&mut self) {
         for index in self.indices() {
             self.stop(index);
         }
     }
 
-    pub fn kill(&mut self, index: usize) {
+    pub(super) fn kill(&mut self, index: usize) {
         self.machines[index].server.kill();
         self.record_exit(index, None);
     }
 
     /// Notices the servers that have exited by themselves.
-    pub fn reap(&mut self) {
+    pub(super) fn reap(&mut self) {
         for index in self.indices() {
             if self.machines[index].server.exit_status().is_some() {
                 self.stop(index);
@@ -71,13 +71,13 @@ impl Cluster {
         }
     }
 
-    pub fn record_loss(&mut self, index: usize, loss: Loss) {
+    pub(super) fn record_loss(&mut self, index: usize, loss: Loss) {
         self.note(format!("  server {} has lost its files: {loss:?}", index + 1));
         self.oracle.record_loss(index, loss, self.workload.next_write());
     }
 
     /// Takes a backup, and keeps it for restores if its source is intact.
-    pub fn back_up(&mut self, index: usize, method: Method) -> Outcome {
+    pub(super) fn back_up(&mut self, index: usize, method: Method) -> Outcome {
         let machine = &self.machines[index];
         let is_intact = self.oracle.has_intact_quorum()
             && !self.oracle.has_lost(index)
@@ -92,17 +92,17 @@ impl Cluster {
         outcome
     }
 
-    pub fn latest_backup(&self) -> (PathBuf, BackupContents) {
+    pub(super) fn latest_backup(&self) -> (PathBuf, BackupContents) {
         self.backup.clone().expect("a drill begins with a backup")
     }
 
     /// Adds a line to the report.
-    pub fn note(&mut self, event: impl Display) {
+    pub(super) fn note(&mut self, event: impl Display) {
         self.journal.push(format!("/w{:<5} {event}", self.workload.next_write()));
     }
 
     /// Describes what has happened, and each server's health, files and end of log.
-    pub fn report(&self) -> String {
+    pub(super) fn report(&self) -> String {
         let mut report = self.journal.join("\n");
         for machine in &self.machines {
             writeln!(report, "\n--- {}", machine.server.log_path().display()).unwrap();

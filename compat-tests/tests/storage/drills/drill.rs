@@ -23,7 +23,7 @@ const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(11);
 const MAX_LARGE_WRITES: usize = 3;
 
 /// Runs the drill of a seed. Returns the number of acknowledged writes, or a report of the failure.
-pub fn run(seed: u64, binary: &Path) -> Result<usize, String> {
+pub(super) fn run(seed: u64, binary: &Path) -> Result<usize, String> {
     let Plan { layout, actions } = Plan::generate(seed);
     let cluster = Cluster::new(layout, binary);
     let mut drill = Drill { cluster, conditions: vec![Condition::Healthy; layout.servers] };

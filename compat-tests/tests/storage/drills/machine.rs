@@ -15,7 +15,7 @@ use crate::drills::volume::{SERVER_UID, Volume};
 
 const REPAIRED: &str = "Data files are intact again";
 
-pub struct Machine {
+pub(super) struct Machine {
     pub id: usize,
     pub server: Server,
     /// `dataDir`, then `dataLogDir` if there is one.
@@ -30,7 +30,13 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(id: usize, layout: Layout, hosts: &[Ipv4Addr], root: &Path, binary: &Path) -> Self {
+    pub(super) fn new(
+        id: usize,
+        layout: Layout,
+        hosts: &[Ipv4Addr],
+        root: &Path,
+        binary: &Path,
+    ) -> Self {
         let host = hosts[id - 1];
         let mut options = Options { host: Some(host), ..Options::test_defaults() }
             .line("tickTime", "2000")
@@ -71,7 +77,7 @@ impl Machine {
     }
 
     /// Starts a stopped server, and waits until it has loaded its files or exited.
-    pub fn start(&mut self) {
+    pub(super) fn start(&mut self) {
         if self.is_running {
             return;
         }
@@ -85,7 +91,7 @@ impl Machine {
 
     /// Records the end of the process, which was killed if there is no status. Returns whether it
     /// left deleted files unrepaired.
-    pub fn record_exit(&mut self, status: Option<ExitStatus>) -> bool {
+    pub(super) fn record_exit(&mut self, status: Option<ExitStatus>) -> bool {
         let has_crashed = status.is_some_and(|status| matches!(status.code(), None | Some(101)));
         assert!(!has_crashed, "server {} crashed: {status:?}", self.id);
         for volume in self.volumes.iter().filter(|_| self.is_wiped) {
@@ -106,29 +112,29 @@ impl Machine {
         is_unrepaired
     }
 
-    pub fn serves(&self) -> bool {
+    pub(super) fn serves(&self) -> bool {
         serves(self.server.address())
     }
 
     /// Returns the failed health checks, if the server responds.
-    pub fn health(&self) -> Option<Vec<Value>> {
+    pub(super) fn health(&self) -> Option<Vec<Value>> {
         let response = four_letter(self.server.address(), b"hlth").ok()?;
         serde_json::from_str::<Value>(&response).ok()?["findings"].as_array().cloned()
     }
 
-    pub fn has_failed_check(&self, kinds: &[&str]) -> bool {
+    pub(super) fn has_failed_check(&self, kinds: &[&str]) -> bool {
         self.health().iter().flatten().any(|it| kinds.iter().any(|kind| it["kind"] == *kind))
     }
 
-    pub fn awaits_repair(&self) -> bool {
+    pub(super) fn awaits_repair(&self) -> bool {
         self.deleted_at.is_some_and(|offset| !self.server.log()[offset..].contains(REPAIRED))
     }
 
-    pub fn is_access_denied(&self) -> bool {
+    pub(super) fn is_access_denied(&self) -> bool {
         self.volumes.iter().any(|volume| volume.restriction == Some(Access::Denied))
     }
 
-    pub fn select(&mut self, volumes: Volumes) -> &mut [Volume] {
+    pub(super) fn select(&mut self, volumes: Volumes) -> &mut [Volume] {
         let last = self.volumes.len() - 1;
         match volumes {
             Volumes::Data => &mut self.volumes[..1],
@@ -137,19 +143,19 @@ impl Machine {
         }
     }
 
-    pub fn free(&self) {
+    pub(super) fn free(&self) {
         for volume in &self.volumes {
             volume.free();
         }
     }
 
-    pub fn chown(&mut self, volumes: Volumes, restriction: Option<Access>) {
+    pub(super) fn chown(&mut self, volumes: Volumes, restriction: Option<Access>) {
         for volume in self.select(volumes) {
             volume.set_restriction(restriction);
         }
     }
 
-    pub fn rename(&mut self, volumes: Volumes) {
+    pub(super) fn rename(&mut self, volumes: Volumes) {
         for volume in self.select(volumes) {
             volume.rename();
         }
@@ -157,7 +163,7 @@ impl Machine {
         self.write_configuration();
     }
 
-    pub fn wipe(&mut self, wipe: Wipe) {
+    pub(super) fn wipe(&mut self, wipe: Wipe) {
         // A deleted `version-2` cannot be renamed, and the server may still rewrite it.
         let is_present = self.volumes.iter().all(|volume| volume.version_2().exists());
         let wipe = if is_present { wipe } else { Wipe::ReplaceDirectories };
@@ -170,7 +176,7 @@ impl Machine {
     }
 
     /// Returns whether there was anything to delete.
-    pub fn delete(&mut self, files: Files) -> bool {
+    pub(super) fn delete(&mut self, files: Files) -> bool {
         let mut has_deleted = false;
         for volume in &self.volumes {
             has_deleted |= volume.delete(files);
@@ -181,7 +187,7 @@ impl Machine {
         has_deleted
     }
 
-    pub fn back_up(&self, method: Method, target: &Path) -> Outcome {
+    pub(super) fn back_up(&self, method: Method, target: &Path) -> Outcome {
         let to = target.to_str().expect("UTF-8");
         match method {
             Method::Local => self.run(&["backup", "--config", "zoo.cfg", "--once", "--to", to]),
@@ -199,7 +205,7 @@ impl Machine {
     }
 
     /// Restores a stopped server as the backup guide says.
-    pub fn restore(&mut self, backup: &Path, options: RestoreOptions) {
+    pub(super) fn restore(&mut self, backup: &Path, options: RestoreOptions) {
         self.free();
         self.ensure_myid();
         let from = backup.to_str().expect("UTF-8");
@@ -221,7 +227,7 @@ impl Machine {
     }
 
     /// Runs a subcommand of `oxkeeper` as root, beside `zoo.cfg`.
-    pub fn run(&self, arguments: &[&str]) -> Outcome {
+    pub(super) fn run(&self, arguments: &[&str]) -> Outcome {
         run_oxkeeper(arguments, &self.server.directory)
     }
 

@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-pub use crate::drills::workload::Writes;
+pub(super) use crate::drills::workload::Writes;
 
 /// How a server lost its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loss {
+pub(super) enum Loss {
     /// It was wiped or restored, which it must detect.
     Replaced,
     /// Deleted files were not repaired. It may keep its vote without its latest writes.
@@ -15,13 +15,13 @@ pub enum Loss {
 
 /// What is known about the contents of a backup.
 #[derive(Clone)]
-pub struct BackupContents {
+pub(super) struct BackupContents {
     pub includes: Writes,
     /// The first write that was sent after the backup.
     pub end: u64,
 }
 
-pub struct Oracle {
+pub(super) struct Oracle {
     /// Each server's loss since the last check.
     losses: Vec<Option<Loss>>,
     /// The writes that every server had at the last check.
@@ -33,7 +33,7 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    pub fn new(servers: usize) -> Oracle {
+    pub(super) fn new(servers: usize) -> Oracle {
         Oracle {
             losses: vec![None; servers],
             replicated: Writes::new(),
@@ -42,7 +42,7 @@ impl Oracle {
         }
     }
 
-    pub fn record_loss(&mut self, index: usize, loss: Loss, next_write: u64) {
+    pub(super) fn record_loss(&mut self, index: usize, loss: Loss, next_write: u64) {
         self.losses[index] = self.losses[index].max(Some(loss));
         if loss == Loss::Unrepaired {
             // A limit in lost-data.md: it can elect a server that never had the latest writes.
@@ -51,7 +51,7 @@ impl Oracle {
     }
 
     /// Records that the stopped ensemble continues with the data of a minority.
-    pub fn record_rebuild(&mut self, next_write: u64) {
+    pub(super) fn record_rebuild(&mut self, next_write: u64) {
         // A majority that is unaware of its loss may have truncated the survivor's log.
         if self.has_unrepaired_loss() {
             self.replicated.clear();
@@ -61,32 +61,32 @@ impl Oracle {
     }
 
     /// Records that the stopped ensemble continues with a backup.
-    pub fn record_restore(&mut self, backup: &BackupContents, next_write: u64) {
+    pub(super) fn record_restore(&mut self, backup: &BackupContents, next_write: u64) {
         self.record_rebuild(next_write);
         self.replicated = backup.includes.clone();
         self.undone = backup.end..next_write;
     }
 
-    pub fn has_lost(&self, index: usize) -> bool {
+    pub(super) fn has_lost(&self, index: usize) -> bool {
         self.losses[index].is_some()
     }
 
-    pub fn has_unrepaired_loss(&self) -> bool {
+    pub(super) fn has_unrepaired_loss(&self) -> bool {
         self.losses.contains(&Some(Loss::Unrepaired))
     }
 
-    pub fn has_intact_quorum(&self) -> bool {
+    pub(super) fn has_intact_quorum(&self) -> bool {
         self.losses.iter().flatten().count() * 2 < self.losses.len()
     }
 
     /// Returns the writes that each server with intact files has, even if it lags.
-    pub fn on_every_server(&self, acknowledged: &Writes) -> Writes {
+    pub(super) fn on_every_server(&self, acknowledged: &Writes) -> Writes {
         if self.losses.len() == 1 { self.required(acknowledged) } else { self.replicated.clone() }
     }
 
     /// Checks the writes that were read from one server after the other, each with its index.
     /// `acknowledged` precedes the first read. Afterwards, all servers count as intact.
-    pub fn check(
+    pub(super) fn check(
         &mut self,
         acknowledged: &Writes,
         reads: &[(usize, Writes)],

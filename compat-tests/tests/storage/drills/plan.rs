@@ -3,13 +3,13 @@
 use oxkeeper_testkit::Rng;
 
 #[derive(Debug)]
-pub struct Plan {
+pub(super) struct Plan {
     pub layout: Layout,
     pub actions: Vec<Action>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Layout {
+pub(super) struct Layout {
     pub servers: usize,
     /// Whether each server has a `dataLogDir` on a second disk.
     pub has_log_disk: bool,
@@ -18,7 +18,7 @@ pub struct Layout {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(super) enum Action {
     /// Acts on the server with this id.
     On(usize, Operation),
     OnAll(Operation),
@@ -33,7 +33,7 @@ pub enum Action {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub(super) enum Operation {
     Fill(Volumes),
     Free,
     /// Renames directories within their file system, and updates `zoo.cfg`.
@@ -57,7 +57,7 @@ pub enum Operation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Volumes {
+pub(super) enum Volumes {
     Data,
     Log,
     Both,
@@ -65,20 +65,20 @@ pub enum Volumes {
 
 /// What the server can still do with directories that belong to root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub(super) enum Access {
     ReadOnly,
     Denied,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wipe {
+pub(super) enum Wipe {
     RenameVersion2,
     /// Deletes `dataDir` and `dataLogDir`, and creates them again.
     ReplaceDirectories,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Files {
+pub(super) enum Files {
     /// The file with this prefix and the highest zxid.
     Newest(&'static str),
     Oldest(&'static str),
@@ -88,7 +88,7 @@ pub enum Files {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
+pub(super) enum Method {
     /// `oxkeeper backup --once`.
     Local,
     /// `oxkeeper backup --server`.
@@ -98,7 +98,7 @@ pub enum Method {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RestoreOptions {
+pub(super) struct RestoreOptions {
     /// Whether the directories are empty, as on a new machine.
     pub new_machine: bool,
     pub bump_epoch: bool,
@@ -107,7 +107,7 @@ pub struct RestoreOptions {
 
 impl Plan {
     /// Generates a backup, up to three rounds of overlapping faults, and a restart of all servers.
-    pub fn generate(seed: u64) -> Plan {
+    pub(super) fn generate(seed: u64) -> Plan {
         let rng = &mut Rng::with_seed(seed);
         let layout = Layout {
             servers: pick(rng, &[1, 3, 3]),

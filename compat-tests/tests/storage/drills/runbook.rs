@@ -12,7 +12,7 @@ use crate::drills::plan::{RestoreOptions, Volumes, Wipe};
 const DIVERGED: &[&str] = &["history-differs", "epoch-promised"];
 
 /// Removes all faults, and returns when every server acknowledges writes.
-pub fn recover(cluster: &mut Cluster) {
+pub(super) fn recover(cluster: &mut Cluster) {
     remove_obstacles(cluster);
     for index in cluster.indices() {
         if cluster.machines[index].is_moved || cluster.machines[index].is_wiped {
@@ -49,7 +49,7 @@ pub fn recover(cluster: &mut Cluster) {
 }
 
 /// "Restore an ensemble" in backup.md. Leaves the servers stopped.
-pub fn restore_all(cluster: &mut Cluster, options: RestoreOptions) {
+pub(super) fn restore_all(cluster: &mut Cluster, options: RestoreOptions) {
     cluster.stop_all();
     let (path, contents) = cluster.latest_backup();
     for machine in &mut cluster.machines {
@@ -58,7 +58,11 @@ pub fn restore_all(cluster: &mut Cluster, options: RestoreOptions) {
     cluster.oracle.record_restore(&contents, cluster.workload.next_write());
 }
 
-pub fn restore_and_wipe_others(cluster: &mut Cluster, index: usize, options: RestoreOptions) {
+pub(super) fn restore_and_wipe_others(
+    cluster: &mut Cluster,
+    index: usize,
+    options: RestoreOptions,
+) {
     cluster.stop_all();
     remove_obstacles(cluster);
     let (path, contents) = cluster.latest_backup();

@@ -11,11 +11,11 @@ use oxkeeper_testkit::wait_until;
 use crate::drills::plan::{Access, Files, Wipe};
 
 /// The servers run as `nobody`, because permissions do not bind root.
-pub const SERVER_UID: u32 = 65534;
+pub(super) const SERVER_UID: u32 = 65534;
 /// Enough that only the operator fills a disk.
 const DISK_MIB: u32 = 128;
 
-pub struct Volume {
+pub(super) struct Volume {
     pub disk: SmallDisk,
     pub directory: PathBuf,
     /// Set while the directory belongs to root.
@@ -24,7 +24,7 @@ pub struct Volume {
 }
 
 impl Volume {
-    pub fn mount(path: PathBuf) -> Volume {
+    pub(super) fn mount(path: PathBuf) -> Volume {
         let disk = SmallDisk::with_size(path, DISK_MIB);
         let directory = disk.path.join("zookeeper");
         let mut volume = Volume { disk, directory, restriction: None, names_used: 0 };
@@ -32,23 +32,23 @@ impl Volume {
         volume
     }
 
-    pub fn version_2(&self) -> PathBuf {
+    pub(super) fn version_2(&self) -> PathBuf {
         self.directory.join("version-2")
     }
 
-    pub fn free(&self) {
+    pub(super) fn free(&self) {
         if self.disk.is_filled() {
             self.disk.free_space();
         }
     }
 
-    pub fn rename(&mut self) {
+    pub(super) fn rename(&mut self) {
         let target = self.unused_path("moved");
         fs::rename(&self.directory, &target).expect("mv");
         self.directory = target;
     }
 
-    pub fn set_restriction(&mut self, restriction: Option<Access>) {
+    pub(super) fn set_restriction(&mut self, restriction: Option<Access>) {
         self.restriction = restriction;
         let owner = if restriction.is_some() { 0 } else { SERVER_UID };
         let mode = if restriction == Some(Access::Denied) { "o=" } else { "o=rX" };
@@ -58,7 +58,7 @@ impl Volume {
         run_until_success(Command::new("chmod").args(["-R", mode]).arg(&self.directory));
     }
 
-    pub fn wipe(&mut self, wipe: Wipe) {
+    pub(super) fn wipe(&mut self, wipe: Wipe) {
         match wipe {
             Wipe::RenameVersion2 if self.version_2().exists() => {
                 fs::rename(self.version_2(), self.unused_path("saved")).expect("mv");
@@ -72,22 +72,22 @@ impl Volume {
     }
 
     /// Returns whether there was anything to delete.
-    pub fn delete(&self, files: Files) -> bool {
+    pub(super) fn delete(&self, files: Files) -> bool {
         let paths = self.find(files);
         run_until_success(Command::new("rm").arg("-rf").args(&paths));
         !paths.is_empty()
     }
 
-    pub fn hard_link(&mut self) {
+    pub(super) fn hard_link(&mut self) {
         let target = self.unused_path("linked");
         run_until_success(Command::new("cp").arg("-alfT").arg(&self.directory).arg(target));
     }
 
-    pub fn copy_into(&self, target: &Path) {
+    pub(super) fn copy_into(&self, target: &Path) {
         run_until_success(Command::new("cp").arg("-rT").arg(&self.directory).arg(target));
     }
 
-    pub fn find(&self, files: Files) -> Vec<PathBuf> {
+    pub(super) fn find(&self, files: Files) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.version_2()).into_iter().flatten().flatten();
         let paths = entries.map(|entry| entry.path());
         let with_zxid = |path: PathBuf, prefix| {

@@ -15,14 +15,14 @@ struct State {
 }
 
 #[derive(Clone)]
-pub struct Gate {
+pub(super) struct Gate {
     pub address: SocketAddr,
     state: Arc<Mutex<State>>,
     released: Arc<Condvar>,
 }
 
 impl Gate {
-    pub fn start(server: SocketAddr) -> Self {
+    pub(super) fn start(server: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let gate = Self { address, state: Arc::default(), released: Arc::default() };
@@ -59,16 +59,16 @@ impl Gate {
     }
 
     /// Lets `passing` requests with this opcode through, and holds everything from the next one on.
-    pub fn hold_after(&self, passing: usize, opcode: i32) {
+    pub(super) fn hold_after(&self, passing: usize, opcode: i32) {
         self.state.lock().unwrap().trigger = Some((opcode, passing));
     }
 
-    pub fn wait_until_holding(&self) {
+    pub(super) fn wait_until_holding(&self) {
         wait_until("a held request", || self.state.lock().unwrap().is_holding);
     }
 
     /// Closes the connections, and holds the handshakes of new ones.
-    pub fn disconnect(&self) {
+    pub(super) fn disconnect(&self) {
         let mut state = self.state.lock().unwrap();
         state.is_holding = true;
         for client in state.clients.drain(..) {
@@ -76,7 +76,7 @@ impl Gate {
         }
     }
 
-    pub fn release(&self) {
+    pub(super) fn release(&self) {
         self.state.lock().unwrap().is_holding = false;
         self.released.notify_all();
     }

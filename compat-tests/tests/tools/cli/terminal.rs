@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 
-pub struct Terminal {
+pub(super) struct Terminal {
     child: ChildGuard,
     /// Has no buffer, so that long output waits for the test as for a slow terminal.
     chunks: Receiver<String>,
@@ -15,7 +15,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    pub fn start(server: SocketAddr, arguments: &str) -> Self {
+    pub(super) fn start(server: SocketAddr, arguments: &str) -> Self {
         // A test that runs as a background job would pass on an ignored SIGINT.
         let binary = oxkeeper_binary();
         let line = format!(
@@ -37,12 +37,12 @@ impl Terminal {
         Self { child, chunks, unread: String::new() }
     }
 
-    pub fn send(&mut self, keys: &str) {
+    pub(super) fn send(&mut self, keys: &str) {
         self.child.stdin.as_mut().expect("input").write_all(keys.as_bytes()).expect("a terminal");
     }
 
     /// Waits for a text, and returns the output up to its end.
-    pub fn expect(&mut self, text: &str) -> String {
+    pub(super) fn expect(&mut self, text: &str) -> String {
         loop {
             if let Some(start) = self.unread.find(text) {
                 return self.unread.drain(..start + text.len()).collect();
@@ -55,30 +55,30 @@ impl Terminal {
     }
 
     /// Waits for the next prompt. The editor enables bracketed paste while it reads a line.
-    pub fn expect_prompt(&mut self) -> String {
+    pub(super) fn expect_prompt(&mut self) -> String {
         self.expect("\x1b[?2004h")
     }
 
     /// Types a line, and waits until the editor has accepted it.
-    pub fn enter(&mut self, line: &str) {
+    pub(super) fn enter(&mut self, line: &str) {
         self.send(&format!("{line}\r"));
         self.expect("\x1b[?2004l");
     }
 
     /// Runs a command, and returns its output.
-    pub fn run(&mut self, line: &str) -> String {
+    pub(super) fn run(&mut self, line: &str) -> String {
         self.enter(line);
         self.expect_prompt()
     }
 
     /// Presses Ctrl-C, and expects a text and then the prompt.
-    pub fn interrupt(&mut self, expected: &str) -> String {
+    pub(super) fn interrupt(&mut self, expected: &str) -> String {
         self.send("\x03");
         let shown = self.expect(expected);
         shown + &self.expect_prompt()
     }
 
-    pub fn exit_code(&mut self) -> Option<i32> {
+    pub(super) fn exit_code(&mut self) -> Option<i32> {
         self.child.wait_for_exit().code()
     }
 }

@@ -23,7 +23,7 @@ static CLASSES: LazyLock<PathBuf> = LazyLock::new(|| {
 
 /// A running `ToolRunner.java`. Static fields of the tools outlive a run, so
 /// `SnapshotFormatter -json`, which numbers the znodes with one, may run only once.
-pub struct JavaTools {
+pub(super) struct JavaTools {
     process: ChildGuard,
     working_directory: PathBuf,
     streams: TemporaryDirectory,
@@ -31,7 +31,7 @@ pub struct JavaTools {
 
 impl JavaTools {
     /// The working directory must not be deleted afterwards, since a JVM cannot change it.
-    pub fn start(working_directory: &Path) -> Self {
+    pub(super) fn start(working_directory: &Path) -> Self {
         let streams = TemporaryDirectory::new();
         let mut java = short_lived_java(Subject::Java39);
         java.arg("-cp").arg(format!("{}:{}", class_path(Subject::Java39), CLASSES.display()));
@@ -43,7 +43,7 @@ impl JavaTools {
     }
 
     /// Runs a main class below `org.apache.zookeeper`. Log lines are removed from its output.
-    pub fn run(
+    pub(super) fn run(
         &mut self,
         class: &str,
         arguments: &[&str],

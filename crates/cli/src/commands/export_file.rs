@@ -19,7 +19,7 @@ const MAX_HEADER_BYTES: usize = 2 << 20;
 
 /// What is wrong with the line of a znode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NodeError {
+pub(super) enum NodeError {
     /// There is no field with this name and the right type.
     #[error("missing or invalid field \"{0}\"")]
     Missing(&'static str),
@@ -114,7 +114,7 @@ fn parse_acl_entry(value: &Value) -> Option<Acl> {
 ///
 /// # Errors
 /// The file is invalid, or `each` fails.
-pub fn read_nodes(
+pub(super) fn read_nodes(
     name: &str,
     source: impl Read,
     mut each: impl FnMut(Node) -> Result<(), Failure>,

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::io::{self, BufReader, Bytes, Read};
 
 /// Length of the longest object. It holds a znode of 96 MiB in base64.
-pub const MAX_OBJECT_BYTES: usize = 128 << 20;
+pub(super) const MAX_OBJECT_BYTES: usize = 128 << 20;
 /// The limit for the bytes of an object other than strings and white space. Each of them can become
 /// hundreds of bytes in a [`Value`]. It is enough for an ACL of 70,000 entries.
 const MAX_STRUCTURE_BYTES: usize = 1 << 20;
@@ -18,7 +18,7 @@ const MAX_OTHER_LINE_BYTES: usize = 64 << 10;
 
 /// Why a file is not a sequence of objects.
 #[derive(Debug)]
-pub enum ReadError {
+pub(super) enum ReadError {
     /// The file cannot be read.
     Io(io::Error),
     /// The fault, and the line on which its object begins.
@@ -27,7 +27,7 @@ pub enum ReadError {
 
 /// What is wrong with an object.
 #[derive(Debug, thiserror::Error)]
-pub enum ObjectError {
+pub(super) enum ObjectError {
     #[error("expected a JSON object: was this file written by `export`?")]
     NoObject,
     #[error("invalid UTF-8: save the file as UTF-8")]
@@ -42,14 +42,14 @@ pub enum ObjectError {
 }
 
 /// The objects of a file in UTF-8 or UTF-16.
-pub struct Objects<'a> {
+pub(super) struct Objects<'a> {
     bytes: Bytes<BufReader<Box<dyn Read + 'a>>>,
     line: usize,
 }
 
 impl<'a> Objects<'a> {
     /// Finds the encoding by the byte order mark, if there is one.
-    pub fn new(mut source: impl Read + 'a) -> Result<Self, ReadError> {
+    pub(super) fn new(mut source: impl Read + 'a) -> Result<Self, ReadError> {
         let mut first = Vec::new();
         source.by_ref().take(3).read_to_end(&mut first).map_err(ReadError::Io)?;
         let (mark_bytes, unit): (usize, Option<Unit>) = match first.as_slice() {
@@ -69,7 +69,7 @@ impl<'a> Objects<'a> {
 
     /// Returns the next object with the line on which it begins, or `None` at the end. An object
     /// that is truncated at the end of the file is left out.
-    pub fn next(&mut self, max_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
+    pub(super) fn next(&mut self, max_bytes: usize) -> Result<Option<(usize, Value)>, ReadError> {
         while let Some(byte) = self.next_byte()? {
             match byte {
                 b'{' => return self.read_object(max_bytes),

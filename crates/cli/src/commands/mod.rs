@@ -27,7 +27,7 @@ use serde_json::{Map, Value, json};
 use table::{EXTENSION_COMMANDS, ZKCLI_COMMANDS};
 
 /// The environment of a command.
-pub struct Context<'a> {
+pub(crate) struct Context<'a> {
     pub session: &'a Session,
     /// Standard output and standard error.
     pub console: &'a Console,
@@ -91,7 +91,7 @@ impl Context<'_> {
 type Switch = (&'static str, Option<String>);
 
 /// The arguments of a command.
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// Parsed options and operands.
     pub parsed: Parsed,
     /// All tokens as typed, beginning with the command, without switches.
@@ -167,7 +167,7 @@ impl Arity {
 type Run = fn(&Context<'_>, Arguments) -> Result<(), Failure>;
 
 /// A row of the table.
-pub struct Command {
+pub(crate) struct Command {
     pub name: &'static str,
     /// What it does, for the manual and completions.
     pub about: &'static str,
@@ -231,7 +231,7 @@ impl Command {
     ///
     /// # Errors
     /// The arguments are invalid, or the command fails.
-    pub fn run(
+    pub(crate) fn run(
         &'static self,
         context: &Context<'_>,
         mut tokens: Vec<String>,
@@ -268,7 +268,7 @@ impl Command {
 
 /// The options that every command has.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct CommonOptions {
+pub(crate) struct CommonOptions {
     /// `--json`
     pub is_json: bool,
     /// `--help`
@@ -277,7 +277,7 @@ pub struct CommonOptions {
 
 impl CommonOptions {
     /// Removes them from a command's tokens, except where zkCli takes them as data.
-    pub fn take(tokens: &mut Vec<String>) -> Self {
+    pub(crate) fn take(tokens: &mut Vec<String>) -> Self {
         let mut options = Self::default();
         if tokens.len() > 1 && tokens[0] == "--json" {
             tokens.remove(0);
@@ -297,7 +297,7 @@ impl CommonOptions {
 }
 
 /// Returns the command with this name.
-pub fn find(name: &str) -> Option<&'static Command> {
+pub(crate) fn find(name: &str) -> Option<&'static Command> {
     ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).find(|command| command.name == name)
 }
 
@@ -323,14 +323,14 @@ pub fn is_extension_option(token: &str, command: Option<&str>) -> bool {
 }
 
 /// Returns whether the output of a command may go into a file that must contain nothing else.
-pub fn has_raw_output(tokens: &[String]) -> bool {
+pub(crate) fn has_raw_output(tokens: &[String]) -> bool {
     let command = tokens.first().map(String::as_str);
     let is_raw = |token: &String| token == "--value" || token == "--pretty";
     command == Some("export") || (command == Some("get") && tokens.iter().any(is_raw))
 }
 
 /// Returns the sorted names of all commands.
-pub fn names() -> Vec<&'static str> {
+pub(crate) fn names() -> Vec<&'static str> {
     let mut names: Vec<&str> =
         ZKCLI_COMMANDS.iter().chain(EXTENSION_COMMANDS).map(|command| command.name).collect();
     names.sort_unstable();
@@ -338,7 +338,7 @@ pub fn names() -> Vec<&'static str> {
 }
 
 /// Further forms of zkCli's commands, whose own usage texts must stay as they are.
-pub const EXTENSION_FORMS: &[(&str, &str)] = &[
+pub(crate) const EXTENSION_FORMS: &[(&str, &str)] = &[
     ("create", "-p path [data] [acl]"),
     ("get", "--pretty path"),
     ("get", "--value path"),
@@ -354,7 +354,7 @@ fn usage_lines(commands: &[Command], further: &[(&str, &str)]) -> String {
 }
 
 /// Returns the text that Java's zkCli prints after an unknown command: the list of all commands.
-pub fn java_usage() -> String {
+pub(crate) fn java_usage() -> String {
     format!(
         "ZooKeeper -server host:port -client-configuration properties-file cmd args{}",
         usage_lines(ZKCLI_COMMANDS, &[])
@@ -362,7 +362,7 @@ pub fn java_usage() -> String {
 }
 
 /// Returns the list of the commands that Java's zkCli does not have.
-pub fn extension_usage() -> String {
+pub(crate) fn extension_usage() -> String {
     format!("Oxkeeper extensions:{}", usage_lines(EXTENSION_COMMANDS, EXTENSION_FORMS))
 }
 

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Number of children to create for all parents together, unless the user asks for all. That takes
 /// several seconds and about 100 MB of transaction log.
-pub const MAX_CHILDREN: u64 = 1_000_000;
+pub(super) const MAX_CHILDREN: u64 = 1_000_000;
 const READS_IN_FLIGHT: usize = 256;
 const MULTIS_IN_FLIGHT: usize = 4;
 const MAX_CHILDREN_PER_MULTI: usize = 1000;
@@ -32,7 +32,7 @@ const DIGITS: usize = 10;
 
 /// The next number for children of each parent, by path.
 #[derive(Debug, Default)]
-pub struct SequenceCounters {
+pub(super) struct SequenceCounters {
     targets: BTreeMap<String, u32>,
     /// The parents that the import changes, with the number of children that it creates in each.
     created: BTreeMap<String, u32>,
@@ -40,7 +40,7 @@ pub struct SequenceCounters {
 
 /// A parent whose counter was not restored.
 #[derive(Debug)]
-pub struct LaggingCounter {
+pub(super) struct LaggingCounter {
     pub path: String,
     /// Number that the next sequential child will get; `None` if the parent may not be read.
     pub next: Option<u64>,
@@ -61,7 +61,7 @@ struct Deficit {
 
 impl SequenceCounters {
     /// Notes an imported znode, and the number for its next child according to the export.
-    pub fn note(&mut self, path: &str, next: u32) {
+    pub(super) fn note(&mut self, path: &str, next: u32) {
         if next > 0 {
             let target = self.targets.entry(path.to_owned()).or_default();
             *target = next.max(*target);
@@ -78,7 +78,7 @@ impl SequenceCounters {
     }
 
     /// Notes that the import writes a znode, and creates a number of children in it.
-    pub fn note_change(&mut self, path: &str, children: u32) {
+    pub(super) fn note_change(&mut self, path: &str, children: u32) {
         if self.targets.contains_key(path) {
             *self.created.entry(path.to_owned()).or_default() += children;
         }
@@ -86,12 +86,12 @@ impl SequenceCounters {
 
     /// Returns whether a parent that cannot be read may need a higher counter. It does not if the
     /// import leaves it alone, or creates enough children in it.
-    pub fn may_lag(&self, path: &str) -> bool {
+    pub(super) fn may_lag(&self, path: &str) -> bool {
         self.created.get(path).is_some_and(|created| Some(created) < self.targets.get(path))
     }
 
     /// Returns each parent with the number for its next child.
-    pub fn targets(&self) -> impl Iterator<Item = (&str, u32)> {
+    pub(super) fn targets(&self) -> impl Iterator<Item = (&str, u32)> {
         self.targets.iter().map(|(path, next)| (path.as_str(), *next))
     }
 
@@ -100,7 +100,7 @@ impl SequenceCounters {
     ///
     /// # Errors
     /// The connection was lost, or a signal has arrived.
-    pub fn restore(
+    pub(super) fn restore(
         self,
         context: &Context<'_>,
         max_children: u64,
@@ -189,7 +189,7 @@ fn sequence_number(name: &str) -> Option<u32> {
 
 /// Computes how many children a znode has ever had. The `cversion` that clients see is twice that
 /// number, minus the present children.
-pub fn children_created(stat: &Stat) -> u64 {
+pub(super) fn children_created(stat: &Stat) -> u64 {
     let twice = i64::from(stat.cversion) + i64::from(stat.num_children);
     // `cversion` is an `i32`, which wraps around.
     let twice = if twice < 0 { twice + (1 << 32) } else { twice };

@@ -108,7 +108,7 @@ const DELETE_QUOTA: &[CliOption] = &[
 ];
 
 /// The commands of Java's zkCli 3.9.6.
-pub const ZKCLI_COMMANDS: &[Command] = &[
+pub(super) const ZKCLI_COMMANDS: &[Command] = &[
     built_in(
         "connect",
         "Open a new session, optionally with other servers",
@@ -369,7 +369,7 @@ pub const ZKCLI_COMMANDS: &[Command] = &[
 ];
 
 /// Commands that Java's zkCli 3.9.6 does not have.
-pub const EXTENSION_COMMANDS: &[Command] = &[
+pub(super) const EXTENSION_COMMANDS: &[Command] = &[
     built_in("exit", "Same as quit", "", "exit"),
     built_in("help", "List all commands, or explain one", "[command]", "help import"),
     Command {

@@ -56,7 +56,7 @@ impl ChildRequests {
 ///
 /// # Errors
 /// A request or `visit` fails.
-pub fn visit(
+pub(super) fn visit(
     session: &Session,
     root: &str,
     watch: bool,
@@ -92,7 +92,7 @@ pub fn visit(
 ///
 /// # Errors
 /// A request fails, also because a znode was deleted meanwhile.
-pub fn breadth_first(session: &Session, root: &str) -> CallResult<Vec<String>> {
+pub(super) fn breadth_first(session: &Session, root: &str) -> CallResult<Vec<String>> {
     let mut found = vec![root.to_owned()];
     let mut requests = ChildRequests::new([root.to_owned()]);
     while let Some((parent, reply)) = requests.next(session, false) {
@@ -104,7 +104,7 @@ pub fn breadth_first(session: &Session, root: &str) -> CallResult<Vec<String>> {
 }
 
 /// A znode in the output of `tree`.
-pub struct Branch {
+pub(super) struct Branch {
     pub path: String,
     /// Last component of the path.
     pub name: String,
@@ -117,7 +117,7 @@ pub struct Branch {
 ///
 /// # Errors
 /// A request or `visit` fails.
-pub fn depth_first(
+pub(super) fn depth_first(
     session: &Session,
     root: &str,
     depth: usize,

@@ -7,7 +7,7 @@ use super::units::{abbreviate, latency};
 
 /// What the clients are sorted by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SortOrder {
+pub(super) enum SortOrder {
     #[default]
     Cpu,
     Requests,
@@ -51,14 +51,14 @@ const USAGE_COLUMNS: std::ops::Range<usize> = 2..9;
 
 impl SortOrder {
     /// Finds an order by its name, its key, or the title of its column.
-    pub fn find(text: &str) -> Option<Self> {
+    pub(super) fn find(text: &str) -> Option<Self> {
         let is_match = |(_, name, title): &&(SortOrder, &str, &str)| {
             [name, &name[..1], title].iter().any(|known| known.eq_ignore_ascii_case(text))
         };
         SORTS.iter().find(is_match).map(|(sort, ..)| *sort)
     }
 
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         SORTS[self as usize].1
     }
 }
@@ -72,7 +72,7 @@ struct Row<'a> {
 }
 
 /// The clients of all servers, the heaviest first.
-pub struct Clients<'a> {
+pub(super) struct Clients<'a> {
     rows: Vec<Row<'a>>,
     sort: SortOrder,
     has_usage: bool,
@@ -80,7 +80,7 @@ pub struct Clients<'a> {
 
 impl<'a> Clients<'a> {
     /// Collects and sorts the clients.
-    pub fn collect(servers: &'a [Server], sort: SortOrder) -> Self {
+    pub(super) fn collect(servers: &'a [Server], sort: SortOrder) -> Self {
         let mut rows = Vec::new();
         for server in servers {
             let Ok(sample) = &server.sample else { continue };
@@ -105,18 +105,18 @@ impl<'a> Clients<'a> {
         Self { rows, sort, has_usage }
     }
 
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.rows.len()
     }
 
     /// Returns the columns. The one that the table is sorted by is shown at any width.
-    pub fn columns(&self) -> Vec<Column> {
+    pub(super) fn columns(&self) -> Vec<Column> {
         let sorted = SORTS[self.sort as usize].2;
         self.visible(COLUMNS.map(|(title, rank)| (title, if title == sorted { 0 } else { rank })))
     }
 
     /// Returns the cells of each client, for a window of this width.
-    pub fn rows(&self, width: usize) -> impl Iterator<Item = Vec<String>> {
+    pub(super) fn rows(&self, width: usize) -> impl Iterator<Item = Vec<String>> {
         self.rows.iter().map(move |row| self.visible(row.cells(width)))
     }
 

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// One refresh of the display.
-pub struct Frame<'a> {
+pub(super) struct Frame<'a> {
     /// Servers with their answers.
     pub servers: &'a [Server],
     /// Width of the window in characters.
@@ -57,7 +57,7 @@ const PATH_COLUMNS: &[Column] = &[("PATH", 0), ("READ/S", 0), ("WRITE/S", 0)];
 /// Lines that the further columns of servers leave for paths and clients.
 const MIN_LINES_BELOW: usize = 8;
 /// The height of batch output, which has no limit.
-pub const BATCH_HEIGHT: usize = usize::MAX;
+pub(super) const BATCH_HEIGHT: usize = usize::MAX;
 /// Number of paths and of clients in batch output.
 const BATCH_ROWS: usize = 20;
 /// The empty line and the titles above the rows of a table.
@@ -65,7 +65,7 @@ const TABLE_HEAD_LINES: usize = 2;
 
 impl Frame<'_> {
     /// Returns the lines to display.
-    pub fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = self.paragraph(BOLD, &self.headline());
         let mut parts = self.server_parts().into_iter();
         lines.extend(parts.next().unwrap_or_default());

@@ -27,10 +27,10 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 /// Arguments for the usage text.
-pub const ARGUMENTS: &str = "[-i seconds] [-n count] [-b] [-a port] [-s order]";
+pub(crate) const ARGUMENTS: &str = "[-i seconds] [-n count] [-b] [-a port] [-s order]";
 
 /// The options.
-pub const OPTIONS: OptionTable = OptionTable::non_exclusive(&[
+pub(crate) const OPTIONS: OptionTable = OptionTable::non_exclusive(&[
     CliOption::with_value(
         "a",
         "Use this AdminServer port (default 8080), or one per server, separated by commas",
@@ -66,7 +66,7 @@ const LEAVE_SCREEN: &str = "\x1b[?25h\x1b[?1049l";
 /// # Errors
 /// The options are invalid, or the terminal cannot be set up. In batch mode: no server responds, or
 /// none is serving at the last refresh.
-pub fn run(
+pub(crate) fn run(
     servers: &str,
     tokens: &[String],
     properties: &Properties,

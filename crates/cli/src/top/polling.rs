@@ -12,7 +12,7 @@ use std::io;
 use std::time::Instant;
 
 /// A server with its last answer.
-pub struct Server {
+pub(super) struct Server {
     /// `host:port`
     pub name: String,
     /// Its AdminServer.
@@ -28,7 +28,7 @@ pub struct Server {
 
 /// Splits a connect string into servers with ports, without the chroot. An invalid entry stays as
 /// it is, so that its row shows the error and the other servers are still polled.
-pub fn servers(list: &str) -> Vec<String> {
+pub(super) fn servers(list: &str) -> Vec<String> {
     let hosts = list.split('/').next().unwrap_or_default();
     let name = |entry: &str| match Address::parse_connect_string_entry(entry) {
         Ok(address) => address.to_string(),
@@ -39,7 +39,7 @@ pub fn servers(list: &str) -> Vec<String> {
 
 impl Server {
     /// Creates a server without an answer.
-    pub fn new(name: String, admin: AdminPort) -> Self {
+    pub(super) fn new(name: String, admin: AdminPort) -> Self {
         Self {
             name,
             admin,
@@ -66,7 +66,7 @@ impl Server {
 }
 
 /// Asks all servers at once.
-pub fn poll_all(servers: &mut [Server]) {
+pub(super) fn poll_all(servers: &mut [Server]) {
     std::thread::scope(|scope| {
         for server in servers {
             scope.spawn(|| server.update());

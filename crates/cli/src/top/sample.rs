@@ -19,7 +19,7 @@ const OXKEEPER_VERSION_MARKER: &str = " ox";
 /// The combined answers to several commands. Optional values are missing if the server does not
 /// allow the command.
 #[derive(Clone, Debug, Default)]
-pub struct Sample {
+pub(super) struct Sample {
     /// When the poll began.
     pub at: Option<Instant>,
     /// Why the server does not serve. Its figures are then missing.
@@ -63,7 +63,7 @@ pub struct Sample {
 
 /// A client connection.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Client {
+pub(super) struct Client {
     /// `address:port`
     pub address: String,
     /// Id of the session as the server prints it.
@@ -84,7 +84,7 @@ pub struct Client {
 
 /// What a client uses. The server computes the rates.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Usage {
+pub(super) struct Usage {
     /// Percentage of one CPU.
     pub cpu_percent: f64,
     /// Packets from the client.
@@ -105,7 +105,7 @@ pub struct Usage {
 
 /// Requests for a path per second.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct PathRates {
+pub(super) struct PathRates {
     pub path: String,
     /// Reads on this server.
     pub reads: f64,
@@ -115,7 +115,7 @@ pub struct PathRates {
 
 /// Rates between two answers.
 #[derive(Clone, Debug, Default)]
-pub struct Rates {
+pub(super) struct Rates {
     /// Packets received per second.
     pub received_rate: f64,
     /// Packets sent per second.
@@ -125,11 +125,11 @@ pub struct Rates {
 }
 
 impl Sample {
-    pub fn is_oxkeeper(&self) -> bool {
+    pub(super) fn is_oxkeeper(&self) -> bool {
         self.version.ends_with(OXKEEPER_VERSION_MARKER)
     }
 
-    pub fn read_srvr(&mut self, text: &str) {
+    pub(super) fn read_srvr(&mut self, text: &str) {
         let srvr = Srvr(text);
         let field = |name| srvr.field(name).unwrap_or_default();
         let suffix = if srvr.is_oxkeeper() { OXKEEPER_VERSION_MARKER } else { "" };
@@ -147,7 +147,7 @@ impl Sample {
     }
 
     /// Fetches the equivalent of a four-letter command from the AdminServer.
-    pub fn read_admin(&mut self, admin: &AdminServer, command: &str) -> io::Result<()> {
+    pub(super) fn read_admin(&mut self, admin: &AdminServer, command: &str) -> io::Result<()> {
         match command {
             "mntr" => {
                 let figures: BTreeMap<String, Value> = admin.command("monitor")?;
@@ -186,7 +186,7 @@ impl Sample {
         Ok(())
     }
 
-    pub fn read_mntr(&mut self, text: &str) {
+    pub(super) fn read_mntr(&mut self, text: &str) {
         let mut voters = None;
         let mut connected = None;
         let mut synced = None;
@@ -208,11 +208,11 @@ impl Sample {
         self.followers = connected.and(expected).zip(synced);
     }
 
-    pub fn read_cons(&mut self, text: &str) {
+    pub(super) fn read_cons(&mut self, text: &str) {
         self.clients.extend(text.lines().filter_map(parse_cons_line));
     }
 
-    pub fn read_clts(&mut self, text: &str) {
+    pub(super) fn read_clts(&mut self, text: &str) {
         self.read_usage(&serde_json::from_str(text).unwrap_or_default());
     }
 
@@ -225,11 +225,11 @@ impl Sample {
         self.has_usage
     }
 
-    pub fn read_busy(&mut self, text: &str) {
+    pub(super) fn read_busy(&mut self, text: &str) {
         self.paths.extend(text.lines().filter_map(parse_busy_line));
     }
 
-    pub fn read_wchs(&mut self, text: &str) {
+    pub(super) fn read_wchs(&mut self, text: &str) {
         for line in text.lines() {
             if let Some(total) = line.strip_prefix("Total watches:") {
                 self.watches = Some(number(total));
@@ -321,7 +321,7 @@ fn number(text: &str) -> u64 {
     text.parse().unwrap_or_else(|_| text.parse::<f64>().map_or(0, |number| number as u64))
 }
 
-pub fn rates(before: &Sample, after: &Sample) -> Option<Rates> {
+pub(super) fn rates(before: &Sample, after: &Sample) -> Option<Rates> {
     let seconds = after.at?.duration_since(before.at?).as_secs_f64();
 
     // If a counter has decreased, it was reset, or the server was restarted.

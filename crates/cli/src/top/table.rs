@@ -4,13 +4,13 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// A column: its title, and its rank. If the window is too narrow for all columns, those with the
 /// lowest ranks are shown. The first column names the row, and is always shown.
-pub type Column = (&'static str, u8);
+pub(super) type Column = (&'static str, u8);
 
 /// Blanks between two columns.
 const GAP: usize = 2;
 
 /// A table with as many cells in each row as it has columns, or with the first cell alone.
-pub struct Table<'a> {
+pub(super) struct Table<'a> {
     /// The columns, from left to right.
     pub columns: &'a [Column],
     pub rows: Vec<Vec<String>>,
@@ -19,7 +19,7 @@ pub struct Table<'a> {
 impl Table<'_> {
     /// Returns the table in parts that each fit the width, with the titles as their first line. The
     /// first part has the most important columns, and each part begins with the first column.
-    pub fn parts(&self, width: usize) -> Vec<Vec<String>> {
+    pub(super) fn parts(&self, width: usize) -> Vec<Vec<String>> {
         let mut widths: Vec<usize> = (0..self.columns.len()).map(|at| self.widest(at)).collect();
         // A long name or path must not crowd out the columns of rank 0.
         let needed: usize = (1..widths.len())
@@ -66,7 +66,7 @@ fn line(row: &[String], shown: &[usize], widths: &[usize]) -> String {
 }
 
 /// Leaves out the middle of a text that is too wide. Both ends tell names and paths apart.
-pub fn elide_middle(text: &str, width: usize) -> String {
+pub(super) fn elide_middle(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
@@ -77,7 +77,7 @@ pub fn elide_middle(text: &str, width: usize) -> String {
 }
 
 /// Returns the beginning of a text that fits the width.
-pub fn truncate(text: &str, width: usize) -> &str {
+pub(super) fn truncate(text: &str, width: usize) -> &str {
     &text[..fitting_bytes(text.chars(), width)]
 }
 
@@ -91,7 +91,7 @@ fn fitting_bytes(characters: impl Iterator<Item = char>, width: usize) -> usize 
 }
 
 /// Breaks a text into lines at blanks. A word that is wider than a line is broken too.
-pub fn wrap(text: &str, width: usize) -> Vec<String> {
+pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for mut word in text.split(' ') {
         if let Some(line) = lines.last_mut().filter(|line| line.width() + word.width() < width) {

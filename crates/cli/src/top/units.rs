@@ -2,7 +2,7 @@
 
 /// Formats milliseconds that a server has printed as Java does, such as `1.0E-4`. Long times get a
 /// unit of their own.
-pub fn latency(printed_ms: &str) -> String {
+pub(super) fn latency(printed_ms: &str) -> String {
     match printed_ms.parse::<f64>() {
         Err(_) => "-".to_owned(),
         Ok(ms) if ms > 0.0 && ms < 0.1 => "<0.1".to_owned(),
@@ -13,7 +13,7 @@ pub fn latency(printed_ms: &str) -> String {
 }
 
 /// Formats a number in about five characters: `1234`, `12.3k`, `4.5M`.
-pub fn abbreviate(number: f64) -> String {
+pub(super) fn abbreviate(number: f64) -> String {
     match number {
         n if n < 10.0 && n.fract() != 0.0 => format!("{n:.1}"),
         n if n < 10_000.0 => format!("{n:.0}"),

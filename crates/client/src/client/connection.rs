@@ -27,7 +27,7 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    pub fn new(now_ms: u64) -> Self {
+    pub(super) fn new(now_ms: u64) -> Self {
         Self { last_ms: now_ms, interval_ms: FIRST_PROBE_MS, pending_server: None }
     }
 

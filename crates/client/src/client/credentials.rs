@@ -18,7 +18,7 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    pub fn new(scheme: &[u8], secret: &[u8], tag: u64) -> Result<Self, SubmitError> {
+    pub(super) fn new(scheme: &[u8], secret: &[u8], tag: u64) -> Result<Self, SubmitError> {
         if scheme.len() + secret.len() > MAX_BYTES {
             return Err(SubmitError::BadArguments);
         }
@@ -26,12 +26,12 @@ impl Credentials {
     }
 
     /// Returns the scheme for log lines.
-    pub fn scheme(&self) -> String {
+    pub(super) fn scheme(&self) -> String {
         oxkeeper_proto::java_string::decode(&self.scheme).into_owned()
     }
 
     /// Appends the request that presents them.
-    pub fn push_request(&self, out: &mut Vec<u8>) {
+    pub(super) fn push_request(&self, out: &mut Vec<u8>) {
         let at = begin_frame(out);
         out.int(AUTH_XID);
         out.int(OpCode::AUTH.0);

@@ -21,24 +21,24 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    pub fn new(now_ms: u64) -> Self {
+    pub(super) fn new(now_ms: u64) -> Self {
         Self { last_contact_ms: now_ms, ..Self::default() }
     }
 
-    pub fn record_contact(&mut self, now_ms: u64) {
+    pub(super) fn record_contact(&mut self, now_ms: u64) {
         self.last_contact_ms = now_ms;
     }
 
-    pub fn begin_rebalance(&mut self, report_ms: u64) {
+    pub(super) fn begin_rebalance(&mut self, report_ms: u64) {
         self.report_rebalance_ms = Some(report_ms);
     }
 
     /// Ends a move to another server. Returns whether the watchers were not told of it yet.
-    pub fn end_rebalance(&mut self) -> bool {
+    pub(super) fn end_rebalance(&mut self) -> bool {
         self.report_rebalance_ms.take().is_some()
     }
 
-    pub fn clear_unsent(&mut self) {
+    pub(super) fn clear_unsent(&mut self) {
         self.fail_unsent_ms = None;
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub fn new(now_ms: u64) -> Self {
+    pub(super) fn new(now_ms: u64) -> Self {
         Self {
             unsent: Buffer::default(),
             received: Buffer::default(),
@@ -31,20 +31,20 @@ impl Link {
     }
 
     /// Starts the timers of a new connection.
-    pub fn restart_timers(&mut self, now_ms: u64) {
+    pub(super) fn restart_timers(&mut self, now_ms: u64) {
         self.last_sent_ms = now_ms;
         self.last_received_ms = now_ms;
         self.has_answered = false;
     }
 
     /// Drops the bytes of a connection that has ended.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.unsent.clear();
         self.received.clear();
     }
 
     /// Frees the memory of empty buffers.
-    pub fn release(&mut self) {
+    pub(super) fn release(&mut self) {
         self.is_released = true;
         for buffer in [&mut self.unsent, &mut self.received] {
             if buffer.is_empty() {
@@ -54,7 +54,7 @@ impl Link {
     }
 
     /// Bytes allocated.
-    pub fn capacity(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         self.unsent.bytes.capacity() + self.received.bytes.capacity()
     }
 }
@@ -69,15 +69,15 @@ pub(super) struct Buffer {
 
 impl Buffer {
     /// Bytes not yet consumed.
-    pub fn rest(&self) -> &[u8] {
+    pub(super) fn rest(&self) -> &[u8] {
         &self.bytes[self.start..]
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.start == self.bytes.len()
     }
 
-    pub fn consume(&mut self, count: usize) {
+    pub(super) fn consume(&mut self, count: usize) {
         self.start += count;
         assert!(self.start <= self.bytes.len(), "{count} bytes consumed, but the buffer has fewer");
         if self.is_empty() {
@@ -86,7 +86,7 @@ impl Buffer {
     }
 
     /// Returns the vector to append to.
-    pub fn tail(&mut self) -> &mut Vec<u8> {
+    pub(super) fn tail(&mut self) -> &mut Vec<u8> {
         if self.start >= COMPACT_BYTES && self.start * 2 >= self.bytes.len() {
             self.bytes.drain(..self.start);
             self.start = 0;
@@ -94,7 +94,7 @@ impl Buffer {
         &mut self.bytes
     }
 
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.start = 0;
         clear_or_free(&mut self.bytes);
     }

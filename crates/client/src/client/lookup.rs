@@ -35,7 +35,7 @@ enum Answer {
 }
 
 impl HostLookup {
-    pub fn new(now_ms: u64) -> Self {
+    pub(super) fn new(now_ms: u64) -> Self {
         Self {
             is_due: true,
             last_lookup_ms: now_ms,
@@ -71,7 +71,7 @@ impl HostLookup {
 
     /// Begins the interval after which names are looked up again, and has them looked up after the
     /// next loss.
-    pub fn connected(&mut self, now_ms: u64) {
+    pub(super) fn connected(&mut self, now_ms: u64) {
         self.last_lookup_ms = now_ms;
         self.is_due = true;
     }

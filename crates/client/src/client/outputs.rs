@@ -44,16 +44,16 @@ pub(super) struct Outputs {
 }
 
 impl Outputs {
-    pub fn push(&mut self, output: QueuedOutput) {
+    pub(super) fn push(&mut self, output: QueuedOutput) {
         self.queue.push_back(output);
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
     /// Frees unused memory while the connection is idle.
-    pub fn release(&mut self) {
+    pub(super) fn release(&mut self) {
         self.queue.shrink_to_fit();
     }
 

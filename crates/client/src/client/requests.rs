@@ -20,7 +20,7 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub fn new(first_xid: i32) -> Self {
+    pub(super) fn new(first_xid: i32) -> Self {
         Self {
             next_xid: first_xid.max(1),
             in_flight: VecDeque::new(),
@@ -32,7 +32,7 @@ impl Requests {
     /// Encodes a request into `open`, the send buffer of an open connection. Without one, the
     /// request is held back.
     #[inline]
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         now_ms: u64,
         open: Option<&mut Vec<u8>>,
@@ -54,7 +54,12 @@ impl Requests {
     }
 
     /// Adds requests that are encoded already, as [`Self::add`] does, and empties the batch.
-    pub fn add_batch(&mut self, now_ms: u64, open: Option<&mut Vec<u8>>, batch: &mut RequestBatch) {
+    pub(super) fn add_batch(
+        &mut self,
+        now_ms: u64,
+        open: Option<&mut Vec<u8>>,
+        batch: &mut RequestBatch,
+    ) {
         let out = open.unwrap_or(&mut self.held);
         let base = out.len();
         if out.is_empty() {
@@ -81,70 +86,70 @@ impl Requests {
     }
 
     /// Sets what the reply to the newest request does to the watches.
-    pub fn set_last_watch_effect(&mut self, effect: WatchEffect) {
+    pub(super) fn set_last_watch_effect(&mut self, effect: WatchEffect) {
         let last = self.in_flight.back_mut().expect("the request was added just now");
         last.effect = Some(Box::new(effect));
     }
 
     #[inline]
-    pub fn take_xid(&mut self) -> i32 {
+    pub(super) fn take_xid(&mut self) -> i32 {
         let xid = self.next_xid;
         self.next_xid = following_xid(xid);
         xid
     }
 
     /// Returns the xid that the next reply must have.
-    pub fn expected_xid(&self) -> Option<i32> {
+    pub(super) fn expected_xid(&self) -> Option<i32> {
         self.in_flight.front().map(|pending| pending.xid)
     }
 
-    pub fn oldest_submitted_ms(&self) -> Option<u64> {
+    pub(super) fn oldest_submitted_ms(&self) -> Option<u64> {
         self.in_flight.front().map(|pending| pending.submitted_ms)
     }
 
     /// Removes the oldest request.
-    pub fn take_first(&mut self) -> Option<Pending> {
+    pub(super) fn take_first(&mut self) -> Option<Pending> {
         self.in_flight.pop_front()
     }
 
     /// Moves the held frames to a connection that has opened.
-    pub fn send_held(&mut self, out: &mut Vec<u8>) {
+    pub(super) fn send_held(&mut self, out: &mut Vec<u8>) {
         out.append(&mut self.held);
         clear_or_free(&mut self.held);
     }
 
     /// Removes all requests, sent or not.
-    pub fn take_all(&mut self) -> VecDeque<Pending> {
+    pub(super) fn take_all(&mut self) -> VecDeque<Pending> {
         clear_or_free(&mut self.held);
         std::mem::take(&mut self.in_flight)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.in_flight.len()
     }
 
-    pub fn set_recording(&mut self, is_wanted: bool) {
+    pub(super) fn set_recording(&mut self, is_wanted: bool) {
         if is_wanted != self.recorded.is_some() {
             self.recorded = is_wanted.then(Vec::new);
         }
     }
 
-    pub fn take_noted(&mut self) -> Vec<NotedRequest> {
+    pub(super) fn take_noted(&mut self) -> Vec<NotedRequest> {
         self.recorded.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Frees unused memory while the connection is idle.
-    pub fn release(&mut self) {
+    pub(super) fn release(&mut self) {
         self.held.shrink_to_fit();
         self.in_flight.shrink_to_fit();
     }
 
     /// Bytes allocated for held frames.
-    pub fn held_capacity(&self) -> usize {
+    pub(super) fn held_capacity(&self) -> usize {
         self.held.capacity()
     }
 }

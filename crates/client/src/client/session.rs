@@ -29,7 +29,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub fn new(options: &Options) -> Self {
+    pub(super) fn new(options: &Options) -> Self {
         Self {
             id: options.session,
             password: options.password,
@@ -41,12 +41,12 @@ impl Session {
     }
 
     /// Returns the session to ask a server for; [`SessionId::NONE`] for a new one.
-    pub fn id_to_resume(&self) -> SessionId {
+    pub(super) fn id_to_resume(&self) -> SessionId {
         if self.is_confirmed { self.id } else { SessionId::NONE }
     }
 
     /// Takes over what the server has granted.
-    pub fn establish(&mut self, response: ConnectResponse) {
+    pub(super) fn establish(&mut self, response: ConnectResponse) {
         self.is_confirmed |= !response.is_read_only;
         self.id = response.session;
         self.password = response.password;
@@ -55,27 +55,27 @@ impl Session {
     }
 
     /// Returns how long a server may be silent.
-    pub fn read_timeout_ms(&self) -> u64 {
+    pub(super) fn read_timeout_ms(&self) -> u64 {
         self.timeout_ms * 2 / 3
     }
 
     /// Returns how long a server gets to answer: the session timeout, shared among all addresses.
-    pub fn connect_timeout_ms(&self, addresses: usize) -> u64 {
+    pub(super) fn connect_timeout_ms(&self, addresses: usize) -> u64 {
         (self.timeout_ms / addresses.max(1) as u64).max(1)
     }
 
     /// Returns how long the client may be silent.
-    pub fn ping_interval_ms(&self) -> u64 {
+    pub(super) fn ping_interval_ms(&self) -> u64 {
         self.timeout_ms / 3
     }
 
     /// Returns the pause after all servers have failed.
-    pub fn retry_backoff_ms(&self) -> u64 {
+    pub(super) fn retry_backoff_ms(&self) -> u64 {
         (self.timeout_ms / 60).max(MIN_BACKOFF_MS)
     }
 
     /// Appends the first frame of a connection.
-    pub fn push_connect_request(&self, can_be_read_only: bool, out: &mut Vec<u8>) {
+    pub(super) fn push_connect_request(&self, can_be_read_only: bool, out: &mut Vec<u8>) {
         let at = begin_frame(out);
         out.int(PROTOCOL_VERSION);
         out.long(self.last_zxid);
@@ -98,7 +98,7 @@ pub(super) struct ConnectResponse {
 
 impl ConnectResponse {
     /// Reads the answer to a connect request; `None` when it is something else.
-    pub fn read(frame: &[u8]) -> Option<Self> {
+    pub(super) fn read(frame: &[u8]) -> Option<Self> {
         let mut r = Reader::new(frame);
         let _protocol_version = r.int().ok()?;
         let timeout_ms = u64::try_from(r.int().ok()?).unwrap_or(0);

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 
 /// An owned [`Output`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OwnedOutput {
+pub(crate) enum OwnedOutput {
     Resolve(usize),
     Connect(SocketAddr),
     StartTls(SocketAddr),
@@ -26,17 +26,17 @@ pub enum OwnedOutput {
     Closed,
 }
 
-pub const TIMEOUT_MS: u64 = 6000;
-pub const SESSION: i64 = 0x1234_5678;
+pub(crate) const TIMEOUT_MS: u64 = 6000;
+pub(crate) const SESSION: i64 = 0x1234_5678;
 
-pub struct TestClient {
+pub(crate) struct TestClient {
     pub client: Client,
     pub now_ms: u64,
     pub outputs: VecDeque<OwnedOutput>,
     pub log: Vec<String>,
 }
 
-pub fn options(connect_string: &str) -> Options {
+pub(crate) fn options(connect_string: &str) -> Options {
     let parsed = ConnectString::parse_like_c(connect_string.as_bytes()).expect("a valid list");
     let mut options = Options::new(parsed.hosts, parsed.chroot, TIMEOUT_MS as i32, 1);
     options.shuffle = false;
@@ -45,7 +45,7 @@ pub fn options(connect_string: &str) -> Options {
 }
 
 impl TestClient {
-    pub fn new(options: Options) -> Self {
+    pub(crate) fn new(options: Options) -> Self {
         let mut world = Self {
             client: Client::new(0, options),
             now_ms: 0,
@@ -57,7 +57,7 @@ impl TestClient {
     }
 
     /// Creates a client with an open session.
-    pub fn open(connect_string: &str) -> Self {
+    pub(crate) fn open(connect_string: &str) -> Self {
         let mut world = Self::new(options(connect_string));
         assert!(matches!(world.next(), OwnedOutput::Connect(_)));
         world.accept(SESSION, false);
@@ -66,12 +66,12 @@ impl TestClient {
         world
     }
 
-    pub fn input(&mut self, input: Input<'_>) {
+    pub(crate) fn input(&mut self, input: Input<'_>) {
         self.client.handle(self.now_ms, input);
         self.drain();
     }
 
-    pub fn drain(&mut self) {
+    pub(crate) fn drain(&mut self) {
         while let Some(output) = self.client.poll() {
             let outputs = match output {
                 Output::Resolve(hosts) => OwnedOutput::Resolve(hosts.len()),
@@ -100,33 +100,37 @@ impl TestClient {
         }
     }
 
-    pub fn next(&mut self) -> OwnedOutput {
+    pub(crate) fn next(&mut self) -> OwnedOutput {
         self.outputs.pop_front().expect("an output")
     }
 
-    pub fn assert_no_output(&self) {
+    pub(crate) fn assert_no_output(&self) {
         assert_eq!(self.outputs, [], "no more outputs");
     }
 
     /// Advances the time to the next timer.
-    pub fn advance_to_next_timer(&mut self) {
+    pub(crate) fn advance_to_next_timer(&mut self) {
         self.now_ms = self.client.next_timer_ms().expect("a timer").max(self.now_ms);
         self.input(Input::Tick);
     }
 
-    pub fn advance(&mut self, ms: u64) {
+    pub(crate) fn advance(&mut self, ms: u64) {
         self.now_ms += ms;
         self.input(Input::Tick);
     }
 
-    pub fn submit(&mut self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
+    pub(crate) fn submit(
+        &mut self,
+        tag: u64,
+        operation: &Operation<'_>,
+    ) -> Result<(), SubmitError> {
         let result = self.client.submit(self.now_ms, tag, operation);
         self.drain();
         result
     }
 
     /// Returns the frames that the client has sent since the last call, without length fields.
-    pub fn sent(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn sent(&mut self) -> Vec<Vec<u8>> {
         let bytes = self.client.unsent().to_vec();
         self.client.sent(self.now_ms, bytes.len());
         let mut rest = &bytes[..];
@@ -140,12 +144,12 @@ impl TestClient {
     }
 
     /// Returns xid and operation of each frame that the client has sent since the last call.
-    pub fn sent_headers(&mut self) -> Vec<(i32, OpCode)> {
+    pub(crate) fn sent_headers(&mut self) -> Vec<(i32, OpCode)> {
         self.sent().iter().map(|frame| header(frame)).collect()
     }
 
     /// Connects, accepts the session and returns the connect request.
-    pub fn accept(&mut self, session: i64, is_read_only: bool) -> Vec<u8> {
+    pub(crate) fn accept(&mut self, session: i64, is_read_only: bool) -> Vec<u8> {
         self.input(Input::LinkUp);
         let sent = self.sent();
         assert_eq!(sent.len(), 1, "only a connect request");
@@ -153,35 +157,35 @@ impl TestClient {
         sent.into_iter().next().expect("one frame")
     }
 
-    pub fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode, body: &[u8]) {
+    pub(crate) fn reply(&mut self, xid: i32, zxid: i64, error: ErrorCode, body: &[u8]) {
         self.input(Input::Received(&reply(xid, zxid, error, body)));
     }
 
-    pub fn event(&mut self, kind: i32, path: &str) {
+    pub(crate) fn event(&mut self, kind: i32, path: &str) {
         self.input(Input::Received(&event(kind, path)));
     }
 
-    pub fn link_down(&mut self) {
+    pub(crate) fn link_down(&mut self) {
         self.input(Input::LinkDown { errno: 104, reason: "Connection reset by peer", tls: false });
     }
 }
 
-pub fn text(bytes: &[u8]) -> String {
+pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).expect("text")
 }
 
-pub fn header(frame: &[u8]) -> (i32, OpCode) {
+pub(crate) fn header(frame: &[u8]) -> (i32, OpCode) {
     let number = |at: usize| i32::from_be_bytes(frame[at..at + 4].try_into().expect("four bytes"));
     (number(0), OpCode(number(4)))
 }
 
-pub fn frame(body: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(body: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     out.buffer(Some(body));
     out
 }
 
-pub fn reply(xid: i32, zxid: i64, error: ErrorCode, body: &[u8]) -> Vec<u8> {
+pub(crate) fn reply(xid: i32, zxid: i64, error: ErrorCode, body: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     out.int(xid);
     out.long(zxid);
@@ -190,7 +194,7 @@ pub fn reply(xid: i32, zxid: i64, error: ErrorCode, body: &[u8]) -> Vec<u8> {
     frame(&out)
 }
 
-pub fn event(kind: i32, path: &str) -> Vec<u8> {
+pub(crate) fn event(kind: i32, path: &str) -> Vec<u8> {
     let mut body = Vec::new();
     body.int(kind);
     body.int(3);
@@ -198,7 +202,7 @@ pub fn event(kind: i32, path: &str) -> Vec<u8> {
     reply(-1, -1, ErrorCode::OK, &body)
 }
 
-pub fn connect_response(timeout_ms: i32, session: i64, is_read_only: bool) -> Vec<u8> {
+pub(crate) fn connect_response(timeout_ms: i32, session: i64, is_read_only: bool) -> Vec<u8> {
     let mut body = Vec::new();
     body.int(0);
     body.int(timeout_ms);
@@ -208,6 +212,6 @@ pub fn connect_response(timeout_ms: i32, session: i64, is_read_only: bool) -> Ve
     frame(&body)
 }
 
-pub fn no_chroot() -> Chroot {
+pub(crate) fn no_chroot() -> Chroot {
     Chroot::default()
 }

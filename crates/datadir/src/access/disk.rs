@@ -33,7 +33,7 @@ pub(crate) struct CopyDisk {
 
 impl CopyDisk {
     /// Creates a file in place of any existing one.
-    pub fn create(&self, path: &Path) -> io::Result<File> {
+    pub(crate) fn create(&self, path: &Path) -> io::Result<File> {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => self.create_new(path),

@@ -25,7 +25,7 @@ pub(super) struct Chain<'a> {
 
 impl Chain<'_> {
     /// Returns the last zxid, or `None` if only a restore can tell whether the files are usable.
-    pub fn verify(&self, progress: OnProgress<'_>) -> Option<Zxid> {
+    pub(super) fn verify(&self, progress: OnProgress<'_>) -> Option<Zxid> {
         let mut tree = PartialTree::default();
         let mut last_boundary = None;
         let last = self.visit_transactions(None, progress, |previous, logged| {

@@ -46,7 +46,7 @@ pub(super) struct Appended {
 }
 
 impl CopiedLog {
-    pub fn load(path: &Path) -> io::Result<Self> {
+    pub(super) fn load(path: &Path) -> io::Result<Self> {
         let state = size_and_mtime(path);
         let mut bytes = LogWindow::of(RealDisk.open(path, OpenMode::Read)?)?;
         let mut last_record = FILE_HEADER.len() as u64;
@@ -68,12 +68,12 @@ impl CopiedLog {
     }
 
     /// Returns whether nobody else has modified or deleted the file.
-    pub fn is_unchanged(&self) -> bool {
+    pub(super) fn is_unchanged(&self) -> bool {
         size_and_mtime(&self.path) == self.state
     }
 
     /// Copies the next valid records durably. In the source, their offsets are higher by `shift`.
-    pub fn extend(
+    pub(super) fn extend(
         &mut self,
         source: &FileRef,
         source_path: &Path,

@@ -24,7 +24,7 @@ pub(super) struct Difference {
 
 impl Difference {
     /// Compares the logs record by record. Returns `None` if the source has all of them.
-    pub fn find(source: FileRef, copy: FileRef) -> io::Result<Option<Self>> {
+    pub(super) fn find(source: FileRef, copy: FileRef) -> io::Result<Option<Self>> {
         let mut source = LogWindow::of(source)?;
         let mut found = None;
         let mut common = None;

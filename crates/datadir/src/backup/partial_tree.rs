@@ -27,7 +27,7 @@ impl Node {
 
 impl PartialTree {
     /// Tracks the znodes that a transaction changes. Must precede [`Self::load`].
-    pub fn track(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
+    pub(super) fn track(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
         visit_writes(header, txn, &mut |path, _| {
             self.0.insert(path.to_owned(), None);
             self.0.insert(parent_of(path).to_owned(), None);
@@ -35,18 +35,18 @@ impl PartialTree {
     }
 
     /// Stores a znode if it is tracked.
-    pub fn load(&mut self, path: &str, data: Option<&[u8]>, stat: StatPersisted) {
+    pub(super) fn load(&mut self, path: &str, data: Option<&[u8]>, stat: StatPersisted) {
         if let Some(node) = self.0.get_mut(path) {
             *node = Some(Node::new(path, data, stat));
         }
     }
 
-    pub fn digest(&self) -> u64 {
+    pub(super) fn digest(&self) -> u64 {
         self.0.values().flatten().map(|node| u64::from(node.digest.0)).sum()
     }
 
     /// Applies a transaction, which a fuzzy snapshot may already contain.
-    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
+    pub(super) fn apply(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
         visit_writes(header, txn, &mut |path, write| self.write(header, path, write));
     }
 

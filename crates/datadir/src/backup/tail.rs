@@ -31,12 +31,12 @@ pub(super) struct TailReader<'a> {
 }
 
 impl<'a> TailReader<'a> {
-    pub fn new(file: &'a FileRef, at: u64) -> Self {
+    pub(super) fn new(file: &'a FileRef, at: u64) -> Self {
         Self { file, at, window: FIRST_WINDOW_BYTES }
     }
 
     /// Returns the next valid records, and advances past them.
-    pub fn read(&mut self) -> io::Result<(Vec<u8>, NewRecords)> {
+    pub(super) fn read(&mut self) -> io::Result<(Vec<u8>, NewRecords)> {
         loop {
             // The scanner expects a header before the records.
             let mut bytes = FILE_HEADER.to_vec();

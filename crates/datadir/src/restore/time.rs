@@ -32,7 +32,7 @@ pub(super) struct Timeline<'a> {
 
 impl<'a> Timeline<'a> {
     /// Reads all logs, since a clock may have stepped back anywhere in them.
-    pub fn read(
+    pub(super) fn read(
         disk: &'a DiskRef,
         from: &'a Directories,
         snapshots: &'a [Log],
@@ -69,7 +69,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns the zxid of the state at the time, or `None` for the newest state.
-    pub fn select(
+    pub(super) fn select(
         &self,
         earlier: &[EarlierHistory],
         notes: &mut Vec<String>,
@@ -149,7 +149,7 @@ impl<'a> Timeline<'a> {
 
     /// Refuses a time between two epochs if the first transaction of the later one has the digest
     /// of another state. Any epoch may follow any zxid, so nothing else may show a missing log.
-    pub fn check_end_of_epoch(
+    pub(super) fn check_end_of_epoch(
         &self,
         logs: &[Log],
         progress: OnProgress<'_>,

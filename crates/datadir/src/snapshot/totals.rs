@@ -21,7 +21,7 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    pub fn load(disk: &DiskRef, file: &Path) -> Result<Self, Failure> {
+    pub(super) fn load(disk: &DiskRef, file: &Path) -> Result<Self, Failure> {
         let snapshot = load_from_disk(disk, file, TreeOptions::default())?;
         Ok(Self {
             nodes: snapshot.tree.node_count() - 1,
@@ -32,7 +32,7 @@ impl Totals {
         })
     }
 
-    pub fn scan(disk: &DiskRef, file: &Path) -> io::Result<Self> {
+    pub(super) fn scan(disk: &DiskRef, file: &Path) -> io::Result<Self> {
         let sessions = int(&mut SnapshotReader::open(disk, file)?)?.max(0) as usize;
 
         let mut nodes = 0;

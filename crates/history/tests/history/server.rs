@@ -26,7 +26,7 @@ static ACLS: LazyLock<Vec<AclList>> = LazyLock::new(|| {
 });
 
 #[derive(Clone, Debug)]
-pub struct Node {
+pub(crate) struct Node {
     data: Option<Vec<u8>>,
     acl: usize,
     kind: Kind,
@@ -39,7 +39,7 @@ impl Node {
         Value { data, acl: Some(ACLS[self.acl].clone()) }
     }
 
-    pub fn exported(&self) -> oxkeeper_history::Node {
+    pub(crate) fn exported(&self) -> oxkeeper_history::Node {
         let next_sequence = self.stat.cversion;
         oxkeeper_history::Node { value: self.value(), kind: self.kind, next_sequence }
     }
@@ -48,7 +48,7 @@ impl Node {
 type State = BTreeMap<String, Node>;
 
 #[derive(Debug)]
-pub struct Change {
+pub(crate) struct Change {
     pub session: SessionId,
     pub name: &'static str,
     pub path: String,
@@ -58,14 +58,14 @@ pub struct Change {
 
 /// A write of a client.
 #[derive(Clone)]
-pub enum Write {
+pub(crate) enum Write {
     Create(String, Option<Vec<u8>>, usize, Kind),
     Set(String, Option<Vec<u8>>),
     SetAcl(String, usize),
     Delete(String),
 }
 
-pub struct Server {
+pub(crate) struct Server {
     directory: tempfile::TempDir,
     /// The state after each committed transaction, and its changes.
     pub states: BTreeMap<Zxid, State>,
@@ -92,7 +92,7 @@ fn children<'a>(state: &'a State, parent: &'a str) -> impl Iterator<Item = &'a S
 }
 
 impl Server {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let root = Node { data: None, acl: 0, kind: Kind::Persistent, stat: Default::default() };
         let mut server = Self {
             directory: tempfile::tempdir().unwrap(),
@@ -112,11 +112,11 @@ impl Server {
         server
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(names::VERSION_DIRECTORY).join(name)
     }
 
-    pub fn source(&self) -> Source {
+    pub(crate) fn source(&self) -> Source {
         Source::new(self.path(""), self.path(""))
     }
 
@@ -124,12 +124,12 @@ impl Server {
         self.states.last_key_value().map(|(zxid, state)| (*zxid, state)).unwrap()
     }
 
-    pub fn is_logged(&self, zxid: Zxid) -> bool {
+    pub(crate) fn is_logged(&self, zxid: Zxid) -> bool {
         self.logs.iter().any(|log| log.contains(&zxid))
     }
 
     /// Returns whether a snapshot and the logs behind it lead to a state.
-    pub fn has_state(&self, zxid: Zxid) -> bool {
+    pub(crate) fn has_state(&self, zxid: Zxid) -> bool {
         self.snapshots.iter().any(|(name, exact)| {
             *exact <= zxid
                 && self.states.range(*name..=zxid).all(|(z, _)| z == name || self.is_logged(*z))
@@ -137,7 +137,7 @@ impl Server {
     }
 
     /// Gives a transaction the next zxid, and logs it unless this server is cut off.
-    pub fn log(&mut self, session: i64, cxid: i32, txn: &Txn<'_>) -> Zxid {
+    pub(crate) fn log(&mut self, session: i64, cxid: i32, txn: &Txn<'_>) -> Zxid {
         let zxid = self.next;
         (self.next, self.clock_ms) = (zxid.next(), self.clock_ms + 1000);
         let (time, kind) = (self.clock_ms, txn.op().0);
@@ -155,11 +155,11 @@ impl Server {
         zxid
     }
 
-    pub fn roll(&mut self) {
+    pub(crate) fn roll(&mut self) {
         self.is_rolled = true;
     }
 
-    pub fn repeat_last_record(&mut self) {
+    pub(crate) fn repeat_last_record(&mut self) {
         if let Some(log) = self.logs.last().filter(|_| !self.is_rolled) {
             let file = File::options().append(true).open(self.path(&names::log_name(log[0])));
             file.unwrap().write_all(&self.last_record).unwrap();
@@ -167,7 +167,7 @@ impl Server {
     }
 
     /// Commits writes in one transaction. With `fails` it is a multi whose last part fails.
-    pub fn commit(&mut self, session: i64, writes: &[Write], fails: bool) -> Zxid {
+    pub(crate) fn commit(&mut self, session: i64, writes: &[Write], fails: bool) -> Zxid {
         let (mut state, mut changes, mut parts) = (self.last().1.clone(), Vec::new(), Vec::new());
         for write in writes {
             let (txn, change) = execute(&mut state, write, SessionId(session), self.next);
@@ -186,7 +186,7 @@ impl Server {
     }
 
     /// Ends the older session, by its client's request or not, and opens another.
-    pub fn replace_session(&mut self, cxid: i32, lists_paths: bool) {
+    pub(crate) fn replace_session(&mut self, cxid: i32, lists_paths: bool) {
         let session = SessionId(self.sessions - 1);
         let mut state = self.last().1.clone();
         let owned = state.iter().filter(|(_, node)| node.kind == Kind::Ephemeral(session));
@@ -206,7 +206,7 @@ impl Server {
     }
 
     /// Commits a random transaction. There are few paths, so that they are used again and again.
-    pub fn write(&mut self, random: &mut Rng) {
+    pub(crate) fn write(&mut self, random: &mut Rng) {
         if random.usize(..8) == 0 {
             return self.replace_session(random.i32(0..2), random.bool());
         }
@@ -238,7 +238,7 @@ impl Server {
     }
 
     /// Takes a snapshot as Java does, while this many further writes are committed.
-    pub fn snapshot(&mut self, random: &mut Rng, writes: usize) {
+    pub(crate) fn snapshot(&mut self, random: &mut Rng, writes: usize) {
         self.snapshot_as(self.last().0, random, writes);
     }
 
@@ -283,13 +283,13 @@ impl Server {
     }
 
     /// Begins an epoch. Some elections fail, and their epochs have no transaction.
-    pub fn elect(&mut self, random: &mut Rng) {
+    pub(crate) fn elect(&mut self, random: &mut Rng) {
         self.next = Zxid::new(self.next.epoch() + random.u32(1..3), 1);
         self.is_rolled |= random.bool();
     }
 
     /// Misses transactions, and keeps the old logs beside the leader's snapshot, as Java does.
-    pub fn get_snapshot_from_leader(&mut self, random: &mut Rng) {
+    pub(crate) fn get_snapshot_from_leader(&mut self, random: &mut Rng) {
         let has_tail = random.bool();
         if has_tail {
             let lost = SetDataTxn { path: Some("/a".into()), data: Some(b"lost"), version: 1 };
@@ -308,7 +308,7 @@ impl Server {
     }
 
     /// Keeps two snapshots and the logs that they need.
-    pub fn purge(&mut self) {
+    pub(crate) fn purge(&mut self) {
         let Some(oldest) = self.snapshots.keys().rev().nth(1).copied() else { return };
         let first = self.logs.iter().rposition(|log| log[0] <= oldest).unwrap_or(0);
         for log in self.logs.drain(..first).collect::<Vec<_>>() {
@@ -324,7 +324,7 @@ impl Server {
     }
 
     /// Returns to a state that the files have, with `oxkeeper restore --move-aside`.
-    pub fn restore(&mut self, random: &mut Rng) {
+    pub(crate) fn restore(&mut self, random: &mut Rng) {
         let known = self.states.keys().copied().filter(|zxid| self.has_state(*zxid));
         let known: Vec<Zxid> = known.collect();
         if known.is_empty() {

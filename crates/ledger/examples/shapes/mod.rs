@@ -6,10 +6,10 @@ use oxkeeper_proto::txn::{LoggedTxn, Txn};
 use oxkeeper_tree::{NoopSink, Tree};
 
 /// Name, and what it fills a tree with.
-pub const SHAPES: [(&str, Shape); 2] = [("short", Shape::Short), ("long", Shape::Long)];
+pub(crate) const SHAPES: [(&str, Shape); 2] = [("short", Shape::Short), ("long", Shape::Long)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub(crate) enum Shape {
     /// Names of 7 bytes, 1,000 for each parent, and 100 bytes of data.
     Short,
     /// Paths of 110 bytes in 7 parts, the last one of 24 bytes, 16 for each parent. 42 % have no
@@ -18,19 +18,19 @@ pub enum Shape {
 }
 
 /// Creates nodes, and counts the bytes of their names and data.
-pub struct Filler<'a> {
+pub(crate) struct Filler<'a> {
     tree: &'a mut Tree,
     pub nodes: usize,
     pub name_and_data_bytes: usize,
 }
 
 impl<'a> Filler<'a> {
-    pub fn new(tree: &'a mut Tree) -> Self {
+    pub(crate) fn new(tree: &'a mut Tree) -> Self {
         Self { tree, nodes: 0, name_and_data_bytes: 0 }
     }
 
     /// Creates this many nodes, parents among them.
-    pub fn fill(&mut self, shape: Shape, nodes: usize) {
+    pub(crate) fn fill(&mut self, shape: Shape, nodes: usize) {
         let end = self.nodes + nodes;
         for number in 0.. {
             let (path, data) = match shape {
@@ -83,7 +83,7 @@ fn long_path(number: usize) -> String {
 }
 
 /// Returns the resident memory of this process.
-pub fn resident_bytes() -> usize {
+pub(crate) fn resident_bytes() -> usize {
     let text = std::fs::read_to_string("/proc/self/status").expect("Linux");
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a line");
     line.trim_end_matches("kB").trim().parse::<usize>().expect("a number") * 1024

@@ -10,7 +10,7 @@
 const EXPORTS: [&str; 4] = ["function ", "async function ", "class ", "const "];
 
 /// Takes paths and sources. File names must be unique, and each module must follow its imports.
-pub fn bundle(modules: &[(&str, &str)]) -> String {
+pub(super) fn bundle(modules: &[(&str, &str)]) -> String {
     let mut script = String::new();
     for (path, source) in modules {
         script += &format!("const {} = (() => {{\n{}}})();\n", variable(path), body(source));

@@ -19,7 +19,7 @@ pub(super) struct WatchLocks<'a> {
 
 impl<'a> WatchLocks<'a> {
     #[inline]
-    pub fn new(shared: &'a [Arc<FrontShared>]) -> Self {
+    pub(super) fn new(shared: &'a [Arc<FrontShared>]) -> Self {
         let index = shared.first().and_then(|front| front.index());
         let active = match index {
             Some(index) => index.watching_fronts(),
@@ -29,23 +29,23 @@ impl<'a> WatchLocks<'a> {
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.active == 0
     }
 
     /// Returns the fronts that may have events for a change.
-    pub fn fronts_for(&self, change: &Change<'_>) -> u64 {
+    pub(super) fn fronts_for(&self, change: &Change<'_>) -> u64 {
         self.index.map_or(self.active, |index| index.fronts_for(change))
     }
 
     /// Records that a front has watches, which a read of this batch may have set.
-    pub fn activate(&mut self, front: usize) {
+    pub(super) fn activate(&mut self, front: usize) {
         self.active |= 1 << front;
     }
 
     /// Returns the watches of a front, which stay locked until the batch ends. `release_inbox` is
     /// called before a lock is taken, since watches precede inboxes in the lock order.
-    pub fn lock(&mut self, front: usize, release_inbox: impl FnOnce()) -> &mut Watches {
+    pub(super) fn lock(&mut self, front: usize, release_inbox: impl FnOnce()) -> &mut Watches {
         let bit = 1 << front;
         let at = (self.locked & (bit - 1)).count_ones() as usize;
         if self.locked & bit == 0 {

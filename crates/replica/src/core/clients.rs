@@ -36,56 +36,56 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    pub fn touch(&mut self, session: SessionId, timeout_ms: i32) {
+    pub(super) fn touch(&mut self, session: SessionId, timeout_ms: i32) {
         self.touched.insert(session, timeout_ms);
     }
 
     /// Leaves a closed session out of the next report.
-    pub fn remove_touch(&mut self, session: SessionId) {
+    pub(super) fn remove_touch(&mut self, session: SessionId) {
         self.touched.remove(&session);
     }
 
     /// Returns the sessions of the next report, with their timeouts in milliseconds.
-    pub fn touched(&self) -> impl Iterator<Item = (SessionId, i32)> {
+    pub(super) fn touched(&self) -> impl Iterator<Item = (SessionId, i32)> {
         self.touched.iter().map(|(session, timeout_ms)| (*session, *timeout_ms))
     }
 
-    pub fn take_touched(&mut self) -> HashMap<SessionId, i32> {
+    pub(super) fn take_touched(&mut self) -> HashMap<SessionId, i32> {
         std::mem::take(&mut self.touched)
     }
 
     /// Replaces the sessions of the next report.
-    pub fn restore_touched(&mut self, touched: HashMap<SessionId, i32>) {
+    pub(super) fn restore_touched(&mut self, touched: HashMap<SessionId, i32>) {
         self.touched = touched;
     }
 
-    pub fn connection(&self, session: SessionId) -> Option<ConnId> {
+    pub(super) fn connection(&self, session: SessionId) -> Option<ConnId> {
         self.attached.get(&session).map(|attached| attached.connection)
     }
 
     /// Returns the end of the log when the session's client came here.
-    pub fn since(&self, session: SessionId) -> Option<Zxid> {
+    pub(super) fn since(&self, session: SessionId) -> Option<Zxid> {
         self.attached.get(&session).map(|attached| attached.since)
     }
 
     /// Returns all sessions with a connection, and its timeout in milliseconds.
-    pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
+    pub(super) fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms))
     }
 
     /// Includes all sessions with a connection in the next report.
-    pub fn touch_all(&mut self) {
+    pub(super) fn touch_all(&mut self) {
         self.touched.extend(
             self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms)),
         );
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.attached.len()
     }
 
     /// Lets only this connection write for the session. Returns the previous one.
-    pub fn attach(
+    pub(super) fn attach(
         &mut self,
         session: SessionId,
         connection: ConnId,
@@ -100,35 +100,35 @@ impl Clients {
     }
 
     /// Removes a closed connection.
-    pub fn detach(&mut self, session: SessionId, connection: ConnId) {
+    pub(super) fn detach(&mut self, session: SessionId, connection: ConnId) {
         if self.connection(session) == Some(connection) {
             self.remove(session);
         }
     }
 
     /// Removes a session, so that no connection can write for it. Returns its connection.
-    pub fn remove(&mut self, session: SessionId) -> Option<ConnId> {
+    pub(super) fn remove(&mut self, session: SessionId) -> Option<ConnId> {
         self.reset(session);
         self.attached.remove(&session).map(|old| old.connection)
     }
 
     /// Requires each connection to be confirmed open before its first write under the new leader.
-    pub fn begin_term(&mut self) {
+    pub(super) fn begin_term(&mut self) {
         self.unconfirmed = self.attached.keys().copied().collect();
     }
 
     #[inline]
-    pub fn is_unconfirmed(&self, session: SessionId) -> bool {
+    pub(super) fn is_unconfirmed(&self, session: SessionId) -> bool {
         !self.unconfirmed.is_empty() && self.unconfirmed.contains(&session)
     }
 
     /// Records that the session's connection was found open in this term.
-    pub fn confirm_open(&mut self, session: SessionId) {
+    pub(super) fn confirm_open(&mut self, session: SessionId) {
         self.unconfirmed.remove(&session);
     }
 
     /// Restores [`Self::is_superseded`] after a reload.
-    pub fn restore_superseded(&mut self, session: SessionId, is_superseded: bool) {
+    pub(super) fn restore_superseded(&mut self, session: SessionId, is_superseded: bool) {
         if is_superseded {
             self.written_elsewhere.insert(session);
         }
@@ -141,7 +141,7 @@ impl Clients {
 
     /// Records that a write of the session was accepted from here.
     #[inline]
-    pub fn record_local_write(&mut self, session: SessionId) {
+    pub(super) fn record_local_write(&mut self, session: SessionId) {
         if !self.written_elsewhere.is_empty() {
             self.written_elsewhere.remove(&session);
         }
@@ -149,21 +149,21 @@ impl Clients {
 
     /// Records that a write of the session was accepted from another server.
     #[inline]
-    pub fn record_remote_write(&mut self, session: SessionId, zxid: Zxid) {
+    pub(super) fn record_remote_write(&mut self, session: SessionId, zxid: Zxid) {
         if self.attached.get(&session).is_some_and(|attached| attached.since < zxid) {
             self.written_elsewhere.insert(session);
         }
     }
 
     /// Records that the session was resumed on another server.
-    pub fn mark_moved(&mut self, session: SessionId) {
+    pub(super) fn mark_moved(&mut self, session: SessionId) {
         if let Some(attached) = self.attached.get_mut(&session) {
             attached.has_moved = !mutant!(MoveForgotten);
         }
     }
 
     /// Returns whether the session has moved, or has written elsewhere since it wrote here.
-    pub fn is_superseded(&self, session: SessionId) -> bool {
+    pub(super) fn is_superseded(&self, session: SessionId) -> bool {
         self.written_elsewhere.contains(&session)
             || self.attached.get(&session).is_some_and(|attached| attached.has_moved)
     }

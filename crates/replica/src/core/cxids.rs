@@ -25,24 +25,24 @@ pub(super) struct Cxids {
 }
 
 impl Cxids {
-    pub fn is_resumed(&self, connection: ConnId) -> bool {
+    pub(super) fn is_resumed(&self, connection: ConnId) -> bool {
         self.resumed.contains(&connection)
     }
 
-    pub fn forget(&mut self, connection: ConnId) {
+    pub(super) fn forget(&mut self, connection: ConnId) {
         self.resumed.remove(&connection);
     }
 
-    pub fn set_resubmitted(&mut self, is_resubmitted: bool) {
+    pub(super) fn set_resubmitted(&mut self, is_resubmitted: bool) {
         self.is_resubmitted = is_resubmitted;
     }
 
-    pub fn counter(&self) -> u32 {
+    pub(super) fn counter(&self) -> u32 {
         self.counter
     }
 
     /// Continues the numbers of the process before a reload.
-    pub fn restore_counter(&mut self, counter: u32) {
+    pub(super) fn restore_counter(&mut self, counter: u32) {
         self.counter = counter;
     }
 }

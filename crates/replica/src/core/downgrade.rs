@@ -26,7 +26,7 @@ pub(super) enum Downgrade<'a> {
 
 impl<'a> Downgrade<'a> {
     #[inline(never)]
-    pub fn of(version: ZooKeeperVersion, op: OpCode, body: &'a [u8]) -> Self {
+    pub(super) fn of(version: ZooKeeperVersion, op: OpCode, body: &'a [u8]) -> Self {
         match op {
             OpCode::MULTI | OpCode::KEEPER_MULTI => Self::of_multi(version, op, body),
             OpCode::CREATE2 if !version.has_txn(op) => {

@@ -23,7 +23,7 @@ pub(super) struct Encoder {
 impl Encoder {
     /// Makes room for the transaction of a large request, so that the buffer need not grow.
     #[inline]
-    pub fn reserve_for(&mut self, request: &[u8]) {
+    pub(super) fn reserve_for(&mut self, request: &[u8]) {
         if request.len() >= LARGE_BYTES {
             self.scratch = Vec::with_capacity(request.len() + SPARE_BYTES);
         }
@@ -31,21 +31,21 @@ impl Encoder {
 
     /// Begins a transaction with its header.
     #[inline]
-    pub fn begin(&mut self, header: &TxnHeader) {
+    pub(super) fn begin(&mut self, header: &TxnHeader) {
         self.scratch.clear();
         txn::write_header(&mut self.scratch, header);
     }
 
     /// Returns the buffer to which the body is appended.
     #[inline]
-    pub fn body(&mut self) -> &mut Vec<u8> {
+    pub(super) fn body(&mut self) -> &mut Vec<u8> {
         &mut self.scratch
     }
 
     /// Ends a transaction with the digest. Returns its payload, or `None` if that is longer than
     /// `max_length` bytes.
     #[inline(always)]
-    pub fn finish(&mut self, digest: Option<u64>, max_length: usize) -> Option<Bytes> {
+    pub(super) fn finish(&mut self, digest: Option<u64>, max_length: usize) -> Option<Bytes> {
         txn::write_digest(&mut self.scratch, digest);
         let length = self.scratch.len();
         // The limits of queues and caches count lengths, so a payload must not hide much capacity.

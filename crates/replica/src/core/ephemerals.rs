@@ -24,7 +24,7 @@ pub(super) struct EphemeralBudgets {
 }
 
 impl EphemeralBudgets {
-    pub fn new(options: &CoreOptions, tree: &Tree) -> Self {
+    pub(super) fn new(options: &CoreOptions, tree: &Tree) -> Self {
         let limit = options.close_session_txn.then(|| list_bytes(options.max_length));
         let reported_limit = limit.or(options.deferred_close_session_length.map(list_bytes));
         let mut budgets = Self {
@@ -45,16 +45,16 @@ impl EphemeralBudgets {
     }
 
     /// Returns the bytes that a session may have; `None` if its close lists no paths.
-    pub fn limit(&self) -> Option<usize> {
+    pub(super) fn limit(&self) -> Option<usize> {
         self.limit
     }
 
     #[inline]
-    pub fn remaining_bytes(&self, session: SessionId) -> usize {
+    pub(super) fn remaining_bytes(&self, session: SessionId) -> usize {
         self.remaining_bytes.get(&session).copied().unwrap_or(self.initial_bytes())
     }
 
-    pub fn set(&mut self, session: SessionId, remaining_bytes: usize) {
+    pub(super) fn set(&mut self, session: SessionId, remaining_bytes: usize) {
         let Some(limit) = self.reported_limit else { return };
         self.remaining_bytes.insert(session, remaining_bytes);
         if self.used_bytes(remaining_bytes) >= limit - limit / 5 {
@@ -62,19 +62,19 @@ impl EphemeralBudgets {
         }
     }
 
-    pub fn refund(&mut self, session: SessionId, bytes: usize) {
+    pub(super) fn refund(&mut self, session: SessionId, bytes: usize) {
         if let Some(remaining_bytes) = self.remaining_bytes.get_mut(&session) {
             *remaining_bytes += bytes;
         }
     }
 
-    pub fn remove(&mut self, session: SessionId) {
+    pub(super) fn remove(&mut self, session: SessionId) {
         self.remaining_bytes.remove(&session);
         self.near_limit.remove(&session);
     }
 
     /// See [`Core::sessions_near_ephemeral_limit`](super::Core::sessions_near_ephemeral_limit).
-    pub fn near_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
+    pub(super) fn near_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
         self.near_limit.iter().filter_map(|session| {
             let used_bytes = self.used_bytes(self.remaining_bytes(*session));
             Some((*session, used_bytes, self.reported_limit?))

@@ -103,12 +103,12 @@ impl Default for SessionClock {
 
 impl SessionClock {
     /// Returns the latest deadline that has passed.
-    pub fn expires_through_ms(&self, now: Now) -> u64 {
+    pub(super) fn expires_through_ms(&self, now: Now) -> u64 {
         now.mono_ms.min(self.input_watermark_ms)
     }
 
     /// Records a pause that ends now. Returns the part of it that no earlier call has covered.
-    pub fn record_pause(&mut self, now: Now, since_ms: u64) -> u64 {
+    pub(super) fn record_pause(&mut self, now: Now, since_ms: u64) -> u64 {
         let covered_ms = std::mem::replace(&mut self.postponed_until_ms, now.mono_ms);
         now.mono_ms.saturating_sub(since_ms.max(covered_ms))
     }

@@ -15,7 +15,7 @@ pub(super) struct IdentityCache {
 }
 
 impl IdentityCache {
-    pub fn encode(&mut self, identities: &Identities) -> AuthIds {
+    pub(super) fn encode(&mut self, identities: &Identities) -> AuthIds {
         self.encoded.take_if(|(last, _)| last != identities);
         let (_, ids) = self.encoded.get_or_insert_with(|| {
             let pairs: Vec<_> =
@@ -25,7 +25,7 @@ impl IdentityCache {
         ids.clone()
     }
 
-    pub fn decode(&mut self, ids: Option<&AuthIds>) -> Identities {
+    pub(super) fn decode(&mut self, ids: Option<&AuthIds>) -> Identities {
         let Some(ids) = ids else { return Identities::default() };
         if self.received != ids.as_bytes() {
             ids.as_bytes().clone_into(&mut self.received);

@@ -53,7 +53,7 @@ pub(super) struct InFlight {
 
 impl InFlight {
     /// Creates an entry for which no client of this server waits.
-    pub fn new(session: SessionId, awaits: Awaits) -> Self {
+    pub(super) fn new(session: SessionId, awaits: Awaits) -> Self {
         Self {
             session,
             awaits,
@@ -71,7 +71,7 @@ impl InFlight {
 
     /// Creates an entry for a write that is proposed here.
     #[inline]
-    pub fn proposed(
+    pub(super) fn proposed(
         session: SessionId,
         zxid: Zxid,
         origin: Option<Origin>,
@@ -93,7 +93,7 @@ impl InFlight {
     }
 
     /// Creates an entry for which a client of this server waits.
-    pub fn for_client(origin: Origin, awaits: Awaits) -> Self {
+    pub(super) fn for_client(origin: Origin, awaits: Awaits) -> Self {
         let session = origin.session;
         let cxid = origin.xid;
         Self { origin: Some(origin), cxid, ..Self::new(session, awaits) }
@@ -102,24 +102,24 @@ impl InFlight {
     /// Returns whether the entry waits for this transaction, and its commit neither opens nor
     /// closes a session.
     #[inline]
-    pub fn is_write(&self, zxid: Zxid) -> bool {
+    pub(super) fn is_write(&self, zxid: Zxid) -> bool {
         matches!(self.awaits, Awaits::Txn(at) if at == zxid)
             && self.opened_session.is_none()
             && self.closes.is_none()
     }
 
     /// Returns the session and cxid by which a learner recognises the transaction.
-    pub fn txn_id(&self) -> (SessionId, i32) {
+    pub(super) fn txn_id(&self) -> (SessionId, i32) {
         (self.session, self.cxid)
     }
 
     /// Returns the operation that the transaction executes.
-    pub fn op(&self) -> OpCode {
+    pub(super) fn op(&self) -> OpCode {
         self.origin.as_ref().map_or(OpCode::CREATE_SESSION, |origin| origin.op)
     }
 
     /// Returns the bytes of the request, with those of its client's identities.
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let identities = self.identities.iter().flat_map(|identities| identities.iter());
         self.body.len()
             + identities.map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>()
@@ -129,7 +129,7 @@ impl InFlight {
     ///
     /// # Panics
     /// No client of this server waits for it.
-    pub fn into_write(self) -> Write {
+    pub(super) fn into_write(self) -> Write {
         let Origin { connection, session, xid, op, before, received_ms, .. } =
             self.origin.expect("a client waits for it");
         let identities = self.identities.unwrap_or_default();

@@ -36,7 +36,7 @@ pub(super) struct Revalidation {
 }
 
 impl Learning {
-    pub fn abandon(&mut self, session: SessionId, connection: ConnId) {
+    pub(super) fn abandon(&mut self, session: SessionId, connection: ConnId) {
         for request in self.revalidations.get_mut(&session).into_iter().flatten() {
             request.is_abandoned |= request.connection == connection;
         }

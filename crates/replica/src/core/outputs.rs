@@ -14,23 +14,23 @@ pub(super) struct Outputs {
 }
 
 impl Outputs {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
     #[inline]
-    pub fn push_back(&mut self, output: Output) {
+    pub(super) fn push_back(&mut self, output: Output) {
         self.queue.push_back(output);
     }
 
     #[inline]
-    pub fn pop_front(&mut self) -> Option<Output> {
+    pub(super) fn pop_front(&mut self) -> Option<Output> {
         self.queue.pop_front()
     }
 
     /// Returns the list for the next commit: that of the last output, or a new one.
     #[inline]
-    pub fn commits(&mut self) -> &mut Vec<Commit> {
+    pub(super) fn commits(&mut self) -> &mut Vec<Commit> {
         if !matches!(self.queue.back(), Some(Output::Apply(_))) {
             self.queue.push_back(Output::Apply(std::mem::take(&mut self.spare)));
         }
@@ -41,17 +41,17 @@ impl Outputs {
     }
 
     /// Announces a service in place of those that are still queued.
-    pub fn replace_service(&mut self, service: Service) {
+    pub(super) fn replace_service(&mut self, service: Service) {
         self.queue.retain(|output| !matches!(output, Output::Serve(_)));
         self.queue.push_back(Output::Serve(service));
     }
 
-    pub fn reuse(&mut self, mut commits: Vec<Commit>) {
+    pub(super) fn reuse(&mut self, mut commits: Vec<Commit>) {
         commits.clear();
         self.spare = commits;
     }
 
-    pub fn shrink(&mut self) {
+    pub(super) fn shrink(&mut self) {
         self.queue.shrink_to_fit();
         self.spare.shrink_to_fit();
     }

@@ -80,7 +80,7 @@ pub(super) struct Preparer {
 
 /// Pending changes and counters.
 impl Preparer {
-    pub fn new(options: &CoreOptions, tree: &Tree) -> Self {
+    pub(super) fn new(options: &CoreOptions, tree: &Tree) -> Self {
         Self {
             overlay: Overlay::new(tree),
             budgets: EphemeralBudgets::new(options, tree),
@@ -93,54 +93,54 @@ impl Preparer {
     }
 
     /// Drops all pending changes, since their proposals are withdrawn.
-    pub fn reset(&mut self, options: &CoreOptions, tree: &Tree) {
+    pub(super) fn reset(&mut self, options: &CoreOptions, tree: &Tree) {
         self.overlay.reset(tree);
         self.budgets = EphemeralBudgets::new(options, tree);
     }
 
-    pub fn applied(&mut self, through: Zxid) {
+    pub(super) fn applied(&mut self, through: Zxid) {
         self.overlay.applied(through);
     }
 
-    pub fn session_closed(&mut self, session: SessionId) {
+    pub(super) fn session_closed(&mut self, session: SessionId) {
         self.budgets.remove(session);
     }
 
-    pub fn shrink(&mut self) {
+    pub(super) fn shrink(&mut self) {
         self.overlay.shrink();
     }
 
-    pub fn budgets(&self) -> &EphemeralBudgets {
+    pub(super) fn budgets(&self) -> &EphemeralBudgets {
         &self.budgets
     }
 
-    pub fn pending_ephemerals(&self, session: SessionId) -> usize {
+    pub(super) fn pending_ephemerals(&self, session: SessionId) -> usize {
         self.overlay.pending_create_count(session)
     }
 
     /// Returns this term's part of [`Core::work`](super::Core::work).
     #[inline]
-    pub fn work(&self) -> u64 {
+    pub(super) fn work(&self) -> u64 {
         // A create or delete changes the parent, too.
         self.visited_nodes + self.overlay.queued / 2
     }
 
     #[inline]
-    pub fn add_counts_to(&self, counts: &mut CoreCounts) {
+    pub(super) fn add_counts_to(&self, counts: &mut CoreCounts) {
         counts.prepared += self.prepared;
         counts.changes_queued += self.overlay.queued;
         counts.changes_removed += self.overlay.removed;
     }
 
     #[inline]
-    pub fn move_over_quota_to(&mut self, all: &mut Vec<OverQuota>) {
+    pub(super) fn move_over_quota_to(&mut self, all: &mut Vec<OverQuota>) {
         if !self.overlay.over_quota.is_empty() {
             all.extend(std::mem::take(&mut self.overlay.over_quota));
         }
     }
 
     /// Logs a rejection that ZooKeeper would not make.
-    pub fn log_rejection(&mut self, next: &NextTxn<'_>, reason: RejectionReason) {
+    pub(super) fn log_rejection(&mut self, next: &NextTxn<'_>, reason: RejectionReason) {
         self.rejections.log(next.now.mono_ms, next.session, reason, next.options.max_length);
     }
 }
@@ -150,7 +150,7 @@ impl Preparer {
     /// Returns the transaction of a write, or one with the error if the write is refused. `None`
     /// for [`Undecodable::Early`].
     #[inline(always)]
-    pub fn write(
+    pub(super) fn write(
         &mut self,
         next: &NextTxn<'_>,
         tree: &Tree,
@@ -220,13 +220,13 @@ impl Preparer {
         Ok(payload)
     }
 
-    pub fn open_session(&mut self, next: &NextTxn<'_>, time_out: i32) -> Bytes {
+    pub(super) fn open_session(&mut self, next: &NextTxn<'_>, time_out: i32) -> Bytes {
         self.begin(next, OpCode::CREATE_SESSION);
         CreateSessionTxn { time_out }.write(self.encoder.body());
         self.finish(next, usize::MAX).expect("without a limit")
     }
 
-    pub fn close_session(&mut self, next: &NextTxn<'_>, tree: &Tree) -> Bytes {
+    pub(super) fn close_session(&mut self, next: &NextTxn<'_>, tree: &Tree) -> Bytes {
         self.begin(next, OpCode::CLOSE_SESSION);
         let list_bytes = self.budgets.limit();
         self.prepare_context(next, tree, &mut 0).close_session(next.session, list_bytes);
@@ -234,7 +234,7 @@ impl Preparer {
     }
 
     /// Returns `None` if the container or TTL node is no longer due.
-    pub fn reap(
+    pub(super) fn reap(
         &mut self,
         next: &NextTxn<'_>,
         tree: &Tree,
@@ -249,7 +249,7 @@ impl Preparer {
         self.finish(next, usize::MAX)
     }
 
-    pub fn error(&mut self, next: &NextTxn<'_>, error: ErrorCode) -> Bytes {
+    pub(super) fn error(&mut self, next: &NextTxn<'_>, error: ErrorCode) -> Bytes {
         self.begin(next, OpCode::ERROR);
         next.error(error)
     }

@@ -45,21 +45,21 @@ pub(super) struct Leader {
 
 impl Role {
     #[inline]
-    pub fn leader(&self) -> Option<&Leader> {
+    pub(super) fn leader(&self) -> Option<&Leader> {
         if let Self::Leading(leader) = self { Some(leader) } else { None }
     }
 
     /// Returns the leader's state, for code that runs in no other role.
     #[inline]
     #[track_caller]
-    pub fn leading(&mut self) -> &mut Leader {
+    pub(super) fn leading(&mut self) -> &mut Leader {
         let Self::Leading(leader) = self else { unreachable!("only a leader calls this") };
         leader
     }
 
     /// Returns a global session if this server leads.
     #[inline]
-    pub fn session(&self, id: SessionId) -> Option<&Session> {
+    pub(super) fn session(&self, id: SessionId) -> Option<&Session> {
         self.leader()?.sessions.get(id)
     }
 }

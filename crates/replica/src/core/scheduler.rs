@@ -59,11 +59,11 @@ pub(super) struct Reservation {
 }
 
 impl InFlightWindow {
-    pub fn weight(&self) -> usize {
+    pub(super) fn weight(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
-    pub fn take(&self, weight: usize) -> Box<Reservation> {
+    pub(super) fn take(&self, weight: usize) -> Box<Reservation> {
         self.0.fetch_add(weight, Ordering::Relaxed);
         Box::new(Reservation { window: self.0.clone(), weight })
     }
@@ -92,11 +92,11 @@ pub(super) struct WriteScheduler {
 
 impl WriteScheduler {
     #[inline]
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.count
     }
 
-    pub fn begin_slice(&mut self) {
+    pub(super) fn begin_slice(&mut self) {
         self.spent = 0;
     }
 

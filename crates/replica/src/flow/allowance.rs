@@ -27,12 +27,12 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    pub fn new(budget: &Budget) -> Self {
+    pub(super) fn new(budget: &Budget) -> Self {
         let max_server_bytes = budget.unscaled_bytes() / SERVER_FRACTION;
         Self { reserved_bytes: 0, reported_bytes: 0, max_server_bytes }
     }
 
-    pub fn reserved_bytes(&self) -> usize {
+    pub(super) fn reserved_bytes(&self) -> usize {
         self.reserved_bytes
     }
 
@@ -41,7 +41,7 @@ impl Allowance {
     /// A connection may hold only as much as it leaves free. So each further connection with large
     /// replies gets a smaller share, and those with smaller replies still find room.
     #[inline]
-    pub fn has_room(&self, budget: &Budget, held_bytes: usize, bytes: usize) -> bool {
+    pub(super) fn has_room(&self, budget: &Budget, held_bytes: usize, bytes: usize) -> bool {
         let connection_bytes = held_bytes + bytes;
         let front_bytes = self.reserved_bytes + bytes;
         let server_bytes = budget.reserved_bytes.load(Relaxed) - self.reported_bytes + front_bytes;
@@ -52,12 +52,12 @@ impl Allowance {
     }
 
     #[inline]
-    pub fn reserve(&mut self, budget: &Budget, bytes: usize) {
+    pub(super) fn reserve(&mut self, budget: &Budget, bytes: usize) {
         self.update(budget, self.reserved_bytes + bytes);
     }
 
     #[inline]
-    pub fn release(&mut self, budget: &Budget, bytes: usize) {
+    pub(super) fn release(&mut self, budget: &Budget, bytes: usize) {
         self.update(budget, self.reserved_bytes - bytes);
     }
 
@@ -83,22 +83,22 @@ pub(super) struct Reservations {
 }
 
 impl Reservations {
-    pub fn total_bytes(&self) -> usize {
+    pub(super) fn total_bytes(&self) -> usize {
         self.total_bytes
     }
 
-    pub fn add(&mut self, bytes: usize) {
+    pub(super) fn add(&mut self, bytes: usize) {
         self.total_bytes += bytes;
         self.queued_bytes += bytes;
     }
 
     /// Records that the queued reads go to the core with this write.
-    pub fn submit(&mut self, write: u64) {
+    pub(super) fn submit(&mut self, write: u64) {
         self.submitted.push_back((write, std::mem::take(&mut self.queued_bytes)));
     }
 
     /// Removes and returns the reservation of the reads that went with this write.
-    pub fn take_submitted(&mut self, write: u64) -> usize {
+    pub(super) fn take_submitted(&mut self, write: u64) -> usize {
         let Some(&(_, bytes)) = self.submitted.front().filter(|(first, _)| *first == write) else {
             return 0;
         };
@@ -108,7 +108,7 @@ impl Reservations {
     }
 
     /// Removes and returns the reservation of the reads behind the last write.
-    pub fn take_queued(&mut self) -> usize {
+    pub(super) fn take_queued(&mut self) -> usize {
         self.total_bytes -= self.queued_bytes;
         std::mem::take(&mut self.queued_bytes)
     }

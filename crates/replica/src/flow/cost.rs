@@ -95,7 +95,7 @@ pub(super) enum ReplyPayload {
 
 impl ReplyPayload {
     #[inline]
-    pub fn of(op: OpCode) -> Self {
+    pub(super) fn of(op: OpCode) -> Self {
         let Some(OpKind::Read(kind)) = op.kind() else { return Self::None };
         match kind {
             ReadKind::GetData => Self::Data,

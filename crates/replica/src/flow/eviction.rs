@@ -82,7 +82,7 @@ pub(super) struct Stall {
 }
 
 impl Stall {
-    pub fn new(now_ms: u64) -> Self {
+    pub(super) fn new(now_ms: u64) -> Self {
         Self {
             since_ms: now_ms,
             accepted_ms: now_ms,
@@ -94,7 +94,7 @@ impl Stall {
         }
     }
 
-    pub fn update(&mut self, now_ms: u64, pending_bytes: usize, is_blocked: bool) {
+    pub(super) fn update(&mut self, now_ms: u64, pending_bytes: usize, is_blocked: bool) {
         if (BACKLOG_BYTES..pending_bytes).contains(&self.pending_bytes) {
             self.grown_ms = Some(now_ms);
         }
@@ -103,27 +103,27 @@ impl Stall {
         self.was_blocked |= is_blocked;
     }
 
-    pub fn pending_bytes(&self) -> usize {
+    pub(super) fn pending_bytes(&self) -> usize {
         self.pending_bytes
     }
 
-    pub fn is_blocked(&self) -> bool {
+    pub(super) fn is_blocked(&self) -> bool {
         self.is_blocked
     }
 
     /// Returns whether the socket has been full at some time.
-    pub fn was_blocked(&self) -> bool {
+    pub(super) fn was_blocked(&self) -> bool {
         self.was_blocked
     }
 
     /// Forgets the time so far, in which the server was not allowed to send.
-    pub fn restart(&mut self, now_ms: u64) {
+    pub(super) fn restart(&mut self, now_ms: u64) {
         self.since_ms = now_ms;
         self.accepted_ms = now_ms;
         self.attempted_ms = now_ms;
     }
 
-    pub fn record_attempt(&mut self, now_ms: u64, has_accepted: bool) {
+    pub(super) fn record_attempt(&mut self, now_ms: u64, has_accepted: bool) {
         self.attempted_ms = now_ms;
         if has_accepted {
             self.accepted_ms = now_ms;
@@ -137,7 +137,7 @@ impl Stall {
 
     /// A writable event comes only when much of the socket's buffer is free, which can take a slow
     /// client longer than its timeout. An attempt to send shows any progress.
-    pub fn needs_retry(&self, before_ms: u64) -> bool {
+    pub(super) fn needs_retry(&self, before_ms: u64) -> bool {
         self.is_blocked && self.attempted_ms <= before_ms
     }
 }
@@ -154,7 +154,7 @@ pub(super) struct EvictionPolicy<'a> {
 }
 
 impl<'a> EvictionPolicy<'a> {
-    pub fn new(budget: &'a Budget, now_ms: u64, urgent_since_ms: Option<u64>) -> Self {
+    pub(super) fn new(budget: &'a Budget, now_ms: u64, urgent_since_ms: Option<u64>) -> Self {
         let halvings = |since_ms| 1 + now_ms.saturating_sub(since_ms) / URGENT_INTERVAL_MS;
         Self {
             now_ms,
@@ -169,7 +169,7 @@ impl<'a> EvictionPolicy<'a> {
     }
 
     /// Returns the rank of a connection that has to be closed, and the reason.
-    pub fn evaluate(
+    pub(super) fn evaluate(
         &self,
         stall: &Stall,
         timeout_ms: u64,

@@ -48,7 +48,7 @@ pub(super) struct Growth {
 
 impl Growth {
     #[inline(always)]
-    pub fn add(&mut self, write: SubmittedWrite<'_>, last_answered: u64) {
+    pub(super) fn add(&mut self, write: SubmittedWrite<'_>, last_answered: u64) {
         // Tracking a multi takes time and memory for each of its operations, which a connection
         // that never reads should not pay.
         let is_multi = matches!(write.op, OpCode::MULTI | OpCode::KEEPER_MULTI);
@@ -87,20 +87,20 @@ impl Growth {
 
     /// Frees the memory, when all writes are answered.
     #[inline]
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.tracked = None;
     }
 
     /// Begins the estimate for a read behind the unanswered writes.
     #[inline]
-    pub fn forecast(&self, last_answered: u64) -> Forecast<'_> {
+    pub(super) fn forecast(&self, last_answered: u64) -> Forecast<'_> {
         let untracked_writes = self.last_untracked.saturating_sub(last_answered) as usize;
         Forecast { growth: self, last_answered, untracked_writes, untracked_bytes: 0 }
     }
 
     /// Decides whether to track the next writes, given [`Forecast::untracked_bytes`] of a read.
     #[inline]
-    pub fn record_read(&mut self, last_submitted: u64, untracked_bytes: usize) {
+    pub(super) fn record_read(&mut self, last_submitted: u64, untracked_bytes: usize) {
         if untracked_bytes >= MAX_UNTRACKED_BYTES || last_submitted < self.tracked_until {
             self.tracked_until = last_submitted + TRACKED_WRITES;
         }
@@ -119,7 +119,12 @@ pub(super) struct Forecast<'a> {
 impl Forecast<'_> {
     /// Returns the size that a payload can have after the writes, given its size in the tree.
     #[inline]
-    pub fn payload_bytes(&mut self, payload: ReplyPayload, path: &str, bytes: usize) -> usize {
+    pub(super) fn payload_bytes(
+        &mut self,
+        payload: ReplyPayload,
+        path: &str,
+        bytes: usize,
+    ) -> usize {
         let tracked = self.growth.tracked.as_ref();
         let find = |path| {
             let znode = tracked.and_then(|tracked| tracked.get(path));

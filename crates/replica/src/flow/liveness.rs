@@ -24,12 +24,12 @@ pub(super) struct Liveness {
 }
 
 impl Liveness {
-    pub fn confirm_alive(&mut self, now_ms: u64) {
+    pub(super) fn confirm_alive(&mut self, now_ms: u64) {
         self.confirmed_ms = now_ms;
         self.old_bytes = 0;
     }
 
-    pub fn received(&mut self, now_ms: u64, bytes: usize) {
+    pub(super) fn received(&mut self, now_ms: u64, bytes: usize) {
         self.received_ms = now_ms;
         self.old_bytes += bytes;
         if self.behind_until_ms.is_none() || self.old_bytes >= PROOF_BYTES {
@@ -37,12 +37,12 @@ impl Liveness {
         }
     }
 
-    pub fn throttled(&mut self, now_ms: u64) {
+    pub(super) fn throttled(&mut self, now_ms: u64) {
         self.throttled_ms = now_ms;
     }
 
     /// Records whether the queue of delayed requests is full.
-    pub fn observe(&mut self, now_ms: u64, is_full: bool) {
+    pub(super) fn observe(&mut self, now_ms: u64, is_full: bool) {
         if is_full {
             self.behind_until_ms = Some(now_ms + CATCH_UP_MS);
         } else if self.behind_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
@@ -52,13 +52,13 @@ impl Liveness {
     }
 
     /// Returns whether a rate limit still sets the pace. It delays no request for this long.
-    pub fn is_throttled(&self, now_ms: u64, timeout_ms: u64) -> bool {
+    pub(super) fn is_throttled(&self, now_ms: u64, timeout_ms: u64) -> bool {
         now_ms < self.throttled_ms + timeout_ms / 3
     }
 
     /// Returns whether the connection has to be closed, so that a live client proves itself by
     /// reconnecting.
-    pub fn is_unverifiable(&self, now_ms: u64, timeout_ms: u64) -> bool {
+    pub(super) fn is_unverifiable(&self, now_ms: u64, timeout_ms: u64) -> bool {
         now_ms >= self.confirmed_ms + timeout_ms && self.is_throttled(now_ms, timeout_ms)
     }
 }

@@ -44,26 +44,26 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.writes + self.queued_reads.len()
     }
 
     #[inline]
-    pub fn has_writes(&self) -> bool {
+    pub(crate) fn has_writes(&self) -> bool {
         self.writes > 0
     }
 
-    pub fn queued_reads(&self) -> &VecDeque<QueuedRead> {
+    pub(crate) fn queued_reads(&self) -> &VecDeque<QueuedRead> {
         &self.queued_reads
     }
 
-    pub fn must_drain(&self) -> bool {
+    pub(crate) fn must_drain(&self) -> bool {
         self.must_drain
     }
 
     /// Returns whether there are queued reads that wait neither for a write nor for memory.
     #[inline]
-    pub fn has_runnable_reads(&self) -> bool {
+    pub(crate) fn has_runnable_reads(&self) -> bool {
         self.writes == 0 && !self.queued_reads.is_empty() && !self.is_sleeping
     }
 

@@ -43,14 +43,14 @@ pub(super) struct ReviewSchedule {
 }
 
 impl ReviewSchedule {
-    pub fn new(min_timeout_ms: u64) -> Self {
+    pub(super) fn new(min_timeout_ms: u64) -> Self {
         let interval_ms =
             (min_timeout_ms / REVIEWS_PER_TIMEOUT).clamp(URGENT_INTERVAL_MS, MAX_INTERVAL_MS);
         Self { interval_ms, ..Self::default() }
     }
 
     /// Schedules a connection for reviews until it no longer waits.
-    pub fn add(&mut self, slot: u32, flow: &mut ConnectionFlow) {
+    pub(super) fn add(&mut self, slot: u32, flow: &mut ConnectionFlow) {
         if !std::mem::replace(&mut flow.is_reviewed, true) {
             self.slots.push(slot);
         }

@@ -72,27 +72,27 @@ pub(super) struct DelayQueue {
 }
 
 impl DelayQueue {
-    pub fn frames(&self) -> &VecDeque<DelayedRequest> {
+    pub(super) fn frames(&self) -> &VecDeque<DelayedRequest> {
         &self.frames
     }
 
-    pub fn is_sleeping(&self) -> bool {
+    pub(super) fn is_sleeping(&self) -> bool {
         self.is_sleeping
     }
 
-    pub fn wake(&mut self) {
+    pub(super) fn wake(&mut self) {
         self.is_sleeping = false;
     }
 
     /// Makes the first request take its tokens again. Returns whether there is one.
-    pub fn restart(&mut self) -> bool {
+    pub(super) fn restart(&mut self) -> bool {
         self.due_ms = None;
         self.is_sleeping = false;
         !self.frames.is_empty()
     }
 
     /// Returns the time for a new timer, if another timer has woken the queue too early.
-    pub fn sleep_if_early(&mut self, now_ms: u64) -> Option<u64> {
+    pub(super) fn sleep_if_early(&mut self, now_ms: u64) -> Option<u64> {
         let due_ms = self.due_ms.filter(|due_ms| *due_ms > now_ms)?;
         self.is_sleeping = true;
         Some(due_ms)
@@ -114,21 +114,21 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    pub fn new(limits: Arc<Limits>) -> Self {
+    pub(super) fn new(limits: Arc<Limits>) -> Self {
         Self { limits, ..Self::default() }
     }
 
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.is_active
     }
 
     #[inline]
-    pub fn is_outdated(&self) -> bool {
+    pub(super) fn is_outdated(&self) -> bool {
         self.limits.rates.version() != self.version
     }
 
-    pub fn reload_rules(&mut self) {
+    pub(super) fn reload_rules(&mut self) {
         // The version first: a change in between is then adopted again in the next turn.
         self.version = self.limits.rates.version();
         self.rules = self.limits.rates.rules();
@@ -138,7 +138,7 @@ impl Throttle {
     }
 
     /// Returns whether the connection must not be read further ahead.
-    pub fn is_full(&self, queue: &DelayQueue) -> bool {
+    pub(super) fn is_full(&self, queue: &DelayQueue) -> bool {
         let budget = &self.limits.unsent;
         if queue.bytes <= budget.scaled(MIN_READ_AHEAD_BYTES) {
             return false;
@@ -152,7 +152,12 @@ impl Throttle {
         overdrafts.is_some_and(|count| queue.bytes >= share_bytes >> (3 * count).min(31))
     }
 
-    pub fn push_back(&mut self, queue: &mut DelayQueue, now_ms: u64, request: DelayedRequest) {
+    pub(super) fn push_back(
+        &mut self,
+        queue: &mut DelayQueue,
+        now_ms: u64,
+        request: DelayedRequest,
+    ) {
         queue.liveness.observe(now_ms, false);
         queue.liveness.received(now_ms, request.frame.len());
         self.resize(queue, queue.bytes + request.bytes());
@@ -160,13 +165,13 @@ impl Throttle {
         queue.liveness.observe(now_ms, self.is_full(queue));
     }
 
-    pub fn push_front(&mut self, queue: &mut DelayQueue, request: DelayedRequest) {
+    pub(super) fn push_front(&mut self, queue: &mut DelayQueue, request: DelayedRequest) {
         self.resize(queue, queue.bytes + request.bytes());
         queue.frames.push_front(request);
     }
 
     /// Takes the first request, and returns whether it has its tokens.
-    pub fn pop(&mut self, queue: &mut DelayQueue) -> Option<(DelayedRequest, bool)> {
+    pub(super) fn pop(&mut self, queue: &mut DelayQueue) -> Option<(DelayedRequest, bool)> {
         let request = queue.frames.pop_front()?;
         self.resize(queue, queue.bytes - request.bytes());
         if queue.frames.is_empty() {
@@ -175,7 +180,7 @@ impl Throttle {
         Some((request, queue.due_ms.take().is_some()))
     }
 
-    pub fn discard(&mut self, mut queue: DelayQueue) {
+    pub(super) fn discard(&mut self, mut queue: DelayQueue) {
         self.resize(&mut queue, 0);
     }
 
@@ -189,7 +194,7 @@ impl Throttle {
         queue.bytes = bytes;
     }
 
-    pub fn assert_invariants<'a>(&self, queues: impl Iterator<Item = &'a DelayQueue>) {
+    pub(super) fn assert_invariants<'a>(&self, queues: impl Iterator<Item = &'a DelayQueue>) {
         let mut bytes = 0;
         for queue in queues {
             assert_eq!(queue.bytes, queue.frames.iter().map(DelayedRequest::bytes).sum::<usize>());
@@ -201,7 +206,7 @@ impl Throttle {
     }
 
     /// Takes the tokens for a request. Returns how long it has to wait; the caller sets the timer.
-    pub fn take_tokens(
+    pub(super) fn take_tokens(
         &mut self,
         queue: &mut DelayQueue,
         now_ms: u64,

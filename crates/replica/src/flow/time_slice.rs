@@ -25,33 +25,33 @@ pub(crate) struct TimeSlice {
 }
 
 impl TimeSlice {
-    pub fn new(clock: fn() -> u64) -> Self {
+    pub(crate) fn new(clock: fn() -> u64) -> Self {
         Self { clock: Some(clock), ..Self::default() }
     }
 
     #[inline]
-    pub fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
     #[inline]
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    pub fn has_clock(&self) -> bool {
+    pub(crate) fn has_clock(&self) -> bool {
         self.clock.is_some()
     }
 
     /// Begins a slice now.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         if let Some(clock) = self.clock {
             self.begin(clock());
         }
     }
 
     #[inline]
-    pub fn begin(&mut self, now_us: u64) {
+    pub(crate) fn begin(&mut self, now_us: u64) {
         self.cost = 0;
         self.until_us = now_us + SLICE_US;
         self.is_over = false;
@@ -59,7 +59,7 @@ impl TimeSlice {
     }
 
     #[inline]
-    pub fn spend(&mut self, cost: usize) {
+    pub(crate) fn spend(&mut self, cost: usize) {
         self.cost += cost;
         if self.cost >= CLOCK_CHECK_COST {
             self.check_clock();

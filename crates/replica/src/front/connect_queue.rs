@@ -27,12 +27,12 @@ pub(super) struct ConnectQueue {
 }
 
 impl ConnectQueue {
-    pub fn set_open(&mut self, is_open: bool) {
+    pub(super) fn set_open(&mut self, is_open: bool) {
         self.is_open = is_open;
     }
 
     /// Schedules a drain, which rechecks the waiting clients.
-    pub fn wake(&mut self) {
+    pub(super) fn wake(&mut self) {
         self.throttled_until_ms = Some(0);
     }
 }

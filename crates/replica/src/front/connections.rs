@@ -65,12 +65,12 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Stops serving it. The caller tells the reactor to close it.
-    pub fn mark_closed_by_server(&mut self) {
+    pub(super) fn mark_closed_by_server(&mut self) {
         self.stage = Stage::Closing;
         self.is_closed_by_server = true;
     }
 
-    pub fn client(&self, slot: u32) -> Client<'_> {
+    pub(super) fn client(&self, slot: u32) -> Client<'_> {
         Client {
             slot,
             session: self.session,
@@ -95,7 +95,7 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    pub fn insert(&mut self, now: Now, peer: SocketAddr) -> u32 {
+    pub(super) fn insert(&mut self, now: Now, peer: SocketAddr) -> u32 {
         let mut connection = Connection {
             generation: 0,
             stage: Stage::Connect,
@@ -128,7 +128,7 @@ impl Connections {
         }
     }
 
-    pub fn remove(&mut self, slot: u32, shared: &FrontShared) {
+    pub(super) fn remove(&mut self, slot: u32, shared: &FrontShared) {
         let connection = &mut self.slots[slot as usize];
         let mut watches = shared.watches_mut();
         watches.mark_closed(slot, connection.generation);
@@ -149,7 +149,7 @@ impl Connections {
 
     /// Frees closed slots, and removes their watches for one slice. The inbox has just been
     /// drained.
-    pub fn recycle(&mut self, shared: &FrontShared, time_slice: &mut TimeSlice) {
+    pub(super) fn recycle(&mut self, shared: &FrontShared, time_slice: &mut TimeSlice) {
         // First, since the next inbox may still have events for the slots below.
         self.free.append(&mut self.awaiting_drain);
         if self.removing_watches.is_empty() {
@@ -168,20 +168,20 @@ impl Connections {
     }
 
     #[inline]
-    pub fn has_closed(&self) -> bool {
+    pub(super) fn has_closed(&self) -> bool {
         !self.awaiting_drain.is_empty() || self.is_removing_watches()
     }
 
     #[inline]
-    pub fn is_removing_watches(&self) -> bool {
+    pub(super) fn is_removing_watches(&self) -> bool {
         !self.removing_watches.is_empty()
     }
 
-    pub fn visible_count(&self) -> usize {
+    pub(super) fn visible_count(&self) -> usize {
         self.visible_count
     }
 
-    pub fn hide(&mut self, slot: u32) {
+    pub(super) fn hide(&mut self, slot: u32) {
         let connection = &mut self.slots[slot as usize];
         if !std::mem::replace(&mut connection.is_hidden, true) && connection.stage != Stage::Free {
             self.visible_count -= 1;

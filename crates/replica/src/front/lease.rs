@@ -58,12 +58,12 @@ impl Default for LeaseView {
 }
 
 impl LeaseView {
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(super) fn next_timer_ms(&self) -> Option<u64> {
         self.lease.as_ref().map(|_| self.due_ms)
     }
 
     /// Records that the role has changed, and the lease perhaps with it.
-    pub fn begin_service(&mut self, now: Now) {
+    pub(super) fn begin_service(&mut self, now: Now) {
         if self.lease.is_some() {
             self.due_ms = 0;
             self.first_until_ms = now.mono_ms + FIRST_LEASE_MS;

@@ -217,7 +217,7 @@ pub(crate) struct ReplyPacer {
 
 impl ReplyPacer {
     /// Returns whether a reply of this length may be built now, and counts it if so.
-    pub fn admit(&mut self, budget: &Budget, now_ms: u64, bytes: usize) -> bool {
+    pub(crate) fn admit(&mut self, budget: &Budget, now_ms: u64, bytes: usize) -> bool {
         let is_admitted = bytes <= budget.scaled(ORDINARY_REPLY_BYTES) && now_ms >= self.next_ms;
         if is_admitted {
             self.next_ms = now_ms + ((bytes << budget.shift) / PACED_BYTES_PER_MS) as u64;

@@ -43,28 +43,28 @@ pub(crate) struct LargeRequest {
 }
 
 impl LargeRequest {
-    pub fn new(pool: LargeRequestPool, max_total_bytes: usize, started_ms: u64) -> Self {
+    pub(crate) fn new(pool: LargeRequestPool, max_total_bytes: usize, started_ms: u64) -> Self {
         Self { pool, max_total_bytes, bytes: 0, ticket: None, started_ms, stage: Stage::Receiving }
     }
 
-    pub fn started_ms(&self) -> u64 {
+    pub(crate) fn started_ms(&self) -> u64 {
         self.started_ms
     }
 
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         matches!(self.stage, Stage::Waiting { .. })
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.stage == Stage::Complete
     }
 
-    pub fn complete(&mut self) {
+    pub(crate) fn complete(&mut self) {
         self.stage = Stage::Complete;
     }
 
     /// Counts the bytes so far. If the rest has to wait, returns when to call [`Self::retry`].
-    pub fn resize(&mut self, now_ms: u64, bytes: usize) -> Option<u64> {
+    pub(crate) fn resize(&mut self, now_ms: u64, bytes: usize) -> Option<u64> {
         let usage = &mut *unpoisoned(self.pool.0.lock());
         usage.bytes = usage.bytes - self.bytes + bytes;
         self.bytes = bytes;
@@ -86,7 +86,7 @@ impl LargeRequest {
     }
 
     /// Ends the wait if it can. Returns the time of the next retry, if a new one is needed.
-    pub fn retry(&mut self, now_ms: u64) -> Option<u64> {
+    pub(crate) fn retry(&mut self, now_ms: u64) -> Option<u64> {
         let is_due = matches!(self.stage, Stage::Waiting { retry_ms } if retry_ms <= now_ms);
         if is_due { self.resize(now_ms, self.bytes) } else { None }
     }

@@ -28,7 +28,7 @@ pub(super) struct RemovalBudget {
 }
 
 impl RemovalBudget {
-    pub fn new(max_length_bytes: usize) -> Self {
+    pub(super) fn new(max_length_bytes: usize) -> Self {
         let removed_bytes = max_removal_bytes(max_length_bytes);
         Self { removed_bytes, searched_bytes: SEARCHED_FACTOR * MAX_REMOVAL_BYTES }
     }

@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-pub const TICK_MS: u64 = 2000;
+pub(crate) const TICK_MS: u64 = 2000;
 const STEP_MS: u64 = 50;
 const MAX_LENGTH: i32 = 1 << 20;
 
@@ -56,7 +56,7 @@ enum QueuedInput {
     Disconnected(u32),
 }
 
-pub struct Member {
+pub(crate) struct Member {
     pub tree: Tree,
     core: Core,
     front: Front,
@@ -82,7 +82,7 @@ pub struct Member {
 
 /// A client's connection.
 #[derive(Clone, Copy, Debug)]
-pub struct Client {
+pub(crate) struct Client {
     pub member: usize,
     slot: u32,
     pub session: SessionId,
@@ -90,7 +90,7 @@ pub struct Client {
 
 type PacketMutator = Box<dyn FnMut(&mut Packet)>;
 
-pub struct Ensemble {
+pub(crate) struct Ensemble {
     pub members: Vec<Member>,
     pub now_ms: u64,
     /// The ends of each link.
@@ -107,11 +107,11 @@ pub struct Ensemble {
 
 impl Ensemble {
     /// Starts three members with these clock offsets and elects a leader.
-    pub fn new(offsets_ms: [u64; 3]) -> Self {
+    pub(crate) fn new(offsets_ms: [u64; 3]) -> Self {
         Self::with(offsets_ms, LocalSessions::Off)
     }
 
-    pub fn with(offsets_ms: [u64; 3], local_sessions: LocalSessions) -> Self {
+    pub(crate) fn with(offsets_ms: [u64; 3], local_sessions: LocalSessions) -> Self {
         Self::of((0..3).map(|at| member(at, offsets_ms[at], local_sessions, |_, _| {})).collect())
     }
 
@@ -138,21 +138,21 @@ impl Ensemble {
         panic!("no leader has been elected");
     }
 
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.members.iter().all(|member| {
             member.core.peer().role() == Role::Leading || member.core.peer().is_serving()
         })
     }
 
-    pub fn role(&self, at: usize) -> Role {
+    pub(crate) fn role(&self, at: usize) -> Role {
         self.members[at].core.peer().role()
     }
 
-    pub fn leader(&self) -> usize {
+    pub(crate) fn leader(&self) -> usize {
         (0..3).find(|at| self.role(*at) == Role::Leading).expect("a leader")
     }
 
-    pub fn followers(&self) -> [usize; 2] {
+    pub(crate) fn followers(&self) -> [usize; 2] {
         let leader = self.leader();
         [(leader + 1) % 3, (leader + 2) % 3]
     }
@@ -165,7 +165,7 @@ impl Ensemble {
     }
 
     /// Advances the clocks and lets running members handle their timers.
-    pub fn advance(&mut self, ms: u64) {
+    pub(crate) fn advance(&mut self, ms: u64) {
         let end_ms = self.now_ms + ms;
         while self.now_ms < end_ms {
             self.now_ms = end_ms.min(self.now_ms + STEP_MS);
@@ -195,12 +195,12 @@ impl Ensemble {
     }
 
     /// Stalls a member.
-    pub fn pause(&mut self, at: usize) {
+    pub(crate) fn pause(&mut self, at: usize) {
         self.members[at].paused_since_ms = Some(self.now(at).mono_ms);
     }
 
     /// Resumes a stalled member, which reads its input. That of the client `later` comes last.
-    pub fn resume(&mut self, at: usize, later: Option<Client>) {
+    pub(crate) fn resume(&mut self, at: usize, later: Option<Client>) {
         let Some(since_ms) = self.members[at].paused_since_ms.take() else { return };
         self.handle(at, Input::Stalled { since_ms });
         let is_later = |queued_inputs: &QueuedInput| matches!((queued_inputs, later), (QueuedInput::Frame(slot, _) | QueuedInput::Disconnected(slot), Some(later)) if *slot == later.slot);
@@ -210,7 +210,7 @@ impl Ensemble {
     }
 
     /// Lets all members keep their clients over elections.
-    pub fn keep_clients(&mut self) {
+    pub(crate) fn keep_clients(&mut self) {
         for at in 0..3 {
             let now = self.now(at);
             self.members[at].core.keep_clients(now, 100 * TICK_MS);
@@ -218,12 +218,12 @@ impl Ensemble {
     }
 
     /// Sets how much all members do at a time.
-    pub fn set_slice_limits(&mut self, slices: SliceLimits) {
+    pub(crate) fn set_slice_limits(&mut self, slices: SliceLimits) {
         self.members.iter_mut().for_each(|member| member.core.set_slice_limits(slices));
     }
 
     /// Kills a member. The others notice it by their links.
-    pub fn kill(&mut self, at: usize) {
+    pub(crate) fn kill(&mut self, at: usize) {
         self.pause(at);
         self.members[at].is_listening = false;
         let ends: Vec<(usize, LinkId)> =
@@ -241,12 +241,12 @@ impl Ensemble {
     }
 
     /// Asks a leader to transfer its leadership and become a follower.
-    pub fn transfer_leadership(&mut self, at: usize) {
+    pub(crate) fn transfer_leadership(&mut self, at: usize) {
         self.handle(at, Input::TransferLeadership { departure: AfterTransfer::Follow, to: None });
     }
 
     /// Resets the links of a member. What stalled members have not read of them is lost.
-    pub fn reset_links(&mut self, at: usize) {
+    pub(crate) fn reset_links(&mut self, at: usize) {
         let links: Vec<_> = self
             .links
             .iter()
@@ -263,7 +263,7 @@ impl Ensemble {
     }
 
     /// Waits until all other members serve again.
-    pub fn wait_for_leader_after(&mut self, dead: usize) {
+    pub(crate) fn wait_for_leader_after(&mut self, dead: usize) {
         for _ in 0..1000 {
             self.advance(STEP_MS);
             if (0..3).filter(|at| *at != dead).all(|at| self.members[at].core.peer().is_serving()) {
@@ -274,12 +274,12 @@ impl Ensemble {
     }
 
     /// Returns how many requests of a member's clients were resubmitted to another leader.
-    pub fn resubmitted_count(&self, at: usize) -> u64 {
+    pub(crate) fn resubmitted_count(&self, at: usize) -> u64 {
         self.members[at].core.counts().resubmitted
     }
 
     /// Makes all writes of a stalled log durable.
-    pub fn resume_log(&mut self, at: usize) {
+    pub(crate) fn resume_log(&mut self, at: usize) {
         self.members[at].is_log_stalled = false;
         for input in std::mem::take(&mut self.members[at].unsynced) {
             self.handle(at, input);
@@ -446,17 +446,17 @@ impl Ensemble {
     }
 
     /// Lets a front ignore its inbox, or handle it again.
-    pub fn set_front_busy(&mut self, at: usize, is_busy: bool) {
+    pub(crate) fn set_front_busy(&mut self, at: usize, is_busy: bool) {
         self.members[at].is_front_busy = is_busy;
         self.apply(at);
     }
 
     /// Connects a client for a new session or to resume one.
-    pub fn connect(&mut self, member: usize, time_out: i32, session: SessionId) -> Client {
+    pub(crate) fn connect(&mut self, member: usize, time_out: i32, session: SessionId) -> Client {
         self.connect_having_seen(member, time_out, session, 0)
     }
 
-    pub fn connect_having_seen(
+    pub(crate) fn connect_having_seen(
         &mut self,
         member: usize,
         time_out: i32,
@@ -480,28 +480,28 @@ impl Ensemble {
     }
 
     /// Connects a client with a new session.
-    pub fn client(&mut self, member: usize, time_out: i32) -> Client {
+    pub(crate) fn client(&mut self, member: usize, time_out: i32) -> Client {
         let client = self.connect(member, time_out, SessionId::NONE);
         Client { session: self.connect_response(client).expect("a session"), ..client }
     }
 
     /// Returns the session in the connect response, if it has arrived.
-    pub fn connect_response(&mut self, client: Client) -> Option<SessionId> {
+    pub(crate) fn connect_response(&mut self, client: Client) -> Option<SessionId> {
         let sent = std::mem::take(self.members[client.member].sockets.out(client.slot));
         (!sent.is_empty())
             .then(|| SessionId(i64::from_be_bytes(sent[12..20].try_into().expect("eight bytes"))))
     }
 
-    pub fn send(&mut self, client: Client, frame: &[u8]) {
+    pub(crate) fn send(&mut self, client: Client, frame: &[u8]) {
         self.queued_inputs(client.member, QueuedInput::Frame(client.slot, frame.to_vec()));
     }
 
-    pub fn disconnect(&mut self, client: Client) {
+    pub(crate) fn disconnect(&mut self, client: Client) {
         self.queued_inputs(client.member, QueuedInput::Disconnected(client.slot));
     }
 
     /// Returns xid, error and body of the received replies.
-    pub fn replies(&mut self, client: Client) -> Vec<(i32, i32, Vec<u8>)> {
+    pub(crate) fn replies(&mut self, client: Client) -> Vec<(i32, i32, Vec<u8>)> {
         let sent = std::mem::take(self.members[client.member].sockets.out(client.slot));
         let mut rest = &sent[..];
         let mut replies = Vec::new();
@@ -516,12 +516,12 @@ impl Ensemble {
     }
 
     /// Returns whether the server has closed the connection.
-    pub fn is_closed(&self, client: Client) -> bool {
+    pub(crate) fn is_closed(&self, client: Client) -> bool {
         self.members[client.member].sockets.closed.contains(&client.slot)
     }
 
     /// Returns the data of a node on one member.
-    pub fn data(&self, member: usize, path: &str) -> Option<String> {
+    pub(crate) fn data(&self, member: usize, path: &str) -> Option<String> {
         let data = self.members[member].tree.get(path)?.data()?;
         Some(std::str::from_utf8(data).expect("text").to_owned())
     }
@@ -617,7 +617,7 @@ fn request(xid: i32, op: OpCode, record: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     out
 }
 
-pub fn create(xid: i32, path: &str, flags: i32) -> Vec<u8> {
+pub(crate) fn create(xid: i32, path: &str, flags: i32) -> Vec<u8> {
     let acl = open();
     request(xid, OpCode::CREATE, |out| {
         CreateRequest { path: Some(path.into()), data: None, acl: Some(to_records(&acl)), flags }
@@ -625,23 +625,23 @@ pub fn create(xid: i32, path: &str, flags: i32) -> Vec<u8> {
     })
 }
 
-pub fn set(xid: i32, path: &str, data: &str) -> Vec<u8> {
+pub(crate) fn set(xid: i32, path: &str, data: &str) -> Vec<u8> {
     request(xid, OpCode::SET_DATA, |out| {
         SetDataRequest { path: Some(path.into()), data: Some(data.as_bytes()), version: -1 }
             .write(out)
     })
 }
 
-pub fn get(xid: i32, path: &str) -> Vec<u8> {
+pub(crate) fn get(xid: i32, path: &str) -> Vec<u8> {
     request(xid, OpCode::GET_DATA, |out| {
         GetDataRequest { path: Some(path.into()), watch: false }.write(out)
     })
 }
 
-pub fn close(xid: i32) -> Vec<u8> {
+pub(crate) fn close(xid: i32) -> Vec<u8> {
     request(xid, OpCode::CLOSE_SESSION, |_| {})
 }
 
-pub fn ping() -> Vec<u8> {
+pub(crate) fn ping() -> Vec<u8> {
     request(-2, OpCode::PING, |_| {})
 }

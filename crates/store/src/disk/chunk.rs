@@ -10,7 +10,7 @@ const ALIGNMENT: usize = 64;
 
 /// Bytes that were read from a file, in an aligned buffer that can be reused.
 #[derive(Debug, Default)]
-pub struct Chunk {
+pub(crate) struct Chunk {
     buffer: Vec<u8>,
     /// Where the bytes begin in the buffer.
     begin: usize,
@@ -22,7 +22,7 @@ impl Chunk {
     ///
     /// # Errors
     /// As `source`. The chunk is empty then.
-    pub fn fill(&mut self, source: &mut impl Read, wanted: usize) -> io::Result<()> {
+    pub(crate) fn fill(&mut self, source: &mut impl Read, wanted: usize) -> io::Result<()> {
         if self.buffer.len() < ALIGNMENT + wanted {
             // Unlike `resize`, this does not write each byte, which is slow in test builds.
             self.buffer = vec![0; ALIGNMENT + wanted];

@@ -46,7 +46,7 @@ pub(super) struct HeldDirectory {
 }
 
 impl HeldDirectory {
-    pub fn open(parent: &Path) -> io::Result<Self> {
+    pub(super) fn open(parent: &Path) -> io::Result<Self> {
         let path = parent.join(VERSION_DIRECTORY);
         let open = OpenDirectory::open_in(&RealDisk, &path)?;
         Ok(Self {
@@ -58,7 +58,7 @@ impl HeldDirectory {
     }
 
     /// Translates a configured path into an open directory and a path within it.
-    pub fn resolve<'a>(&self, path: &'a Path) -> Option<(DiskRef, &'a Path)> {
+    pub(super) fn resolve<'a>(&self, path: &'a Path) -> Option<(DiskRef, &'a Path)> {
         if path == self.path {
             return Some((self.directory(), Path::new(".")));
         }
@@ -67,11 +67,11 @@ impl HeldDirectory {
     }
 
     /// Whether the configured path leads to this directory.
-    pub fn is_at_configured_path(&self) -> bool {
+    pub(super) fn is_at_configured_path(&self) -> bool {
         self.is_at(&self.path).unwrap_or(false)
     }
 
-    pub fn is_deleted(&self) -> bool {
+    pub(super) fn is_deleted(&self) -> bool {
         let file = &self.directory().file;
         // The link count alone is unreliable: some network file systems always report 0, and
         // overlayfs may never do so.
@@ -81,12 +81,12 @@ impl HeldDirectory {
     }
 
     /// Returns where the directory is now, if that is known.
-    pub fn current_path(&self) -> Option<PathBuf> {
+    pub(super) fn current_path(&self) -> Option<PathBuf> {
         let (path, _) = path_of(&self.directory().file)?;
         self.is_at(&path).unwrap_or(true).then_some(path)
     }
 
-    pub fn warning(&self) -> Option<DirectoryWarning> {
+    pub(super) fn warning(&self) -> Option<DirectoryWarning> {
         let is_in_place = self.is_at(&self.path);
         if self.is_deleted() {
             return None;
@@ -102,7 +102,7 @@ impl HeldDirectory {
         Some(DirectoryWarning::Inaccessible(self.path.clone(), error.to_string()))
     }
 
-    pub fn check_permissions(&self) -> io::Result<()> {
+    pub(super) fn check_permissions(&self) -> io::Result<()> {
         let wanted = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
         let access = |flags| accessat(&self.directory().file, ".", wanted, flags);
         // The plain call ignores capabilities, and old sandboxes reject the other.
@@ -114,7 +114,7 @@ impl HeldDirectory {
 
     /// Creates a deleted directory again in its original parent, unless an operator has moved or
     /// replaced it.
-    pub fn recreate(&self) -> io::Result<()> {
+    pub(super) fn recreate(&self) -> io::Result<()> {
         let refusal =
             |cause: &str| io::Error::other(format!("{} was {cause}", self.path.display()));
         let name = Path::new(VERSION_DIRECTORY);
@@ -139,7 +139,7 @@ impl HeldDirectory {
 
     /// Returns the directories along the configured path, nearest first, that are on the original
     /// file system. Any other may be a mount point, whose files the next mount would hide.
-    pub fn rescue_directories(&self) -> Vec<(DiskRef, PathBuf)> {
+    pub(super) fn rescue_directories(&self) -> Vec<(DiskRef, PathBuf)> {
         let open = |path: &Path| -> Option<(DiskRef, PathBuf)> {
             let file = OpenDirectory::open_in(&RealDisk, path).ok()?.file;
             let is_original = file.metadata().ok()?.dev() == self.device;

@@ -18,11 +18,11 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
-    pub fn of_log(file: &dyn DiskFile) -> io::Result<Self> {
+    pub(crate) fn of_log(file: &dyn DiskFile) -> io::Result<Self> {
         Self::at(file, 0)
     }
 
-    pub fn of_snapshot(disk: &DiskRef, path: &Path) -> io::Result<Self> {
+    pub(crate) fn of_snapshot(disk: &DiskRef, path: &Path) -> io::Result<Self> {
         let file = disk.open(path, OpenMode::Read)?;
         Self::at(&*file, file.size()?.saturating_sub(SAMPLE_BYTES as u64))
     }
@@ -45,12 +45,12 @@ impl fmt::Debug for KeptFile {
 }
 
 impl KeptFile {
-    pub fn open(disk: &DiskRef, path: &Path) -> Option<Self> {
+    pub(crate) fn open(disk: &DiskRef, path: &Path) -> Option<Self> {
         disk.open(path, OpenMode::Read).ok().map(Self)
     }
 
     /// Writes a durable copy, in which everything after `end` is padding.
-    pub fn copy_to(&self, disk: &DiskRef, path: &Path, end: Option<u64>) -> io::Result<()> {
+    pub(crate) fn copy_to(&self, disk: &DiskRef, path: &Path, end: Option<u64>) -> io::Result<()> {
         let directory = path.parent().unwrap_or(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let temporary = directory.join(format!("{}copy-back", names::TEMPORARY_PREFIX));

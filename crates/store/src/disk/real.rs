@@ -42,7 +42,7 @@ pub(super) struct OpenDirectory {
 }
 
 impl OpenDirectory {
-    pub fn open_in(root: &impl Root, path: &Path) -> io::Result<Self> {
+    pub(super) fn open_in(root: &impl Root, path: &Path) -> io::Result<Self> {
         Ok(Self { file: root.open_file(path, OFlags::DIRECTORY)?, is_shared: false })
     }
 }

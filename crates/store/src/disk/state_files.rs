@@ -25,7 +25,7 @@ pub(crate) enum Content {
 }
 
 impl StateFile {
-    pub const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Members,
         Self::MyId,
         Self::LogDirectory,
@@ -34,7 +34,7 @@ impl StateFile {
         Self::CurrentEpoch,
     ];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Members => names::MEMBERS,
             Self::MyId => names::MY_ID,
@@ -45,24 +45,24 @@ impl StateFile {
         }
     }
 
-    pub fn directory(self, directories: &Directories) -> PathBuf {
+    pub(crate) fn directory(self, directories: &Directories) -> PathBuf {
         if self == Self::MyId { directories.data.clone() } else { directories.snapshots() }
     }
 
-    pub fn path(self, directories: &Directories) -> PathBuf {
+    pub(crate) fn path(self, directories: &Directories) -> PathBuf {
         self.directory(directories).join(self.name())
     }
 
-    pub fn is_needed_standalone(self) -> bool {
+    pub(crate) fn is_needed_standalone(self) -> bool {
         matches!(self, Self::LogDirectory | Self::EpochRecord)
     }
 
     /// Whether the file tells a start that the snapshot and logs beside it are complete.
-    pub fn declares_data_complete(self) -> bool {
+    pub(crate) fn declares_data_complete(self) -> bool {
         matches!(self, Self::AcceptedEpoch | Self::CurrentEpoch)
     }
 
-    pub fn compare(self, remembered: &[u8], found: &[u8]) -> Content {
+    pub(crate) fn compare(self, remembered: &[u8], found: &[u8]) -> Content {
         let found = found.strip_suffix(b"\n").unwrap_or(found);
         if found == remembered.strip_suffix(b"\n").unwrap_or(remembered) {
             return Content::Usable;

@@ -46,12 +46,12 @@ pub(crate) struct WriteBack {
 }
 
 impl WriteBack {
-    pub fn starting_at(offset: u64) -> Self {
+    pub(crate) fn starting_at(offset: u64) -> Self {
         Self { started: offset, completed: offset, synced: offset, latency: None }
     }
 
     /// Notes that the file is written up to `end`. An error is as serious as a failed fsync.
-    pub fn advance(&mut self, file: &dyn DiskFile, end: u64, pace: Pace) -> io::Result<()> {
+    pub(crate) fn advance(&mut self, file: &dyn DiskFile, end: u64, pace: Pace) -> io::Result<()> {
         if end - self.synced >= pace.fsync_interval_bytes() {
             file.sync_data()?;
             self.started = end;

@@ -30,7 +30,7 @@ pub(crate) struct BackgroundCopy {
 
 impl BackgroundCopy {
     /// Begins to copy the last log if it is large, and no part of it is known to be durable.
-    pub fn begin(disk: &DiskRef, logs: &Path) -> Option<Self> {
+    pub(crate) fn begin(disk: &DiskRef, logs: &Path) -> Option<Self> {
         let entries = disk.list(logs).ok()?;
         let standard = entries.iter().filter(|entry| names::is_standard_log_name(&entry.name));
         let name = &standard.max_by_key(|entry| names::log_zxid(&entry.name))?.name;
@@ -82,7 +82,7 @@ impl BackgroundCopy {
     ///
     /// # Errors
     /// The file cannot be renamed.
-    pub fn replace(mut self, name: &str, end: usize) -> io::Result<bool> {
+    pub(crate) fn replace(mut self, name: &str, end: usize) -> io::Result<bool> {
         let copied = if self.name == name {
             self.thread.take().and_then(|thread| thread.join().ok()?.ok())
         } else {

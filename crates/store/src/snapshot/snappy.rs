@@ -14,7 +14,7 @@ pub(super) struct SnappyWriter<W> {
 }
 
 impl<W: Write> SnappyWriter<W> {
-    pub fn new(out: W) -> Self {
+    pub(super) fn new(out: W) -> Self {
         Self {
             out,
             block: Vec::with_capacity(SNAPPY_BLOCK_BYTES),
@@ -22,7 +22,7 @@ impl<W: Write> SnappyWriter<W> {
         }
     }
 
-    pub fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             let n = bytes.len().min(SNAPPY_BLOCK_BYTES - self.block.len());
             self.block.extend_from_slice(&bytes[..n]);
@@ -43,7 +43,7 @@ impl<W: Write> SnappyWriter<W> {
         self.out.write_all(&self.compressed[..n])
     }
 
-    pub fn finish(mut self) -> io::Result<W> {
+    pub(super) fn finish(mut self) -> io::Result<W> {
         if !self.block.is_empty() {
             self.compress_block()?;
         }
@@ -60,7 +60,7 @@ pub(super) struct SnappyReader<R> {
 }
 
 impl<R: BufRead> SnappyReader<R> {
-    pub fn new(bytes: R) -> Self {
+    pub(super) fn new(bytes: R) -> Self {
         Self {
             bytes,
             compressed: Vec::new(),

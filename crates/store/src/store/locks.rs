@@ -45,7 +45,7 @@ struct LockedDirectory {
 }
 
 impl DirectoryLocks {
-    pub fn acquire(disk: &DiskRef, directories: &Directories) -> Result<Self, OpenError> {
+    pub(super) fn acquire(disk: &DiskRef, directories: &Directories) -> Result<Self, OpenError> {
         let mut paths = vec![directories.logs(), directories.snapshots()];
         paths.dedup();
 
@@ -59,7 +59,7 @@ impl DirectoryLocks {
     }
 
     /// Locks the directories again whose lock file was deleted or replaced.
-    pub fn renew(&mut self, disk: &DiskRef) -> Result<(), OpenError> {
+    pub(super) fn renew(&mut self, disk: &DiskRef) -> Result<(), OpenError> {
         for directory in &mut self.0 {
             if identity(disk, &directory.path) != directory.identity {
                 directory.lock = lock(disk, &directory.path)?;
@@ -69,7 +69,7 @@ impl DirectoryLocks {
         Ok(())
     }
 
-    pub fn warnings(&self) -> impl Iterator<Item = String> {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         self.0.iter().filter_map(|directory| directory.lock.warning.clone())
     }
 }

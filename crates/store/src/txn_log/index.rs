@@ -22,7 +22,7 @@ const MAX_KEPT_LOGS: usize = 16;
 
 /// The beginning of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct IndexEntry {
+pub(crate) struct IndexEntry {
     /// The zxid in the log's name.
     pub log: Zxid,
     /// The record's zxid.
@@ -48,7 +48,7 @@ struct IndexState {
 
 /// The index of records and the list of logs. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct LogIndex(Arc<Mutex<IndexState>>);
+pub(crate) struct LogIndex(Arc<Mutex<IndexState>>);
 
 impl LogIndex {
     fn lock(&self) -> MutexGuard<'_, IndexState> {
@@ -56,12 +56,12 @@ impl LogIndex {
     }
 
     /// Whether a record at `offset` needs an entry, if its log's last entry is at `last_offset`.
-    pub fn is_due(last_offset: u64, offset: u64) -> bool {
+    pub(crate) fn is_due(last_offset: u64, offset: u64) -> bool {
         offset >= last_offset + STEP_BYTES
     }
 
     /// Adds an entry, and drops the oldest if there are too many.
-    pub fn add_entry(&self, entry: IndexEntry) {
+    pub(crate) fn add_entry(&self, entry: IndexEntry) {
         let entries = &mut self.lock().index_entries;
         if let Err(at) = entries.binary_search_by_key(&entry.zxid, |entry| entry.zxid) {
             entries.insert(at, entry);
@@ -88,7 +88,7 @@ impl LogIndex {
     }
 
     /// Notes a log before its file exists, so that the file is never taken for somebody else's.
-    pub fn announce(&self, log: Zxid) {
+    pub(crate) fn announce(&self, log: Zxid) {
         self.lock().announced = Some(log);
     }
 
@@ -141,7 +141,7 @@ impl LogIndex {
     }
 
     /// Notes where the newest log ends; see [`KnownLog::set_end`].
-    pub fn set_end(&self, last: Option<Zxid>, end: u64, size: u64) {
+    pub(crate) fn set_end(&self, last: Option<Zxid>, end: u64, size: u64) {
         let mut state = self.lock();
         if let (Some(previous), Some(last)) = (state.last, last)
             && previous.epoch() < last.epoch()
@@ -156,7 +156,7 @@ impl LogIndex {
     }
 
     /// Returns the zxid after which a new log continues.
-    pub fn last(&self) -> Option<Zxid> {
+    pub(crate) fn last(&self) -> Option<Zxid> {
         self.lock().last
     }
 
@@ -183,7 +183,7 @@ impl LogIndex {
     }
 
     /// Returns whether a log is known, is being created, or is too old to be remembered.
-    pub fn may_own(&self, first: Zxid) -> bool {
+    pub(crate) fn may_own(&self, first: Zxid) -> bool {
         let IndexState { logs, announced, .. } = &*self.lock();
         *announced == Some(first)
             || logs.iter().any(|log| log.first == first)
@@ -191,12 +191,12 @@ impl LogIndex {
     }
 
     /// Forgets a log and all earlier ones.
-    pub fn forget_through(&self, first: Zxid) {
+    pub(crate) fn forget_through(&self, first: Zxid) {
         self.lock().logs.retain(|log| log.first > first);
     }
 
     /// Forgets what lies after a zxid.
-    pub fn truncate_after(&self, zxid: Zxid) {
+    pub(crate) fn truncate_after(&self, zxid: Zxid) {
         let state = &mut *self.lock();
         state.last = Some(zxid);
         state.epoch_ends.retain(|end| end.epoch() < zxid.epoch());
@@ -205,13 +205,13 @@ impl LogIndex {
     }
 
     /// Starts again with a history that ends at `last`.
-    pub fn reset(&self, last: Zxid) {
+    pub(crate) fn reset(&self, last: Zxid) {
         *self.lock() = IndexState { last: Some(last), ..IndexState::default() };
     }
 
     /// Returns the offset of the last indexed record of a log that is not after `zxid`. Without
     /// one, the log must be read from its beginning.
-    pub fn offset(&self, log: Zxid, zxid: Zxid) -> Option<u64> {
+    pub(crate) fn offset(&self, log: Zxid, zxid: Zxid) -> Option<u64> {
         self.lock()
             .index_entries
             .iter()

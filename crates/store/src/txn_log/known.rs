@@ -28,7 +28,7 @@ pub(crate) struct KnownLog {
 
 impl KnownLog {
     /// Describes a new log with its first records. It counts as open until `file` is dropped.
-    pub fn created(disk: &DiskRef, path: &Path, first: Zxid, file: &FileRef) -> Self {
+    pub(crate) fn created(disk: &DiskRef, path: &Path, first: Zxid, file: &FileRef) -> Self {
         Self {
             first,
             identity: disk.identity(path).ok(),
@@ -40,7 +40,7 @@ impl KnownLog {
     }
 
     /// Notes that the records end with `last` at offset `end`, in a file of `size` bytes.
-    pub fn set_end(&mut self, last: Option<Zxid>, end: u64, size: u64) {
+    pub(crate) fn set_end(&mut self, last: Option<Zxid>, end: u64, size: u64) {
         self.last = last;
         self.end = Some(end);
         if let Some(fingerprint) = &mut self.fingerprint {
@@ -48,17 +48,17 @@ impl KnownLog {
         }
     }
 
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.writer.as_ref().is_some_and(|file| file.strong_count() > 0)
     }
 
     /// Returns whether a snapshot at this zxid has everything that the log will ever hold.
-    pub fn is_covered_by(&self, snapshot: Zxid) -> bool {
+    pub(crate) fn is_covered_by(&self, snapshot: Zxid) -> bool {
         !self.is_open() && self.last.is_some_and(|last| last <= snapshot)
     }
 
     /// Returns whether the file at `path` is this log, up to its last synced record.
-    pub fn is_intact(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
+    pub(crate) fn is_intact(&self, disk: &DiskRef, path: &Path) -> io::Result<bool> {
         let writer = self.writer.as_ref().and_then(Weak::upgrade);
         let file = match (disk.open(path, OpenMode::Read), &writer) {
             (Ok(file), _) => file,
@@ -80,7 +80,7 @@ impl KnownLog {
     }
 
     /// Returns whether a file, which may be a copy, reaches the last synced record.
-    pub fn is_complete(&self, file: &dyn DiskFile) -> io::Result<bool> {
+    pub(crate) fn is_complete(&self, file: &dyn DiskFile) -> io::Result<bool> {
         // Padding gives an outdated copy the right length, but it has zeros here.
         let mut last_byte = [0];
         read_full(file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;

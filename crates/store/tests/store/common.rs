@@ -15,7 +15,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// A transaction: header with this zxid, and data.
-pub fn payload(zxid: i64, data: &[u8]) -> Vec<u8> {
+pub(crate) fn payload(zxid: i64, data: &[u8]) -> Vec<u8> {
     let mut payload = vec![0; 32];
     payload[12..20].copy_from_slice(&zxid.to_be_bytes());
     payload[20..28].copy_from_slice(&0x1a2_015b_f1e5i64.to_be_bytes());
@@ -25,7 +25,7 @@ pub fn payload(zxid: i64, data: &[u8]) -> Vec<u8> {
 }
 
 /// Small logs, so that padding and rolling are met.
-pub fn options() -> LogOptions {
+pub(crate) fn options() -> LogOptions {
     LogOptions {
         pre_alloc_bytes: 16 << 10,
         size_limit_bytes: None,
@@ -34,16 +34,16 @@ pub fn options() -> LogOptions {
     }
 }
 
-pub fn directories() -> Directories {
+pub(crate) fn directories() -> Directories {
     Directories::single("/data")
 }
 
-pub fn shared(disk: &SimDisk) -> DiskRef {
+pub(crate) fn shared(disk: &SimDisk) -> DiskRef {
     Arc::new(disk.clone())
 }
 
 /// Opens with bodies taken as they are.
-pub fn open(disk: &SimDisk) -> Result<Opened<Vec<u8>>, OpenError> {
+pub(crate) fn open(disk: &SimDisk) -> Result<Opened<Vec<u8>>, OpenError> {
     Store::open_with_reader(
         &shared(disk),
         &directories(),
@@ -53,7 +53,7 @@ pub fn open(disk: &SimDisk) -> Result<Opened<Vec<u8>>, OpenError> {
 }
 
 /// Writes a snapshot whose body says its zxid.
-pub fn write_snapshot(
+pub(crate) fn write_snapshot(
     store: &mut Store,
     zxid: Zxid,
     compression: Compression,
@@ -68,7 +68,7 @@ pub fn write_snapshot(
 }
 
 /// The body of a snapshot: its zxid, bytes, the terminator.
-pub fn body(zxid: Zxid, size: usize) -> Vec<u8> {
+pub(crate) fn body(zxid: Zxid, size: usize) -> Vec<u8> {
     let mut body = zxid.0.to_be_bytes().to_vec();
     body.extend((0..size).map(|i| (i * 7 + zxid.0 as usize) as u8));
     body.extend_from_slice(&TERMINATOR);
@@ -76,12 +76,12 @@ pub fn body(zxid: Zxid, size: usize) -> Vec<u8> {
 }
 
 /// The zxid and payload of every transaction in an opened log.
-pub fn history(opened: &Opened<Vec<u8>>) -> Vec<(Zxid, Vec<u8>)> {
+pub(crate) fn history(opened: &Opened<Vec<u8>>) -> Vec<(Zxid, Vec<u8>)> {
     records(&opened.log)
 }
 
 /// The zxid and payload of every record of a log.
-pub fn records(log: &Replay) -> Vec<(Zxid, Vec<u8>)> {
+pub(crate) fn records(log: &Replay) -> Vec<(Zxid, Vec<u8>)> {
     let (mut records, mut found) = (log.records(), Vec::new());
     while let Some(record) = records.read_next().expect("the log was judged before") {
         found.push((record.zxid, record.payload.to_vec()));
@@ -90,7 +90,7 @@ pub fn records(log: &Replay) -> Vec<(Zxid, Vec<u8>)> {
 }
 
 /// Starts on a simulated disk, and writes the first snapshot if there is none.
-pub fn start(disk: &SimDisk, force_sync: bool) -> (Store, TxnLog) {
+pub(crate) fn start(disk: &SimDisk, force_sync: bool) -> (Store, TxnLog) {
     let mut opened = open(disk).expect("starts");
     if opened.needs_snapshot {
         write_snapshot(&mut opened.store, Zxid(0), Compression::None, 40).expect("space");
@@ -100,7 +100,7 @@ pub fn start(disk: &SimDisk, force_sync: bool) -> (Store, TxnLog) {
 }
 
 /// Logs and syncs transactions with so many bytes of data, one by one.
-pub fn log_each(log: &mut TxnLog, zxids: RangeInclusive<i64>, bytes: usize) {
+pub(crate) fn log_each(log: &mut TxnLog, zxids: RangeInclusive<i64>, bytes: usize) {
     for zxid in zxids {
         log.append(&[payload(zxid, &vec![zxid as u8 | 1; bytes])]).expect("space");
         log.sync().expect("syncs");

@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "each test takes what it needs")]
 
-pub mod issued;
+pub(crate) mod issued;
 
 use base64::Engine;
 use oxkeeper_tls::{
@@ -10,17 +10,17 @@ use oxkeeper_tls::{
 };
 use std::sync::Arc;
 
-pub const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests/stores/");
+pub(crate) const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../keystore/tests/stores/");
 
 /// What has arrived where.
 #[derive(Default)]
-pub struct Received {
+pub(crate) struct Received {
     pub at_server: Vec<u8>,
     pub at_client: Vec<u8>,
 }
 
 /// Carries bytes both ways until nobody has any, in pieces of the given size.
-pub fn exchange(
+pub(crate) fn exchange(
     server: &mut Session,
     client: &mut Session,
     piece: usize,
@@ -40,7 +40,7 @@ pub fn exchange(
 }
 
 /// Makes a whole handshake, and returns why one side has refused it.
-pub fn handshake(server: &Context, client: &Context) -> Result<(), String> {
+pub(crate) fn handshake(server: &Context, client: &Context) -> Result<(), String> {
     let (mut accepted, mut dialled) =
         (server.accept(PortMode::Tls, &["localhost"]), client.dial(&["localhost"]));
     exchange(&mut accepted, &mut dialled, 4096).map_err(|error| error.to_string())?;
@@ -49,7 +49,7 @@ pub fn handshake(server: &Context, client: &Context) -> Result<(), String> {
 }
 
 /// Options whose stores are named without their directory.
-pub fn stores(values: &[(&str, &str)]) -> Vec<(String, String)> {
+pub(crate) fn stores(values: &[(&str, &str)]) -> Vec<(String, String)> {
     let full = |(name, value): &(&str, &str)| {
         let is_store = name.ends_with(".location") && !value.is_empty() && !value.starts_with('/');
         (
@@ -61,7 +61,7 @@ pub fn stores(values: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 /// The last value of an option counts.
-pub fn options(
+pub(crate) fn options(
     family: Family,
     fips_mode: bool,
     values: &[(String, String)],
@@ -72,28 +72,28 @@ pub fn options(
     Options::read(family, fips_mode, &lookup)
 }
 
-pub fn context(family: Family, side: Side, values: &[(&str, &str)]) -> Context {
+pub(crate) fn context(family: Family, side: Side, values: &[(&str, &str)]) -> Context {
     let options = options(family, true, &stores(values)).unwrap_or_else(|error| panic!("{error}"));
     Context::open(options, side).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// A temporary file, removed when dropped.
-pub struct PemFile(tempfile::NamedTempFile);
+pub(crate) struct PemFile(tempfile::NamedTempFile);
 
 impl PemFile {
-    pub fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         let file = tempfile::Builder::new().suffix(".pem").tempfile().unwrap();
         std::fs::write(&file, text).unwrap();
         Self(file)
     }
 
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         self.0.path().to_str().unwrap()
     }
 }
 
 /// A PEM file with the own certificates of a key store.
-pub fn as_trust_store(store: &str, password: &str) -> PemFile {
+pub(crate) fn as_trust_store(store: &str, password: &str) -> PemFile {
     let contents = oxkeeper_keystore::read(
         &std::fs::read(format!("{STORES}{store}")).unwrap(),
         password,
@@ -104,7 +104,7 @@ pub fn as_trust_store(store: &str, password: &str) -> PemFile {
 }
 
 /// A copy of a PEM file with a key and one certificate, which is changed.
-pub fn with_first_certificate(store: &str, change: impl FnOnce(&mut Vec<u8>)) -> PemFile {
+pub(crate) fn with_first_certificate(store: &str, change: impl FnOnce(&mut Vec<u8>)) -> PemFile {
     let text = std::fs::read_to_string(format!("{STORES}{store}")).unwrap();
     let mut certificate =
         oxkeeper_keystore::read(text.as_bytes(), "", None).unwrap().trusted[0].der().to_vec();
@@ -119,7 +119,7 @@ fn as_pem(certificate: &[u8]) -> String {
 }
 
 /// A client that takes up its sessions again.
-pub fn resuming_client() -> Arc<rustls::ClientConfig> {
+pub(crate) fn resuming_client() -> Arc<rustls::ClientConfig> {
     let key =
         oxkeeper_keystore::read(&std::fs::read(format!("{STORES}client.pem")).unwrap(), "", None)
             .unwrap()

@@ -40,7 +40,7 @@ struct Block {
 impl Blocks {
     /// Takes a page, and returns it with the number of its block. `None` if there is none, and no
     /// further block is allowed.
-    pub fn take(&mut self, page_bytes: usize) -> Option<(BytesMut, u16)> {
+    pub(crate) fn take(&mut self, page_bytes: usize) -> Option<(BytesMut, u16)> {
         let number = match self.blocks.iter().rposition(|block| !block.free.is_empty()) {
             Some(number) => number,
             None if self.may_grow => self.add(page_bytes),
@@ -72,7 +72,7 @@ impl Blocks {
     }
 
     /// Takes a page back. A block is freed when its last page comes back.
-    pub fn recycle(&mut self, mut page: BytesMut, block: u16) {
+    pub(crate) fn recycle(&mut self, mut page: BytesMut, block: u16) {
         let block = &mut self.blocks[usize::from(block)];
         page.clear();
         block.free.push(page);

@@ -91,7 +91,7 @@ impl Heap {
     }
 
     /// Returns a buffer that the caller must overwrite completely: it may contain older values.
-    pub fn allocate(&self, length: usize) -> Buffer {
+    pub(crate) fn allocate(&self, length: usize) -> Buffer {
         if self.has_data_limit {
             return vec![0; length].into();
         }
@@ -101,7 +101,7 @@ impl Heap {
         Buffer::Heap(Box::new(Extent { heap: self.clone(), position, bytes }))
     }
 
-    pub fn copy(&self, bytes: &[u8]) -> Buffer {
+    pub(crate) fn copy(&self, bytes: &[u8]) -> Buffer {
         let mut buffer = self.allocate(bytes.len());
         buffer.copy_from_slice(bytes);
         buffer

@@ -176,21 +176,21 @@ pub(crate) struct Allocation(Arc<Block>);
 
 impl Allocation {
     /// The caller must overwrite all bytes.
-    pub fn new(heap: &Heap, length: usize) -> Self {
+    pub(crate) fn new(heap: &Heap, length: usize) -> Self {
         Self(Block::new(heap.allocate(length), 0))
     }
 
     #[inline]
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.0.bytes
     }
 
-    pub fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
 
     /// Returns the bytes for a change. They are copied first if a reply holds them.
-    pub fn make_mut(&mut self, heap: &Heap) -> &mut [u8] {
+    pub(crate) fn make_mut(&mut self, heap: &Heap) -> &mut [u8] {
         if self.is_shared() {
             *self = Self(Block::new(heap.copy(self.bytes()), 0));
         }
@@ -198,7 +198,7 @@ impl Allocation {
     }
 
     /// Shares the last `length` bytes.
-    pub fn share_suffix(&self, length: usize) -> Shared {
+    pub(crate) fn share_suffix(&self, length: usize) -> Shared {
         Shared { block: self.0.clone(), start: self.bytes().len() - length }
     }
 }

@@ -20,12 +20,12 @@ impl<T> Default for Slab<T> {
 impl<T> Slab<T> {
     /// Returns the number of items.
     #[inline]
-    pub fn len(&self) -> u32 {
+    pub(crate) fn len(&self) -> u32 {
         self.length
     }
 
     /// Appends an item and returns its number.
-    pub fn push(&mut self, item: T) -> u32 {
+    pub(crate) fn push(&mut self, item: T) -> u32 {
         let number = self.length;
         let segment = (number >> SHIFT) as usize;
         if segment == self.segments.len() {
@@ -41,7 +41,7 @@ impl<T> Slab<T> {
 
     /// Frees the memory of a full segment if none of its items is in use. They can then be read
     /// only by [`Slab::try_get`], until [`Slab::put`] has brought the segment back.
-    pub fn release(&mut self, segment: usize, is_unused: impl Fn(&T) -> bool) {
+    pub(crate) fn release(&mut self, segment: usize, is_unused: impl Fn(&T) -> bool) {
         let items = &mut self.segments[segment];
         if items.len() == SEGMENT && items.iter().all(is_unused) {
             *items = Vec::new();
@@ -50,7 +50,7 @@ impl<T> Slab<T> {
 
     /// Replaces an item. If its segment was released, `unused` makes the segment's other items.
     #[inline]
-    pub fn put(&mut self, number: u32, item: T, unused: impl FnMut() -> T) {
+    pub(crate) fn put(&mut self, number: u32, item: T, unused: impl FnMut() -> T) {
         let items = &mut self.segments[(number >> SHIFT) as usize];
         if items.is_empty() {
             items.resize_with(SEGMENT, unused);
@@ -60,17 +60,17 @@ impl<T> Slab<T> {
 
     /// Returns an item unless its segment was released.
     #[inline]
-    pub fn try_get(&self, number: u32) -> Option<&T> {
+    pub(crate) fn try_get(&self, number: u32) -> Option<&T> {
         self.segments[(number >> SHIFT) as usize].get(number as usize & (SEGMENT - 1))
     }
 
     #[inline]
-    pub fn get(&self, number: u32) -> &T {
+    pub(crate) fn get(&self, number: u32) -> &T {
         &self.segments[(number >> SHIFT) as usize][number as usize & (SEGMENT - 1)]
     }
 
     #[inline]
-    pub fn get_mut(&mut self, number: u32) -> &mut T {
+    pub(crate) fn get_mut(&mut self, number: u32) -> &mut T {
         &mut self.segments[(number >> SHIFT) as usize][number as usize & (SEGMENT - 1)]
     }
 }

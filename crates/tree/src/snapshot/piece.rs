@@ -89,7 +89,11 @@ pub(super) struct RareFields {
 impl RareFields {
     /// Returns the fields of a node unless all have their default.
     #[inline]
-    pub fn of(stat: &StatPersisted, owner_kind: OwnerKind, path_bytes: usize) -> Option<Self> {
+    pub(super) fn of(
+        stat: &StatPersisted,
+        owner_kind: OwnerKind,
+        path_bytes: usize,
+    ) -> Option<Self> {
         let StatPersisted { czxid, pzxid, cversion, aversion, ephemeral_owner: owner, .. } = *stat;
         let is_rare = pzxid != czxid || cversion != 0 || aversion != 0 || owner != 0;
         is_rare.then_some(Self { pzxid, cversion, aversion, owner, owner_kind, path_bytes })
@@ -97,7 +101,7 @@ impl RareFields {
 
     /// Returns the fields of a node for which [`RareFields::of`] returned `None`.
     #[inline]
-    pub fn defaults(czxid: i64) -> Self {
+    pub(super) fn defaults(czxid: i64) -> Self {
         Self {
             pzxid: czxid,
             cversion: 0,

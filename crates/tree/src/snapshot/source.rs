@@ -18,7 +18,7 @@ pub(super) struct NodeBytes<'a> {
 impl<'a> NodeBytes<'a> {
     /// Returns the record at the beginning of `bytes` and its length. `None` if it is incomplete,
     /// the terminator, or corrupt: the slow path handles these.
-    pub fn parse(bytes: &'a [u8]) -> Option<(Self, usize)> {
+    pub(super) fn parse(bytes: &'a [u8]) -> Option<(Self, usize)> {
         let (length, rest) = bytes.split_first_chunk::<4>()?;
         let (path, rest) =
             rest.split_at_checked(usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
@@ -44,7 +44,7 @@ pub(super) struct Source<'r, R> {
 }
 
 impl<R: io::BufRead> Source<'_, R> {
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], LoadError> {
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], LoadError> {
         let mut array = [0; N];
         self.reader.read_exact(&mut array)?;
         Ok(array)
@@ -56,7 +56,7 @@ impl<R: io::BufRead> Source<'_, R> {
     }
 
     /// Reads a length; -1 stands for null.
-    pub fn length(&mut self, what: &'static str) -> Result<Option<usize>, LoadError> {
+    pub(super) fn length(&mut self, what: &'static str) -> Result<Option<usize>, LoadError> {
         match i32::from_be_bytes(self.array()?) {
             -1 => Ok(None),
             length => {
@@ -66,7 +66,7 @@ impl<R: io::BufRead> Source<'_, R> {
     }
 
     /// Reads this many bytes. Memory is allocated as they arrive.
-    pub fn bytes(&mut self, length: usize) -> Result<&[u8], LoadError> {
+    pub(super) fn bytes(&mut self, length: usize) -> Result<&[u8], LoadError> {
         self.scratch.clear();
         while self.scratch.len() < length {
             let bytes = match self.reader.fill_buf() {
@@ -82,7 +82,7 @@ impl<R: io::BufRead> Source<'_, R> {
         Ok(&self.scratch)
     }
 
-    pub fn sessions_and_acls(&mut self, piece: &mut Piece) -> Result<(), LoadError> {
+    pub(super) fn sessions_and_acls(&mut self, piece: &mut Piece) -> Result<(), LoadError> {
         for _ in 0..self.count("number of sessions")? {
             let id = i64::from_be_bytes(self.array()?);
             let timeout_ms = i32::from_be_bytes(self.array()?);

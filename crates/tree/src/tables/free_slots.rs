@@ -14,7 +14,7 @@ pub(crate) struct FreeSlots {
 
 impl FreeSlots {
     /// Adds a number.
-    pub fn insert(&mut self, number: u32) {
+    pub(crate) fn insert(&mut self, number: u32) {
         let mut at = number as usize;
         for level in &mut self.levels {
             let word = at / 64;
@@ -27,7 +27,7 @@ impl FreeSlots {
     }
 
     /// Removes and returns the smallest number greater than `after`.
-    pub fn take_next_after(&mut self, after: u32) -> Option<u32> {
+    pub(crate) fn take_next_after(&mut self, after: u32) -> Option<u32> {
         let number = self.find(0, after as usize + 1)?;
 
         // A level changes only if the word below it has become 0.

@@ -18,7 +18,7 @@ impl Default for IdSet {
 }
 
 impl IdSet {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             IdSet::Few { length, .. } => usize::from(*length),
             IdSet::Many(bits) => bits.len() as usize,
@@ -26,7 +26,7 @@ impl IdSet {
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         match self {
             IdSet::Few { length, .. } => *length == 0,
             IdSet::Many(bits) => bits.is_empty(),
@@ -34,7 +34,7 @@ impl IdSet {
     }
 
     #[inline]
-    pub fn contains(&self, id: u32) -> bool {
+    pub(crate) fn contains(&self, id: u32) -> bool {
         match self {
             IdSet::Few { length, ids } => ids[..usize::from(*length)].contains(&id),
             IdSet::Many(bits) => bits.contains(id),
@@ -42,7 +42,7 @@ impl IdSet {
     }
 
     /// Adds a number. Returns false if it was present.
-    pub fn insert(&mut self, id: u32) -> bool {
+    pub(crate) fn insert(&mut self, id: u32) -> bool {
         match self {
             IdSet::Few { length, ids } => {
                 let count = usize::from(*length);
@@ -65,7 +65,7 @@ impl IdSet {
     }
 
     /// Removes a number. Returns false if it was absent.
-    pub fn remove(&mut self, id: u32) -> bool {
+    pub(crate) fn remove(&mut self, id: u32) -> bool {
         match self {
             IdSet::Few { length, ids } => {
                 let count = usize::from(*length);
@@ -85,7 +85,7 @@ impl IdSet {
     }
 
     /// Returns the numbers from `first` on, in ascending order.
-    pub fn ascending_from(&self, first: u32) -> impl Iterator<Item = u32> {
+    pub(crate) fn ascending_from(&self, first: u32) -> impl Iterator<Item = u32> {
         let (few, many) = match self {
             IdSet::Few { length, ids } => {
                 let mut sorted = *ids;
@@ -97,7 +97,7 @@ impl IdSet {
         few.into_iter().flatten().filter(move |id| *id >= first).chain(many.into_iter().flatten())
     }
 
-    pub fn iter(&self) -> Iter<'_> {
+    pub(crate) fn iter(&self) -> Iter<'_> {
         match self {
             IdSet::Few { length, ids } => Iter::Few(ids[..usize::from(*length)].iter()),
             IdSet::Many(bits) => Iter::Many(bits.iter()),

@@ -222,7 +222,7 @@ impl IdTable {
 
     /// Finds the id with this hash that `is_match` accepts.
     #[inline(always)]
-    pub fn find(&self, hash: u64, mut is_match: impl FnMut(u32) -> bool) -> Option<u32> {
+    pub(crate) fn find(&self, hash: u64, mut is_match: impl FnMut(u32) -> bool) -> Option<u32> {
         let segment = &self.segments[self.segment_number(hash)];
         let tag = segment.tag(hash);
         let home = home(hash);
@@ -245,7 +245,7 @@ impl IdTable {
     /// Returns a place for a new id. The error is an id with this hash that `is_match` accepts.
     /// `hash_of` computes the hash of any id in the table.
     #[inline]
-    pub fn vacancy(
+    pub(crate) fn vacancy(
         &mut self,
         hash: u64,
         is_match: impl FnMut(u32) -> bool,
@@ -258,7 +258,7 @@ impl IdTable {
 
     /// Returns a place for a new id that is known not to be in the table.
     #[inline]
-    pub fn vacancy_for_new(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) -> Vacancy {
+    pub(crate) fn vacancy_for_new(&mut self, hash: u64, hash_of: impl Fn(u32) -> u64) -> Vacancy {
         // The first bucket may be full: `Segment::place` skips it.
         Vacancy {
             hash,
@@ -280,14 +280,14 @@ impl IdTable {
 
     /// Adds a new id.
     #[inline]
-    pub fn fill(&mut self, vacancy: Vacancy, id: u32) {
+    pub(crate) fn fill(&mut self, vacancy: Vacancy, id: u32) {
         let segment = &mut self.segments[vacancy.segment as usize];
         let tag = segment.tag(vacancy.hash);
         segment.place(home(vacancy.hash), vacancy.bucket as usize, tag, id);
     }
 
     /// Removes an id that is in the table.
-    pub fn remove(&mut self, hash: u64, id: u32) {
+    pub(crate) fn remove(&mut self, hash: u64, id: u32) {
         let number = self.segment_number(hash);
         let segment = &mut self.segments[number];
 
@@ -334,14 +334,14 @@ impl IdTable {
 
 /// Shrinking.
 impl IdTable {
-    pub fn segment_count(&self) -> usize {
+    pub(crate) fn segment_count(&self) -> usize {
         self.segments.len()
     }
 
     /// Undoes the splits of a segment as long as both halves together are less than half full. To
     /// shrink the whole table, call this for each number from the last one down: only segments with
     /// higher numbers than this one get a new number.
-    pub fn merge(&mut self, mut number: usize, hash_of: impl Fn(u32) -> u64) {
+    pub(crate) fn merge(&mut self, mut number: usize, hash_of: impl Fn(u32) -> u64) {
         while let Some(&Segment { depth, prefix, live, .. }) =
             self.segments.get(number).filter(|segment| segment.depth > 0)
         {

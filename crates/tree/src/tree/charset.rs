@@ -35,7 +35,7 @@ impl CharsetEvidence {
     /// Notes that a transaction's digest has matched. A snapshot's proves nothing about its epoch,
     /// because each member computes its own.
     #[inline]
-    pub fn record_match(&mut self, zxid: Zxid) {
+    pub(crate) fn record_match(&mut self, zxid: Zxid) {
         self.unverified_epoch_start = None;
         self.has_gap = false;
         if self.paths > 0 {
@@ -45,7 +45,7 @@ impl CharsetEvidence {
 
     /// Notes that a transaction changes a znode's `version` or `cversion`.
     #[inline]
-    pub fn record_version(&mut self, before: i32, after: i32) {
+    pub(crate) fn record_version(&mut self, before: i32, after: i32) {
         // After an overflow, ZooKeeper skips -1.
         if self.unverified_epoch_start.is_some() && before >= 0 {
             self.has_gap |= after > before.saturating_add(1);
@@ -54,7 +54,7 @@ impl CharsetEvidence {
 
     /// Notes by how much the digests differ after the first transaction of an epoch.
     #[cold]
-    pub fn record_first_difference(&mut self, txn: &Txn<'_>, difference: u64) {
+    pub(crate) fn record_first_difference(&mut self, txn: &Txn<'_>, difference: u64) {
         let writes = match txn {
             Txn::CreateSession(_) => 0,
             Txn::CloseSession(Some(txn)) => txn.paths2_delete.as_ref().map_or(0, Vec::len),
@@ -71,12 +71,12 @@ impl CharsetEvidence {
 
     /// Returns whether a charset may explain a mismatch with a snapshot's digest. The recorded
     /// epoch does not count here: a ZooKeeper follower computes that digest in its own charset.
-    pub fn may_explain_snapshot_mismatch(&self, zxid: Zxid) -> bool {
+    pub(crate) fn may_explain_snapshot_mismatch(&self, zxid: Zxid) -> bool {
         self.paths > 0 && !self.has_gap && self.utf8_epoch != Some(zxid.epoch())
     }
 
     /// Returns whether a charset may explain a mismatch with a transaction's digest.
-    pub fn may_explain_txn_mismatch(&self, zxid: Zxid) -> bool {
+    pub(crate) fn may_explain_txn_mismatch(&self, zxid: Zxid) -> bool {
         self.may_explain_snapshot_mismatch(zxid) && self.recorded_utf8_epoch != Some(zxid.epoch())
     }
 }

@@ -166,7 +166,7 @@ impl QuotaRoots {
     }
 
     #[inline]
-    pub fn has_any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         !self.roots.is_empty()
     }
 

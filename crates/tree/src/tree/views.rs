@@ -65,7 +65,7 @@ pub(crate) struct SavedNodes {
 }
 
 impl SavedNodes {
-    pub fn get(&self, slot: u32) -> Option<&[u8]> {
+    pub(crate) fn get(&self, slot: u32) -> Option<&[u8]> {
         self.parts.get((slot / PART) as usize)?.get(&slot).map(|record| &**record)
     }
 

@@ -87,16 +87,16 @@ pub(crate) struct NodePath<'a> {
 }
 
 impl<'a> NodePath<'a> {
-    pub fn of(text: &'a str) -> Self {
+    pub(crate) fn of(text: &'a str) -> Self {
         Self { bytes: text.as_bytes(), text: Some(text) }
     }
 
     /// Wraps the undecoded bytes of a valid path.
-    pub fn encoded(bytes: &'a [u8]) -> Self {
+    pub(crate) fn encoded(bytes: &'a [u8]) -> Self {
         Self { bytes, text: None }
     }
 
-    pub fn text(self) -> Cow<'a, str> {
+    pub(crate) fn text(self) -> Cow<'a, str> {
         self.text.map_or_else(|| java_string::decode(self.bytes), Cow::Borrowed)
     }
 

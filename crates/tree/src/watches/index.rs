@@ -36,7 +36,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 3] = [Self::Data, Self::Child, Self::Descendants];
+    pub(super) const ALL: [Self; 3] = [Self::Data, Self::Child, Self::Descendants];
 }
 
 /// The paths of up to 64 [`Watches`](super::Watches). A set of fronts has one bit for each. The

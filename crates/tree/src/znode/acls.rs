@@ -64,17 +64,17 @@ impl Default for Acls {
 
 impl Acls {
     #[inline]
-    pub fn list(&self, index: u32) -> &AclList {
+    pub(crate) fn list(&self, index: u32) -> &AclList {
         &self.entry(index).list
     }
 
     #[inline]
-    pub fn entry(&self, index: u32) -> &Entry {
+    pub(crate) fn entry(&self, index: u32) -> &Entry {
         self.entries[index as usize].as_ref().expect("the ACL of a node is in the table")
     }
 
     /// Adds a use of an ACL and returns its index. As in Java, null stands for the open ACL.
-    pub fn acquire(&mut self, list: Option<&[oxkeeper_proto::records::Acl<'_>]>) -> u32 {
+    pub(crate) fn acquire(&mut self, list: Option<&[oxkeeper_proto::records::Acl<'_>]>) -> u32 {
         let Some(list) = list else { return OPEN };
         if self.recent != OPEN
             && let Some(recent) = &self.entries[self.recent as usize]
@@ -89,7 +89,7 @@ impl Acls {
     }
 
     /// Works like [`Acls::acquire`], for a shared list.
-    pub fn acquire_list(&mut self, list: AclList) -> u32 {
+    pub(crate) fn acquire_list(&mut self, list: AclList) -> u32 {
         let hash = self.hasher.hash_one(&list);
         if let Some(index) = self.find(hash, &list) {
             self.retain(index);
@@ -116,14 +116,14 @@ impl Acls {
         by_list.fill(vacancy, index);
     }
 
-    pub fn retain(&mut self, index: u32) {
+    pub(crate) fn retain(&mut self, index: u32) {
         if index != OPEN {
             self.entries[index as usize].as_mut().expect("a used ACL is in the table").uses += 1;
         }
     }
 
     /// Removes a use of an ACL, and frees the entry after the last one.
-    pub fn release(&mut self, index: u32) {
+    pub(crate) fn release(&mut self, index: u32) {
         if index == OPEN {
             return;
         }
@@ -177,19 +177,19 @@ impl Acls {
     }
 
     /// Returns the number of ACLs in the table of a snapshot.
-    pub fn known_count(&self) -> u32 {
+    pub(crate) fn known_count(&self) -> u32 {
         self.known
     }
 
     /// Keeps all present ACLs at their indexes until [`Acls::thaw`]. Returns the end of these
     /// indexes.
-    pub fn freeze(&mut self) -> u32 {
+    pub(crate) fn freeze(&mut self) -> u32 {
         let below = self.entries.len() as u32;
         self.frozen = Some(below);
         below
     }
 
-    pub fn thaw(&mut self) {
+    pub(crate) fn thaw(&mut self) {
         self.frozen = None;
         self.drop_some_unused(FREED_AT_THAW);
     }
@@ -202,12 +202,12 @@ impl Acls {
     }
 
     /// Returns the entry at an index if it belongs in the table of a snapshot.
-    pub fn snapshot_entry(&self, index: u32) -> Option<&Entry> {
+    pub(crate) fn snapshot_entry(&self, index: u32) -> Option<&Entry> {
         self.entries[index as usize].as_ref().filter(|e| e.is_known && e.id != OPEN_ID)
     }
 
     /// Adds an entry from the table of a snapshot, without a use. Two ids may have the same list.
-    pub fn load(&mut self, id: i64, list: AclList) -> u32 {
+    pub(crate) fn load(&mut self, id: i64, list: AclList) -> u32 {
         self.last_id = self.last_id.max(id);
         let hash = self.hasher.hash_one(&list);
         if let Some(earlier) = self.find(hash, &list) {
@@ -221,14 +221,14 @@ impl Acls {
 
     /// Adds an entry for an id that is missing in the table of the snapshot. It allows nothing,
     /// except to a superuser. (Java fails when a client accesses such a node.)
-    pub fn load_unknown(&mut self, id: i64) -> u32 {
+    pub(crate) fn load_unknown(&mut self, id: i64) -> u32 {
         let nothing: AclList =
             Arc::new([AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }]);
         self.put(Entry { id, list: nothing, is_known: false, uses: 0 })
     }
 
     /// Removes all entries that no node uses.
-    pub fn purge_unused(&mut self) {
+    pub(crate) fn purge_unused(&mut self) {
         for index in 1..self.entries.len() as u32 {
             self.drop_unused(index);
         }

@@ -209,13 +209,13 @@ impl Chunk {
 }
 
 impl ChildNames {
-    pub fn count(&self) -> u32 {
+    pub(crate) fn count(&self) -> u32 {
         self.count
     }
 
     /// Returns the length of all names, with four bytes for the length of each.
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match &self.names {
             Names::One(chunk) => chunk.bytes.len() - chunk.removed as usize,
             Names::Many(many) => many.bytes,
@@ -223,7 +223,7 @@ impl ChildNames {
     }
 
     /// Adds a name. Returns its position.
-    pub fn insert(&mut self, name: &[u8]) -> u32 {
+    pub(crate) fn insert(&mut self, name: &[u8]) -> u32 {
         self.count += 1;
         self.has_wide |= is_wide(name);
 
@@ -259,7 +259,7 @@ impl ChildNames {
 
     /// Returns the name at a position.
     #[inline(always)]
-    pub fn name(&self, at: u32) -> &[u8] {
+    pub(crate) fn name(&self, at: u32) -> &[u8] {
         match &self.names {
             Names::One(chunk) => chunk.name(at as usize),
             Names::Many(many) => many.name(at),
@@ -267,7 +267,7 @@ impl ChildNames {
     }
 
     /// Removes the name at a position. Returns the number of a chunk that should be compacted.
-    pub fn remove(&mut self, at: u32) -> Option<u32> {
+    pub(crate) fn remove(&mut self, at: u32) -> Option<u32> {
         self.count -= 1;
         if self.count == 0 {
             self.names = Names::One(Chunk::default());
@@ -299,7 +299,7 @@ impl ChildNames {
     }
 
     /// Returns the names in a chunk.
-    pub fn names_in_chunk(&self, number: u32) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn names_in_chunk(&self, number: u32) -> impl Iterator<Item = &[u8]> {
         let chunk = match &self.names {
             Names::One(chunk) => chunk,
             Names::Many(many) => &many.chunks[number as usize],
@@ -309,7 +309,7 @@ impl ChildNames {
 
     /// Drops the removed names of a chunk. Returns the new positions of the others, in the order of
     /// [`ChildNames::names_in_chunk`].
-    pub fn compact(&mut self, number: u32) -> Vec<u32> {
+    pub(crate) fn compact(&mut self, number: u32) -> Vec<u32> {
         match &mut self.names {
             Names::One(chunk) => chunk.compact(),
             Names::Many(many) => {
@@ -346,7 +346,7 @@ impl ChildNames {
     }
 
     /// Appends the names as a list of strings.
-    pub fn write(&self, out: &mut Vec<u8>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
         out.reserve(size_of::<i32>() + self.bytes());
         out.int(self.count as i32);
         let start = out.len();
@@ -434,7 +434,7 @@ impl ChildNames {
     }
 
     /// Returns what [`ChildNames::write`] appends, if the list is long enough to be cached.
-    pub fn shared(&self) -> Option<Shared> {
+    pub(crate) fn shared(&self) -> Option<Shared> {
         let Names::Many(many) = &self.names else { return None };
         // Other reactors wait here for the list, which takes no longer than to encode their own.
         Some(many.encoded.lock().get_or_insert_with(|| {
@@ -445,7 +445,7 @@ impl ChildNames {
     }
 
     /// Returns the names, in any order.
-    pub fn iter(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
         let singles = self.singles().iter().filter(|entry| !entry.is_empty()).map(|entry| &**entry);
         self.chunks().iter().flat_map(Chunk::entries).chain(singles).map(text)
     }
@@ -454,7 +454,7 @@ impl ChildNames {
     ///
     /// A name never changes its part, so it is found exactly once even if others are added or
     /// removed between two calls.
-    pub fn part(&self, number: usize) -> Option<impl Iterator<Item = &str>> {
+    pub(crate) fn part(&self, number: usize) -> Option<impl Iterator<Item = &str>> {
         let chunks = self.chunks();
         let singles = self.singles();
 

@@ -76,7 +76,7 @@ pub(crate) struct NewContent<'a> {
 impl<'a> NewContent<'a> {
     /// The content of a new node.
     #[inline]
-    pub fn of(data: Option<&'a [u8]>, stat: &StatPersisted, owner: u32) -> Self {
+    pub(crate) fn of(data: Option<&'a [u8]>, stat: &StatPersisted, owner: u32) -> Self {
         let modified = ModifiedStat { mzxid: stat.mzxid, mtime: stat.mtime, version: stat.version };
         let initial = ModifiedStat { mzxid: stat.czxid, mtime: stat.ctime, version: 0 };
         Self { data, modified: (modified != initial).then_some(modified), owner }
@@ -127,23 +127,23 @@ impl<'a> Content<'a> {
     }
 
     #[inline]
-    pub fn data(&self) -> Option<&'a [u8]> {
+    pub(crate) fn data(&self) -> Option<&'a [u8]> {
         if self.flags & IS_NULL == 0 { Some(self.bytes) } else { None }
     }
 
     /// Returns the data without a copy, unless the content is a cell.
     #[inline]
-    pub fn shared_data(&self) -> Option<Shared> {
+    pub(crate) fn shared_data(&self) -> Option<Shared> {
         Some(self.allocation?.share_suffix(self.bytes.len()))
     }
 
     #[inline]
-    pub fn data_length(&self) -> usize {
+    pub(crate) fn data_length(&self) -> usize {
         self.bytes.len()
     }
 
     #[inline]
-    pub fn modified_stat(&self) -> Option<ModifiedStat> {
+    pub(crate) fn modified_stat(&self) -> Option<ModifiedStat> {
         if self.flags & IS_MODIFIED == 0 {
             return None;
         }
@@ -156,7 +156,7 @@ impl<'a> Content<'a> {
     }
 
     #[inline]
-    pub fn owner(&self) -> u32 {
+    pub(crate) fn owner(&self) -> u32 {
         if self.flags & IS_OWNED == 0 {
             return owners::NO_OWNER;
         }
@@ -277,7 +277,7 @@ fn split_address(at: u32) -> (usize, usize) {
 
 impl Contents {
     #[inline(always)]
-    pub fn get(&self, at: u32) -> Content<'_> {
+    pub(crate) fn get(&self, at: u32) -> Content<'_> {
         let (cell, allocation) = if at < ALLOCATED {
             let (page, start) = split_address(at);
             (&self.bytes[page][start..], None)
@@ -289,7 +289,7 @@ impl Contents {
     }
 
     /// Stores a content and returns its address. It replaces `old`, unless that is [`NO_ADDRESS`].
-    pub fn put(&mut self, old: u32, new: &NewContent<'_>) -> u32 {
+    pub(crate) fn put(&mut self, old: u32, new: &NewContent<'_>) -> u32 {
         let data = new.data.unwrap_or_default();
         let flags = new.flags();
         let header = header_bytes(flags);
@@ -330,7 +330,7 @@ impl Contents {
     }
 
     /// Replaces the owner in a content that has one.
-    pub fn set_owner(&mut self, at: u32, owner: u32) {
+    pub(crate) fn set_owner(&mut self, at: u32, owner: u32) {
         let cell = self.get_mut(at);
         assert!(cell[0] & IS_OWNED != 0 && owner != owners::NO_OWNER, "the fields stay the same");
         let end = header_bytes(cell[0]) + fields_bytes(cell[0]);
@@ -338,7 +338,7 @@ impl Contents {
     }
 
     /// Frees a content. Does nothing for [`NO_ADDRESS`].
-    pub fn free(&mut self, at: u32) {
+    pub(crate) fn free(&mut self, at: u32) {
         if at <= NULL || at == NO_ADDRESS {
             return;
         }
@@ -453,7 +453,7 @@ impl Contents {
 
     /// Allows new blocks while a large tree is loading, and forbids them otherwise. Returns the
     /// memory that will be used soon.
-    pub fn set_block_allocation(
+    pub(crate) fn set_block_allocation(
         &mut self,
         is_loading: bool,
     ) -> impl Iterator<Item = PrefaultRange> {

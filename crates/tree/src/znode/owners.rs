@@ -114,12 +114,12 @@ impl Default for Owners {
 
 impl Owners {
     #[inline]
-    pub fn get(&self, owner: u32) -> &Owner {
+    pub(crate) fn get(&self, owner: u32) -> &Owner {
         &self.slots[owner as usize]
     }
 
     /// Adds a node to its owner, and returns the owner's number.
-    pub fn add(&mut self, raw: i64, kind: OwnerKind, node: u32, path_bytes: usize) -> u32 {
+    pub(crate) fn add(&mut self, raw: i64, kind: OwnerKind, node: u32, path_bytes: usize) -> u32 {
         if raw == 0 {
             return NO_OWNER;
         }
@@ -147,7 +147,7 @@ impl Owners {
     }
 
     /// Removes a node from its owner.
-    pub fn remove(&mut self, owner: u32, node: u32, path_bytes: usize) {
+    pub(crate) fn remove(&mut self, owner: u32, node: u32, path_bytes: usize) {
         if owner == NO_OWNER {
             return;
         }
@@ -165,29 +165,29 @@ impl Owners {
         }
     }
 
-    pub fn ephemeral_count(&self) -> usize {
+    pub(crate) fn ephemeral_count(&self) -> usize {
         self.ephemerals
     }
 
     /// Returns the owners from this `ephemeralOwner` on that may stand for containers or a time to
     /// live, all of which are negative.
-    pub fn containers_and_ttls_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
+    pub(crate) fn containers_and_ttls_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
         self.by_raw.range(raw..0).map(|(_, owner)| self.get(*owner))
     }
 
     /// Returns the entry of a session, if it has nodes.
-    pub fn of_session(&self, session: SessionId) -> Option<&Owner> {
+    pub(crate) fn of_session(&self, session: SessionId) -> Option<&Owner> {
         let owner = self.get(*self.by_raw.get(&session.0)?);
         matches!(owner.kind, OwnerKind::Ephemeral(_)).then_some(owner)
     }
 
     /// Returns the owners from this `ephemeralOwner` on.
-    pub fn iter_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
+    pub(crate) fn iter_from(&self, raw: i64) -> impl Iterator<Item = &Owner> {
         self.by_raw.range(raw..).map(|(_, owner)| self.get(*owner))
     }
 
     /// Returns all owners by their `ephemeralOwner`.
-    pub fn iter(&self) -> impl Iterator<Item = &Owner> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Owner> {
         self.by_raw.values().map(|owner| self.get(*owner))
     }
 }

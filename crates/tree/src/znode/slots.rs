@@ -45,13 +45,13 @@ const VACANT: Record = Record {
 
 impl Record {
     #[inline]
-    pub fn is_vacant(&self) -> bool {
+    pub(crate) fn is_vacant(&self) -> bool {
         self.content == NO_ADDRESS
     }
 
     /// Returns the fields of a node whose data was never set.
     #[inline]
-    pub fn initial_modified_stat(&self) -> ModifiedStat {
+    pub(crate) fn initial_modified_stat(&self) -> ModifiedStat {
         ModifiedStat { mzxid: self.czxid, mtime: self.ctime, version: 0 }
     }
 }
@@ -100,38 +100,38 @@ pub(crate) struct Slots {
 
 impl Slots {
     /// Returns the number of slots, free ones included.
-    pub fn len(&self) -> u32 {
+    pub(crate) fn len(&self) -> u32 {
         self.records.len()
     }
 
     #[inline]
-    pub fn get(&self, slot: u32) -> &Record {
+    pub(crate) fn get(&self, slot: u32) -> &Record {
         self.records.try_get(slot).unwrap_or(&VACANT)
     }
 
     #[inline]
-    pub fn get_mut(&mut self, slot: u32) -> &mut Record {
+    pub(crate) fn get_mut(&mut self, slot: u32) -> &mut Record {
         self.records.get_mut(slot)
     }
 
     #[inline]
-    pub fn content(&self, record: &Record) -> Content<'_> {
+    pub(crate) fn content(&self, record: &Record) -> Content<'_> {
         self.contents.get(record.content)
     }
 
     #[inline]
-    pub fn extra(&self, slot: u32) -> Option<&ExtraFields> {
+    pub(crate) fn extra(&self, slot: u32) -> Option<&ExtraFields> {
         self.extra_of(self.get(slot))
     }
 
     #[inline]
-    pub fn extra_of(&self, record: &Record) -> Option<&ExtraFields> {
+    pub(crate) fn extra_of(&self, record: &Record) -> Option<&ExtraFields> {
         if record.extra == NONE { None } else { Some(self.extras.get(record.extra)) }
     }
 
     /// Returns the extra fields of a node, and creates them if necessary.
     #[inline]
-    pub fn extra_mut(&mut self, slot: u32) -> &mut ExtraFields {
+    pub(crate) fn extra_mut(&mut self, slot: u32) -> &mut ExtraFields {
         let number = match self.get(slot).extra {
             NONE => self.add_extra(slot),
             number => number,
@@ -157,7 +157,7 @@ impl Slots {
 
     /// Adds to the numbers of descendants and of their bytes, in a parent and in all its ancestors.
     #[inline]
-    pub fn add_to_ancestor_totals(&mut self, parent: u32, nodes: i32, bytes: i64) {
+    pub(crate) fn add_to_ancestor_totals(&mut self, parent: u32, nodes: i32, bytes: i64) {
         let mut number = if parent == NONE { NONE } else { self.get(parent).extra };
         while number != NONE {
             let extra = self.extras.get_mut(number);
@@ -169,7 +169,7 @@ impl Slots {
 
     /// Counts a loaded node in its parent alone. [`Slots::propagate_totals`] does the rest.
     #[inline]
-    pub fn add_to_parent_totals(&mut self, parent: u32, bytes: u32) {
+    pub(crate) fn add_to_parent_totals(&mut self, parent: u32, bytes: u32) {
         let extra = self.extra_mut(parent);
         extra.descendants += 1;
         extra.descendant_bytes += u64::from(bytes);
@@ -177,7 +177,7 @@ impl Slots {
 
     /// Adds the counts of each loaded node to its ancestors. One pass is enough: no extra was freed
     /// yet, so that of a parent has a lower number than those of its children.
-    pub fn propagate_totals(&mut self) {
+    pub(crate) fn propagate_totals(&mut self) {
         for number in (0..self.extras.len()).rev() {
             let &ExtraFields { parent_extra, descendants, descendant_bytes, .. } =
                 self.extras.get(number);
@@ -192,13 +192,13 @@ impl Slots {
     /// Returns whether a node is the child with this name. `names` are those of the parent's
     /// children.
     #[inline(always)]
-    pub fn is_child(&self, slot: u32, parent: u32, names: &ChildNames, name: &[u8]) -> bool {
+    pub(crate) fn is_child(&self, slot: u32, parent: u32, names: &ChildNames, name: &[u8]) -> bool {
         let record = self.get(slot);
         record.parent == parent && names.name(record.name) == name
     }
 
     /// Returns the name of a node, which is empty for the root.
-    pub fn name(&self, slot: u32) -> &[u8] {
+    pub(crate) fn name(&self, slot: u32) -> &[u8] {
         let record = self.get(slot);
         if record.parent == NONE {
             return &[];
@@ -207,23 +207,23 @@ impl Slots {
     }
 
     /// Returns the slot for a new node: the first free one after its parent's, or else a new one.
-    pub fn next_slot(&mut self, parent: u32) -> u32 {
+    pub(crate) fn next_slot(&mut self, parent: u32) -> u32 {
         let free = if parent == NONE { None } else { self.free.take_next_after(parent) };
         free.unwrap_or(self.records.len())
     }
 
     /// Stores the content of a new node. Returns its address.
-    pub fn add_content(&mut self, content: &NewContent<'_>) -> u32 {
+    pub(crate) fn add_content(&mut self, content: &NewContent<'_>) -> u32 {
         self.contents.put(NO_ADDRESS, content)
     }
 
     /// Replaces all contents, while a tree is loaded.
-    pub fn set_contents(&mut self, contents: Contents) {
+    pub(crate) fn set_contents(&mut self, contents: Contents) {
         self.contents = contents;
     }
 
     /// Puts a new node into its slot.
-    pub fn put(&mut self, slot: u32, record: Record) {
+    pub(crate) fn put(&mut self, slot: u32, record: Record) {
         if slot == self.records.len() {
             self.records.push(record);
         } else {
@@ -233,7 +233,7 @@ impl Slots {
 
     /// Replaces the content of a node and its share in the digest. Returns the old share.
     #[inline]
-    pub fn set_content(
+    pub(crate) fn set_content(
         &mut self,
         slot: u32,
         new: &NewContent<'_>,
@@ -245,7 +245,7 @@ impl Slots {
     }
 
     /// Frees the slot of a node without children.
-    pub fn free(&mut self, slot: u32) {
+    pub(crate) fn free(&mut self, slot: u32) {
         let record = self.records.get_mut(slot);
         self.contents.free(std::mem::replace(&mut record.content, NO_ADDRESS));
         let extra = std::mem::replace(&mut record.extra, NONE);
@@ -261,7 +261,7 @@ impl Slots {
 impl Slots {
     /// Moves the contents of a segment's nodes out of sparse pages, and frees the segment if it has
     /// no node.
-    pub fn shrink_records(&mut self, segment: usize) -> bool {
+    pub(crate) fn shrink_records(&mut self, segment: usize) -> bool {
         let first = segment * SEGMENT;
         let length = self.len() as usize;
         if first >= length {
@@ -279,7 +279,7 @@ impl Slots {
     }
 
     /// Frees a segment of extras if none is in use.
-    pub fn shrink_extras(&mut self, segment: usize) -> bool {
+    pub(crate) fn shrink_extras(&mut self, segment: usize) -> bool {
         let exists = segment * SEGMENT < self.extras.len() as usize;
         if exists {
             self.extras.release(segment, |extra| extra.parent_extra == FREE);
@@ -288,7 +288,7 @@ impl Slots {
     }
 
     /// See [`Contents::compact_block`].
-    pub fn shrink_block(&mut self, block: usize) -> bool {
+    pub(crate) fn shrink_block(&mut self, block: usize) -> bool {
         self.contents.compact_block(block)
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct Exclusions {
 }
 
 impl Exclusions {
-    pub fn new(me: Sid) -> Self {
+    pub(crate) fn new(me: Sid) -> Self {
         Self {
             me,
             own: None,
@@ -57,18 +57,18 @@ impl Exclusions {
         }
     }
 
-    pub fn begin_election(&mut self, now_ms: u64, own: Candidate) {
+    pub(crate) fn begin_election(&mut self, now_ms: u64, own: Candidate) {
         self.own = Some(own);
         self.unreachable.begin_election(now_ms);
     }
 
     /// Returns whether this server may adopt a vote.
-    pub fn may_vote_for(&self, vote: &Vote) -> bool {
+    pub(crate) fn may_vote_for(&self, vote: &Vote) -> bool {
         !self.endangers_data(vote) && (vote.leader == self.me || !self.is_avoided(vote.leader))
     }
 
     /// Returns whether this server may join the leader that another one has decided for.
-    pub fn may_join(&self, vote: &Vote) -> bool {
+    pub(crate) fn may_join(&self, vote: &Vote) -> bool {
         let has_transferred = self
             .former_leader
             .is_some_and(|(leader, epoch)| vote.leader == leader && vote.peer_epoch <= epoch);
@@ -76,7 +76,7 @@ impl Exclusions {
     }
 
     /// Returns whether a quorum for this vote may end the election.
-    pub fn may_win(&self, vote: &Vote) -> bool {
+    pub(crate) fn may_win(&self, vote: &Vote) -> bool {
         self.restored.as_ref().is_none_or(|restored| restored.allows(vote))
     }
 
@@ -89,100 +89,100 @@ impl Exclusions {
 
 /// Safety rules: `committed-stays` and `restored-votes-lowest`.
 impl Exclusions {
-    pub fn record_lacking_commits(&mut self, leader: Sid, zxid: i64) {
+    pub(crate) fn record_lacking_commits(&mut self, leader: Sid, zxid: i64) {
         self.lacking_commits.insert(leader, zxid);
     }
 
-    pub fn lacks_commits(&self, leader: Sid, zxid: i64) -> bool {
+    pub(crate) fn lacks_commits(&self, leader: Sid, zxid: i64) -> bool {
         self.lacking_commits.get(&leader) == Some(&zxid)
     }
 
     /// Returns whether this server sent the vote before it was emptied or restored. Others may
     /// still pass it on, and it would outrank a voter that has the data.
-    pub fn is_for_lost_data(&self, vote: &Vote) -> bool {
+    pub(crate) fn is_for_lost_data(&self, vote: &Vote) -> bool {
         vote.leader == self.me
             && vote.peer_epoch > 0
             && self.own.is_some_and(|own| own.epoch == 0 && vote.zxid > own.zxid)
     }
 
     /// Sets the zxid to which this server was restored; `None` once it has joined an ensemble.
-    pub fn set_restored(&mut self, last: Option<Zxid>) {
+    pub(crate) fn set_restored(&mut self, last: Option<Zxid>) {
         self.restored = last.map(RestoreGuard::new);
     }
 
-    pub fn is_restored(&self) -> bool {
+    pub(crate) fn is_restored(&self) -> bool {
         self.restored.is_some()
     }
 
     /// Records the latest vote of a voter.
-    pub fn record_vote(&mut self, from: Sid, vote: &Vote) {
+    pub(crate) fn record_vote(&mut self, from: Sid, vote: &Vote) {
         if let Some(restored) = &mut self.restored {
             restored.record_vote(from, vote);
         }
     }
 
     /// Returns the unrestored member for which this restored server waits.
-    pub fn restore_obstacle(&self) -> Option<Obstacle> {
+    pub(crate) fn restore_obstacle(&self) -> Option<Obstacle> {
         self.restored.as_ref()?.obstacle()
     }
 }
 
 /// Heuristics: the former leader, and `unreachable-is-avoided`.
 impl Exclusions {
-    pub fn record_transfer(&mut self, leader: Sid, epoch: i64) {
+    pub(crate) fn record_transfer(&mut self, leader: Sid, epoch: i64) {
         self.former_leader = Some((leader, epoch));
     }
 
     /// Records that a server no longer claims to lead.
-    pub fn record_looking(&mut self, sid: Sid) {
+    pub(crate) fn record_looking(&mut self, sid: Sid) {
         self.former_leader.take_if(|(leader, _)| *leader == sid);
     }
 
     /// Records that a leader has closed a link without an answer. Returns whether this link is the
     /// one that makes [`Self::is_rejected_by`] true.
-    pub fn record_rejection(&mut self, leader: Sid) -> bool {
+    pub(crate) fn record_rejection(&mut self, leader: Sid) -> bool {
         let before = self.rejections.filter(|(sid, _)| *sid == leader);
         let links = before.map_or(1, |(_, links)| links.saturating_add(1));
         self.rejections = Some((leader, links));
         links == REJECTION_THRESHOLD
     }
 
-    pub fn clear_rejections(&mut self) {
+    pub(crate) fn clear_rejections(&mut self) {
         self.rejections = None;
     }
 
-    pub fn is_rejected_by(&self, leader: Sid) -> bool {
+    pub(crate) fn is_rejected_by(&self, leader: Sid) -> bool {
         self.rejections.is_some_and(|(sid, links)| sid == leader && links >= REJECTION_THRESHOLD)
     }
 
-    pub fn record_unreachable(&mut self, now_ms: u64, leader: Sid) {
+    pub(crate) fn record_unreachable(&mut self, now_ms: u64, leader: Sid) {
         self.unreachable.add(now_ms, leader);
     }
 
     /// Records that this server serves under a leader, or as that leader.
-    pub fn record_established(&mut self, leader: Sid) {
+    pub(crate) fn record_established(&mut self, leader: Sid) {
         self.unreachable.mark_reachable(leader);
         self.clear_rejections();
     }
 
-    pub fn is_avoided(&self, sid: Sid) -> bool {
+    pub(crate) fn is_avoided(&self, sid: Sid) -> bool {
         self.unreachable.is_avoided(sid)
     }
 
-    pub fn is_due_for_retry(&self, sid: Sid) -> bool {
+    pub(crate) fn is_due_for_retry(&self, sid: Sid) -> bool {
         self.unreachable.is_due_for_retry(sid)
     }
 
-    pub fn connect_timeout_ms(&self) -> u64 {
+    pub(crate) fn connect_timeout_ms(&self) -> u64 {
         self.unreachable.connect_timeout_ms()
     }
 
     /// When [`Self::advance`] makes more servers eligible.
-    pub fn next_timer_ms(&self) -> u64 {
+    pub(crate) fn next_timer_ms(&self) -> u64 {
         self.unreachable.next_timer_ms()
     }
 
-    pub fn advance(&mut self, now_ms: u64) {
+    pub(crate) fn advance(&mut self, now_ms: u64) {
         self.unreachable.advance(now_ms);
     }
 }

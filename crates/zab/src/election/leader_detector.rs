@@ -18,12 +18,12 @@ pub(crate) struct LeaderDetector {
 }
 
 impl LeaderDetector {
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.votes.clear();
     }
 
     /// Records a notification. Only the configuration of a leader is remembered.
-    pub fn record_vote(&mut self, from: Sid, notification: &Notification) {
+    pub(super) fn record_vote(&mut self, from: Sid, notification: &Notification) {
         let Some(state @ (PeerState::Leading | PeerState::Following)) = notification.state else {
             self.votes.remove(&from);
             return;
@@ -53,7 +53,7 @@ impl LeaderDetector {
     /// Returns the vote of a leader that a quorum of its own configuration follows. Its epoch must
     /// not be earlier than this server's, whose history would be truncated, nor its configuration,
     /// in which this server may be missing.
-    pub fn leader(&self, epoch: i64, config_version: u64) -> Option<Vote> {
+    pub(super) fn leader(&self, epoch: i64, config_version: u64) -> Option<Vote> {
         let has_quorum = |vote: &Vote, config: &Config| {
             let is_for_it =
                 |sid| self.votes.get(&sid).is_some_and(|(other, _)| other.leader == vote.leader);

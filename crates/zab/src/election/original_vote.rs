@@ -19,12 +19,12 @@ pub(super) struct OriginalVote {
 }
 
 impl OriginalVote {
-    pub fn record_decision(&mut self, vote: Vote) {
+    pub(super) fn record_decision(&mut self, vote: Vote) {
         self.decision = Some(vote);
     }
 
     /// Records the notification of a voter.
-    pub fn record_notification(&mut self, from: Sid, notification: &Notification) {
+    pub(super) fn record_notification(&mut self, from: Sid, notification: &Notification) {
         if notification.state == Some(PeerState::Looking) {
             self.reported.remove(&from);
         } else if let Some(peer_epoch) = notification.elected_epoch {
@@ -34,7 +34,7 @@ impl OriginalVote {
 
     /// Returns the original vote for the last decision. The leader's report takes precedence, since
     /// its followers may have decided in different rounds.
-    pub fn get(&self) -> Option<Vote> {
+    pub(super) fn get(&self) -> Option<Vote> {
         let decision = self.decision?;
         let mut reports = self.reported.values().filter(|vote| vote.leader == decision.leader);
         let of_leader = reports.clone().find(|vote| vote.state == PeerState::Leading);

@@ -79,7 +79,7 @@ pub(crate) struct FailureDetector {
 }
 
 impl FailureDetector {
-    pub fn new(me: Sid) -> Self {
+    pub(crate) fn new(me: Sid) -> Self {
         Self {
             me,
             own_pauses: PauseTracker::default(),
@@ -91,7 +91,7 @@ impl FailureDetector {
     }
 
     /// Decides what to do about the role. Call on every tick and after every suspicion.
-    pub fn check(&mut self, now_ms: u64, contact: Contact, voters: &impl Voters) -> Verdict {
+    pub(crate) fn check(&mut self, now_ms: u64, contact: Contact, voters: &impl Voters) -> Verdict {
         if !self.has_timed_out(now_ms, contact) {
             self.asked_ms = None;
             return Verdict::Stay;
@@ -106,7 +106,7 @@ impl FailureDetector {
 
     /// Returns whether this learner has not heard its leader, or this leader no quorum, for the
     /// configured heartbeat timeout.
-    pub fn has_timed_out(&self, now_ms: u64, contact: Contact) -> bool {
+    pub(crate) fn has_timed_out(&self, now_ms: u64, contact: Contact) -> bool {
         match contact {
             Contact::Unmonitored => false,
             Contact::Leader(contact) => self.silence_ms(now_ms, contact) >= contact.timeout_ms,
@@ -115,7 +115,7 @@ impl FailureDetector {
     }
 
     /// Returns whether this server shares another one's suspicion of the current leader.
-    pub fn agrees_with(&self, now_ms: u64, from: Sid, contact: Contact) -> bool {
+    pub(crate) fn agrees_with(&self, now_ms: u64, from: Sid, contact: Contact) -> bool {
         // To the leader itself, an agreement would mean that this server has left.
         if let Contact::Leader(contact) = contact
             && (from == contact.leader || self.is_tolerated(now_ms, contact))
@@ -126,16 +126,16 @@ impl FailureDetector {
     }
 
     /// Returns the clock for silence, which leaves out the pauses of this process.
-    pub fn own_pauses(&self) -> PauseTracker {
+    pub(crate) fn own_pauses(&self) -> PauseTracker {
         self.own_pauses
     }
 
-    pub fn tick(&mut self, now_ms: u64) {
+    pub(crate) fn tick(&mut self, now_ms: u64) {
         self.own_pauses.tick(now_ms);
     }
 
     /// Records that a voter suspects the current leader.
-    pub fn record_suspicion(&mut self, now_ms: u64, voter: Sid) {
+    pub(crate) fn record_suspicion(&mut self, now_ms: u64, voter: Sid) {
         self.suspected_ms.insert(voter, now_ms);
     }
 
@@ -143,20 +143,20 @@ impl FailureDetector {
     ///
     /// `outage-elects-nobody`: when the network is back, the followers may reach each other before
     /// they reach the leader. An election would then restart all session timeouts for nothing.
-    pub fn record_outage(&mut self, now_ms: u64, unanswered_ms: u64, round_trip_ms: u64) {
+    pub(crate) fn record_outage(&mut self, now_ms: u64, unanswered_ms: u64, round_trip_ms: u64) {
         if unanswered_ms >= SUSPICION_TTL_MS + 2 * round_trip_ms {
             self.excused_until_ms = now_ms + (2 * unanswered_ms).min(MAX_RECONNECT_MS);
         }
     }
 
     /// Records that the election connection with a server has broken or was replaced.
-    pub fn record_link_change(&mut self, sid: Sid) {
+    pub(crate) fn record_link_change(&mut self, sid: Sid) {
         self.leader_pauses.mark_offline(sid);
     }
 
     /// Raises the heartbeat timeout if a vote in this round shows that a replaced leader was only
     /// paused (`pauses-are-learned`). Returns the pause, and the new lower bound of the timeout.
-    pub fn record_vote(
+    pub(crate) fn record_vote(
         &mut self,
         now_ms: u64,
         from: Sid,
@@ -178,7 +178,7 @@ impl FailureDetector {
     }
 
     /// Forgets the current leader. A raised heartbeat timeout also applies to the next one.
-    pub fn end_role(&mut self) {
+    pub(crate) fn end_role(&mut self) {
         self.suspected_ms.clear();
         self.asked_ms = None;
         self.excused_until_ms = 0;

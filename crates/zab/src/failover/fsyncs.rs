@@ -14,14 +14,14 @@ pub(crate) struct RecentFsyncs {
 }
 
 impl RecentFsyncs {
-    pub fn record(&mut self, duration_ms: u64) {
+    pub(crate) fn record(&mut self, duration_ms: u64) {
         self.durations_ms[self.next] = duration_ms;
         self.next = (self.next + 1) % SAMPLES;
     }
 
     /// Returns for how long a leader may be silent. `configured_ms` is `oxkeeper.leaderSilenceMs`,
     /// which also applies if it is above the limit here.
-    pub fn tolerated_silence_ms(&self, configured_ms: u64) -> u64 {
+    pub(crate) fn tolerated_silence_ms(&self, configured_ms: u64) -> u64 {
         let mut sorted_ms = self.durations_ms;
         sorted_ms.sort_unstable();
         let election_ms = ELECTION_FSYNCS.saturating_mul(sorted_ms[SAMPLES / 2]);

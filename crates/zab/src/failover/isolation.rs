@@ -30,7 +30,7 @@ pub(crate) struct Situation {
 }
 
 impl Situation {
-    pub fn is_leaderless(&self) -> bool {
+    pub(crate) fn is_leaderless(&self) -> bool {
         self.has_heartbeat_timed_out || self.leaderless_since_ms.is_some()
     }
 }
@@ -91,12 +91,12 @@ pub(crate) struct Isolation {
 }
 
 impl Isolation {
-    pub fn new(sync_limit_ms: u64) -> Self {
+    pub(crate) fn new(sync_limit_ms: u64) -> Self {
         Self { sync_limit_ms, ..Self::default() }
     }
 
     /// Re-evaluates whether a leader can be expected. Call on every tick and role change.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         now_ms: u64,
         situation: &Situation,
@@ -211,12 +211,12 @@ impl Isolation {
 
 /// Events.
 impl Isolation {
-    pub fn set_limit(&mut self, limit_ms: Option<u64>) {
+    pub(crate) fn set_limit(&mut self, limit_ms: Option<u64>) {
         self.limit_ms = limit_ms;
     }
 
     /// Records that a role which serves clients is about to end.
-    pub fn record_role_end(
+    pub(crate) fn record_role_end(
         &mut self,
         now_ms: u64,
         role: ServedRole,
@@ -237,12 +237,12 @@ impl Isolation {
     }
 
     /// Records that a role is about to end before it has served clients.
-    pub fn record_failed_join(&mut self) {
+    pub(crate) fn record_failed_join(&mut self) {
         self.has_join_failed = true;
     }
 
     /// Continues after the role of the process before a reload.
-    pub fn restore(&mut self, role: ServedRole, confirmed_ms: u64) {
+    pub(crate) fn restore(&mut self, role: ServedRole, confirmed_ms: u64) {
         self.confirmed_ms = confirmed_ms;
         // Without a lease this stays unset, so that the way back to the same leader counts as a
         // prospect. The deadline of each connection bounds it.
@@ -253,7 +253,7 @@ impl Isolation {
 /// Queries.
 impl Isolation {
     /// Returns for how long this process has run without a reason to keep its clients.
-    pub fn isolated_for_ms(&self, now_ms: u64, own_pauses: PauseTracker) -> u64 {
+    pub(crate) fn isolated_for_ms(&self, now_ms: u64, own_pauses: PauseTracker) -> u64 {
         if self.is_awaiting_network {
             return 0;
         }
@@ -262,33 +262,33 @@ impl Isolation {
 
     /// Returns whether the last role was lost in a silent outage that may still end in time for the
     /// clients.
-    pub fn may_outage_end(&self, now_ms: u64, leases: &LeaseState) -> bool {
+    pub(crate) fn may_outage_end(&self, now_ms: u64, leases: &LeaseState) -> bool {
         self.has_ended_silently
             && now_ms < self.confirmed_ms + self.limit_ms()
             && !leases.is_quorum_refused(now_ms)
     }
 
     /// Returns for how long an isolated server keeps any client.
-    pub fn limit_ms(&self) -> u64 {
+    pub(crate) fn limit_ms(&self) -> u64 {
         if mutant!(SilenceDisconnects) {
             return 0;
         }
         self.limit_ms.unwrap_or(self.sync_limit_ms)
     }
 
-    pub fn is_isolated(&self) -> bool {
+    pub(crate) fn is_isolated(&self) -> bool {
         self.outage == Outage::Isolated
     }
 
-    pub fn is_awaiting_network(&self) -> bool {
+    pub(crate) fn is_awaiting_network(&self) -> bool {
         self.is_awaiting_network
     }
 
-    pub fn was_leased(&self) -> bool {
+    pub(crate) fn was_leased(&self) -> bool {
         self.served.is_some_and(|role| role.was_leased)
     }
 
-    pub fn confirmed_ms(&self) -> u64 {
+    pub(crate) fn confirmed_ms(&self) -> u64 {
         self.confirmed_ms
     }
 }

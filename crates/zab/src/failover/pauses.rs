@@ -19,7 +19,7 @@ pub(crate) struct PauseTracker {
 
 impl PauseTracker {
     /// Records a tick. Everything that arrived before it must have been handled.
-    pub fn tick(&mut self, now_ms: u64) {
+    pub(crate) fn tick(&mut self, now_ms: u64) {
         if self.ticked_ms.is_none_or(|ticked_ms| now_ms > ticked_ms + PAUSE_THRESHOLD_MS) {
             self.since_ms = now_ms;
         }
@@ -27,12 +27,12 @@ impl PauseTracker {
     }
 
     /// When the next tick is due while somebody's silence is measured.
-    pub fn next_tick_ms(&self) -> u64 {
+    pub(crate) fn next_tick_ms(&self) -> u64 {
         self.ticked_ms.map_or(0, |ticked_ms| ticked_ms + HEARTBEAT_MS)
     }
 
     /// Returns for how long a server has been silent that was last heard at `heard_ms`.
-    pub fn silence_ms(&self, heard_ms: u64, now_ms: u64) -> u64 {
+    pub(crate) fn silence_ms(&self, heard_ms: u64, now_ms: u64) -> u64 {
         // `own-pause-restarts-timeout`: what arrived while this process was paused is unread, so
         // that time says nothing about the other server.
         let awake_since_ms = if mutant!(StandstillCounts) { 0 } else { self.since_ms };
@@ -69,24 +69,24 @@ pub(crate) struct Suspect {
 }
 
 impl LeaderPauses {
-    pub fn suspect(&mut self, suspect: Suspect) {
+    pub(crate) fn suspect(&mut self, suspect: Suspect) {
         self.suspect = Some(suspect);
     }
 
     /// Records that the election connection with a server has broken or was replaced.
-    pub fn mark_offline(&mut self, sid: Sid) {
+    pub(crate) fn mark_offline(&mut self, sid: Sid) {
         if let Some(suspect) = &mut self.suspect {
             suspect.is_offline |= suspect.leader == sid;
         }
     }
 
     /// Records a vote of a server. Returns the suspect if it is that server.
-    pub fn record_vote(&mut self, from: Sid) -> Option<Suspect> {
+    pub(crate) fn record_vote(&mut self, from: Sid) -> Option<Suspect> {
         self.suspect.take_if(|suspect| suspect.leader == from)
     }
 
     /// Raises the timeout above the pause of a suspect, which has just ended.
-    pub fn raise_timeout(&mut self, now_ms: u64, suspect: Suspect, max_session_ms: u64) {
+    pub(crate) fn raise_timeout(&mut self, now_ms: u64, suspect: Suspect, max_session_ms: u64) {
         // Pauses that are more than a minute apart can still keep the longest sessions alive.
         // Only then does the timeout stay raised for longer, so that it covers the next one.
         let interval_ms = self.observed_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
@@ -110,7 +110,7 @@ impl LeaderPauses {
     }
 
     /// Records a pause that a raised timeout tolerates. It postpones the reset.
-    pub fn record_tolerated_pause(&mut self, now_ms: u64) {
+    pub(crate) fn record_tolerated_pause(&mut self, now_ms: u64) {
         if self.is_raised(now_ms) {
             self.observed_ms = Some(now_ms);
         }
@@ -121,7 +121,7 @@ impl LeaderPauses {
     }
 
     /// Returns the lower bound for the heartbeat timeout, or 0.
-    pub fn min_timeout_ms(&self, now_ms: u64, is_offline: bool) -> u64 {
+    pub(crate) fn min_timeout_ms(&self, now_ms: u64, is_offline: bool) -> u64 {
         let pause_ms = if is_offline { self.longest_offline_ms } else { self.longest_ms };
         let is_raised = pause_ms > 0 && self.is_raised(now_ms) && !mutant!(TimeoutNeverGrows);
         if is_raised { pause_ms + PAUSE_MARGIN_MS } else { 0 }

@@ -14,37 +14,37 @@ pub(crate) struct Epochs {
 }
 
 impl Epochs {
-    pub fn new(accepted: i64, current: i64) -> Self {
+    pub(crate) fn new(accepted: i64, current: i64) -> Self {
         Self { accepted, current, accepting: None, committing: None, announced: Some(0) }
     }
 
-    pub fn standalone() -> Self {
+    pub(crate) fn standalone() -> Self {
         Self { announced: None, ..Self::new(0, 0) }
     }
 
     #[inline]
-    pub fn accepted(&self) -> i64 {
+    pub(crate) fn accepted(&self) -> i64 {
         self.accepted
     }
 
     #[inline]
-    pub fn current(&self) -> i64 {
+    pub(crate) fn current(&self) -> i64 {
         self.current
     }
 
     /// Whether a write of `acceptedEpoch` or `currentEpoch` is not durable yet.
-    pub fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.accepting.is_some() || self.committing.is_some()
     }
 
     /// Records a write of `acceptedEpoch` that is durable at this barrier.
-    pub fn begin_accept(&mut self, step: u64, epoch: i64) {
+    pub(crate) fn begin_accept(&mut self, step: u64, epoch: i64) {
         debug_assert!(epoch >= self.accepted, "epochs-in-order: {epoch} after {}", self.accepted);
         self.accepting = Some((step, epoch));
     }
 
     /// Records a write of `currentEpoch` that is durable at this barrier.
-    pub fn begin_commit(&mut self, step: u64, epoch: i64) {
+    pub(crate) fn begin_commit(&mut self, step: u64, epoch: i64) {
         debug_assert!(
             (self.current..=self.accepted).contains(&epoch),
             "epochs-in-order: {epoch}, with current {} and accepted {}",
@@ -57,7 +57,7 @@ impl Epochs {
     /// Returns whether `currentEpoch.tmp` has to be written before a transaction of this epoch, and
     /// takes it as written.
     #[inline]
-    pub fn announce(&mut self, epoch: i64) -> bool {
+    pub(crate) fn announce(&mut self, epoch: i64) -> bool {
         let current = self.committing.map_or(self.current, |(_, epoch)| epoch);
         let is_needed =
             epoch > current && self.announced.is_some_and(|announced| announced != epoch);
@@ -67,7 +67,7 @@ impl Epochs {
         is_needed
     }
 
-    pub fn handle_barrier_done(&mut self, step: u64) {
+    pub(crate) fn handle_barrier_done(&mut self, step: u64) {
         if let Some((_, epoch)) = self.accepting.take_if(|(at, _)| *at <= step) {
             self.accepted = epoch;
         }
@@ -85,7 +85,7 @@ impl Epochs {
     }
 
     /// Forgets the writes that the disk has skipped after a refused truncation.
-    pub fn handle_truncate_refused(&mut self) {
+    pub(crate) fn handle_truncate_refused(&mut self) {
         self.committing = None;
         self.announced = self.announced.map(|_| 0);
     }

@@ -60,7 +60,7 @@ struct Holder {
 }
 
 impl Grants {
-    pub fn new(epoch: i64, elected_ms: u64) -> Self {
+    pub(super) fn new(epoch: i64, elected_ms: u64) -> Self {
         Self {
             epoch,
             elected_ms,
@@ -71,7 +71,7 @@ impl Grants {
         }
     }
 
-    pub fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
+    pub(super) fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
         self.learners.clear();
         self.learners.extend(learners);
     }
@@ -82,7 +82,14 @@ impl Grants {
     /// Returns false if the table is full, `via` is disconnected, or the observer master has
     /// stopped renewing its own lease. No reports could arrive in the last two cases, so a lease
     /// would keep the sessions from ever expiring.
-    pub fn grant(&mut self, now_ms: u64, to: Sid, via: Sid, since_ms: u64, echo_ms: u64) -> bool {
+    pub(super) fn grant(
+        &mut self,
+        now_ms: u64,
+        to: Sid,
+        via: Sid,
+        since_ms: u64,
+        echo_ms: u64,
+    ) -> bool {
         let is_carried = self.learners.contains(&via)
             && (via == to || now_ms < self.granted_ms(via) + MIN_RESPONSE_WINDOW_MS);
         if !is_carried || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to)) {
@@ -111,7 +118,7 @@ impl Grants {
         true
     }
 
-    pub fn record_report(&mut self, from: Sid, since_ms: u64, through_ms: u64) {
+    pub(super) fn record_report(&mut self, from: Sid, since_ms: u64, through_ms: u64) {
         if let Some(holder) =
             self.holders.get_mut(&from).filter(|holder| holder.since_ms == since_ms)
         {
@@ -124,7 +131,7 @@ impl Grants {
     ///
     /// Such a learner stays connected as long as it makes progress, and serves its clients
     /// meanwhile. Their sessions are therefore protected as if each packet had renewed a lease.
-    pub fn record_unleased(&mut self, sid: Sid, reported_ms: u64, active_ms: Option<u64>) {
+    pub(super) fn record_unleased(&mut self, sid: Sid, reported_ms: u64, active_ms: Option<u64>) {
         if active_ms.is_some() && self.unleased.len() < MAX_HOLDERS {
             let new = Holder { report_routes: member_bit(sid), ..Holder::default() };
             self.unleased.entry(sid).or_insert(new);
@@ -136,17 +143,17 @@ impl Grants {
         }
     }
 
-    pub fn granted_ms(&self, sid: Sid) -> u64 {
+    pub(super) fn granted_ms(&self, sid: Sid) -> u64 {
         self.holders.get(&sid).map_or(0, |holder| holder.granted_ms)
     }
 
-    pub fn confirmed_ms(&self, sid: Sid) -> u64 {
+    pub(super) fn confirmed_ms(&self, sid: Sid) -> u64 {
         self.holders.get(&sid).map_or(0, |holder| holder.confirmed_ms).max(self.elected_ms)
     }
 
     /// Returns the earliest time at which the session may expire: when the last lease runs out
     /// among the learners that may be serving its client. Returns 0 if there are none.
-    pub fn earliest_expiry_ms(&self, session: &SessionLocation) -> u64 {
+    pub(super) fn earliest_expiry_ms(&self, session: &SessionLocation) -> u64 {
         // A learner may be serving the client if it has reported the session to this leader, and
         // its reports do not yet reach the client's read timeout. A newer report may be queued
         // behind a large write, or lost with the connection. A learner that has not reported at all

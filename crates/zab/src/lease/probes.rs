@@ -38,12 +38,12 @@ impl VoterProbes {
     }
 
     /// Returns whether a voter has answered a probe that was sent at this time or later.
-    pub fn has_answered_since(&self, voter: Sid, since_ms: u64) -> bool {
+    pub(crate) fn has_answered_since(&self, voter: Sid, since_ms: u64) -> bool {
         self.samples.get(&voter).is_some_and(|sample| sample.sent_ms >= since_ms)
     }
 
     /// Returns the round trip to the most distant voter that has answered recently.
-    pub fn max_round_trip_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn max_round_trip_ms(&self, now_ms: u64) -> u64 {
         self.samples
             .values()
             .filter(|sample| now_ms < sample.answered_ms + ROUND_TRIP_TTL_MS)

@@ -181,33 +181,33 @@ impl Leases {
 
 /// Role changes, called by the peer.
 impl LeaseState {
-    pub fn set_quorums(&mut self, quorums: Vec<Quorum>) {
+    pub(crate) fn set_quorums(&mut self, quorums: Vec<Quorum>) {
         self.quorums = quorums;
     }
 
     /// Starts granting leases. A quorum accepted the epoch after `elected_ms`, so no newer leader
     /// existed at that time.
-    pub fn lead(&mut self, epoch: i64, elected_ms: u64) {
+    pub(crate) fn lead(&mut self, epoch: i64, elected_ms: u64) {
         self.role = LeaseRole::Granting(Grants::new(epoch, elected_ms));
     }
 
     /// Tells a leader which learners are up to date. Only these, and the observers that they feed,
     /// get leases.
-    pub fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
+    pub(crate) fn set_learners(&mut self, learners: impl Iterator<Item = Sid>) {
         if let LeaseRole::Granting(grants) = &mut self.role {
             grants.set_learners(learners);
         }
     }
 
     /// See [`Grants::record_unleased`].
-    pub fn record_unleased(&mut self, sid: Sid, reported_ms: u64, active_ms: Option<u64>) {
+    pub(crate) fn record_unleased(&mut self, sid: Sid, reported_ms: u64, active_ms: Option<u64>) {
         if let LeaseRole::Granting(grants) = &mut self.role {
             grants.record_unleased(sid, reported_ms, active_ms);
         }
     }
 
     /// Begins to ask a leader for leases, unless this member does already.
-    pub fn follow(&mut self, now_ms: u64, leader: Sid, epoch: i64, via: Sid) {
+    pub(crate) fn follow(&mut self, now_ms: u64, leader: Sid, epoch: i64, via: Sid) {
         if !matches!(self.role, LeaseRole::HeldLease(_)) {
             self.role = LeaseRole::HeldLease(HeldLease {
                 leader,
@@ -222,17 +222,17 @@ impl LeaseState {
 
     /// Stops granting or renewing leases. Must be called before accepting another leader's epoch,
     /// because every renewal confirms the old leader.
-    pub fn resign(&mut self) {
+    pub(crate) fn resign(&mut self) {
         self.role = LeaseRole::None;
         self.has_unleased_learner = false;
     }
 
-    pub fn has_resigned(&self) -> bool {
+    pub(crate) fn has_resigned(&self) -> bool {
         matches!(self.role, LeaseRole::None)
     }
 
     /// Records whether a learner that has no lease support is connected to this member.
-    pub fn set_unleased(&mut self, now_ms: u64, has_unleased_learner: bool) {
+    pub(crate) fn set_unleased(&mut self, now_ms: u64, has_unleased_learner: bool) {
         self.has_unleased_learner = has_unleased_learner;
         self.note_unleased(now_ms, has_unleased_learner);
     }
@@ -244,7 +244,7 @@ impl LeaseState {
     }
 
     /// When a learner that has no lease support was last known to be connected.
-    pub fn unleased_ms(&self) -> Option<u64> {
+    pub(crate) fn unleased_ms(&self) -> Option<u64> {
         self.unleased_ms
     }
 }
@@ -253,23 +253,23 @@ impl LeaseState {
 impl LeaseState {
     /// Enables or disables the lease. A newly enabled lease starts now; until then the server
     /// needed none, like ZooKeeper.
-    pub fn set_enabled(&mut self, now_ms: u64, is_limited: bool) {
+    pub(crate) fn set_enabled(&mut self, now_ms: u64, is_limited: bool) {
         if is_limited == (self.base_ms == UNLIMITED) {
             self.set_base(now_ms, if is_limited { now_ms } else { UNLIMITED });
         }
     }
 
-    pub fn base_ms(&self) -> u64 {
+    pub(crate) fn base_ms(&self) -> u64 {
         self.base_ms
     }
 
     /// When the last renewal arrived, which is a round trip after its base.
-    pub fn renewed_ms(&self) -> u64 {
+    pub(crate) fn renewed_ms(&self) -> u64 {
         self.base_ms.saturating_add(self.round_trip_ms)
     }
 
     /// Continues with the lease of the process before a reload. It has not lapsed in between.
-    pub fn restore(&mut self, base_ms: u64) {
+    pub(crate) fn restore(&mut self, base_ms: u64) {
         self.base_ms = base_ms;
         for lease in &self.readers {
             lease.renew(base_ms, 0);
@@ -277,7 +277,7 @@ impl LeaseState {
     }
 
     /// Moves the base forward.
-    pub fn renew(&mut self, now_ms: u64, base_ms: u64) {
+    pub(crate) fn renew(&mut self, now_ms: u64, base_ms: u64) {
         if base_ms > self.base_ms {
             self.set_base(now_ms, base_ms);
         }
@@ -285,13 +285,13 @@ impl LeaseState {
 
     /// Ends the lease, so that all clients are disconnected and new ones refused until it is
     /// renewed.
-    pub fn revoke(&mut self, now_ms: u64) -> bool {
+    pub(crate) fn revoke(&mut self, now_ms: u64) -> bool {
         let had_one = self.base_ms != 0;
         self.set_base(now_ms, 0);
         had_one
     }
 
-    pub fn set_outage(&self, outage: Outage) {
+    pub(crate) fn set_outage(&self, outage: Outage) {
         for lease in &self.readers {
             lease.set_outage(outage);
         }
@@ -305,7 +305,7 @@ impl LeaseState {
     }
 
     /// Renews the lease of a leader: its base is the last confirmation by a quorum.
-    pub fn confirm(&mut self, now_ms: u64) {
+    pub(crate) fn confirm(&mut self, now_ms: u64) {
         if let Some(confirmed_ms) = self.confirmed_ms(now_ms, self.me) {
             self.renew(now_ms, confirmed_ms);
         }
@@ -313,7 +313,7 @@ impl LeaseState {
 
     /// Returns when a quorum last confirmed this leader, counting the leader and `present` as
     /// confirming it now. No newer leader can have been established before that time.
-    pub fn confirmed_ms(&self, now_ms: u64, present: Sid) -> Option<u64> {
+    pub(crate) fn confirmed_ms(&self, now_ms: u64, present: Sid) -> Option<u64> {
         let LeaseRole::Granting(grants) = &self.role else { return None };
         Some(self.latest_quorum_ms(|sid| {
             if sid == self.me || sid == present { now_ms } else { grants.confirmed_ms(sid) }
@@ -339,7 +339,7 @@ impl LeaseState {
 impl LeaseState {
     /// Handles a heartbeat from an election connection (`is_direct`) or from a link. Returns the
     /// answer.
-    pub fn handle_heartbeat(
+    pub(crate) fn handle_heartbeat(
         &mut self,
         now_ms: u64,
         heartbeat: LeaseMessage,
@@ -442,7 +442,7 @@ impl LeaseState {
     }
 
     /// Returns the renewal request to send, if this server holds a lease.
-    pub fn renewal(&self, now_ms: u64) -> Option<LeaseMessage> {
+    pub(crate) fn renewal(&self, now_ms: u64) -> Option<LeaseMessage> {
         let round_trip_ms = self.round_trip_ms;
         let has_unleased_learner = self.has_unleased_learner;
         self.to_leader(|holding| LeaseMessageKind::Renew {
@@ -456,7 +456,7 @@ impl LeaseState {
     }
 
     /// Returns the `Reported` message to send after a session report.
-    pub fn session_report_marker(&self) -> Option<LeaseMessage> {
+    pub(crate) fn session_report_marker(&self) -> Option<LeaseMessage> {
         self.to_leader(|holding| LeaseMessageKind::Reported {
             since_ms: holding.since_ms,
             through_ms: holding.echo_ms,
@@ -465,7 +465,7 @@ impl LeaseState {
 
     /// When the last heartbeat has arrived from a learner of this leader, or from the leader of
     /// this learner.
-    pub fn heard_ms(&self, sid: Sid) -> u64 {
+    pub(crate) fn heard_ms(&self, sid: Sid) -> u64 {
         match &self.role {
             LeaseRole::None => 0,
             LeaseRole::Granting(grants) => grants.granted_ms(sid),
@@ -473,7 +473,7 @@ impl LeaseState {
         }
     }
 
-    pub fn round_trip_ms(&self) -> u64 {
+    pub(crate) fn round_trip_ms(&self) -> u64 {
         self.round_trip_ms
     }
 }
@@ -489,13 +489,13 @@ impl LeaseState {
     }
 
     /// Records whether this member hears no leader, and until when the voters are to be probed.
-    pub fn set_leaderless(&mut self, is_leaderless: bool, probes_until_ms: u64) {
+    pub(crate) fn set_leaderless(&mut self, is_leaderless: bool, probes_until_ms: u64) {
         self.is_leaderless = is_leaderless;
         self.probes_until_ms = probes_until_ms;
     }
 
     /// Records that a voter was heard, and whether it has no leader.
-    pub fn record_reachable(&mut self, now_ms: u64, sid: Sid, is_leaderless: bool) {
+    pub(crate) fn record_reachable(&mut self, now_ms: u64, sid: Sid, is_leaderless: bool) {
         if self.quorums.iter().any(|quorum| quorum.is_voter(sid)) {
             self.reached_ms.insert(sid, now_ms);
             if is_leaderless {
@@ -505,12 +505,12 @@ impl LeaseState {
     }
 
     /// Returns whether a voter has refused a connection since this server started.
-    pub fn has_refused(&self, sid: Sid) -> bool {
+    pub(crate) fn has_refused(&self, sid: Sid) -> bool {
         self.refused_ms.contains_key(&sid)
     }
 
     /// Returns whether every quorum has a voter that refuses connections.
-    pub fn is_quorum_refused(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_quorum_refused(&self, now_ms: u64) -> bool {
         let may_answer =
             |sid| self.refused_ms.get(&sid).is_none_or(|ms| now_ms >= ms + REFUSAL_TTL_MS);
         !self.quorums.iter().all(|quorum| quorum.is_reached(may_answer))
@@ -518,7 +518,7 @@ impl LeaseState {
 
     /// Returns when a quorum was last reachable. With `only_leaderless`, only voters without a
     /// leader count.
-    pub fn quorum_reached_ms(&self, now_ms: u64, only_leaderless: bool) -> u64 {
+    pub(crate) fn quorum_reached_ms(&self, now_ms: u64, only_leaderless: bool) -> u64 {
         let heard_ms = if only_leaderless { &self.leaderless_ms } else { &self.reached_ms };
         self.latest_quorum_ms(|sid| {
             if sid == self.me { now_ms } else { heard_ms.get(&sid).copied().unwrap_or(0) }

@@ -27,12 +27,12 @@ pub(crate) struct BootstrapRule {
 
 impl BootstrapRule {
     /// Returns whether a leader with this last zxid needs every listed voter.
-    pub fn needs_all(&self, last: Zxid) -> bool {
+    pub(crate) fn needs_all(&self, last: Zxid) -> bool {
         self.is_waiting && last == Zxid::ZERO
     }
 
     /// Returns whether these servers may found an ensemble whose history ends with `last`.
-    pub fn allows(&self, last: Zxid, is_present: impl Fn(Sid) -> bool) -> bool {
+    pub(crate) fn allows(&self, last: Zxid, is_present: impl Fn(Sid) -> bool) -> bool {
         if mutant!(FounderNotAwaited) {
             return true;
         }
@@ -56,7 +56,7 @@ pub(crate) struct Bootstrap {
 }
 
 impl Bootstrap {
-    pub fn begin(now_ms: u64, options: &PeerOptions) -> Option<Self> {
+    pub(crate) fn begin(now_ms: u64, options: &PeerOptions) -> Option<Self> {
         let timeout_ms = options.bootstrap_timeout_ms.unwrap_or(u64::MAX);
         (options.listed_voters.is_some() && timeout_ms > 0).then(|| Self {
             until_ms: now_ms.saturating_add(timeout_ms),
@@ -66,7 +66,7 @@ impl Bootstrap {
     }
 
     /// Records what the server waits for. Returns whether that is to be logged.
-    pub fn record_wait(&mut self, now_ms: u64, wait: &Wait) -> bool {
+    pub(crate) fn record_wait(&mut self, now_ms: u64, wait: &Wait) -> bool {
         let is_due = now_ms >= self.quiet_until_ms && self.logged.as_ref() != Some(wait);
         if is_due {
             self.logged = Some(wait.clone());

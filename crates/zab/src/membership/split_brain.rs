@@ -13,11 +13,11 @@ pub(super) struct SplitBrainCheck {
 }
 
 impl SplitBrainCheck {
-    pub fn found(&self) -> Option<Wait> {
+    pub(super) fn found(&self) -> Option<Wait> {
         self.found.clone()
     }
 
-    pub fn step(
+    pub(super) fn step(
         &mut self,
         now_ms: u64,
         me: Sid,

@@ -117,7 +117,7 @@ pub(crate) struct Following {
 }
 
 impl Following {
-    pub fn begin(
+    pub(crate) fn begin(
         now_ms: u64,
         shared: &mut Shared,
         upstream: Upstream,
@@ -165,44 +165,44 @@ impl Following {
         following
     }
 
-    pub fn upstream(&self) -> Sid {
+    pub(crate) fn upstream(&self) -> Sid {
         self.upstream.sid
     }
 
-    pub fn began_ms(&self) -> u64 {
+    pub(crate) fn began_ms(&self) -> u64 {
         self.began_ms
     }
 
-    pub fn is_observer(&self) -> bool {
+    pub(crate) fn is_observer(&self) -> bool {
         self.is_observer
     }
 
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.stage == Stage::Serving
     }
 
     /// Whether the upstream is an observer master.
-    pub fn uses_observer_master(&self) -> bool {
+    pub(crate) fn uses_observer_master(&self) -> bool {
         self.upstream.port == LearnerPort::Observers
     }
 
     /// Whether the upstream is an Oxkeeper server of this release at least.
-    pub fn is_upstream_oxkeeper(&self) -> bool {
+    pub(crate) fn is_upstream_oxkeeper(&self) -> bool {
         self.is_upstream_oxkeeper
     }
 
     /// Whether the upstream has answered, and the learner is on its way to serving.
-    pub fn is_admitted(&self) -> bool {
+    pub(crate) fn is_admitted(&self) -> bool {
         !matches!(self.stage, Stage::Connecting { .. } | Stage::Registering)
     }
 
     /// Whether an attempt to connect, authenticate and register is in progress.
-    pub fn is_connecting(&self) -> bool {
+    pub(crate) fn is_connecting(&self) -> bool {
         !self.is_admitted() && self.link.is_some()
     }
 
     /// Returns whether the learner has long been waiting for data from its upstream.
-    pub fn is_link_stalled(&self, now_ms: u64, shared: &Shared) -> bool {
+    pub(crate) fn is_link_stalled(&self, now_ms: u64, shared: &Shared) -> bool {
         let expects_data = match self.stage {
             // A new server may have to wait for more voters (`newcomer-waits`).
             Stage::AwaitingSync => self.was_upstream_member && shared.was_member(),
@@ -220,32 +220,32 @@ impl Following {
     }
 
     /// The leader's epoch, once it is that of the history here.
-    pub fn synced_epoch(&self) -> Option<i64> {
+    pub(crate) fn synced_epoch(&self) -> Option<i64> {
         matches!(self.stage, Stage::AwaitingUpToDate | Stage::Serving).then_some(self.epoch)
     }
 
     /// The link to the upstream, open or being made.
-    pub fn link(&self) -> Option<LinkId> {
+    pub(crate) fn link(&self) -> Option<LinkId> {
         self.link
     }
 
     /// The leader's epoch; 0 before LEADERINFO.
-    pub fn epoch(&self) -> i64 {
+    pub(crate) fn epoch(&self) -> i64 {
         self.epoch
     }
 
     /// The leader of the ensemble.
-    pub fn leader(&self) -> Sid {
+    pub(crate) fn leader(&self) -> Sid {
         self.leader
     }
 
     /// Whether the leader may transfer leadership to this server.
-    pub fn may_lead_next(&self) -> bool {
+    pub(crate) fn may_lead_next(&self) -> bool {
         (self.flags.supports_transfer || self.flags.has_frequent_pings) && !self.is_observer
     }
 
     /// `next_tick_ms`: when the silence of the leader is measured next.
-    pub fn next_timer_ms(&self, shared: &Shared, next_tick_ms: u64) -> u64 {
+    pub(crate) fn next_timer_ms(&self, shared: &Shared, next_tick_ms: u64) -> u64 {
         let observer_master = self
             .observer_master
             .as_ref()
@@ -262,17 +262,17 @@ impl Following {
         }
     }
 
-    pub fn observer_master(&self) -> Option<&ObserverMaster> {
+    pub(crate) fn observer_master(&self) -> Option<&ObserverMaster> {
         self.observer_master.as_ref()
     }
 
     /// Records that a client of this server has asked for a sync.
-    pub fn record_local_sync(&mut self) {
+    pub(crate) fn record_local_sync(&mut self) {
         self.with_observer_master(ObserverMaster::record_local_sync);
     }
 
     /// Records that this server has asked whether a session is valid.
-    pub fn record_local_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
+    pub(crate) fn record_local_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
         self.with_observer_master(|observer_master| {
             observer_master.record_local_revalidation(session, timeout_ms)
         });
@@ -280,7 +280,7 @@ impl Following {
 
     /// # Errors
     /// Why the role ends.
-    pub fn handle(
+    pub(crate) fn handle(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,

@@ -88,7 +88,7 @@ pub(crate) struct Leading {
 impl Leading {
     /// Begins the role of a server that was elected. It ends unless a quorum has connected within
     /// `epoch_timeout_ms`.
-    pub fn begin(
+    pub(crate) fn begin(
         now_ms: u64,
         shared: &mut Shared,
         epoch_timeout_ms: u64,
@@ -117,7 +117,7 @@ impl Leading {
     }
 
     /// Returns the established leader of an ensemble of one.
-    pub fn standalone(shared: &Shared) -> Self {
+    pub(crate) fn standalone(shared: &Shared) -> Self {
         let last = shared.history.last_logged();
         Self {
             phase: Phase::Established,
@@ -148,58 +148,58 @@ impl Leading {
 
     /// Returns whether the leader has waited longer than this for a quorum to connect, and still
     /// does.
-    pub fn is_quorum_overdue(&self, now_ms: u64, epoch_timeout_ms: u64) -> bool {
+    pub(crate) fn is_quorum_overdue(&self, now_ms: u64, epoch_timeout_ms: u64) -> bool {
         self.phase == Phase::Discovery && now_ms.saturating_sub(self.elected_ms) > epoch_timeout_ms
     }
 
     /// Returns whether a quorum has connected.
-    pub fn has_quorum(&self) -> bool {
+    pub(crate) fn has_quorum(&self) -> bool {
         self.phase != Phase::Discovery
     }
 
-    pub fn is_established(&self) -> bool {
+    pub(crate) fn is_established(&self) -> bool {
         self.phase == Phase::Established
     }
 
     /// Returns whether the server is standalone and not shutting down.
     #[inline]
-    pub fn is_running_standalone(&self) -> bool {
+    pub(crate) fn is_running_standalone(&self) -> bool {
         self.is_standalone && self.transfer.is_none()
     }
 
     /// Returns whether nothing but commits can follow when the log of this server is durable.
     #[inline]
-    pub fn can_commit_directly(&self) -> bool {
+    pub(crate) fn can_commit_directly(&self) -> bool {
         self.is_running_standalone() && self.syncs.is_empty()
     }
 
-    pub fn next_leader(&self) -> NextLeader {
+    pub(crate) fn next_leader(&self) -> NextLeader {
         self.next_leader
     }
 
-    pub fn confirmed_ms(&self) -> u64 {
+    pub(crate) fn confirmed_ms(&self) -> u64 {
         self.confirmed_ms
     }
 
-    pub fn epoch(&self) -> i64 {
+    pub(crate) fn epoch(&self) -> i64 {
         self.epoch
     }
 
-    pub fn last_proposed(&self) -> Zxid {
+    pub(crate) fn last_proposed(&self) -> Zxid {
         self.last_proposed
     }
 
     /// Returns the zxid of the next proposal. After the last counter of an epoch a standalone
     /// server continues with counter 1 of the next one, since counter 0 is never a transaction; a
     /// member asks for a new epoch instead.
-    pub fn next_zxid(&self) -> Zxid {
+    pub(crate) fn next_zxid(&self) -> Zxid {
         match self.last_proposed.counter() {
             u32::MAX => Zxid(epoch_zxid(epoch_of(self.last_proposed) + 1).0 + 1),
             _ => self.last_proposed.next(),
         }
     }
 
-    pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
+    pub(crate) fn next_timer_ms(&self, shared: &Shared) -> u64 {
         if self.is_standalone {
             return u64::MAX;
         }
@@ -210,22 +210,22 @@ impl Leading {
         self.ping_ms.min(phase).min(silence.unwrap_or(u64::MAX)).min(own)
     }
 
-    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+    pub(crate) fn links(&self) -> impl Iterator<Item = LinkId> {
         self.learners.links()
     }
 
     /// Returns the first link in this term of the member at the other end of `link`.
     #[inline]
-    pub fn first_link(&self, link: LinkId) -> LinkId {
+    pub(crate) fn first_link(&self, link: LinkId) -> LinkId {
         self.learners.find(link).map_or(link, |index| self.learners[index].first_link)
     }
 
     /// Returns the id of the member at the other end of `link`.
-    pub fn learner(&self, link: LinkId) -> Option<Sid> {
+    pub(crate) fn learner(&self, link: LinkId) -> Option<Sid> {
         self.learners.find(link).map(|index| self.learners[index].sid)
     }
 
-    pub fn view(&self) -> LeaderView {
+    pub(crate) fn view(&self) -> LeaderView {
         LeaderView {
             since_ms: self.established_ms,
             pending_syncs: self.syncs.len(),
@@ -233,17 +233,17 @@ impl Leading {
         }
     }
 
-    pub fn reset_proposal_sizes(&mut self) {
+    pub(crate) fn reset_proposal_sizes(&mut self) {
         self.proposal_sizes = None;
     }
 
-    pub fn views(&self) -> impl Iterator<Item = LearnerView> {
+    pub(crate) fn views(&self) -> impl Iterator<Item = LearnerView> {
         self.learners.views(Stage::CaughtUp)
     }
 
     /// # Errors
     /// Why the role ends.
-    pub fn handle(
+    pub(crate) fn handle(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -342,7 +342,7 @@ impl Leading {
 
     /// Returns whether the followers that have caught up are a quorum by this rule. Observers
     /// acknowledge nothing, so they cannot be part of one.
-    pub fn has_synced_quorum(&self, shared: &Shared, quorum: &Quorum) -> bool {
+    pub(crate) fn has_synced_quorum(&self, shared: &Shared, quorum: &Quorum) -> bool {
         let follows = |learner: &Learner| learner.stage >= Stage::CaughtUp && !learner.is_observer;
         quorum.is_reached(|sid| {
             sid == shared.me()

@@ -134,39 +134,44 @@ impl Learner {
     }
 
     /// Counts a failed catch-up, if it runs ZooKeeper.
-    pub fn record_sync_failure(&self, now_ms: u64, shared: &mut Shared) {
+    pub(crate) fn record_sync_failure(&self, now_ms: u64, shared: &mut Shared) {
         if !self.is_oxkeeper {
             shared.failing_learners.record_failure(now_ms, self.sid, self.is_3_4);
         }
     }
 
     /// Returns its failed catch-ups, if it runs ZooKeeper and they are persistent.
-    pub fn persistent_failures<'a>(&self, shared: &'a Shared) -> Option<&'a SyncFailures> {
+    pub(crate) fn persistent_failures<'a>(&self, shared: &'a Shared) -> Option<&'a SyncFailures> {
         shared.failing_learners.persistent_failures(self.sid).filter(|_| !self.is_oxkeeper)
     }
 
     /// Whether it gets what is broadcast.
-    pub fn gets_broadcasts(&self) -> bool {
+    pub(crate) fn gets_broadcasts(&self) -> bool {
         self.stage >= Stage::CatchingUp
     }
 
     /// Records that something has arrived on its link.
-    pub fn record_activity(&mut self, now_ms: u64) {
+    pub(crate) fn record_activity(&mut self, now_ms: u64) {
         self.heard_ms = now_ms;
     }
 
     /// When something last arrived.
-    pub fn heard_ms(&self) -> u64 {
+    pub(crate) fn heard_ms(&self) -> u64 {
         self.heard_ms
     }
 
     /// Whether it has acknowledged the whole history up to this zxid, by its catch-up or since.
-    pub fn has_acked_through(&self, zxid: Zxid) -> bool {
+    pub(crate) fn has_acked_through(&self, zxid: Zxid) -> bool {
         self.durable.max(self.caught_up_to) >= zxid
     }
 
     /// Passes on the active sessions that a PING reply or a SESSIONS packet lists.
-    pub fn handle_session_report(&mut self, now_ms: u64, shared: &mut Shared, packet: &Packet) {
+    pub(crate) fn handle_session_report(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        packet: &Packet,
+    ) {
         self.pings.replied_ms = Some(now_ms);
         let sessions = packet::decode_touched(packet.data.as_ref());
         if !sessions.is_empty() {
@@ -178,7 +183,7 @@ impl Learner {
 
     /// Returns for how many ticks it may make no progress after UPTODATE. A ZooKeeper leader counts
     /// resent proposals as part of the catch-up, and its followers cannot report their transfer.
-    pub fn progress_limit(&self, shared: &Shared) -> u32 {
+    pub(crate) fn progress_limit(&self, shared: &Shared) -> u32 {
         if !self.supports_probes && self.durable < self.last_resent {
             shared.options.init_limit.max(shared.options.sync_limit)
         } else {
@@ -188,7 +193,7 @@ impl Learner {
 
     /// Whether a healthy link yields a progress report within a round trip of the first proposal.
     /// That needs a catch-up that waits for no disk here, and a learner on 0.4.0 or later.
-    pub fn reports_promptly(&self) -> bool {
+    pub(crate) fn reports_promptly(&self) -> bool {
         self.source == Source::Memory && self.supports_cumulative_commits
     }
 
@@ -215,26 +220,26 @@ pub(crate) struct AckTimer {
 }
 
 impl AckTimer {
-    pub fn record_sent(&mut self, now_ms: u64, zxid: Zxid) {
+    pub(crate) fn record_sent(&mut self, now_ms: u64, zxid: Zxid) {
         let slot = if self.oldest.is_none() { &mut self.oldest } else { &mut self.next };
         *slot = Some((zxid, now_ms));
     }
 
     /// Begins to count the time again: until now the follower was busy with its catch-up.
-    pub fn restart(&mut self, now_ms: u64) {
+    pub(crate) fn restart(&mut self, now_ms: u64) {
         for (_, sent_ms) in self.oldest.iter_mut().chain(&mut self.next) {
             *sent_ms = now_ms;
         }
     }
 
-    pub fn handle_ack(&mut self, zxid: Zxid) {
+    pub(crate) fn handle_ack(&mut self, zxid: Zxid) {
         if self.oldest.is_some_and(|(oldest, _)| oldest <= zxid) {
             self.oldest = self.next.take().filter(|(next, _)| *next > zxid);
         }
     }
 
     /// When the oldest one was sent, milliseconds.
-    pub fn since_ms(&self) -> Option<u64> {
+    pub(crate) fn since_ms(&self) -> Option<u64> {
         self.oldest.map(|(_, sent_ms)| sent_ms)
     }
 }
@@ -272,29 +277,29 @@ impl DerefMut for Learners {
 }
 
 impl Learners {
-    pub fn connect(&mut self, now_ms: u64, link: LinkId) {
+    pub(crate) fn connect(&mut self, now_ms: u64, link: LinkId) {
         let index = self.list.partition_point(|learner| learner.link < link);
         self.list.insert(index, Learner::new(link, now_ms));
     }
 
     /// Forgets a learner whose link is gone.
-    pub fn disconnect(&mut self, link: LinkId) {
+    pub(crate) fn disconnect(&mut self, link: LinkId) {
         if let Some(index) = self.find(link) {
             self.list.remove(index);
         }
     }
 
-    pub fn find(&self, link: LinkId) -> Option<usize> {
+    pub(crate) fn find(&self, link: LinkId) -> Option<usize> {
         self.list.binary_search_by_key(&link, |learner| learner.link).ok()
     }
 
-    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+    pub(crate) fn links(&self) -> impl Iterator<Item = LinkId> {
         self.list.iter().map(|learner| learner.link)
     }
 
     /// Describes the learners that have identified themselves; from this stage on they count as
     /// caught up.
-    pub fn views(&self, caught_up: Stage) -> impl Iterator<Item = LearnerView> {
+    pub(crate) fn views(&self, caught_up: Stage) -> impl Iterator<Item = LearnerView> {
         self.list.iter().filter(|learner| learner.stage > Stage::Connected).map(move |learner| {
             LearnerView {
                 link: learner.link,
@@ -309,7 +314,7 @@ impl Learners {
     }
 
     /// Closes the link to a learner.
-    pub fn close(&mut self, shared: &mut Shared, index: usize, reason: &str) {
+    pub(crate) fn close(&mut self, shared: &mut Shared, index: usize, reason: &str) {
         let learner = self.list.remove(index);
         warn!("Closing the connection to learner {}: {reason}", learner.sid.0);
         shared.outputs.push_back(Output::Peer(PeerStep::Close { link: learner.link }));
@@ -317,7 +322,13 @@ impl Learners {
 
     /// Closes the link to a learner whose version of ZooKeeper cannot read a transaction.
     #[cold]
-    pub fn close_too_old(&mut self, now_ms: u64, shared: &mut Shared, index: usize, zxid: Zxid) {
+    pub(crate) fn close_too_old(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+        index: usize,
+        zxid: Zxid,
+    ) {
         self.list[index].record_sync_failure(now_ms, shared);
         let reason = format!(
             "its ZooKeeper version cannot read transaction {zxid}; see oxkeeper.compatibleWith"
@@ -326,7 +337,7 @@ impl Learners {
     }
 
     /// Closes the links on which nothing has arrived for too long.
-    pub fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
+    pub(crate) fn close_silent(&mut self, now_ms: u64, shared: &mut Shared) {
         while let Some(index) = self.list.iter().position(|learner| {
             learner.silence_ends_ms(shared).is_some_and(|end_ms| now_ms >= end_ms)
         }) {
@@ -335,13 +346,13 @@ impl Learners {
     }
 
     /// When [`Learners::close_silent`] is due.
-    pub fn next_timer_ms(&self, shared: &Shared) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self, shared: &Shared) -> Option<u64> {
         self.list.iter().filter_map(|learner| learner.silence_ends_ms(shared)).min()
     }
 
     /// Handles FOLLOWERINFO or OBSERVERINFO. Returns false if the learner is refused and its link
     /// closed.
-    pub fn register(
+    pub(crate) fn register(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -408,7 +419,7 @@ impl Learners {
     }
 
     /// Sends LEADERINFO. `is_established`: this server is a leader that no longer needs promises.
-    pub fn send_leader_info(
+    pub(crate) fn send_leader_info(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -434,7 +445,7 @@ impl Learners {
 
     /// Sends a learner what it lacks and NEWLEADER. Returns `None` if it is refused and its link
     /// closed.
-    pub fn catch_up(
+    pub(crate) fn catch_up(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -500,7 +511,12 @@ impl Learners {
     }
 
     /// Sends UPTODATE, with the lease flags for a learner that takes them.
-    pub fn send_up_to_date(&mut self, shared: &mut Shared, index: usize, flags: LeaderFlags) {
+    pub(crate) fn send_up_to_date(
+        &mut self,
+        shared: &mut Shared,
+        index: usize,
+        flags: LeaderFlags,
+    ) {
         let learner = &mut self.list[index];
         learner.stage = Stage::Serving;
         let data = learner.supports_leases.then(|| flags.encode());
@@ -508,7 +524,7 @@ impl Learners {
     }
 
     /// Returns whether a learner serves clients without a lease.
-    pub fn has_unleased_learner(&self) -> bool {
+    pub(crate) fn has_unleased_learner(&self) -> bool {
         self.list.iter().any(|learner| learner.stage == Stage::Serving && !learner.supports_leases)
     }
 }

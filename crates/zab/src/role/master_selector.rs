@@ -21,7 +21,7 @@ pub(crate) struct ObserverMasterSelector {
 impl ObserverMasterSelector {
     /// Returns the next server to connect to. When all masters have failed it is the leader: Java
     /// never tries it, and cannot join as long as no follower has the port open.
-    pub fn next(&mut self, shared: &mut Shared, leader: Sid) -> Upstream {
+    pub(crate) fn next(&mut self, shared: &mut Shared, leader: Sid) -> Upstream {
         if self.order.len() != shared.quorum.voters().len()
             || !self.order.iter().all(|sid| shared.quorum.is_voter(*sid))
         {
@@ -51,12 +51,12 @@ impl ObserverMasterSelector {
     }
 
     /// Records that the last attempt has succeeded.
-    pub fn record_success(&mut self) {
+    pub(crate) fn record_success(&mut self) {
         self.failed = 0;
     }
 
     /// Returns whether every master has failed, once or several times.
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.failed.is_multiple_of(self.order.len().saturating_sub(1).max(1))
     }
 }

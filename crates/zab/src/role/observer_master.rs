@@ -61,7 +61,7 @@ pub(crate) struct ObserverMaster {
 
 impl ObserverMaster {
     /// Begins to feed observers; `leader` is the link to the leader of `epoch`.
-    pub fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
+    pub(crate) fn begin(now_ms: u64, shared: &Shared, epoch: i64, leader: LinkId) -> Self {
         let ping_ms = now_ms + ping_interval_ms(shared.options.tick_ms);
         Self {
             epoch,
@@ -74,43 +74,43 @@ impl ObserverMaster {
         }
     }
 
-    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+    pub(crate) fn links(&self) -> impl Iterator<Item = LinkId> {
         self.observers.links()
     }
 
-    pub fn views(&self) -> impl Iterator<Item = LearnerView> {
+    pub(crate) fn views(&self) -> impl Iterator<Item = LearnerView> {
         self.observers.views(Stage::CatchingUp)
     }
 
-    pub fn next_timer_ms(&self, shared: &Shared) -> u64 {
+    pub(crate) fn next_timer_ms(&self, shared: &Shared) -> u64 {
         self.ping_ms.min(self.observers.next_timer_ms(shared).unwrap_or(u64::MAX))
     }
 
-    pub fn link_up(&mut self, now_ms: u64, link: LinkId) {
+    pub(crate) fn link_up(&mut self, now_ms: u64, link: LinkId) {
         self.observers.connect(now_ms, link);
     }
 
-    pub fn link_down(&mut self, link: LinkId) {
+    pub(crate) fn link_down(&mut self, link: LinkId) {
         self.observers.disconnect(link);
     }
 
-    pub fn progress(&mut self, now_ms: u64, link: LinkId) {
+    pub(crate) fn progress(&mut self, now_ms: u64, link: LinkId) {
         if let Some(index) = self.observers.find(link) {
             self.observers[index].record_activity(now_ms);
         }
     }
 
     /// Returns whether an observer serves clients without a lease.
-    pub fn has_unleased_learner(&self) -> bool {
+    pub(crate) fn has_unleased_learner(&self) -> bool {
         self.observers.has_unleased_learner()
     }
 
-    pub fn take_report_markers(&mut self) -> BTreeMap<Sid, LeaseMessage> {
+    pub(crate) fn take_report_markers(&mut self) -> BTreeMap<Sid, LeaseMessage> {
         std::mem::take(&mut self.report_markers)
     }
 
     /// `is_leased`: the leader grants leases. Observers ask it for them themselves.
-    pub fn tick(&mut self, now_ms: u64, shared: &mut Shared, is_leased: bool) {
+    pub(crate) fn tick(&mut self, now_ms: u64, shared: &mut Shared, is_leased: bool) {
         self.observers.close_silent(now_ms, shared);
         if now_ms < self.ping_ms {
             return;
@@ -130,7 +130,7 @@ impl ObserverMaster {
 
     // --- What observers send ---
 
-    pub fn packet(
+    pub(crate) fn packet(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -223,7 +223,7 @@ impl ObserverMaster {
 
     /// Forwards the transaction that was committed last; `designated` is the leader that a
     /// reconfiguration names.
-    pub fn forward_commit(&self, shared: &mut Shared, zxid: Zxid, designated: Option<Sid>) {
+    pub(crate) fn forward_commit(&self, shared: &mut Shared, zxid: Zxid, designated: Option<Sid>) {
         if self.observers.is_empty() {
             return;
         }
@@ -245,7 +245,7 @@ impl ObserverMaster {
     }
 
     /// Passes a grant on to an observer.
-    pub fn forward_to_observer(&self, shared: &mut Shared, to: Sid, packet: Packet) {
+    pub(crate) fn forward_to_observer(&self, shared: &mut Shared, to: Sid, packet: Packet) {
         if let Some(observer) = self
             .observers
             .iter()
@@ -256,17 +256,17 @@ impl ObserverMaster {
     }
 
     /// Records that a client of this server has asked for a sync.
-    pub fn record_local_sync(&mut self) {
+    pub(crate) fn record_local_sync(&mut self) {
         self.syncs.push_back(Origin::Own);
     }
 
     /// Records that this server has asked whether a session is valid.
-    pub fn record_local_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
+    pub(crate) fn record_local_revalidation(&mut self, session: SessionId, timeout_ms: i32) {
         self.revalidations.push_back(Revalidation { session, timeout_ms, origin: Origin::Own });
     }
 
     /// Passes the leader's SYNC on to the origin of the oldest pending one.
-    pub fn forward_sync_reply(&mut self, shared: &mut Shared) {
+    pub(crate) fn forward_sync_reply(&mut self, shared: &mut Shared) {
         match self.syncs.pop_front().unwrap_or(Origin::Own) {
             Origin::Own => shared.outputs.push_back(Output::Client(ClientEvent::Synced)),
             Origin::Observer(link) if self.observers.find(link).is_some() => {
@@ -277,7 +277,7 @@ impl ObserverMaster {
     }
 
     /// Passes the leader's answer on a session to the origin of the question.
-    pub fn forward_revalidation_reply(
+    pub(crate) fn forward_revalidation_reply(
         &mut self,
         shared: &mut Shared,
         session: SessionId,

@@ -49,7 +49,7 @@ impl SyncFailures {
 pub(crate) struct FailingLearners(BTreeMap<Sid, SyncFailures>);
 
 impl FailingLearners {
-    pub fn record_failure(&mut self, now_ms: u64, sid: Sid, is_3_4: bool) {
+    pub(crate) fn record_failure(&mut self, now_ms: u64, sid: Sid, is_3_4: bool) {
         let has_room = self.0.len() < MAX_LEARNERS || self.0.contains_key(&sid);
         if has_room {
             let failures = self.0.entry(sid).or_default();
@@ -59,20 +59,20 @@ impl FailingLearners {
     }
 
     /// Records a new election connection. A learner keeps that open while its catch-ups fail.
-    pub fn record_reconnect(&mut self, sid: Sid) {
+    pub(crate) fn record_reconnect(&mut self, sid: Sid) {
         self.0.entry(sid).and_modify(|failures| failures.has_reconnected = true);
     }
 
-    pub fn record_success(&mut self, sid: Sid) {
+    pub(crate) fn record_success(&mut self, sid: Sid) {
         self.0.remove(&sid);
     }
 
     /// Returns the failures of a learner, if they are persistent.
-    pub fn persistent_failures(&self, sid: Sid) -> Option<&SyncFailures> {
+    pub(crate) fn persistent_failures(&self, sid: Sid) -> Option<&SyncFailures> {
         self.0.get(&sid).filter(|it| it.count >= FAILURE_THRESHOLD)
     }
 
-    pub fn all(&self) -> &BTreeMap<Sid, SyncFailures> {
+    pub(crate) fn all(&self) -> &BTreeMap<Sid, SyncFailures> {
         &self.0
     }
 }

@@ -26,7 +26,7 @@ pub(crate) enum Probe {
 }
 
 impl Probe {
-    pub fn from_packet(packet: &Packet) -> Option<Self> {
+    pub(super) fn from_packet(packet: &Packet) -> Option<Self> {
         match packet.data.as_deref()? {
             [1, sid @ ..] => Some(Self::Port(Sid(i64::from_be_bytes(*sid.first_chunk()?)))),
             [2, ..] => Some(Self::Unchecked),
@@ -35,7 +35,7 @@ impl Probe {
         }
     }
 
-    pub fn to_packet(self) -> Packet {
+    pub(super) fn to_packet(self) -> Packet {
         let data = match self {
             Self::Port(sid) => [&[1][..], &sid.0.to_be_bytes()].concat(),
             Self::Unchecked => vec![2],
@@ -55,18 +55,18 @@ pub(crate) struct Prober {
 }
 
 impl Prober {
-    pub fn is_listening(&self) -> bool {
+    pub(super) fn is_listening(&self) -> bool {
         self.accepted.is_some()
     }
 
-    pub fn listen(&mut self, shared: &mut Shared) {
+    pub(super) fn listen(&mut self, shared: &mut Shared) {
         if !self.is_listening() {
             self.accepted = Some(BTreeSet::new());
             step(shared, PeerStep::Listen { on: true, port: LearnerPort::Quorum });
         }
     }
 
-    pub fn dial(&mut self, shared: &mut Shared, candidate: Sid) {
+    pub(super) fn dial(&mut self, shared: &mut Shared, candidate: Sid) {
         if shared.quorum.is_voter(candidate) && !self.dials.values().any(|sid| *sid == candidate) {
             let link = shared.new_link();
             self.dials.insert(link, candidate);
@@ -76,13 +76,13 @@ impl Prober {
 
     /// Returns whether an input is for [`Self::take`].
     #[inline]
-    pub fn owns(&self, input: &Input) -> bool {
+    pub(super) fn owns(&self, input: &Input) -> bool {
         let (Input::LinkUp { link } | Input::LinkDown { link }) = input else { return false };
         self.dials.contains_key(link) || (self.is_listening() && link.0 & LinkId::OUTGOING_BIT == 0)
     }
 
     /// Handles the beginning or end of a connection. Returns the candidate that was reached.
-    pub fn take(&mut self, shared: &mut Shared, input: &Input) -> Option<Sid> {
+    pub(super) fn take(&mut self, shared: &mut Shared, input: &Input) -> Option<Sid> {
         match (input, &mut self.accepted) {
             (Input::LinkUp { link }, _) if self.dials.contains_key(link) => {
                 step(shared, PeerStep::Close { link: *link });
@@ -101,7 +101,7 @@ impl Prober {
     }
 
     /// Closes all connections and the port.
-    pub fn close(&mut self, shared: &mut Shared) {
+    pub(super) fn close(&mut self, shared: &mut Shared) {
         let Self { dials, accepted } = std::mem::take(self);
         if accepted.is_some() {
             step(shared, PeerStep::Listen { on: false, port: LearnerPort::Quorum });

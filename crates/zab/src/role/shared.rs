@@ -93,7 +93,7 @@ pub(crate) struct Diagnostics {
 }
 
 impl Shared {
-    pub fn new(
+    pub(crate) fn new(
         options: PeerOptions,
         config: Config,
         history: History,
@@ -130,68 +130,68 @@ impl Shared {
         }
     }
 
-    pub fn me(&self) -> Sid {
+    pub(crate) fn me(&self) -> Sid {
         self.options.me
     }
 
     /// Logs what keeps this server from serving, and remembers it for [`crate::Peer::waiting`].
-    pub fn report_obstacle(&mut self, obstacle: Obstacle) {
+    pub(crate) fn report_obstacle(&mut self, obstacle: Obstacle) {
         warn!("{obstacle}");
         self.diagnostics.obstacle = Some(obstacle);
     }
 
-    pub fn ticks_ms(&self, ticks: u32) -> u64 {
+    pub(crate) fn ticks_ms(&self, ticks: u32) -> u64 {
         u64::from(ticks) * self.options.tick_ms
     }
 
     /// Whether this member takes part in leases. Observers without an id cannot be told apart by
     /// their heartbeats.
-    pub fn supports_leases(&self) -> bool {
+    pub(crate) fn supports_leases(&self) -> bool {
         self.options.silence_ms > 0 && self.me() != ANONYMOUS_SID
     }
 
     /// Returns the silence after which another server is suspected. A round trip is added, since
     /// TCP needs that much longer to repeat a lost heartbeat.
-    pub fn heartbeat_timeout_ms(&self) -> u64 {
+    pub(crate) fn heartbeat_timeout_ms(&self) -> u64 {
         let configured_ms = self.options.silence_ms;
         let round_trip_ms = self.leases.lock().round_trip_ms().min(configured_ms);
         (configured_ms + round_trip_ms).min(self.options.sync_limit_ms())
     }
 
     /// Returns how long a quorum connection may make no progress before it counts as stalled.
-    pub fn stalled_link_ms(&self) -> u64 {
+    pub(crate) fn stalled_link_ms(&self) -> u64 {
         self.ticks_ms(stalled_link_ticks(self.options.sync_limit))
     }
 
     /// Returns the network time of a connection to the most distant voter, with TLS and SASL.
     /// Timeouts that include such a connection add this, which is negligible on a LAN.
-    pub fn handshake_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn handshake_ms(&self, now_ms: u64) -> u64 {
         HANDSHAKE_ROUND_TRIPS * self.leases.lock().probes.max_round_trip_ms(now_ms)
     }
 
     /// Passes the current quorum rules to the lease state.
-    pub fn update_lease_quorums(&self) {
+    pub(crate) fn update_lease_quorums(&self) {
         let proposed = self.proposed.iter().map(|(_, quorum)| quorum);
         self.leases
             .lock()
             .set_quorums([&self.quorum].into_iter().chain(proposed).cloned().collect());
     }
 
-    pub fn send(&mut self, link: LinkId, packet: Packet) {
+    pub(crate) fn send(&mut self, link: LinkId, packet: Packet) {
         self.outputs.push_back(Output::Peer(PeerStep::Send { link, packet }));
     }
 
-    pub fn send_without_data(&mut self, link: LinkId, kind: PacketKind, zxid: Zxid) {
+    pub(crate) fn send_without_data(&mut self, link: LinkId, kind: PacketKind, zxid: Zxid) {
         self.send(link, Packet::new(kind, zxid));
     }
 
-    pub fn append(&mut self, zxid: Zxid, payload: Bytes) {
+    pub(crate) fn append(&mut self, zxid: Zxid, payload: Bytes) {
         debug_assert!(self.history.is_next(zxid), "zxids-are-consecutive: {zxid}");
         self.announce(epoch_of(zxid));
         self.history.append(zxid, payload, &mut self.outputs);
     }
 
-    pub fn truncate(&mut self, to: Milestone) {
+    pub(crate) fn truncate(&mut self, to: Milestone) {
         // The disk refuses the truncation if its log does not reach back so far. The files then
         // stay as they are, and memory has to return to them (`Shared::handle_truncate_refused`).
         self.before_truncation.get_or_insert_with(|| (self.last_step, self.history.clone()));
@@ -199,19 +199,19 @@ impl Shared {
     }
 
     /// Installs a snapshot, which replaces the history with [`Shared::commit_epoch`].
-    pub fn install(&mut self, zxid: Zxid, epoch_starts: EpochStarts) {
+    pub(crate) fn install(&mut self, zxid: Zxid, epoch_starts: EpochStarts) {
         self.replaced.get_or_insert_with(|| self.history.end());
         self.history.install(zxid, epoch_starts, &mut self.outputs);
     }
 
     /// Whether a snapshot is about to replace the history.
-    pub fn is_replacing(&self) -> bool {
+    pub(crate) fn is_replacing(&self) -> bool {
         self.replaced.is_some()
     }
 
     /// Drops an installed snapshot at the end of a role. Without [`Shared::commit_epoch`] the old
     /// history counts, as after a restart.
-    pub fn abandon_snapshot(&mut self) {
+    pub(crate) fn abandon_snapshot(&mut self) {
         if let Some(end) = self.replaced.take() {
             self.history.reset(&end);
             self.outputs.push_back(Output::Disk(DiskStep::AbandonSnapshot));
@@ -232,19 +232,19 @@ impl Shared {
         }
     }
 
-    pub fn commit_through(&mut self, through: Zxid) {
+    pub(crate) fn commit_through(&mut self, through: Zxid) {
         self.history.commit_through(through, &mut self.outputs);
     }
 
     /// Emits a disk barrier. Returns its number, which [`crate::Input::Done`] will echo.
-    pub fn barrier(&mut self) -> u64 {
+    pub(crate) fn barrier(&mut self) -> u64 {
         self.last_step += 1;
         self.outputs.push_back(Output::Disk(DiskStep::Barrier(self.last_step)));
         self.last_step
     }
 
     /// Writes `acceptedEpoch`. Returns the barrier after which it is durable.
-    pub fn accept_epoch(&mut self, epoch: i64) -> u64 {
+    pub(crate) fn accept_epoch(&mut self, epoch: i64) -> u64 {
         self.outputs.push_back(Output::Disk(DiskStep::SaveAccepted(epoch)));
         let step = self.barrier();
         self.epochs.begin_accept(step, epoch);
@@ -252,7 +252,7 @@ impl Shared {
     }
 
     /// Writes `currentEpoch`. Returns the barrier after which it is durable.
-    pub fn commit_epoch(&mut self, epoch: i64) -> u64 {
+    pub(crate) fn commit_epoch(&mut self, epoch: i64) -> u64 {
         // The disk carries this out after all earlier appends. In the other order, a crash could
         // leave the new epoch with an old history, which would win an election against members that
         // have more (`vote-epoch-is-proven`).
@@ -264,19 +264,19 @@ impl Shared {
     }
 
     /// Records that everything before a barrier is durable.
-    pub fn handle_barrier_done(&mut self, step: u64) {
+    pub(crate) fn handle_barrier_done(&mut self, step: u64) {
         self.before_truncation.take_if(|(before, _)| step > *before);
         self.epochs.handle_barrier_done(step);
     }
 
     /// The last proposed configuration, or the committed one if none is later.
-    pub fn last_seen(&self) -> &Config {
+    pub(crate) fn last_seen(&self) -> &Config {
         self.proposed.as_ref().map_or(&self.config, |(config, _)| config)
     }
 
     /// Returns whether the servers `in_favour` are a quorum, by the committed configuration and by
     /// a proposed one.
-    pub fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
+    pub(crate) fn is_quorum(&self, in_favour: impl Fn(Sid) -> bool) -> bool {
         self.quorum.is_reached(&in_favour)
             && self.proposed.as_ref().is_none_or(|(_, quorum)| quorum.is_reached(&in_favour))
             && self
@@ -285,7 +285,7 @@ impl Shared {
     }
 
     /// Returns the additional rule for the quorums of a new server (`no-second-ensemble`).
-    pub fn bootstrap_rule(&self) -> Option<BootstrapRule> {
+    pub(crate) fn bootstrap_rule(&self) -> Option<BootstrapRule> {
         // A server counts as a member from its first epoch on, even if that epoch's leader was
         // never established. The version or a transaction proves that one was.
         let is_founded = || {
@@ -311,7 +311,7 @@ impl Shared {
     }
 
     /// Records a proposed configuration. From now on its quorums are needed, too.
-    pub fn record_proposed_config(&mut self, config: Config) {
+    pub(crate) fn record_proposed_config(&mut self, config: Config) {
         if !self.options.reconfig_enabled || config.version <= self.last_seen().version {
             return;
         }
@@ -324,7 +324,7 @@ impl Shared {
 
     /// Adopts the last proposed configuration of a leader. A later one that only this server has
     /// seen was never committed, and is no longer in the history.
-    pub fn adopt_proposed_config(&mut self, config: Config) {
+    pub(crate) fn adopt_proposed_config(&mut self, config: Config) {
         if !self.options.reconfig_enabled || config.version == self.last_seen().version {
             return;
         }
@@ -340,7 +340,7 @@ impl Shared {
     }
 
     /// Activates a committed configuration. Returns whether the ensemble has changed.
-    pub fn activate(&mut self, config: Config) -> bool {
+    pub(crate) fn activate(&mut self, config: Config) -> bool {
         if !self.options.reconfig_enabled || config.version <= self.config.version {
             return false;
         }
@@ -367,14 +367,14 @@ impl Shared {
 
     /// Whether this server is an observer, by the configuration or, if that does not name it, by
     /// its options.
-    pub fn is_observer(&self) -> bool {
+    pub(crate) fn is_observer(&self) -> bool {
         let member = self.config.members.get(&self.me());
         member.map_or(self.options.is_observer, |member| member.role == MemberRole::Observer)
     }
 
     /// Returns the configuration that a transaction proposes, if it is a reconfiguration. The type
     /// in the header tells that without decoding the others.
-    pub fn decode_reconfig(&self, payload: &[u8]) -> Option<Config> {
+    pub(crate) fn decode_reconfig(&self, payload: &[u8]) -> Option<Config> {
         const TYPE: std::ops::Range<usize> = txn::HEADER_LENGTH - 4..txn::HEADER_LENGTH;
         if !self.options.reconfig_enabled
             || payload.get(TYPE) != Some(&OpCode::RECONFIG.0.to_be_bytes())
@@ -395,7 +395,7 @@ impl Shared {
 
     /// Restores the history after a refused truncation. The disk has skipped all steps since. The
     /// uncommitted tail returns, too: it may still be committed, and the tree does not have it.
-    pub fn handle_truncate_refused(&mut self) {
+    pub(crate) fn handle_truncate_refused(&mut self) {
         self.replaced = None;
         if let Some((_, history)) = self.before_truncation.take() {
             self.history = history;
@@ -407,7 +407,7 @@ impl Shared {
 
     /// Draws a random number below `bound`, or 0 for 0. Seeded, so that runs can be repeated: a
     /// linear congruential generator with the constants of Knuth's MMIX.
-    pub fn random_below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn random_below(&mut self, bound: u64) -> u64 {
         let seed = &mut self.options.seed;
         *seed =
             seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -416,7 +416,7 @@ impl Shared {
 
     /// Returns whether the promise of this server counts, or its own vote if it leads.
     /// `was_other_member`: the leader, or a follower of this leader, has been part of an ensemble.
-    pub fn counts_towards_quorum(&self, was_other_member: bool) -> bool {
+    pub(crate) fn counts_towards_quorum(&self, was_other_member: bool) -> bool {
         match self.standing {
             Standing::Whole => true,
             Standing::Gap if mutant!(GapVotes) => true,
@@ -439,17 +439,17 @@ impl Shared {
 
     /// Whether this server has been part of an ensemble: it has led, or has caught up with a
     /// leader.
-    pub fn was_member(&self) -> bool {
+    pub(crate) fn was_member(&self) -> bool {
         self.standing == Standing::Whole && self.epochs.current() > 0
     }
 
     /// Whether this server was restored, and has not been part of an ensemble since.
-    pub fn is_restored(&self) -> bool {
+    pub(crate) fn is_restored(&self) -> bool {
         self.standing == Standing::New && self.history.epoch_starts().is_freshly_restored()
     }
 
     /// Returns what this server tells a leader about its history.
-    pub fn history_summary(&self) -> HistorySummary {
+    pub(crate) fn history_summary(&self) -> HistorySummary {
         let last = self.history.end().at;
         let last_committed = self.history.last_committed_on_disk();
         let begin = identifying_epoch_start(self.history.epoch_starts(), last.zxid, last_committed);
@@ -464,7 +464,11 @@ impl Shared {
 
     /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its
     /// past.
-    pub fn leader_info(&self, summary: Option<&HistorySummary>, is_established: bool) -> Bytes {
+    pub(crate) fn leader_info(
+        &self,
+        summary: Option<&HistorySummary>,
+        is_established: bool,
+    ) -> Bytes {
         const VERSION: [u8; 4] = PROTOCOL_VERSION.to_be_bytes();
         let Some(summary) = summary else { return Bytes::from_static(&VERSION) };
 
@@ -486,7 +490,7 @@ impl Shared {
     }
 
     /// Returns the id of a new outgoing link.
-    pub fn new_link(&mut self) -> LinkId {
+    pub(crate) fn new_link(&mut self) -> LinkId {
         self.last_link += 1;
         LinkId(self.last_link)
     }

@@ -9,14 +9,14 @@ use oxkeeper_zab::{
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub const TICK_MS: u64 = 1000;
-pub const SYNC_LIMIT: u32 = 20;
-pub const INTERVAL_MS: u64 = 10;
+pub(crate) const TICK_MS: u64 = 1000;
+pub(crate) const SYNC_LIMIT: u32 = 20;
+pub(crate) const INTERVAL_MS: u64 = 10;
 
 /// One end of a link.
 type End = (usize, LinkId);
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub peers: Vec<Peer>,
     pub now_ms: u64,
     pub listens: [bool; 3],
@@ -61,7 +61,7 @@ enum Message {
     Heartbeat(usize, LeaseMessage),
 }
 
-pub fn three_voters() -> Config {
+pub(crate) fn three_voters() -> Config {
     Config::majority(
         (1..=3).map(|sid| (Sid(sid), Member::participant("localhost", 2888, 3888))).collect(),
     )
@@ -69,11 +69,11 @@ pub fn three_voters() -> Config {
 
 impl Cluster {
     /// Returns an ensemble in which member 2 leads.
-    pub fn new(java: Option<usize>) -> Self {
+    pub(crate) fn new(java: Option<usize>) -> Self {
         Self::with_config(&three_voters(), java)
     }
 
-    pub fn with_config(config: &Config, java: Option<usize>) -> Self {
+    pub(crate) fn with_config(config: &Config, java: Option<usize>) -> Self {
         let peer = |sid| {
             let options = PeerOptions {
                 tick_ms: TICK_MS,
@@ -91,7 +91,7 @@ impl Cluster {
     }
 
     /// Returns three peers that have not exchanged a message yet.
-    pub fn from_peers(peers: Vec<Peer>) -> Self {
+    pub(crate) fn from_peers(peers: Vec<Peer>) -> Self {
         Self {
             peers,
             now_ms: 0,
@@ -118,7 +118,7 @@ impl Cluster {
         }
     }
 
-    pub fn roles(&self) -> Vec<Role> {
+    pub(crate) fn roles(&self) -> Vec<Role> {
         self.peers
             .iter()
             .map(|peer| if peer.is_serving() { peer.role() } else { Role::Looking })
@@ -126,11 +126,11 @@ impl Cluster {
     }
 
     /// How often each member has found a leader for this reason.
-    pub fn leaders_found_by_cause(&self, cause: ElectionCause) -> Vec<u64> {
+    pub(crate) fn leaders_found_by_cause(&self, cause: ElectionCause) -> Vec<u64> {
         self.peers.iter().map(|peer| peer.counts().leaders_found_by_cause[cause as usize]).collect()
     }
 
-    pub fn run(&mut self, ms: u64) {
+    pub(crate) fn run(&mut self, ms: u64) {
         let end_ms = self.now_ms + ms;
         while self.now_ms < end_ms {
             self.now_ms += INTERVAL_MS;
@@ -295,14 +295,14 @@ impl Cluster {
     }
 
     /// Tells a member that a part of a packet has arrived on each of its links.
-    pub fn receive_partial_packet(&mut self, at: usize) {
+    pub(crate) fn receive_partial_packet(&mut self, at: usize) {
         for (_, link) in self.links.keys().filter(|(end, _)| *end == at) {
             self.inputs[at].push_back(Input::Progress { link: *link });
         }
     }
 
     /// Resets the quorum connections of one member.
-    pub fn reset_links_of(&mut self, at: usize) {
+    pub(crate) fn reset_links_of(&mut self, at: usize) {
         self.links.retain(|&(end, link), (other, _)| {
             let is_reset = end == at || *other == at;
             self.inputs[end].extend(is_reset.then_some(Input::LinkDown { link }));
@@ -310,20 +310,20 @@ impl Cluster {
         });
     }
 
-    pub fn reset_links(&mut self) {
+    pub(crate) fn reset_links(&mut self) {
         for (at, link) in std::mem::take(&mut self.links).into_keys() {
             self.inputs[at].push_back(Input::LinkDown { link });
         }
     }
 
     /// Gives a member the vote of another one for itself, in a later round.
-    pub fn vote_again(&mut self, from: usize, to: usize) {
+    pub(crate) fn vote_again(&mut self, from: usize, to: usize) {
         let (sid, config) = (Sid(from as i64 + 1), self.peers[from].config().to_text());
         let message = encode_notification(PeerState::Looking, sid, 0, 9, 1, &config);
         self.peers[to].handle(self.now_ms, Input::Notification { from: sid, message });
     }
 
-    pub fn propose(&mut self, at: usize) {
+    pub(crate) fn propose(&mut self, at: usize) {
         let zxid = self.peers[at].next_zxid();
         self.peers[at]
             .handle(self.now_ms, Input::Propose { zxid, payload: Bytes::from_static(&[0; 40]) });

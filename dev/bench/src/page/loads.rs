@@ -22,24 +22,28 @@ const SET: Requests = Requests::SetData;
 const PIPELINED: Pace = Pace::Closed { outstanding: 16 };
 const SYNCHRONOUS: Pace = Pace::Closed { outstanding: 1 };
 
-pub const READS: Load = small("Pipelined reads", GET, 16, PIPELINED);
-pub const WRITES: Load = small("Pipelined writes", SET, 16, PIPELINED);
-pub const SYNC_READS: Load = small("Synchronous reads", GET, 200, SYNCHRONOUS);
-pub const SYNC_WRITES: Load = small("Synchronous writes", SET, 200, SYNCHRONOUS);
-pub const ONE_CLIENT: Load = small("One client", SET, 1, SYNCHRONOUS);
-pub const PACED_READS: Load = small("5,000 reads/s", GET, 16, Pace::Open { per_second: 5000.0 });
-pub const PACED_WRITES: Load = small("1,000 writes/s", SET, 16, Pace::Open { per_second: 1000.0 });
-pub const TLS_READS: Load = Load { title: "Pipelined reads, TLS", ..READS };
-pub const TLS_WRITES: Load = Load { title: "Pipelined writes, TLS", ..WRITES };
-pub const FSYNC_WRITES: Load = Load { title: "Pipelined writes, 2 ms fsync", ..WRITES };
-pub const FSYNC_CLIENT: Load = Load { title: "One client, 2 ms fsync", ..ONE_CLIENT };
-pub const DISCOVERY: Load = Load { title: "Service discovery", work: Work::Shape("discovery") };
-pub const LOCK: Load = Load { title: "Contended lock", work: Work::Shape("lock") };
-pub const LARGE_READS: Load = Load { title: "500 kB reads", work: Work::Shape("get-500k") };
-pub const MEDIUM_WRITES: Load = Load { title: "50 kB writes", work: Work::Shape("set-50k") };
-pub const LARGE_WRITES: Load = Load { title: "500 kB writes", work: Work::Shape("set-500k") };
+pub(super) const READS: Load = small("Pipelined reads", GET, 16, PIPELINED);
+pub(super) const WRITES: Load = small("Pipelined writes", SET, 16, PIPELINED);
+pub(super) const SYNC_READS: Load = small("Synchronous reads", GET, 200, SYNCHRONOUS);
+pub(super) const SYNC_WRITES: Load = small("Synchronous writes", SET, 200, SYNCHRONOUS);
+pub(super) const ONE_CLIENT: Load = small("One client", SET, 1, SYNCHRONOUS);
+pub(super) const PACED_READS: Load =
+    small("5,000 reads/s", GET, 16, Pace::Open { per_second: 5000.0 });
+pub(super) const PACED_WRITES: Load =
+    small("1,000 writes/s", SET, 16, Pace::Open { per_second: 1000.0 });
+pub(super) const TLS_READS: Load = Load { title: "Pipelined reads, TLS", ..READS };
+pub(super) const TLS_WRITES: Load = Load { title: "Pipelined writes, TLS", ..WRITES };
+pub(super) const FSYNC_WRITES: Load = Load { title: "Pipelined writes, 2 ms fsync", ..WRITES };
+pub(super) const FSYNC_CLIENT: Load = Load { title: "One client, 2 ms fsync", ..ONE_CLIENT };
+pub(super) const DISCOVERY: Load =
+    Load { title: "Service discovery", work: Work::Shape("discovery") };
+pub(super) const LOCK: Load = Load { title: "Contended lock", work: Work::Shape("lock") };
+pub(super) const LARGE_READS: Load = Load { title: "500 kB reads", work: Work::Shape("get-500k") };
+pub(super) const MEDIUM_WRITES: Load = Load { title: "50 kB writes", work: Work::Shape("set-50k") };
+pub(super) const LARGE_WRITES: Load =
+    Load { title: "500 kB writes", work: Work::Shape("set-500k") };
 
-pub struct Load {
+pub(super) struct Load {
     pub title: &'static str,
     work: Work,
 }
@@ -55,7 +59,7 @@ const fn small(title: &'static str, requests: Requests, sessions: usize, pace: P
 }
 
 /// Running servers of one kind.
-pub struct Target {
+pub(super) struct Target {
     pub name: &'static str,
     pub deployment: Deployment,
     /// The clients' TLS settings.

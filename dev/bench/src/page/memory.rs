@@ -13,11 +13,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-pub const EMPTY: &str = "Empty server";
-pub const SMALL_ZNODES: &str = "1,000,000 znodes";
-pub const SERVING: &str = "400 MB of values";
-pub const REJOINING: &str = "400 MB, peak while rejoining";
-pub const REWRITTEN: &str = "400 MB, after rewriting";
+pub(super) const EMPTY: &str = "Empty server";
+pub(super) const SMALL_ZNODES: &str = "1,000,000 znodes";
+pub(super) const SERVING: &str = "400 MB of values";
+pub(super) const REJOINING: &str = "400 MB, peak while rejoining";
+pub(super) const REWRITTEN: &str = "400 MB, after rewriting";
 
 const VALUES: usize = 20_000;
 const VALUE_BYTES: usize = 20_000;

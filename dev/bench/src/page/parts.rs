@@ -38,15 +38,15 @@ pub(super) const PARTS: [Part; 6] = [
     Part { name: "failover", measure: failover, cutoff_seconds: 1020 },
 ];
 
-pub const IDLE: &str = "Idle ensemble";
-pub const RESTART: &str = "Restart after a crash, 600 MB of log";
-pub const RELOAD: &str = "Reload pause, 600 MB of log";
-pub const RECOVERY: &str = "Restore quorum, 300 MB behind";
-pub const CRASH: &str = "Leader crashes (SIGKILL)";
-pub const HANG: &str = "Leader hangs (SIGSTOP)";
+pub(super) const IDLE: &str = "Idle ensemble";
+pub(super) const RESTART: &str = "Restart after a crash, 600 MB of log";
+pub(super) const RELOAD: &str = "Reload pause, 600 MB of log";
+pub(super) const RECOVERY: &str = "Restore quorum, 300 MB behind";
+pub(super) const CRASH: &str = "Leader crashes (SIGKILL)";
+pub(super) const HANG: &str = "Leader hangs (SIGSTOP)";
 
 /// The settings of a run.
-pub struct Run<'a> {
+pub(super) struct Run<'a> {
     pub servers: Vec<(&'static str, ServerKind)>,
     pub echo: ServerKind,
     pub directory: &'a Path,
@@ -57,7 +57,7 @@ pub struct Run<'a> {
 }
 
 impl Run<'_> {
-    pub fn rounds(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn rounds(&self) -> impl Iterator<Item = usize> {
         (0..ROUNDS).take_while(|round| *round == 0 || Instant::now() < self.repeat_until)
     }
 }

@@ -12,7 +12,7 @@ use crate::report::{Samples, distinct, median, number, table, with_range};
 type Section = (&'static str, String);
 
 /// Returns the path of each page below the workspace, and its sections.
-pub fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
+pub(super) fn pages(samples: &Samples) -> [(&'static str, Vec<Section>); 2] {
     [("README.md", readme(samples)), ("docs/performance.md", performance(samples))]
 }
 

@@ -17,13 +17,13 @@ use crate::report::grouped;
 use std::io;
 
 /// Returns a UUID as text, always the same for a number.
-pub fn uuid(number: usize) -> String {
+pub(super) fn uuid(number: usize) -> String {
     let hex = format!("{:032x}", fastrand::Rng::with_seed(number as u64).u128(..));
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
 /// Solr: the state of a collection changes, and all who watch it read it again.
-pub fn herd(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn herd(runner: &mut Runner<'_>) -> io::Result<()> {
     const STATE_BYTES: usize = 500_000;
     let (sessions, path) = (runner.size(5000), format!("{}/state.json", runner.root));
     let mut clients = runner.connect_to_all(sessions)?;
@@ -45,7 +45,7 @@ pub fn herd(runner: &mut Runner<'_>) -> io::Result<()> {
 }
 
 /// Curator's `InterProcessMutex`. Whoever releases the lock asks for it again at once.
-pub fn lock(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn lock(runner: &mut Runner<'_>) -> io::Result<()> {
     const HOST: &[u8] = b"10.20.30.40";
     let (contenders, root) = (runner.size(1000), runner.root.clone());
     let mut clients = runner.connect_to_all(contenders)?;
@@ -75,7 +75,7 @@ pub fn lock(runner: &mut Runner<'_>) -> io::Result<()> {
 
 /// Curator's `DistributedQueue`. Producers do not wait for their replies. The consumer watches the
 /// queue, so each entry that it takes makes it list all others again.
-pub fn queue(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn queue(runner: &mut Runner<'_>) -> io::Result<()> {
     const PRODUCERS: usize = 4;
     const ENTRY_BYTES: usize = 100;
     let (entries, root) = (runner.size(100_000) / PRODUCERS * PRODUCERS, runner.root.clone());
@@ -205,7 +205,7 @@ impl Table {
 }
 
 /// ClickHouse: inserts into replicated tables. The tables of a server share its session.
-pub fn clickhouse(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn clickhouse(runner: &mut Runner<'_>) -> io::Result<()> {
     const SESSIONS: usize = 16;
     const TABLES: usize = 32;
     let kept = runner.size(300);
@@ -245,7 +245,7 @@ pub fn clickhouse(runner: &mut Runner<'_>) -> io::Result<()> {
 
 /// Helix: the controller sends each participant a message. The participant changes one of its
 /// current states, all of which the controller watches, and deletes the message.
-pub fn helix(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn helix(runner: &mut Runner<'_>) -> io::Result<()> {
     const RESOURCES: usize = 50;
     const RECORD_BYTES: usize = 1000;
     let (participants, root) = (runner.size(200), runner.root.clone());
@@ -295,7 +295,7 @@ pub fn helix(runner: &mut Runner<'_>) -> io::Result<()> {
 
 /// Dubbo: one instance after the other withdraws its services and offers them again. Each time,
 /// the consumers of these services list their providers, whose names are whole URLs.
-pub fn dubbo(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn dubbo(runner: &mut Runner<'_>) -> io::Result<()> {
     /// Services of an application. Its instances consume those of the next application.
     const SERVICES: usize = 20;
     const APPLICATIONS: usize = 10;

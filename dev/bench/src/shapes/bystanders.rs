@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Every second one writes, and the others read.
-pub const BYSTANDERS: usize = 4;
+pub(super) const BYSTANDERS: usize = 4;
 /// Their znode.
-pub const PATH: &str = "/bystander";
+pub(super) const PATH: &str = "/bystander";
 /// The shortest timeout that a server grants by default.
 const SESSION_TIMEOUT_MS: i32 = 4000;
 /// Each sends a request this often, whether or not it has a reply, so it is never silent.
@@ -21,14 +21,14 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// What the bystanders have noticed.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ClientImpact {
+pub(super) struct ClientImpact {
     pub longest_wait: Duration,
     /// Those who lost their connection or got an error. That includes all whose session expired.
     pub disconnected: usize,
 }
 
 /// Runs `work` beside bystanders, which are dealt out to the servers in turn.
-pub fn measure_impact<T>(
+pub(super) fn measure_impact<T>(
     servers: &[SocketAddr],
     work: impl FnOnce() -> T,
 ) -> io::Result<(T, ClientImpact)> {

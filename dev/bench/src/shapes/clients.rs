@@ -17,7 +17,7 @@ const BULK: usize = 1000;
 const POLL: Duration = Duration::from_millis(100);
 
 /// Sessions, numbered from 0 and dealt out to the servers in turn.
-pub struct Clients {
+pub(super) struct Clients {
     pool: Pool,
     servers: Vec<SocketAddr>,
     scripts: Vec<Script>,
@@ -49,7 +49,11 @@ impl Script {
 }
 
 impl Clients {
-    pub fn open(servers: &[SocketAddr], sessions: usize, deadline: Instant) -> io::Result<Self> {
+    pub(super) fn open(
+        servers: &[SocketAddr],
+        sessions: usize,
+        deadline: Instant,
+    ) -> io::Result<Self> {
         let endpoints: Vec<Endpoint> = servers.iter().map(|address| (*address).into()).collect();
         let opening = ConnectOptions {
             timeout_ms: SESSION_TIMEOUT_MS,
@@ -67,7 +71,7 @@ impl Clients {
     }
 
     /// Adds requests to the script of a session. The next wait sends them.
-    pub fn queue(&mut self, session: usize, requests: impl IntoIterator<Item = Request>) {
+    pub(super) fn queue(&mut self, session: usize, requests: impl IntoIterator<Item = Request>) {
         let unsent = &mut self.scripts[session].unsent;
         let before = unsent.len();
         unsent.extend(requests);
@@ -77,12 +81,12 @@ impl Clients {
 
     /// Plays the scripts, each session with one request at a time, as a blocking client does.
     /// Waits for all replies, and for exactly this number of watch events.
-    pub fn wait(&mut self, events: usize) -> io::Result<()> {
+    pub(super) fn wait(&mut self, events: usize) -> io::Result<()> {
         self.pipeline(1, events)
     }
 
     /// As [`Clients::wait`], with up to `outstanding` requests of each session at a time.
-    pub fn pipeline(&mut self, outstanding: usize, mut events: usize) -> io::Result<()> {
+    pub(super) fn pipeline(&mut self, outstanding: usize, mut events: usize) -> io::Result<()> {
         self.pool.ping_if_due()?;
         for session in self.busy.drain(..) {
             let connection = self.pool.connection(session);
@@ -117,7 +121,7 @@ impl Clients {
     }
 
     /// Sends writes in large multis, to prepare or remove a tree. They must cause no event.
-    pub fn write_in_batches(
+    pub(super) fn write_in_batches(
         &mut self,
         session: usize,
         writes: impl IntoIterator<Item = Request>,
@@ -130,7 +134,7 @@ impl Clients {
     }
 
     /// Waits until every server has applied all writes that have been answered.
-    pub fn sync(&mut self) -> io::Result<()> {
+    pub(super) fn sync(&mut self) -> io::Result<()> {
         if self.servers.len() > 1 {
             (0..self.servers.len()).for_each(|session| self.queue(session, [request::sync()]));
         }
@@ -138,14 +142,14 @@ impl Clients {
     }
 
     /// Asks the first server a four-letter command.
-    pub fn four_letter(&mut self, command: &str) -> io::Result<String> {
+    pub(super) fn four_letter(&mut self, command: &str) -> io::Result<String> {
         let response = four_letter_within(self.servers[0], command, self.time_left()?)?;
         self.answered += 1;
         Ok(response)
     }
 
     /// Closes all sessions at once, and waits until the servers have closed the connections.
-    pub fn close(&mut self) -> io::Result<()> {
+    pub(super) fn close(&mut self) -> io::Result<()> {
         self.pool.begin_close();
         while !self.pool.is_closed() {
             self.time_left()?;
@@ -156,7 +160,7 @@ impl Clients {
     }
 
     /// Returns the time until the deadline, or the error that it has passed.
-    pub fn time_left(&self) -> io::Result<Duration> {
+    pub(super) fn time_left(&self) -> io::Result<Duration> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(left) }
     }

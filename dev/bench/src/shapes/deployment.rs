@@ -22,7 +22,7 @@ enum Servers {
 }
 
 /// Running servers of one kind; killed when dropped.
-pub struct Deployment {
+pub(crate) struct Deployment {
     servers: Servers,
     pub kind: ServerKind,
     /// Shapes that have run here. Each has a subtree of its own.
@@ -32,7 +32,7 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    pub fn start(kind: &ServerKind, members: usize, parent: &Path) -> io::Result<Self> {
+    pub(crate) fn start(kind: &ServerKind, members: usize, parent: &Path) -> io::Result<Self> {
         let servers = match members {
             1 => Servers::Standalone(Server::start(kind, parent)?),
             _ => Servers::Ensemble(Ensemble::start(kind, parent, None, "")?),
@@ -40,7 +40,7 @@ impl Deployment {
         Self::new(servers, kind)
     }
 
-    pub fn from_ensemble(ensemble: Ensemble) -> io::Result<Self> {
+    pub(crate) fn from_ensemble(ensemble: Ensemble) -> io::Result<Self> {
         let kind = ensemble.kind.clone();
         Self::new(Servers::Ensemble(ensemble), &kind)
     }
@@ -53,7 +53,7 @@ impl Deployment {
     }
 
     /// Creates a znode below `/` that no shape has used, and returns its path.
-    pub fn new_root(&mut self) -> io::Result<String> {
+    pub(crate) fn new_root(&mut self) -> io::Result<String> {
         self.roots += 1;
         let root = format!("/{:03}", self.roots);
         self.create(&root).map(|()| root)
@@ -66,7 +66,7 @@ impl Deployment {
     }
 
     /// Returns the addresses for clients, the leader's first.
-    pub fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+    pub(crate) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         match &self.servers {
             Servers::Standalone(server) => Ok(vec![server.address]),
             Servers::Ensemble(ensemble) => {
@@ -78,7 +78,7 @@ impl Deployment {
     }
 
     /// Returns the number of elections so far, if this is an ensemble and soon has a leader.
-    pub fn epoch(&self) -> Option<u64> {
+    pub(crate) fn epoch(&self) -> Option<u64> {
         let Servers::Ensemble(ensemble) = &self.servers else { return None };
         let begin = Instant::now();
         while begin.elapsed() < COMMAND_TIMEOUT {
@@ -101,7 +101,7 @@ impl Deployment {
     ///
     /// Java's compiler threads are left out. On a small machine they go on for minutes and can use
     /// as much as all other threads, but a server that has run for days no longer needs them.
-    pub fn cpu(&self) -> Duration {
+    pub(crate) fn cpu(&self) -> Duration {
         let mut compilers = self.compilers.borrow_mut();
         if self.kind.is_java() {
             compilers.extend(self.pids().into_iter().flat_map(|pid| threads(pid, is_compiler)));
@@ -112,17 +112,17 @@ impl Deployment {
 
     /// CPU time of each running thread, except Java's compilers. It is exact enough for an idle
     /// server, but misses threads that have exited.
-    pub fn thread_cpu(&self) -> BTreeMap<PathBuf, Duration> {
+    pub(crate) fn thread_cpu(&self) -> BTreeMap<PathBuf, Duration> {
         self.pids().into_iter().flat_map(|pid| threads(pid, |name| !is_compiler(name))).collect()
     }
 
     /// Sum of the most resident memory that each server has had since [`Deployment::reset_peaks`].
-    pub fn peak_bytes(&self) -> u64 {
+    pub(crate) fn peak_bytes(&self) -> u64 {
         self.pids().into_iter().map(server::peak_bytes).sum()
     }
 
     /// Lets the peaks of memory and the longest holds begin again.
-    pub fn reset_peaks(&self) -> io::Result<()> {
+    pub(crate) fn reset_peaks(&self) -> io::Result<()> {
         for address in self.oxkeeper_addresses() {
             four_letter_within(address, "srst", COMMAND_TIMEOUT)?;
         }
@@ -131,7 +131,7 @@ impl Deployment {
 
     /// The longest hold of a reactor, the core or the tree on any server, in CPU time, and the
     /// line of the source that began it. Only Oxkeeper reports it.
-    pub fn longest_hold(&self) -> Option<(Duration, String)> {
+    pub(crate) fn longest_hold(&self) -> Option<(Duration, String)> {
         let holds = self.oxkeeper_addresses().into_iter().map(|address| {
             four_letter_within(address, "mntr", COMMAND_TIMEOUT)
                 .ok()

@@ -15,7 +15,7 @@ const WRITTEN_BYTES_PER_SECOND: f64 = 30e6;
 const LEAD_IN: Duration = Duration::from_millis(500);
 
 /// Service discovery: an instance leaves or joins, and every watcher lists the directory again.
-pub fn discovery(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn discovery(runner: &mut Runner<'_>) -> io::Result<()> {
     const WATCHERS: usize = 200;
     const INSTANCES: usize = 200;
     let root = runner.root.clone();
@@ -58,7 +58,7 @@ pub fn discovery(runner: &mut Runner<'_>) -> io::Result<()> {
     clients.close()
 }
 
-pub fn reads(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn reads(runner: &mut Runner<'_>) -> io::Result<()> {
     const READERS: usize = 48;
     const VALUE_BYTES: usize = 500_000;
     let path = format!("{}/value", runner.root);
@@ -75,7 +75,11 @@ pub fn reads(runner: &mut Runner<'_>) -> io::Result<()> {
     clients.close()
 }
 
-pub fn writes(runner: &mut Runner<'_>, key: &'static str, value_bytes: usize) -> io::Result<()> {
+pub(super) fn writes(
+    runner: &mut Runner<'_>,
+    key: &'static str,
+    value_bytes: usize,
+) -> io::Result<()> {
     let mut clients = runner.connect_to_all(WRITERS)?;
     let mut requests = Vec::new();
     for session in 0..WRITERS {

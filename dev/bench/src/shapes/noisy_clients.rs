@@ -22,7 +22,7 @@ fn ensure(is_right: bool, otherwise: &str) -> io::Result<()> {
 }
 
 /// Writes of the largest size.
-pub fn large_writes(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn large_writes(runner: &mut Runner<'_>) -> io::Result<()> {
     let (count, root) = (runner.size(100), runner.root.clone());
     let mut clients = runner.connect_to_leader(1)?;
     let title = format!("{count} writes of 1 MB at once");
@@ -56,7 +56,7 @@ fn close(
 }
 
 /// A session with nearly as many ephemerals as the transaction that closes it can name.
-pub fn large_session(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn large_session(runner: &mut Runner<'_>) -> io::Result<()> {
     let (count, root) = (runner.size(130_000), runner.root.clone());
     let path = |at: usize| format!("{root}/{at:06}");
     let mut clients = runner.connect_to_leader(1)?;
@@ -70,7 +70,7 @@ pub fn large_session(runner: &mut Runner<'_>) -> io::Result<()> {
 }
 
 /// Many sessions with many ephemerals.
-pub fn many_sessions(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn many_sessions(runner: &mut Runner<'_>) -> io::Result<()> {
     const EACH: usize = 1000;
     let (count, root) = (runner.size(1000), runner.root.clone());
     let mut clients = runner.connect_to_leader(count)?;
@@ -109,7 +109,7 @@ fn repeat_for(
 }
 
 /// Many watches, and the operator's tools beside them.
-pub fn many_watches(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn many_watches(runner: &mut Runner<'_>) -> io::Result<()> {
     /// Paths in 128 KB, which Java's client puts into one request.
     const PER_REQUEST: usize = 5000;
     let (count, root, sizing) = (runner.size(1_500_000), runner.root.clone(), runner.sizing);
@@ -160,7 +160,7 @@ pub fn many_watches(runner: &mut Runner<'_>) -> io::Result<()> {
 }
 
 /// A client with a recursive watch that takes no event.
-pub fn slow_watcher(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn slow_watcher(runner: &mut Runner<'_>) -> io::Result<()> {
     const PER_MULTI: usize = 100;
     let (multis, path) = (runner.size(9300), format!("{}/{}", runner.root, "n".repeat(395)));
     let mut clients = runner.connect_to_leader(1)?;
@@ -177,7 +177,7 @@ pub fn slow_watcher(runner: &mut Runner<'_>) -> io::Result<()> {
 }
 
 /// Reads that walk a subtree.
-pub fn subtree_reads(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn subtree_reads(runner: &mut Runner<'_>) -> io::Result<()> {
     let (znodes, reads, root) = (runner.size(100_000), runner.size(2000), runner.root.clone());
     let mut clients = runner.connect_to_leader(1)?;
     clients.write_in_batches(0, (0..znodes).map(|at| create_empty(&format!("{root}/n{at}"))))?;
@@ -191,7 +191,7 @@ pub fn subtree_reads(runner: &mut Runner<'_>) -> io::Result<()> {
 }
 
 /// A znode with very many children.
-pub fn many_children(runner: &mut Runner<'_>) -> io::Result<()> {
+pub(super) fn many_children(runner: &mut Runner<'_>) -> io::Result<()> {
     let (left, deleted, pairs) = (runner.size(500_000), runner.size(25_000), runner.size(100));
     let root = runner.root.clone();
     let path = |at: usize| format!("{root}/task-{at:010}");

@@ -10,11 +10,11 @@ const MULTI_HEADER_BYTES: usize = 9;
 /// Length, xid and operation of a request.
 const HEAD_BYTES: usize = 12;
 /// Digits that a server appends to the name of a sequential znode.
-pub const SEQUENCE_DIGITS: usize = 10;
+pub(super) const SEQUENCE_DIGITS: usize = 10;
 
 /// Kinds of znodes, with their flags.
 #[derive(Clone, Copy)]
-pub enum Mode {
+pub(super) enum Mode {
     Persistent = 0,
     Ephemeral = 1,
     Sequential = 2,
@@ -23,7 +23,7 @@ pub enum Mode {
 
 /// A request that must succeed.
 #[derive(Clone)]
-pub struct Request {
+pub(super) struct Request {
     pub frame: Vec<u8>,
     pub op: i32,
     /// Length of the reply behind its header.
@@ -47,16 +47,16 @@ impl Request {
 }
 
 /// Returns data of this length.
-pub fn data(bytes: usize) -> Vec<u8> {
+pub(super) fn data(bytes: usize) -> Vec<u8> {
     vec![b'x'; bytes]
 }
 
-pub fn create(path: &str, data: &[u8], mode: Mode) -> Request {
+pub(super) fn create(path: &str, data: &[u8], mode: Mode) -> Request {
     creation(op::CREATE, 0, path, data, mode)
 }
 
 /// The create whose reply has a Stat. Curator sends this one.
-pub fn create2(path: &str, data: &[u8], mode: Mode) -> Request {
+pub(super) fn create2(path: &str, data: &[u8], mode: Mode) -> Request {
     creation(op::CREATE2, STAT_BYTES, path, data, mode)
 }
 
@@ -69,62 +69,62 @@ fn creation(op: i32, stat_bytes: usize, path: &str, data: &[u8], mode: Mode) -> 
 }
 
 /// Creates a persistent znode without data.
-pub fn create_empty(path: &str) -> Request {
+pub(super) fn create_empty(path: &str) -> Request {
     create(path, b"", Mode::Persistent)
 }
 
-pub fn delete(path: &str) -> Request {
+pub(super) fn delete(path: &str) -> Request {
     delete_version(path, -1)
 }
 
-pub fn delete_version(path: &str, version: i32) -> Request {
+pub(super) fn delete_version(path: &str, version: i32) -> Request {
     Request::on(op::DELETE, path, 0, &version.to_be_bytes())
 }
 
 /// Checks, in a multi, that a znode exists.
-pub fn check(path: &str) -> Request {
+pub(super) fn check(path: &str) -> Request {
     Request::on(op::CHECK, path, 0, &(-1i32).to_be_bytes())
 }
 
-pub fn set(path: &str, data: &[u8]) -> Request {
+pub(super) fn set(path: &str, data: &[u8]) -> Request {
     Request::new(op::SET_DATA, STAT_BYTES, |writer| {
         writer.bytes(path.as_bytes()).bytes(data).int(-1);
     })
 }
 
-pub fn get(path: &str, data_bytes: usize, watch: bool) -> Request {
+pub(super) fn get(path: &str, data_bytes: usize, watch: bool) -> Request {
     Request::on(op::GET_DATA, path, 4 + data_bytes + STAT_BYTES, &[watch.into()])
 }
 
-pub fn exists(path: &str, watch: bool) -> Request {
+pub(super) fn exists(path: &str, watch: bool) -> Request {
     Request::on(op::EXISTS, path, STAT_BYTES, &[watch.into()])
 }
 
 /// getChildren2 of a znode with `names` children, whose names all have the same length.
-pub fn list(path: &str, names: usize, name_bytes: usize, watch: bool) -> Request {
+pub(super) fn list(path: &str, names: usize, name_bytes: usize, watch: bool) -> Request {
     Request::on(op::GET_CHILDREN2, path, 4 + names * (4 + name_bytes) + STAT_BYTES, &[watch.into()])
 }
 
-pub fn count_descendants(path: &str) -> Request {
+pub(super) fn count_descendants(path: &str) -> Request {
     Request::on(op::GET_ALL_CHILDREN_NUMBER, path, 4, &[])
 }
 
 /// getEphemerals of a session that has `paths` of them below the prefix, all of the same length.
-pub fn ephemerals(prefix: &str, paths: usize, path_bytes: usize) -> Request {
+pub(super) fn ephemerals(prefix: &str, paths: usize, path_bytes: usize) -> Request {
     Request::on(op::GET_EPHEMERALS, prefix, 4 + paths * (4 + path_bytes), &[])
 }
 
-pub fn sync() -> Request {
+pub(super) fn sync() -> Request {
     Request::on(op::SYNC, "/", 4 + 1, &[])
 }
 
 /// Adds a persistent, recursive watch.
-pub fn watch_recursively(path: &str) -> Request {
+pub(super) fn watch_recursively(path: &str) -> Request {
     Request::on(op::ADD_WATCH, path, 4, &1i32.to_be_bytes())
 }
 
 /// The setWatches of a client that has reconnected and waits for these znodes to be created.
-pub fn set_exist_watches(paths: &[String]) -> Request {
+pub(super) fn set_exist_watches(paths: &[String]) -> Request {
     Request::new(op::SET_WATCHES, 0, |writer| {
         writer.long(0).int(0).int(paths.len() as i32);
         for path in paths {
@@ -134,7 +134,7 @@ pub fn set_exist_watches(paths: &[String]) -> Request {
     })
 }
 
-pub fn multi(parts: impl IntoIterator<Item = Request>) -> Request {
+pub(super) fn multi(parts: impl IntoIterator<Item = Request>) -> Request {
     let mut reply_bytes = MULTI_HEADER_BYTES;
     let request = Request::new(op::MULTI, 0, |writer| {
         for part in parts {

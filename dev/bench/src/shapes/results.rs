@@ -10,7 +10,7 @@ const UNSLICED: [&str; 3] = ["large-writes", "multis", "close"];
 
 /// The results on one server, or on an ensemble.
 #[derive(Default)]
-pub struct Results {
+pub(super) struct Results {
     /// Each step with the name of its server.
     pub steps: Vec<(String, Step)>,
     /// Describes the timeouts and failures.
@@ -19,7 +19,7 @@ pub struct Results {
 
 impl Results {
     /// Returns the tables, and the verdicts on Oxkeeper.
-    pub fn render(&self) -> (String, String) {
+    pub(super) fn render(&self) -> (String, String) {
         let mut samples = Samples::default();
         let mut applications = Vec::new();
         let mut noisy_clients = Vec::new();
@@ -71,7 +71,7 @@ impl Results {
     }
 }
 
-pub fn sample(step: &Step) -> Sample {
+pub(super) fn sample(step: &Step) -> Sample {
     let millis = |time: Duration| time.as_secs_f64() * 1e3;
     let mut sample =
         vec![(Metric::ServerCpuUs, millis(step.cpu) * 1e3 / step.operations.max(1) as f64)];

@@ -18,7 +18,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How large and how long shapes are.
 #[derive(Clone, Copy)]
-pub struct Sizing<'a> {
+pub(super) struct Sizing<'a> {
     /// Factor for the numbers of clients, znodes and watches.
     pub scale: f64,
     /// Duration of a step that repeats its requests.
@@ -33,7 +33,7 @@ pub struct Sizing<'a> {
 
 /// The figures of one measured part of a shape, summed over all members.
 #[derive(Clone, Debug, Default)]
-pub struct Step {
+pub(super) struct Step {
     pub key: &'static str,
     pub title: String,
     /// Answered requests; a multi is one.
@@ -52,7 +52,7 @@ pub struct Step {
 }
 
 /// One run of one shape on one deployment.
-pub struct Runner<'a> {
+pub(super) struct Runner<'a> {
     deployment: &'a Deployment,
     pub sizing: Sizing<'a>,
     /// An empty znode that belongs to this run.
@@ -61,30 +61,30 @@ pub struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    pub fn new(deployment: &'a mut Deployment, sizing: Sizing<'a>) -> io::Result<Self> {
+    pub(super) fn new(deployment: &'a mut Deployment, sizing: Sizing<'a>) -> io::Result<Self> {
         Ok(Self { root: deployment.new_root()?, deployment, sizing, steps: Vec::new() })
     }
 
     /// Scales a number of clients, znodes or watches.
-    pub fn size(&self, full: usize) -> usize {
+    pub(super) fn size(&self, full: usize) -> usize {
         ((full as f64 * self.sizing.scale) as usize).max(4)
     }
 
-    pub fn is_echo(&self) -> bool {
+    pub(super) fn is_echo(&self) -> bool {
         self.deployment.kind.is_echo()
     }
 
-    pub fn leader(&self) -> io::Result<SocketAddr> {
+    pub(super) fn leader(&self) -> io::Result<SocketAddr> {
         Ok(self.deployment.addresses()?[0])
     }
 
     /// Opens sessions on all members, as the clients of a real program do.
-    pub fn connect_to_all(&self, sessions: usize) -> io::Result<Clients> {
+    pub(super) fn connect_to_all(&self, sessions: usize) -> io::Result<Clients> {
         Clients::open(&self.deployment.addresses()?, sessions, self.setup_deadline())
     }
 
     /// Opens sessions on the leader, where they can do the most harm.
-    pub fn connect_to_leader(&self, sessions: usize) -> io::Result<Clients> {
+    pub(super) fn connect_to_leader(&self, sessions: usize) -> io::Result<Clients> {
         Clients::open(&[self.leader()?], sessions, self.setup_deadline())
     }
 
@@ -94,7 +94,7 @@ impl<'a> Runner<'a> {
 
     /// Measures numbered rounds, one after the other, for the duration or until there have been
     /// `max_rounds`. Returns their number.
-    pub fn repeat(
+    pub(super) fn repeat(
         &mut self,
         name: (&'static str, String),
         clients: &mut Clients,
@@ -115,7 +115,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Measures a step, which has a key and a title, while nobody else uses the servers.
-    pub fn measure(
+    pub(super) fn measure(
         &mut self,
         name: (&'static str, String),
         clients: &mut Clients,
@@ -128,7 +128,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Measures a step beside bystanders.
-    pub fn measure_with_bystanders(
+    pub(super) fn measure_with_bystanders(
         &mut self,
         name: (&'static str, String),
         clients: &mut Clients,

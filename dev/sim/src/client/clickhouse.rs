@@ -9,7 +9,7 @@
 
 mod exchange;
 
-pub use exchange::{Exchange, Outcome, SubRequest, op};
+pub(crate) use exchange::{Exchange, Outcome, SubRequest, op};
 
 use crate::observations::{Answer, Observations, WatchKind};
 use crate::random::Random;
@@ -17,27 +17,27 @@ use oxkeeper_proto::{ErrorCode, Reader};
 use std::collections::BTreeMap;
 
 /// The root of the subtree that all clients of the dialect share.
-pub const ROOT: &str = "/house";
-pub const FLAGS_PATH: &str = "/keeper/feature_flags";
+pub(crate) const ROOT: &str = "/house";
+pub(crate) const FLAGS_PATH: &str = "/keeper/feature_flags";
 /// Flags 0 to 5.
-pub const ALL_FLAGS: u8 = 0xfc;
+pub(crate) const ALL_FLAGS: u8 = 0xfc;
 /// Those of them that need no leader: 0, 1 and 5.
-pub const READ_FLAGS: u8 = 0xc4;
+pub(crate) const READ_FLAGS: u8 = 0xc4;
 const EVENT_XID: i32 = -1;
 
 /// Returns whether the dialect is used in the run of a seed.
-pub fn is_enabled_in_run(seed: u64) -> bool {
+pub(crate) fn is_enabled_in_run(seed: u64) -> bool {
     Random::new(seed ^ 0x00c1_1c41).one_in(4)
 }
 
 /// Returns whether members may differ in the option, as in half of the runs with the dialect.
-pub fn is_mixed_run(seed: u64) -> bool {
+pub(crate) fn is_mixed_run(seed: u64) -> bool {
     is_enabled_in_run(seed) && !Random::new(seed ^ 0xd1ff).one_in(2)
 }
 
 /// Returns whether the dialect is switched on for one process of a member. In a mixed run, a third
 /// of the processes are without it.
-pub fn is_enabled_in_process(seed: u64, incarnation: u64) -> bool {
+pub(crate) fn is_enabled_in_process(seed: u64, incarnation: u64) -> bool {
     is_enabled_in_run(seed) && !(is_mixed_run(seed) && Random::new(!seed ^ incarnation).one_in(3))
 }
 
@@ -50,7 +50,7 @@ enum Flags {
 }
 
 /// The state of the dialect in one client.
-pub struct KeeperClient {
+pub(crate) struct KeeperClient {
     random: Random,
     flags: Flags,
     /// The requests of this connection that have no reply yet, by xid.
@@ -61,7 +61,7 @@ pub struct KeeperClient {
 
 impl KeeperClient {
     /// Returns the state for all clients but one in a run with the dialect.
-    pub fn draw(seed: u64, client: usize) -> Option<Self> {
+    pub(crate) fn draw(seed: u64, client: usize) -> Option<Self> {
         (is_enabled_in_run(seed) && client != 0).then(|| Self {
             random: Random::new(seed.rotate_left(17) ^ client as u64),
             flags: Flags::Unread,
@@ -71,7 +71,7 @@ impl KeeperClient {
     }
 
     /// Forgets the last connection.
-    pub fn begin_connection(&mut self, observations: &mut Observations) {
+    pub(crate) fn begin_connection(&mut self, observations: &mut Observations) {
         self.flags = Flags::Unread;
         self.pending.clear();
         self.watches.end_watches();
@@ -80,7 +80,7 @@ impl KeeperClient {
 
     /// Draws the next request, as its operation and its body. Returns `None` if it is to be one of
     /// ZooKeeper's.
-    pub fn request(&mut self, xid: i32, data: &[u8]) -> Option<(i32, Vec<u8>)> {
+    pub(crate) fn request(&mut self, xid: i32, data: &[u8]) -> Option<(i32, Vec<u8>)> {
         let (op, parts) = match self.flags {
             Flags::Unread => {
                 self.flags = Flags::Requested;
@@ -173,7 +173,7 @@ impl KeeperClient {
     ///
     /// # Panics
     /// When a reply has another layout than ClickHouse expects, or an event has no watch.
-    pub fn receive(&mut self, bytes: &[u8], observations: &mut Observations) {
+    pub(crate) fn receive(&mut self, bytes: &[u8], observations: &mut Observations) {
         // The connect response, which has another header, comes before the flags are asked for.
         if self.flags == Flags::Unread {
             return;

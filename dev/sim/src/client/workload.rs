@@ -5,7 +5,12 @@ use super::*;
 impl Client {
     /// Makes a request, which waits as a frame. `max_seen_zxid` is the highest zxid that any client
     /// has learned.
-    pub fn submit_random_request(&mut self, now_ms: u64, random: &mut Random, max_seen_zxid: i64) {
+    pub(crate) fn submit_random_request(
+        &mut self,
+        now_ms: u64,
+        random: &mut Random,
+        max_seen_zxid: i64,
+    ) {
         if self.is_read_only {
             return self.submit_to_read_only_server(now_ms, random);
         }
@@ -109,7 +114,7 @@ impl Client {
     }
 
     /// Makes a request on znodes of its own.
-    pub fn submit_write(&mut self, now_ms: u64, random: &mut Random) {
+    pub(crate) fn submit_write(&mut self, now_ms: u64, random: &mut Random) {
         if self.is_read_only {
             return;
         }
@@ -129,7 +134,7 @@ impl Client {
     }
 
     /// Makes one write with `bytes` bytes of data.
-    pub fn submit_large_write(&mut self, now_ms: u64, bytes: usize) {
+    pub(crate) fn submit_large_write(&mut self, now_ms: u64, bytes: usize) {
         self.number += 1;
         self.create(
             now_ms,
@@ -141,13 +146,13 @@ impl Client {
     }
 
     /// Starts another client program, which connects to this server.
-    pub fn restart_on_server(&mut self, now_ms: u64, server: usize) {
+    pub(crate) fn restart_on_server(&mut self, now_ms: u64, server: usize) {
         self.forced_server = Some(server);
         self.restart(now_ms);
     }
 
     /// Searches for its own sequential znode, as recipes for locks do.
-    pub fn list_own_children(&mut self, now_ms: u64) {
+    pub(crate) fn list_own_children(&mut self, now_ms: u64) {
         if self.is_read_only {
             return;
         }
@@ -171,13 +176,13 @@ impl Client {
     }
 
     /// Sends a sync, which waits as a frame.
-    pub fn submit_sync(&mut self, now_ms: u64, max_seen_zxid: i64) {
+    pub(crate) fn submit_sync(&mut self, now_ms: u64, max_seen_zxid: i64) {
         self.sync(now_ms, "/", max_seen_zxid);
         self.drain_after_request(now_ms);
     }
 
     /// Sends a reconfiguration, which waits as a frame.
-    pub fn reconfigure(
+    pub(crate) fn reconfigure(
         &mut self,
         now_ms: u64,
         joining: Option<&str>,

@@ -33,7 +33,7 @@ impl Socket {
         (self.host, self.front, self.slot)
     }
 
-    pub fn is_at(&self, place: (usize, usize, u32)) -> bool {
+    pub(super) fn is_at(&self, place: (usize, usize, u32)) -> bool {
         self.place() == place
     }
 }

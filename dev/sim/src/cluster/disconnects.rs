@@ -44,7 +44,7 @@ pub(super) struct DisconnectReason {
 }
 
 impl DisconnectReason {
-    pub fn note_request(&mut self, bytes: usize) {
+    pub(super) fn note_request(&mut self, bytes: usize) {
         self.has_large_request |= bytes > LARGE_BYTES;
     }
 }

@@ -16,12 +16,12 @@ pub(super) struct IdleFirewall {
 }
 
 impl IdleFirewall {
-    pub fn install(&mut self, now_ms: u64) {
+    pub(super) fn install(&mut self, now_ms: u64) {
         self.since_ms = Some(now_ms);
     }
 
     /// Returns when a message between two hosts passes.
-    pub fn pass(&mut self, now_ms: u64, from: usize, to: usize) -> u64 {
+    pub(super) fn pass(&mut self, now_ms: u64, from: usize, to: usize) -> u64 {
         let Some(since_ms) = self.since_ms else { return now_ms };
         let passed_ms = self.passed_ms.entry((from.min(to), from.max(to))).or_insert(since_ms);
         let is_forgotten = now_ms >= *passed_ms + IDLE_TIMEOUT_MS;

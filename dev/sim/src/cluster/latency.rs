@@ -19,7 +19,7 @@ pub(super) struct Latency {
 
 impl Latency {
     /// Draws what holds while faults occur: in one run of four, everything takes a little time.
-    pub fn draw(seed: u64) -> Self {
+    pub(super) fn draw(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x0f15_1c50);
         match random.one_in(4) {
             true => Self {
@@ -47,21 +47,21 @@ impl<T> Default for InTransit<T> {
 
 impl<T> InTransit<T> {
     /// Sends a message whose length does not matter.
-    pub fn send(&mut self, now_ms: u64, latency: Latency, message: T) {
+    pub(super) fn send(&mut self, now_ms: u64, latency: Latency, message: T) {
         self.queue.push_back((now_ms + latency.delay_ms, message));
     }
 
     /// When the next one arrives.
-    pub fn next_ms(&self) -> Option<u64> {
+    pub(super) fn next_ms(&self) -> Option<u64> {
         self.queue.front().map(|(at_ms, _)| *at_ms)
     }
 
-    pub fn has_arrived(&self, now_ms: u64) -> bool {
+    pub(super) fn has_arrived(&self, now_ms: u64) -> bool {
         self.next_ms().is_some_and(|at_ms| at_ms <= now_ms)
     }
 
     /// Takes the next one that has arrived.
-    pub fn take(&mut self, now_ms: u64) -> Option<T> {
+    pub(super) fn take(&mut self, now_ms: u64) -> Option<T> {
         self.has_arrived(now_ms)
             .then(|| self.queue.pop_front())
             .flatten()
@@ -69,23 +69,23 @@ impl<T> InTransit<T> {
     }
 
     /// Puts back what is left of a message.
-    pub fn put_back(&mut self, message: T) {
+    pub(super) fn put_back(&mut self, message: T) {
         self.queue.push_front((0, message));
     }
 
     /// Drops the oldest ones beyond a number.
-    pub fn limit(&mut self, max: usize) {
+    pub(super) fn limit(&mut self, max: usize) {
         self.queue.drain(..self.queue.len().saturating_sub(max));
     }
 
-    pub fn into_last(mut self) -> Option<T> {
+    pub(super) fn into_last(mut self) -> Option<T> {
         self.queue.pop_back().map(|(_, message)| message)
     }
 }
 
 impl InTransit<Vec<u8>> {
     /// Sends bytes behind those that wait.
-    pub fn send_bytes(&mut self, now_ms: u64, latency: Latency, bytes: Vec<u8>) {
+    pub(super) fn send_bytes(&mut self, now_ms: u64, latency: Latency, bytes: Vec<u8>) {
         if latency.bytes_per_ms == 0 {
             return self.send(now_ms, latency, bytes);
         }

@@ -8,7 +8,7 @@ use std::io;
 
 /// The state of a member's file repair.
 #[derive(Default)]
-pub struct Repairs {
+pub(crate) struct Repairs {
     pub holds_writes: bool,
     /// A repair has succeeded, so a restart must find everything. The simulator resets this.
     pub is_reported: bool,
@@ -16,7 +16,7 @@ pub struct Repairs {
 
 impl Member {
     /// Checks the files, and repairs them if necessary.
-    pub fn repair_files(&mut self) {
+    pub(crate) fn repair_files(&mut self) {
         let store = self.store.clone();
         let is_intact = || store.lock().expect("one thread").check().is_ok_and(|it| it.is_empty());
         if self.ledger.is_staging() || self.loading.is_some() {

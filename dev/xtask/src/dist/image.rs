@@ -48,7 +48,7 @@ const LAYER: &str = "layer.tar.gz";
 
 const REVISION: &str = "org.opencontainers.image.revision";
 
-pub fn plain(dist: &mut Dist) -> Result<(), String> {
+pub(super) fn plain(dist: &mut Dist) -> Result<(), String> {
     let program = default_program(dist)?;
     let files = files(dist, &program, "/nologin", &[])?;
     publish(dist, &files, VERSION)
@@ -56,7 +56,7 @@ pub fn plain(dist: &mut Dist) -> Result<(), String> {
 
 /// Builds the image with Debian's busybox and bash, for people who debug and for manifests that run
 /// scripts.
-pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
+pub(super) fn with_shell(dist: &mut Dist) -> Result<(), String> {
     if !dist.build.arch.is_native() {
         println!("skipped: the shell is this machine's, so build it on {}", dist.build.arch.0);
         return Ok(());
@@ -78,7 +78,7 @@ pub fn with_shell(dist: &mut Dist) -> Result<(), String> {
 ///
 /// It works with a read-only root, because the server keeps tickets and the replay cache in memory.
 /// The user mounts `krb5.conf` and the keytab.
-pub fn with_kerberos(dist: &mut Dist) -> Result<(), String> {
+pub(super) fn with_kerberos(dist: &mut Dist) -> Result<(), String> {
     let arch = dist.build.arch;
     if !arch.is_native() {
         println!("skipped: the libraries are this machine's, so build it on {}", arch.0);
@@ -297,7 +297,7 @@ fn archive(
 }
 
 /// Returns the SHA-256 of a file in hexadecimal.
-pub fn digest(file: &Path) -> Result<String, String> {
+pub(crate) fn digest(file: &Path) -> Result<String, String> {
     let line = text(Command::new("sha256sum").arg("--zero").arg(file))?;
     line.get(..64).map(str::to_owned).ok_or_else(|| "sha256sum printed nothing".to_owned())
 }

@@ -11,10 +11,10 @@ use crate::process::output;
 use crate::stage::{StagingDir, files_below, fill, names_in, path_error, read};
 
 /// The spec, in the repository and in the source tarball.
-pub const SPEC: &str = "packaging/rpm/oxkeeper.spec";
+pub(super) const SPEC: &str = "packaging/rpm/oxkeeper.spec";
 
 /// Writes the directory `debian`.
-pub fn write_debian(dist: &Dist, to: &StagingDir) -> Result<(), String> {
+pub(super) fn write_debian(dist: &Dist, to: &StagingDir) -> Result<(), String> {
     let (from, debian) = (dist.root.join("packaging/deb"), to.subdirectory("debian"));
     for name in files_below(&from, &["environment", "zkEnv.sh"])? {
         let text = fill(&read(&from.join(&name))?, &[("@ZOOKEEPER@", ZOOKEEPER_VERSION)]);
@@ -30,7 +30,7 @@ pub fn write_debian(dist: &Dist, to: &StagingDir) -> Result<(), String> {
 }
 
 /// Writes the spec, with this version and the licences of what is linked.
-pub fn write_spec(dist: &Dist, to: &StagingDir) -> Result<(), String> {
+pub(super) fn write_spec(dist: &Dist, to: &StagingDir) -> Result<(), String> {
     let licences = |package| {
         Notices::of(&dist.root, package, dist.build.arch).map(|notices| notices.expression())
     };
@@ -44,7 +44,7 @@ pub fn write_spec(dist: &Dist, to: &StagingDir) -> Result<(), String> {
     to.text(SPEC, &fill(&read(&dist.root.join(SPEC))?, &values))
 }
 
-pub fn deb(dist: &mut Dist) -> Result<(), String> {
+pub(super) fn deb(dist: &mut Dist) -> Result<(), String> {
     let (stage, mut command) = prepare(dist, "dpkg-buildpackage", ("dh", "debhelper"))?;
     let tree = stage.subdirectory(TREE);
     write_debian(dist, &tree)?;
@@ -65,7 +65,7 @@ pub fn deb(dist: &mut Dist) -> Result<(), String> {
     collect(dist, &stage, ".deb")
 }
 
-pub fn rpm(dist: &mut Dist) -> Result<(), String> {
+pub(super) fn rpm(dist: &mut Dist) -> Result<(), String> {
     let (stage, mut command) = prepare(dist, "rpmbuild", ("rpmbuild", "rpm"))?;
     let tree = stage.subdirectory(TREE);
     write_spec(dist, &tree)?;

@@ -29,7 +29,7 @@ replace-with = \"vendored-sources\"
 directory = \"vendor\"
 ";
 
-pub fn tarball(dist: &mut Dist) -> Result<(), String> {
+pub(super) fn tarball(dist: &mut Dist) -> Result<(), String> {
     let root = &dist.root;
     if root.join("vendor").exists() {
         println!("skipped: this is an unpacked source tarball");

@@ -12,7 +12,12 @@ use crate::process::{output, text};
 const STATIC_ONLY: &str = "oxkeeper_static_openssl";
 
 /// Links `from` into one object, makes its other symbols local, and archives it as `to`.
-pub fn prelink(arch: Arch, from: &Path, to: &Path, should_strip: bool) -> Result<(), String> {
+pub(super) fn prelink(
+    arch: Arch,
+    from: &Path,
+    to: &Path,
+    should_strip: bool,
+) -> Result<(), String> {
     let tool = |name| Command::new(arch.tool(name));
     let symbols = text(tool("readelf").args(["--wide", "--symbols"]).arg(from))?;
     let api: BTreeSet<&str> = symbols.lines().filter_map(exported_name).collect();

@@ -23,7 +23,7 @@ const PROGRAMS: &[(&str, &str, &[&str])] = &[
     ("load_gen", "load_gen.c", &["-DTHREADED", "-lzookeeper_mt"]),
 ];
 
-pub fn install(request: &mut Request, root: &Path) -> Result<(), String> {
+pub(super) fn install(request: &mut Request, root: &Path) -> Result<(), String> {
     let built = request.build.libraries(root)?;
     let (layout, lib) = (&request.layout, request.layout.libraries());
     let notices = Notices::of(root, notices::C_LIBRARY, request.build.arch)?;
@@ -80,7 +80,7 @@ fn directories(layout: &Layout) -> (PathBuf, PathBuf) {
     }
 }
 
-pub fn install_programs(request: &mut Request, root: &Path) -> Result<(), String> {
+pub(super) fn install_programs(request: &mut Request, root: &Path) -> Result<(), String> {
     let (layout, arch) = (&request.layout, request.build.arch);
     for (program, source, flags) in PROGRAMS {
         layout.stage("bin").make(program, |path| {

@@ -16,7 +16,7 @@ const DIRECTORIES: &[&str] = &[
     "packaging/prometheus",
 ];
 
-pub fn install(root: &Path, to: &StagingDir) -> Result<(), String> {
+pub(super) fn install(root: &Path, to: &StagingDir) -> Result<(), String> {
     pages(root)?.iter().try_for_each(|page| to.copy(&root.join(page), page, 0o644))
 }
 

@@ -14,9 +14,9 @@ use crate::process::{cargo, output, text};
 use crate::stage::{StagingDir, files_below, read};
 
 /// The package of the program.
-pub const PROGRAM: &str = "oxkeeper";
+pub(crate) const PROGRAM: &str = "oxkeeper";
 /// The package that has the dependencies of all four forms of the C library.
-pub const C_LIBRARY: &str = "oxkeeper-capi-mt-static";
+pub(crate) const C_LIBRARY: &str = "oxkeeper-capi-mt-static";
 
 /// Cargo does not list the standard library, and not every toolchain brings its notices.
 const RUST_NOTICE: &str = "packaging/rust-library.txt";
@@ -36,7 +36,7 @@ const MUSL_FILES: &[&str] =
     &["/usr/share/doc/musl/copyright", "/usr/share/licenses/musl-libc/COPYRIGHT"];
 
 #[derive(Default)]
-pub struct Notices {
+pub(crate) struct Notices {
     /// Name and SPDX expression of each component.
     components: Vec<(String, String)>,
     /// Each text once, with the places in which it was found.
@@ -45,7 +45,7 @@ pub struct Notices {
 
 impl Notices {
     /// Collects the notices of what is linked into a package of the workspace.
-    pub fn of(root: &Path, package: &str, arch: Arch) -> Result<Self, String> {
+    pub(crate) fn of(root: &Path, package: &str, arch: Arch) -> Result<Self, String> {
         let triple = arch.triple()?;
         // `cargo metadata` knows where crates lie, but also lists those that only tests use.
         let mut tree = cargo(root);
@@ -104,7 +104,7 @@ impl Notices {
     }
 
     /// Adds the notices of this machine's glibc or musl, if a program contains one of them.
-    pub fn add_static_libc(&mut self, program: &Path) -> Result<(), String> {
+    pub(crate) fn add_static_libc(&mut self, program: &Path) -> Result<(), String> {
         if text(Command::new("readelf").arg("-lW").arg(program))?.contains("INTERP") {
             return Ok(());
         }
@@ -147,7 +147,7 @@ impl Notices {
     }
 
     /// Returns the SPDX expression for our code together with all components, as an RPM states it.
-    pub fn expression(&self) -> String {
+    pub(crate) fn expression(&self) -> String {
         let ours = env!("CARGO_PKG_LICENSE");
         let all = self.components.iter().map(|(_, licence)| licence.as_str()).chain([ours]);
         // Each term appears once. An AND inside a choice would be taken as always required.
@@ -165,7 +165,7 @@ impl Notices {
     }
 
     /// Writes `NOTICES`, and our own `LICENSE` beside it.
-    pub fn install(&self, root: &Path, to: &StagingDir) -> Result<(), String> {
+    pub(crate) fn install(&self, root: &Path, to: &StagingDir) -> Result<(), String> {
         to.copy(&root.join("LICENSE"), "LICENSE", 0o644)?;
         to.put("NOTICES", self.render(), 0o644)
     }

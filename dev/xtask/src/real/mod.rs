@@ -17,7 +17,7 @@ use oxkeeper_testkit::{ChildGuard, Wait};
 
 mod clickhouse;
 mod flink;
-pub mod kubernetes;
+pub(crate) mod kubernetes;
 mod spark;
 
 const WAIT: Wait = Wait::DEFAULT.every(Duration::from_millis(50));
@@ -32,7 +32,7 @@ type System = fn(&Path, &str, &mut dyn FnMut() -> Result<(), String>) -> Result<
 ///
 /// # Errors
 /// What it has noticed, or the step that failed. The logs of all processes are kept.
-pub fn run(name: &str) -> Result<(), String> {
+pub(crate) fn run(name: &str) -> Result<(), String> {
     let system: System = match name {
         "spark" => spark::run,
         "flink" => flink::run,

@@ -10,10 +10,10 @@ use crate::prerequisites::{
     SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND, ZOOKEEPER_39_SCRIPTS,
 };
 
-pub const PACKAGE: &str = "oxkeeper-compat-tests";
+pub(super) const PACKAGE: &str = "oxkeeper-compat-tests";
 
 /// Ends the name of a step that repeats a module on the debug C library.
-pub const DEBUG_SUFFIX: &str = ", debug";
+pub(super) const DEBUG_SUFFIX: &str = ", debug";
 
 /// The longest modules take a few minutes.
 const TIMEOUT_MINUTES: u64 = 20;
@@ -151,7 +151,7 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
 ];
 
 /// Returns the steps that CI runs.
-pub fn ci_steps() -> Vec<Step> {
+pub(super) fn ci_steps() -> Vec<Step> {
     let mut steps = Vec::new();
     for module in modules() {
         let mut step = step(module);
@@ -178,12 +178,12 @@ pub fn ci_steps() -> Vec<Step> {
 }
 
 /// Returns each module as `BINARY::MODULE`.
-pub fn modules() -> impl Iterator<Item = &'static str> {
+pub(super) fn modules() -> impl Iterator<Item = &'static str> {
     MODULES.iter().map(|(module, ..)| *module)
 }
 
 /// Returns the module that has this path, or contains the tests with this path.
-pub fn module_of(path: &str) -> Option<&'static str> {
+pub(super) fn module_of(path: &str) -> Option<&'static str> {
     modules().find(|module| module.split("::").eq(path.split("::").take(2)))
 }
 
@@ -191,7 +191,7 @@ pub fn module_of(path: &str) -> Option<&'static str> {
 ///
 /// # Panics
 /// If the path is in no module.
-pub fn step(path: &str) -> Step {
+pub(super) fn step(path: &str) -> Step {
     let row = MODULES.iter().find(|(module, ..)| Some(*module) == module_of(path));
     let (_, needs, properties) = row.unwrap_or_else(|| panic!("{path} is in no black-box module"));
     let mut search_path = target().join("debug:").into_os_string();
@@ -214,12 +214,12 @@ pub fn step(path: &str) -> Step {
 }
 
 /// Returns a step for the ignored tests of a module whose names contain the filter.
-pub fn ignored(name: &str, module: &str, filter: &str) -> Step {
+pub(super) fn ignored(name: &str, module: &str, filter: &str) -> Step {
     step(module).named(name).args(&["--ignored", filter])
 }
 
 /// Replaces the step's server with the debug build.
-pub fn with_debug_server(mut step: Step) -> Step {
+pub(super) fn with_debug_server(mut step: Step) -> Step {
     step.after.retain(|build| *build != RELEASE_BUILD);
     step.env("OXKEEPER_BIN", target().join("debug/oxkeeper")).after(&[DEBUG_BUILD])
 }

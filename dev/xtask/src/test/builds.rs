@@ -8,15 +8,15 @@ use super::step::Step;
 use crate::clients::target;
 use crate::prerequisites::{ARM64, COMPILERS, MICROMAMBA, MUSL, PACKAGING};
 
-pub const ASSERTIONS_BUILD: &str = "assertions build";
-pub const PREVIOUS_BUILD: &str = "previous release build";
-pub const OPTIMISED_PREVIOUS_BUILD: &str = "optimised previous release build";
-pub const GLIBC_BUILD: &str = "glibc 2.17 build";
-pub const STATIC_BUILD: &str = "static build";
-pub const ARM64_BUILD: &str = "arm64 build";
-pub const ARM64_STATIC_BUILD: &str = "arm64 static build";
+pub(super) const ASSERTIONS_BUILD: &str = "assertions build";
+pub(super) const PREVIOUS_BUILD: &str = "previous release build";
+pub(super) const OPTIMISED_PREVIOUS_BUILD: &str = "optimised previous release build";
+pub(super) const GLIBC_BUILD: &str = "glibc 2.17 build";
+pub(super) const STATIC_BUILD: &str = "static build";
+pub(super) const ARM64_BUILD: &str = "arm64 build";
+pub(super) const ARM64_STATIC_BUILD: &str = "arm64 static build";
 
-pub fn all() -> Vec<Step> {
+pub(super) fn all() -> Vec<Step> {
     let dist = |name, kind| {
         let step = Step::xtask(name, &["dist", kind, "--quick", "--out"]);
         step.args(&[target().join("tmp/builds")]).needs(&[&PACKAGING]).build()
@@ -41,7 +41,7 @@ pub fn all() -> Vec<Step> {
 }
 
 /// Returns the estimated duration on two cores, in an empty target directory.
-pub fn minutes(name: &str) -> u64 {
+pub(super) fn minutes(name: &str) -> u64 {
     match name {
         checks::C_LIBRARY | checks::DEBUG_C_LIBRARY => 1,
         PREVIOUS_BUILD => 3,

@@ -17,10 +17,10 @@ use crate::prerequisites::{
 
 /// Names of the builds. The black box tests the release build; the tests themselves are debug
 /// builds, since link-time optimisation of each would take minutes.
-pub const RELEASE_BUILD: &str = "release build";
-pub const DEBUG_BUILD: &str = "debug build";
-pub const C_LIBRARY: &str = "C library";
-pub const DEBUG_C_LIBRARY: &str = "debug C library";
+pub(super) const RELEASE_BUILD: &str = "release build";
+pub(super) const DEBUG_BUILD: &str = "debug build";
+pub(super) const C_LIBRARY: &str = "C library";
+pub(super) const DEBUG_C_LIBRARY: &str = "debug C library";
 const BUILDS: &[&str] = &[RELEASE_BUILD, DEBUG_BUILD, C_LIBRARY, DEBUG_C_LIBRARY];
 
 /// Older versions of gofmt exit with 0 even if they find differences.
@@ -36,7 +36,7 @@ const CONSOLE_LINT: &str = r#"PATH="$TOOLS:$PATH"
 const WORKFLOW_LINT: &str = r#"shellcheck -x .ci/*; PATH="$PATH:$TOOLS" actionlint"#;
 
 /// Returns the steps of a whole run.
-pub fn all() -> Vec<Step> {
+pub(super) fn all() -> Vec<Step> {
     let mut steps = table();
     for step in &mut steps {
         if step.name == DEBUG_BUILD {
@@ -52,12 +52,12 @@ pub fn all() -> Vec<Step> {
 }
 
 /// Returns the steps with these names, and the builds that they need.
-pub fn only(names: &[String]) -> Result<Vec<Step>, String> {
+pub(super) fn only(names: &[String]) -> Result<Vec<Step>, String> {
     Ok(in_one_lane(select(table(), names)?))
 }
 
 /// Keeps the steps with these names. `BINARY` and `MODULE` each select the step `BINARY::MODULE`.
-pub fn select(mut steps: Vec<Step>, names: &[String]) -> Result<Vec<Step>, String> {
+pub(super) fn select(mut steps: Vec<Step>, names: &[String]) -> Result<Vec<Step>, String> {
     let is_named = |step: &Step, name: &String| {
         let path = step.name.trim_end_matches(black_box::DEBUG_SUFFIX);
         step.name == *name || path == name || path.split("::").any(|segment| segment == name)
@@ -71,7 +71,7 @@ pub fn select(mut steps: Vec<Step>, names: &[String]) -> Result<Vec<Step>, Strin
 }
 
 /// Puts the steps into the main lane, behind the builds that they need.
-pub fn in_one_lane(steps: Vec<Step>) -> Vec<Step> {
+pub(super) fn in_one_lane(steps: Vec<Step>) -> Vec<Step> {
     let is_needed = |build: &Step| {
         steps.iter().any(|step| step.name == build.name || step.after.contains(&&*build.name))
     };
@@ -139,7 +139,7 @@ fn table() -> Vec<Step> {
 }
 
 /// Link-time optimisation keeps one processor busy for minutes, so this has a lane of its own.
-pub fn release_build() -> Step {
+pub(super) fn release_build() -> Step {
     Step::new(RELEASE_BUILD, &["cargo", "build", "--release", "-p", "oxkeeper"])
         .lane(Lane::CpuBound)
         .build()
@@ -147,17 +147,17 @@ pub fn release_build() -> Step {
 
 /// The server with its debug assertions, and the load generator. Selecting a test makes cargo
 /// resolve features as it does for the test steps, so that no crate is compiled twice.
-pub fn debug_build() -> Step {
+pub(super) fn debug_build() -> Step {
     Step::new(DEBUG_BUILD, &["cargo", "build", "--workspace", "--test=testkit"])
         .args(&["--bin=oxkeeper", "--bin=oxkeeper-bench"])
         .build()
 }
 
-pub fn c_library() -> Step {
+pub(super) fn c_library() -> Step {
     Step::xtask(C_LIBRARY, &["install-capi", "--prefix"]).args(&[target().join("capi")]).build()
 }
 
-pub fn debug_c_library() -> Step {
+pub(super) fn debug_c_library() -> Step {
     Step::xtask(DEBUG_C_LIBRARY, &["install-capi", "--debug", "--prefix"])
         .args(&[target().join("capi-debug")])
         .build()

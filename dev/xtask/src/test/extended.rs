@@ -20,7 +20,7 @@ use crate::stage::files_below;
 use crate::sysroot;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Suite {
+pub(super) enum Suite {
     /// Only the tests that CI ignores, and none that runs ZooKeeper alone.
     ReleaseCheck,
     /// All tests, because the soak lengthens those of CI too.
@@ -29,7 +29,7 @@ pub enum Suite {
 
 /// A step with its place in the release check.
 #[derive(Clone)]
-pub struct PlannedStep {
+pub(super) struct PlannedStep {
     pub part: u8,
     /// Estimated duration on two cores.
     pub minutes: u64,
@@ -141,7 +141,7 @@ const DRIVER_CRATES: [&str; 13] = [
 const MATRIX_STEPS: usize = 10;
 
 /// Returns the steps of a suite by part, without their builds.
-pub fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
+pub(super) fn steps(root: &Path, suite: Suite) -> Vec<PlannedStep> {
     // The tests of Kubernetes run only inside the cluster's sandbox.
     let modules = black_box::modules().filter(|module| *module != KUBERNETES);
     let mut steps: Vec<_> = modules.map(|module| module_step(root, module, suite)).collect();
@@ -208,7 +208,7 @@ fn has_ignored_tests(root: &Path, module: &str) -> bool {
 }
 
 /// Returns what a module's ignored tests need beyond the prerequisites of CI.
-pub fn prerequisites(module: &str) -> Vec<&'static Prerequisite> {
+pub(super) fn prerequisites(module: &str) -> Vec<&'static Prerequisite> {
     match module {
         "clients::hbase" => vec![&HBASE],
         "clients::kafka" => vec![&KAFKA],

@@ -7,14 +7,14 @@ const PANIC_LINES: usize = 3;
 
 /// Returns what the failed tests of a step have printed. If it names none, because the step is no
 /// test or was killed, returns its last lines.
-pub fn excerpt(output: &str) -> String {
+pub(super) fn excerpt(output: &str) -> String {
     let found = failed_test_output(output);
     if found.is_empty() { tail(&output.lines().collect::<Vec<_>>()) } else { found }
 }
 
 /// Returns the beginning of the first panic message, or nothing. It ends the report, because a
 /// truncated log shows only its last lines.
-pub fn first_panic(output: &str) -> String {
+pub(super) fn first_panic(output: &str) -> String {
     let message = output.lines().skip_while(|line| !line.contains(" panicked at "));
     tail(&message.take(PANIC_LINES).collect::<Vec<_>>())
 }

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use crate::stage::path_error;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
+pub(super) enum Status {
     Passed,
     Skipped,
     Failed,
 }
 
 impl Status {
-    pub fn label(self) -> &'static str {
+    pub(super) fn label(self) -> &'static str {
         match self {
             Self::Passed => "ok",
             Self::Skipped => "skipped",
@@ -24,7 +24,7 @@ impl Status {
     }
 }
 
-pub struct Record {
+pub(super) struct Record {
     pub step: String,
     pub status: Status,
     pub commit: String,
@@ -48,14 +48,14 @@ impl Record {
     }
 }
 
-pub struct Journal {
+pub(super) struct Journal {
     file: PathBuf,
     records: Vec<Record>,
 }
 
 impl Journal {
     /// Reads the results in a directory, which need not exist.
-    pub fn load(directory: &Path) -> Result<Self, String> {
+    pub(super) fn load(directory: &Path) -> Result<Self, String> {
         let file = directory.join("results.tsv");
         let text = match fs::read_to_string(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
@@ -71,20 +71,20 @@ impl Journal {
     }
 
     /// Returns a step's results, the oldest first.
-    pub fn results(&self, step: &str) -> Vec<&Record> {
+    pub(super) fn results(&self, step: &str) -> Vec<&Record> {
         self.records.iter().filter(|record| record.step == step).collect()
     }
 
-    pub fn latest(&self, step: &str) -> Option<Status> {
+    pub(super) fn latest(&self, step: &str) -> Option<Status> {
         self.results(step).last().map(|record| record.status)
     }
 
     /// Returns the log directory of the next run, which is named after its line.
-    pub fn next_log_directory(&self) -> PathBuf {
+    pub(super) fn next_log_directory(&self) -> PathBuf {
         self.file.with_file_name(format!("{:03}", self.records.len() + 1))
     }
 
-    pub fn append(&mut self, record: Record) -> Result<(), String> {
+    pub(super) fn append(&mut self, record: Record) -> Result<(), String> {
         self.records.push(record);
         self.save().map_err(path_error(&self.file))
     }

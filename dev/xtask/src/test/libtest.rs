@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::process::{cargo, text};
 
 /// The test binary of the `compat-tests` library.
-pub const HARNESS: &str = "oxkeeper_compat_tests";
+pub(crate) const HARNESS: &str = "oxkeeper_compat_tests";
 
 /// Runs `cargo xtask run-tests BINARY[::MODULE...] [FILTER...] [--OPTION...]`.
 ///
@@ -17,7 +17,7 @@ pub const HARNESS: &str = "oxkeeper_compat_tests";
 ///
 /// # Errors
 /// If no test matches, or one fails.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let [path, arguments @ ..] = arguments else {
         return Err("usage: cargo xtask run-tests BINARY[::MODULE] [argument...]".to_owned());
     };
@@ -46,14 +46,14 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
 }
 
 /// A compiled test binary.
-pub struct TestBinary {
+pub(crate) struct TestBinary {
     pub executable: PathBuf,
     package_directory: PathBuf,
 }
 
 impl TestBinary {
     /// Builds the integration test with this name, or [`HARNESS`].
-    pub fn build(root: &Path, name: &str) -> Result<Self, String> {
+    pub(crate) fn build(root: &Path, name: &str) -> Result<Self, String> {
         // Cargo derives each dependency's features from the selected packages. With `-p` instead
         // of `--workspace`, it would compile most crates again for each package.
         let mut build = cargo(root);
@@ -91,13 +91,13 @@ fn tests_in<'a>(path: &str, listing: &'a str) -> Vec<&'a str> {
 
 /// The sums of the `test result:` lines in a step's output.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Totals {
+pub(crate) struct Totals {
     pub passed: usize,
     pub ignored: usize,
 }
 
 impl Totals {
-    pub fn parse(output: &str) -> Self {
+    pub(crate) fn parse(output: &str) -> Self {
         let sum = |label: &str| -> usize {
             let summaries = output.lines().filter(|line| line.starts_with("test result: "));
             summaries

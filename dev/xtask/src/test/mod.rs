@@ -26,18 +26,18 @@ mod checks;
 mod extended;
 mod failures;
 mod journal;
-pub mod libtest;
+pub(crate) mod libtest;
 mod process_group;
-pub mod release_check;
+pub(crate) mod release_check;
 mod runner;
-pub mod soak;
+pub(crate) mod soak;
 mod step;
 
 /// Runs `cargo xtask test [--list | --only STEP...]`; without options, all checks of CI.
 ///
 /// # Errors
 /// The steps that failed, or an unknown step.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     match arguments {
         [] => runner::run(root, checks::all()),
         [option] if option == "--list" => {
@@ -58,7 +58,7 @@ pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// If the path is unknown, or a test fails.
-pub fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
     let [path, options @ ..] = arguments else {
         return Err("usage: cargo xtask case BINARY::MODULE[::TEST] [--list]".to_owned());
     };
@@ -85,7 +85,7 @@ pub fn case(root: &Path, arguments: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// If the servers differ, or no name matches.
-pub fn script(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn script(root: &Path, arguments: &[String]) -> Result<(), String> {
     let [name] = arguments else { return Err("usage: cargo xtask script NAME".to_owned()) };
     let mut steps = checks::only(&["scripts".to_owned()])?;
     let scripts = steps.pop().expect("the chosen step follows its builds");
@@ -97,7 +97,7 @@ pub fn script(root: &Path, arguments: &[String]) -> Result<(), String> {
 ///
 /// # Errors
 /// If the run violates an invariant.
-pub fn simulate_seed(arguments: &[String]) -> Result<(), String> {
+pub(crate) fn simulate_seed(arguments: &[String]) -> Result<(), String> {
     let [seed, options @ ..] = arguments else {
         return Err("usage: cargo xtask sim SEED [option...]".to_owned());
     };

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, wa
 const GRACE: Duration = Duration::from_secs(3);
 
 /// A command and all that it starts. Dropping the value ends them.
-pub struct ProcessGroup {
+pub(super) struct ProcessGroup {
     leader: Child,
     status: Option<ExitStatus>,
 }
@@ -20,7 +20,7 @@ pub struct ProcessGroup {
 impl ProcessGroup {
     /// Starts the command, with both of its outputs in the file. A pipe would not do: its reader
     /// waits for as long as any forgotten process holds the other end.
-    pub fn start(command: &mut Command, output: File) -> io::Result<Self> {
+    pub(super) fn start(command: &mut Command, output: File) -> io::Result<Self> {
         // The terminal would stop a group in the background that reads from it.
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).process_group(0);
         Ok(Self { leader: command.spawn()?, status: None })
@@ -30,14 +30,14 @@ impl ProcessGroup {
     ///
     /// This leaves it a zombie. Its process id is the id of the group, and the kernel could give
     /// that to a stranger as soon as the command has been waited for.
-    pub fn has_exited(&self) -> bool {
+    pub(super) fn has_exited(&self) -> bool {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         !matches!(waitid(WaitId::Pid(self.id()), options), Ok(None))
     }
 
     /// The processor time of the command and of the processes that it has waited for. It is known
     /// only before [`terminate`](Self::terminate).
-    pub fn cpu_time(&self) -> Option<Duration> {
+    pub(super) fn cpu_time(&self) -> Option<Duration> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.leader.id())).ok()?;
         // The fields `utime`, `stime`, `cutime` and `cstime` count hundredths of a second.
         let fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
@@ -46,7 +46,7 @@ impl ProcessGroup {
     }
 
     /// Ends all processes that are left, and returns the status of the command.
-    pub fn terminate(&mut self) -> io::Result<ExitStatus> {
+    pub(super) fn terminate(&mut self) -> io::Result<ExitStatus> {
         if let Some(status) = self.status {
             return Ok(status);
         }

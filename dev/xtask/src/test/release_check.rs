@@ -41,7 +41,7 @@ const OVERRIDES: &[&str] =
 ///
 /// # Errors
 /// If a selected step has failed or has not run.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let (mode, arguments) = match arguments {
         [mode, rest @ ..] if mode == "--list" || mode == "--status" => (Some(mode.as_str()), rest),
         _ => (None, arguments),

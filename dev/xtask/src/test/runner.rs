@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// The steps that failed.
-pub fn run(root: &Path, mut steps: Vec<Step>) -> Result<(), String> {
+pub(super) fn run(root: &Path, mut steps: Vec<Step>) -> Result<(), String> {
     let is_interrupted = interruption_flag()?;
     let needs = prerequisites::in_dependency_order(
         steps.iter().flat_map(|step| step.needs.iter().copied()),
@@ -48,7 +48,7 @@ pub fn run(root: &Path, mut steps: Vec<Step>) -> Result<(), String> {
 }
 
 /// Returns a flag that a terminating signal sets.
-pub fn interruption_flag() -> Result<Arc<AtomicBool>, String> {
+pub(super) fn interruption_flag() -> Result<Arc<AtomicBool>, String> {
     // Steps have process groups of their own, which Ctrl-C does not reach.
     let is_interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGHUP, SIGINT, SIGQUIT, SIGTERM] {
@@ -60,7 +60,7 @@ pub fn interruption_flag() -> Result<Arc<AtomicBool>, String> {
 
 /// Installs what one step needs and runs it, without its builds. A failed installation is the
 /// step's outcome. Returns `None` if it was interrupted.
-pub fn run_one(
+pub(super) fn run_one(
     step: &Step,
     root: &Path,
     logs: &Path,
@@ -236,7 +236,7 @@ struct StepResult<'a> {
     cpu_time: Duration,
 }
 
-pub enum Outcome {
+pub(super) enum Outcome {
     Passed,
     Skipped,
     Failed { reason: String, output: String },

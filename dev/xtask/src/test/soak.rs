@@ -50,7 +50,7 @@ const NOT_EMULATED: &[&str] = &[
 ///
 /// # Errors
 /// The steps that failed, with the seed that repeats them.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let seed = match std::env::var("OXKEEPER_SEED") {
         Ok(seed) => seed.parse().map_err(|error| format!("OXKEEPER_SEED={seed}: {error}"))?,
         // From 1, since the fuzzer takes 0 as the wish to draw a seed itself.

@@ -13,7 +13,7 @@ const DEFAULT_TIMEOUT_MINUTES: u64 = 45;
 
 /// Lanes run at the same time. The steps of one lane run one after the other, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
+pub(super) enum Lane {
     /// Its output is shown as it comes. That of the other lanes is shown when a step has ended.
     Main,
     /// Steps that often wait, for downloads, servers or disks, and can bear being slowed down.
@@ -24,7 +24,7 @@ pub enum Lane {
 
 /// A command of a run.
 #[derive(Clone)]
-pub struct Step {
+pub(super) struct Step {
     pub name: String,
     pub command: Vec<OsString>,
     pub environment: Vec<(&'static str, OsString)>,
@@ -46,7 +46,7 @@ pub struct Step {
 }
 
 impl Step {
-    pub fn new(name: &str, command: &[impl AsRef<OsStr>]) -> Self {
+    pub(super) fn new(name: &str, command: &[impl AsRef<OsStr>]) -> Self {
         Self {
             name: name.to_owned(),
             command: command.iter().map(OsString::from).collect(),
@@ -64,70 +64,70 @@ impl Step {
 
     /// A command of this program. It is started directly, since `cargo xtask` would wait for the
     /// lock that another step's build holds.
-    pub fn xtask(name: &str, arguments: &[&str]) -> Self {
+    pub(super) fn xtask(name: &str, arguments: &[&str]) -> Self {
         static PROGRAM: LazyLock<PathBuf> =
             LazyLock::new(|| std::env::current_exe().expect("this program has a path"));
         Self::new(name, &[&*PROGRAM]).args(arguments)
     }
 
     /// Runs the tests of a binary, or of `BINARY::MODULE`. Further arguments go to libtest.
-    pub fn tests(name: &str, path: &str) -> Self {
+    pub(super) fn tests(name: &str, path: &str) -> Self {
         Self::xtask(name, &["run-tests", path]).expecting_tests()
     }
 
-    pub fn expecting_tests(self) -> Self {
+    pub(super) fn expecting_tests(self) -> Self {
         Self { expects_tests: true, ..self }
     }
 
-    pub fn named(self, name: &str) -> Self {
+    pub(super) fn named(self, name: &str) -> Self {
         Self { name: name.to_owned(), ..self }
     }
 
-    pub fn args(mut self, arguments: &[impl AsRef<OsStr>]) -> Self {
+    pub(super) fn args(mut self, arguments: &[impl AsRef<OsStr>]) -> Self {
         self.command.extend(arguments.iter().map(OsString::from));
         self
     }
 
     /// Removes `--test-threads`, which libtest accepts only once.
-    pub fn without_thread_count(mut self) -> Self {
+    pub(super) fn without_thread_count(mut self) -> Self {
         self.command.retain(|argument| !argument.to_string_lossy().starts_with("--test-threads"));
         self
     }
 
-    pub fn env(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
+    pub(super) fn env(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
         self.environment.push((name, value.as_ref().to_owned()));
         self
     }
 
-    pub fn needs(mut self, needs: &[&'static Prerequisite]) -> Self {
+    pub(super) fn needs(mut self, needs: &[&'static Prerequisite]) -> Self {
         self.needs.extend(needs);
         self
     }
 
-    pub fn after(mut self, builds: &[&'static str]) -> Self {
+    pub(super) fn after(mut self, builds: &[&'static str]) -> Self {
         self.after.extend(builds);
         self
     }
 
-    pub fn skip_without(self, need: &'static Prerequisite) -> Self {
+    pub(super) fn skip_without(self, need: &'static Prerequisite) -> Self {
         Self { skip_without: Some(need), ..self.needs(&[need]) }
     }
 
-    pub fn build(self) -> Self {
+    pub(super) fn build(self) -> Self {
         Self { is_build: true, ..self }
     }
 
-    pub fn lane(self, lane: Lane) -> Self {
+    pub(super) fn lane(self, lane: Lane) -> Self {
         Self { lane, ..self }
     }
 
-    pub fn timeout_minutes(self, minutes: u64) -> Self {
+    pub(super) fn timeout_minutes(self, minutes: u64) -> Self {
         Self { timeout: Duration::from_secs(minutes * 60), ..self }
     }
 
     /// Lets it use only the processor time that the other lanes leave, since the servers of the
     /// black box have timers to keep.
-    pub fn at_idle_priority(mut self) -> Self {
+    pub(super) fn at_idle_priority(mut self) -> Self {
         self.command.splice(0..0, ["nice", "-n", "19"].map(OsString::from));
         self.lane(Lane::CpuBound)
     }

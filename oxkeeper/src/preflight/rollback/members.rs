@@ -5,7 +5,7 @@ use oxkeeper_config::ZooKeeperVersion::{V3_4, V3_10};
 use oxkeeper_zab::{Member, Sid};
 use std::net::ToSocketAddrs as _;
 
-pub fn check(rollback: &Rollback<'_>) -> Vec<String> {
+pub(super) fn check(rollback: &Rollback<'_>) -> Vec<String> {
     let mut reasons = Vec::new();
     reasons.extend(check_lines(rollback));
     match rollback.version {

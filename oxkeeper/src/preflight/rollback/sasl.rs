@@ -11,7 +11,7 @@ use std::path::Path;
 /// The first release in which FIPS mode, which is the default, disables DIGEST-MD5.
 const FIRST_WITHOUT_DIGEST: Release = Release(3, 9, 6);
 
-pub fn check(rollback: &Rollback<'_>) -> Vec<String> {
+pub(super) fn check(rollback: &Rollback<'_>) -> Vec<String> {
     let config = rollback.config;
     let Some(location) = &config.security.sasl.jaas_file else { return Vec::new() };
     let property =

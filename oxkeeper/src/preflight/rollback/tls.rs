@@ -11,7 +11,7 @@ const UNIFICATION: &str = "client.portUnification";
 const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
 const JAVA_PROTOCOLS: [&str; 6] = ["SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
 
-pub fn check(rollback: &Rollback<'_>) -> Vec<String> {
+pub(super) fn check(rollback: &Rollback<'_>) -> Vec<String> {
     let client_port = tls_client_port(rollback);
     let quorum = rollback.config.ensemble.as_ref().map(|ensemble| ensemble.options.tls);
     if rollback.version == V3_4 {

@@ -7,8 +7,8 @@ use oxkeeper_config::{MetricsProvider, table};
 use oxkeeper_java_text::number::decode;
 use std::path::Path;
 
-pub const NIO_FACTORY: &str = "org.apache.zookeeper.server.NIOServerCnxnFactory";
-pub const NETTY_FACTORY: &str = "org.apache.zookeeper.server.NettyServerCnxnFactory";
+pub(super) const NIO_FACTORY: &str = "org.apache.zookeeper.server.NIOServerCnxnFactory";
+pub(super) const NETTY_FACTORY: &str = "org.apache.zookeeper.server.NettyServerCnxnFactory";
 const WATCH_MANAGERS: [&str; 2] = [
     "org.apache.zookeeper.server.watch.WatchManager",
     "org.apache.zookeeper.server.watch.WatchManagerOptimized",
@@ -51,7 +51,7 @@ const RULES: &[(&str, ZooKeeperVersion, Reader, Rule)] = &[
     ("DigestAuthenticationProvider.digestAlg", V3_7, Reader::All, Rule::NotEmpty),
 ];
 
-pub fn check(rollback: &Rollback<'_>) -> Vec<String> {
+pub(super) fn check(rollback: &Rollback<'_>) -> Vec<String> {
     let mut reasons = Vec::new();
     for (option, text) in &rollback.settings {
         // ZooKeeper does not read Oxkeeper's own options.

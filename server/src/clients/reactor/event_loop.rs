@@ -19,7 +19,7 @@ use std::time::Duration;
 /// A reactor that other threads can reach through its [`ReactorHandle`]. Aligned so that it shares
 /// no cache line with another one.
 #[repr(align(128))]
-pub struct SharedReactor {
+pub(crate) struct SharedReactor {
     /// Locked in each turn; other threads only try to lock it, except for a reload.
     reactor: Mutex<Reactor>,
     tasks: Arc<Queue<ReactorTask>>,
@@ -28,7 +28,7 @@ pub struct SharedReactor {
 }
 
 impl SharedReactor {
-    pub fn new(reactor: Reactor) -> Arc<Self> {
+    pub(crate) fn new(reactor: Reactor) -> Arc<Self> {
         let shared = Arc::new(Self {
             tasks: reactor.queues[reactor.index].clone(),
             dispatcher: reactor.dispatcher.clone(),
@@ -40,12 +40,12 @@ impl SharedReactor {
     }
 
     /// Blocks the reactor's thread. The mutex is unfair, so this can take many turns under load.
-    pub fn lock(&self) -> MutexGuard<'_, Reactor> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Reactor> {
         unpoisoned(self.reactor.lock())
     }
 
     /// Runs the event loop until the server stops.
-    pub fn run(&self, mut poll: Poll) {
+    pub(crate) fn run(&self, mut poll: Poll) {
         let dispatcher = &*self.dispatcher;
         let handle = &dispatcher.reactors[self.index];
         let services = &dispatcher.services;

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 /// The output buffer of a connection slot. The flags outlive a connection because its queue entries
 /// do.
 #[derive(Default)]
-pub struct OutputSlot {
+pub(super) struct OutputSlot {
     pub output: Output,
     /// Whether it is in [`Outputs::dirty`].
     pub is_dirty: bool,
@@ -20,7 +20,7 @@ pub struct OutputSlot {
 
 /// The output of all connections. It is stored separately because the front writes to it while a
 /// connection is borrowed for reading.
-pub struct Outputs {
+pub(super) struct Outputs {
     pub slots: Vec<OutputSlot>,
     pub account: OutputAccount,
     /// Connections with new output, each once.
@@ -32,7 +32,7 @@ pub struct Outputs {
 }
 
 impl Outputs {
-    pub fn new(budget: &Budget) -> Self {
+    pub(super) fn new(budget: &Budget) -> Self {
         Self {
             slots: Vec::new(),
             account: OutputAccount::new(budget),
@@ -44,25 +44,25 @@ impl Outputs {
     }
 
     #[inline]
-    pub fn mark_dirty(&mut self, slot: u32) {
+    pub(super) fn mark_dirty(&mut self, slot: u32) {
         if !std::mem::replace(&mut self.slots[slot as usize].is_dirty, true) {
             self.dirty.push(slot);
         }
     }
 
-    pub fn enqueue(&mut self, slot: u32) {
+    pub(super) fn enqueue(&mut self, slot: u32) {
         if !std::mem::replace(&mut self.slots[slot as usize].is_queued, true) {
             self.queue.push_back(slot);
         }
     }
 
     #[inline]
-    pub fn pending_bytes(&self, slot: u32) -> usize {
+    pub(super) fn pending_bytes(&self, slot: u32) -> usize {
         self.slots[slot as usize].output.pending_bytes()
     }
 
     /// Drops the output of a connection that has been closed.
-    pub fn clear(&mut self, slot: u32) {
+    pub(super) fn clear(&mut self, slot: u32) {
         self.slots[slot as usize].output.clear(&mut self.account);
     }
 }

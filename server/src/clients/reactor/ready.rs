@@ -7,13 +7,13 @@ use std::collections::VecDeque;
 use std::io::{self, Read};
 
 /// The indexes of [`ReadyQueues::queues`].
-pub const LIGHT: usize = 0;
-pub const HEAVY: usize = 1;
+pub(super) const LIGHT: usize = 0;
+pub(super) const HEAVY: usize = 1;
 
 /// Two queues, so that a client with a few cheap requests does not wait behind all that keep the
 /// reactor busy. Each turn serves both.
 #[derive(Default)]
-pub struct ReadyQueues {
+pub(super) struct ReadyQueues {
     /// Indexed by [`Connection::is_heavy`].
     pub queues: [VecDeque<u32>; 2],
     /// Indexed by slot.
@@ -22,13 +22,13 @@ pub struct ReadyQueues {
 
 impl ReadyQueues {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.queues[LIGHT].is_empty() && self.queues[HEAVY].is_empty()
     }
 
     /// Adds a connection to those that are read in the next turn.
     #[inline]
-    pub fn enqueue(&mut self, connection: &mut Connection, slot: u32) {
+    pub(super) fn enqueue(&mut self, connection: &mut Connection, slot: u32) {
         if !std::mem::replace(&mut connection.is_in_ready_queue, true) {
             self.queues[usize::from(connection.is_heavy)].push_back(slot);
         }
@@ -38,7 +38,7 @@ impl ReadyQueues {
 /// When the unanswered bytes of a connection arrived, as far as the reactor can know it.
 /// Milliseconds of the monotonic clock.
 #[derive(Clone, Copy)]
-pub struct Arrival {
+pub(super) struct Arrival {
     /// Arrival time of the bytes that were read last. Some may still be buffered.
     pub read_ms: u64,
     /// The first event since then; `u64::MAX` without one.
@@ -52,7 +52,7 @@ impl Default for Arrival {
 }
 
 /// A stream that updates an [`Arrival`] when it is read.
-pub struct TimestampingReader<'a, S> {
+pub(super) struct TimestampingReader<'a, S> {
     pub stream: &'a mut S,
     pub arrival: &'a Cell<Arrival>,
     pub now_ms: u64,

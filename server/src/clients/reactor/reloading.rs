@@ -11,7 +11,7 @@ use oxkeeper_tree::Tree;
 use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, RawFd};
 
 /// What a reactor knows of a connection besides its buffers.
-pub struct Socket {
+pub(crate) struct Socket {
     pub fd: RawFd,
     pub peer: SocketAddr,
     pub start_ms: u64,
@@ -22,7 +22,7 @@ pub struct Socket {
 }
 
 /// An inherited connection that already has a slot in the front.
-pub struct InheritedConnection {
+pub(crate) struct InheritedConnection {
     pub slot: u32,
     pub accepted: Accepted,
     pub start_ms: u64,
@@ -94,7 +94,7 @@ impl Reactor {
 
     /// Handles the inbox while the reactor's thread is locked out. Returns false if that has left
     /// work for the thread.
-    pub fn process_inbox(&mut self, now: Now, front: &mut Front, tree: &Tree) -> bool {
+    pub(crate) fn process_inbox(&mut self, now: Now, front: &mut Front, tree: &Tree) -> bool {
         front.drain(now, tree, &mut self.outputs);
         self.resume();
         self.write_audit_lines(front);
@@ -102,11 +102,11 @@ impl Reactor {
     }
 
     /// Returns all connections, with their slots.
-    pub fn sockets(&self) -> impl Iterator<Item = (u32, Socket)> {
+    pub(crate) fn sockets(&self) -> impl Iterator<Item = (u32, Socket)> {
         (0..self.connections.len() as u32).filter_map(|slot| Some((slot, self.socket(slot)?)))
     }
 
-    pub fn socket(&self, slot: u32) -> Option<Socket> {
+    pub(crate) fn socket(&self, slot: u32) -> Option<Socket> {
         // No `..`, so that the compiler flags a new field. `copy_buffers` transfers the input. The
         // other ignored fields start afresh, or belong to phases that are not preserved.
         let Connection {
@@ -137,12 +137,12 @@ impl Reactor {
         })
     }
 
-    pub fn descriptor(&self, slot: u32) -> Option<BorrowedFd<'_>> {
+    pub(crate) fn descriptor(&self, slot: u32) -> Option<BorrowedFd<'_>> {
         Some(self.connections.get(slot as usize)?.as_ref()?.stream.as_fd())
     }
 
     /// Appends what has been received and not handled, and what waits to be sent.
-    pub fn copy_buffers(&self, slot: u32, to: &mut reload::Connection) {
+    pub(crate) fn copy_buffers(&self, slot: u32, to: &mut reload::Connection) {
         if let Some(connection) = &self.connections[slot as usize] {
             to.unread.extend_from_slice(connection.input.prefix());
             let outputs::OutputSlot { output, is_dirty: _, is_queued: _ } =
@@ -152,7 +152,7 @@ impl Reactor {
     }
 
     /// Returns the listening sockets of the plaintext port and the secure port.
-    pub fn listeners(&self) -> [Option<(RawFd, SocketAddr)>; 2] {
+    pub(crate) fn listeners(&self) -> [Option<(RawFd, SocketAddr)>; 2] {
         [&self.ports.plain, &self.ports.secure].map(|port| {
             let listener = port.as_ref()?.listener()?;
             Some((listener.as_fd().as_raw_fd(), listener.local_address().ok()?))
@@ -161,7 +161,12 @@ impl Reactor {
 
     /// Takes over the connections of the previous binary, before the reactor runs. New ones wait in
     /// the backlog until [`ReloadStep::Resume`].
-    pub fn adopt(&mut self, now: Now, front: &mut Front, connections: Vec<InheritedConnection>) {
+    pub(crate) fn adopt(
+        &mut self,
+        now: Now,
+        front: &mut Front,
+        connections: Vec<InheritedConnection>,
+    ) {
         self.is_accepting = false;
 
         for InheritedConnection { slot, accepted, start_ms, unread, unsent, mut shared_parts } in

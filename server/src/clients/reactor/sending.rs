@@ -9,7 +9,7 @@ use oxkeeper_replica::flow::{Action, SendAttempt, Sent};
 use oxkeeper_replica::limits::Pressure;
 
 /// Output of at least this size is queued.
-pub const LONG_OUTPUT_BYTES: usize = 32 << 10;
+pub(super) const LONG_OUTPUT_BYTES: usize = 32 << 10;
 /// Time per turn for new output, and again for queued output.
 const SENDING_US: u64 = 3000;
 /// Minimum number of connections whose small output is sent per turn, even on a slow machine.

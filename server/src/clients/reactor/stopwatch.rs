@@ -13,7 +13,7 @@ const MAX_UNCHECKED_LAP_US: u64 = 300;
 const MARK_INTERVAL_US: u64 = 2000;
 
 #[derive(Default)]
-pub struct Stopwatch {
+pub(super) struct Stopwatch {
     /// The last reading of the monotonic clock.
     pub now_us: u64,
     /// Whether another thread is running the reactor, in which case the CPU clock is the wrong one.
@@ -27,7 +27,7 @@ pub struct Stopwatch {
 impl Stopwatch {
     /// Begins a lap.
     #[inline]
-    pub fn start(&mut self) {
+    pub(super) fn start(&mut self) {
         self.now_us = clock::now_us();
         if self.now_us - self.marked_us > MARK_INTERVAL_US && !self.is_on_other_thread {
             self.mark();
@@ -36,7 +36,7 @@ impl Stopwatch {
 
     /// Returns the CPU time of a lap in microseconds, and begins the next one.
     #[inline]
-    pub fn lap(&mut self) -> u64 {
+    pub(super) fn lap(&mut self) -> u64 {
         let start_us = std::mem::replace(&mut self.now_us, clock::now_us());
         let lap_us = self.now_us - start_us;
         if self.is_on_other_thread {

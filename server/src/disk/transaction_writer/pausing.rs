@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 /// A guard that keeps the transaction writer paused until it is dropped.
-pub struct PausedWriter {
+pub(crate) struct PausedWriter {
     flush: LogFlush,
     close_requests: Sender<()>,
     closed: Receiver<bool>,
@@ -25,7 +25,7 @@ pub struct PausedWriter {
 
 impl PausedWriter {
     /// Returns `None` if the writer does not finish its current work within the limit.
-    pub fn acquire(dispatcher: &Dispatcher, timeout: Duration) -> Option<Self> {
+    pub(crate) fn acquire(dispatcher: &Dispatcher, timeout: Duration) -> Option<Self> {
         let (paused_sender, paused) = channel();
         let (close_requests, close_receiver) = channel();
         let (closed_sender, closed) = channel();
@@ -37,14 +37,14 @@ impl PausedWriter {
     }
 
     /// Resumes the writer, and fsyncs on this thread what `forceSync=no` has left unsynced.
-    pub fn resume_and_flush(self) -> io::Result<()> {
+    pub(crate) fn resume_and_flush(self) -> io::Result<()> {
         drop(self.close_requests);
         self.flush.run()
     }
 
     /// Flushes the writer's queue and closes the log. The caller holds the core lock. Returns false
     /// if that is currently impossible or times out.
-    pub fn close_log(&self, timeout: Duration) -> bool {
+    pub(crate) fn close_log(&self, timeout: Duration) -> bool {
         self.close_requests.send(()).is_ok() && self.closed.recv_timeout(timeout) == Ok(true)
     }
 }

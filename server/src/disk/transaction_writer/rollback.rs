@@ -19,19 +19,19 @@ pub(super) enum RollbackSnapshot {
 }
 
 impl RollbackSnapshot {
-    pub fn new(is_needed: bool) -> Self {
+    pub(super) fn new(is_needed: bool) -> Self {
         if is_needed { Self::AwaitingWrite } else { Self::NotNeeded }
     }
 
     #[inline]
-    pub fn record_written(&mut self, zxid: Zxid) {
+    pub(super) fn record_written(&mut self, zxid: Zxid) {
         if *self == Self::AwaitingWrite {
             *self = Self::AwaitingApply(zxid);
         }
     }
 
     #[inline]
-    pub fn is_due(self, applied: impl FnOnce() -> Zxid) -> bool {
+    pub(super) fn is_due(self, applied: impl FnOnce() -> Zxid) -> bool {
         matches!(self, Self::AwaitingApply(first) if applied() >= first)
     }
 }

@@ -22,7 +22,7 @@ use oxkeeper_zab::{ConfigStep, DiskStep, PacketKind, PeerStep, Role};
 use std::sync::{Arc, MutexGuard};
 
 /// Executes the outputs of one batch of inputs.
-pub struct CoreEffects<'a> {
+pub(super) struct CoreEffects<'a> {
     dispatcher: &'a Dispatcher,
     core: &'a mut Core,
     /// Locked from the first commit on.
@@ -36,7 +36,7 @@ pub struct CoreEffects<'a> {
 
 /// What remains to be done without the core's lock.
 #[derive(Default)]
-pub struct AfterUnlock {
+pub(super) struct AfterUnlock {
     /// The caller is a reactor, so any extra work delays its clients.
     pub is_reactor: bool,
     /// The core has deferred work for the maintenance thread.
@@ -60,7 +60,7 @@ pub struct AfterUnlock {
 }
 
 impl<'a> CoreEffects<'a> {
-    pub fn new(
+    pub(super) fn new(
         dispatcher: &'a Dispatcher,
         core: &'a mut Core,
         handled: Now,

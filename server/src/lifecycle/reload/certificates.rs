@@ -10,7 +10,7 @@ use oxkeeper_config::ServerConfig;
 use serde_json::{Value, json};
 
 /// Serialises the active chains, or returns null without quorum TLS.
-pub fn active_chains() -> Value {
+pub(super) fn active_chains() -> Value {
     let encode = |chain: Vec<Certificate>| -> Vec<String> {
         chain.iter().map(|certificate| handoff::to_base64(certificate.der())).collect()
     };
@@ -19,7 +19,7 @@ pub fn active_chains() -> Value {
 
 /// Verifies the configured certificates against the result of [`active_chains`]. Releases up to
 /// 0.4.0 send none.
-pub fn check(config: &ServerConfig, active: &Value) -> Result<(), String> {
+pub(super) fn check(config: &ServerConfig, active: &Value) -> Result<(), String> {
     let Some(ensemble) = config.ensemble.as_ref().filter(|_| !active.is_null()) else {
         return Ok(());
     };

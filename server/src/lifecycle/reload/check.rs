@@ -42,7 +42,7 @@ const QUOTED_CHARACTERS: usize = 300;
 
 /// Builds the child's input. `content` is the current zoo.cfg, `bound_ports` are the listening
 /// sockets, and `members` is the active membership, which a reconfiguration may have changed.
-pub fn build_input(
+pub(super) fn build_input(
     config: &ServerConfig,
     members: &Config,
     content: Option<&[u8]>,
@@ -79,13 +79,13 @@ fn immutable_settings(config: &ServerConfig) -> Value {
 
 /// What a binary that has passed the check reports about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Capabilities {
+pub(super) struct Capabilities {
     /// Releases up to 0.3.0 scan the whole log in which the snapshot ends.
     pub skips_covered_log: bool,
 }
 
 /// Runs the new binary's check on this input.
-pub fn run_new_binary(
+pub(super) fn run_new_binary(
     binary: &Executable<'_>,
     check_input: &Value,
     signal_requests: &mut SignalRequests,
@@ -201,7 +201,7 @@ fn read_verdict(output: &str, status: Option<ExitStatus>) -> Result<Capabilities
 }
 
 /// The child's entry point: reads the input and prints the verdict.
-pub fn check_in_child(request: Request) {
+pub(crate) fn check_in_child(request: Request) {
     let check_input = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
     let verdict = match validate(request, &check_input) {
         Ok(()) => json!({"verdict": "good", "skips_covered_log": true}),

@@ -94,7 +94,7 @@ fn this_binary() -> String {
 }
 
 /// The server's side of the control socket.
-pub struct ControlSocket {
+pub(super) struct ControlSocket {
     /// `None` if the system has no such sockets. The signal may still work.
     listener: Option<Arc<UnixListener>>,
     waiting: Arc<Mutex<Vec<UnixStream>>>,
@@ -102,7 +102,7 @@ pub struct ControlSocket {
 
 impl ControlSocket {
     /// Greets callers from now on. `inherited` are the previous binary's socket and callers.
-    pub fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
+    pub(super) fn listen(inherited: Option<(UnixListener, Vec<UnixStream>)>) -> Self {
         let (listener, waiting) = inherited.unzip();
         let listener = listener.or_else(|| exec::bind_control_socket().ok()).map(Arc::new);
         let waiting = Arc::new(Mutex::new(waiting.unwrap_or_default()));
@@ -117,16 +117,16 @@ impl ControlSocket {
     }
 
     /// Takes the callers that will get the result of a reload starting now.
-    pub fn take_waiting(&self) -> Vec<UnixStream> {
+    pub(super) fn take_waiting(&self) -> Vec<UnixStream> {
         std::mem::take(&mut self.lock())
     }
 
     /// Locks the list of callers that connected since then, which also blocks new greetings.
-    pub fn lock(&self) -> MutexGuard<'_, Vec<UnixStream>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Vec<UnixStream>> {
         unpoisoned(self.waiting.lock())
     }
 
-    pub fn listener(&self) -> Option<RawFd> {
+    pub(super) fn listener(&self) -> Option<RawFd> {
         self.listener.as_ref().map(|listener| listener.as_raw_fd())
     }
 }
@@ -158,7 +158,7 @@ fn greet_callers(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
 }
 
 /// Sends callers the outcome, without blocking.
-pub fn send_outcome(callers: Vec<UnixStream>, outcome: &Outcome) {
+pub(super) fn send_outcome(callers: Vec<UnixStream>, outcome: &Outcome) {
     let text = format!("{}\n{}", outcome.exit_code, outcome.text);
     for mut caller in callers {
         let _ = caller.set_nonblocking(true).and_then(|()| caller.write_all(text.as_bytes()));

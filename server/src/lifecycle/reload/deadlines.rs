@@ -24,16 +24,16 @@ const ROW_BYTES: usize = 12;
 const THREAD_NAME: &str = "ReloadDeadlines";
 
 /// The descriptor and the deadline of each connection of a state.
-pub struct DeadlineTable(Vec<(RawFd, u64)>);
+pub(super) struct DeadlineTable(Vec<(RawFd, u64)>);
 
 impl DeadlineTable {
-    pub fn from_state(state: &State) -> io::Result<Self> {
+    pub(super) fn from_state(state: &State) -> io::Result<Self> {
         let rows = state.connections.iter();
         let rows = rows.map(|it| Some((handoff::decode_socket(&it.extra)?.0, it.deadline_ms)));
         rows.collect::<Option<_>>().map(Self).ok_or(io::ErrorKind::InvalidData.into())
     }
 
-    pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
+    pub(super) fn write(&self, out: &mut impl Write) -> io::Result<()> {
         out.write_all(&MAGIC)?;
         out.write_all(&((self.0.len() * ROW_BYTES) as u64).to_be_bytes())?;
         for (fd, deadline_ms) in &self.0 {
@@ -43,7 +43,7 @@ impl DeadlineTable {
     }
 
     /// Reads the table, leaving the file positioned at the state. Oxkeeper 0.2.0 writes no table.
-    pub fn read(mut file: &File) -> io::Result<Option<Self>> {
+    pub(super) fn read(mut file: &File) -> io::Result<Option<Self>> {
         let mut head = [[0; 8]; 2];
         file.read_exact(head.as_flattened_mut())?;
         let [MAGIC, length] = head else { return file.rewind().map(|()| None) };
@@ -55,7 +55,7 @@ impl DeadlineTable {
 }
 
 /// Half-closes a connection, so that replies in flight still arrive.
-pub fn shutdown_write(socket: impl AsFd) {
+pub(super) fn shutdown_write(socket: impl AsFd) {
     // It fails only if the connection has ended.
     let _ = shutdown(socket, Shutdown::Write);
 }
@@ -74,7 +74,7 @@ fn enforce(sockets: &[(impl AsFd, u64)], stop: &Receiver<()>) {
 }
 
 /// Enforces deadlines in the old binary, while `work` runs.
-pub fn enforce_during<T>(
+pub(super) fn enforce_during<T>(
     sockets: &[(impl AsFd + Sync, u64)],
     work: impl FnOnce() -> T,
 ) -> io::Result<T> {
@@ -87,14 +87,14 @@ pub fn enforce_during<T>(
 }
 
 /// The inherited sockets in the new binary, whose deadlines are being enforced.
-pub struct GuardedSockets {
+pub(super) struct GuardedSockets {
     sockets: Arc<Vec<(TcpStream, u64)>>,
     running: Sender<()>,
     thread: JoinHandle<()>,
 }
 
 impl GuardedSockets {
-    pub fn inherit(DeadlineTable(rows): DeadlineTable) -> io::Result<Self> {
+    pub(super) fn inherit(DeadlineTable(rows): DeadlineTable) -> io::Result<Self> {
         let take = |(fd, deadline_ms)| Ok((inherit(fd)?.into(), deadline_ms));
         let sockets = Arc::new(rows.into_iter().map(take).collect::<io::Result<Vec<_>>>()?);
 
@@ -104,12 +104,12 @@ impl GuardedSockets {
         Ok(Self { sockets, running, thread: thread.spawn(move || enforce(&shared, &stop))? })
     }
 
-    pub fn get(&self, index: usize) -> &TcpStream {
+    pub(super) fn get(&self, index: usize) -> &TcpStream {
         &self.sockets[index].0
     }
 
     /// Stops the thread. Only a socket whose deadline has passed by then may have been closed.
-    pub fn release(self) -> impl Iterator<Item = TcpStream> {
+    pub(super) fn release(self) -> impl Iterator<Item = TcpStream> {
         drop(self.running);
         let _ = self.thread.join();
         let sockets = Arc::into_inner(self.sockets).expect("the thread has ended");

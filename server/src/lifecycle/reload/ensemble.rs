@@ -17,7 +17,7 @@ fn addresses(members: &Config, sid: Sid) -> &[MemberAddress] {
 }
 
 /// Returns this server's election addresses under `members`.
-pub fn election_ports(ensemble: &EnsembleConfig, members: &Config) -> Vec<(String, u16)> {
+pub(super) fn election_ports(ensemble: &EnsembleConfig, members: &Config) -> Vec<(String, u16)> {
     let port = |own: &MemberAddress| {
         let host = if ensemble.options.quorum_listen_on_all_ips { "::" } else { &own.host };
         (host.to_owned(), own.election_port)
@@ -26,13 +26,15 @@ pub fn election_ports(ensemble: &EnsembleConfig, members: &Config) -> Vec<(Strin
 }
 
 /// Describes the leader for [`check_leader`].
-pub fn describe_leader(members: &Config, leader: Sid) -> Value {
+pub(super) fn describe_leader(members: &Config, leader: Sid) -> Value {
     let ports = addresses(members, leader).iter().map(|address| address.election_port);
     json!({"id": leader.0, "election_ports": ports.collect::<Vec<_>>()})
 }
 
 /// Returns the election ports of the running server.
-pub fn bound_election_ports(check_input: &Value) -> impl Iterator<Item = (String, SocketAddr)> {
+pub(super) fn bound_election_ports(
+    check_input: &Value,
+) -> impl Iterator<Item = (String, SocketAddr)> {
     handoff::as_array(&check_input["election_ports"]).iter().filter_map(|bound| {
         let host = bound[0].as_str()?;
         let port = bound[1].as_u64()?.try_into().ok()?;
@@ -43,7 +45,7 @@ pub fn bound_election_ports(check_input: &Value) -> impl Iterator<Item = (String
 }
 
 /// Checks that an election port can be bound together with the `other` ports.
-pub fn check_ports(
+pub(super) fn check_ports(
     ensemble: &EnsembleConfig,
     other: &[ConfiguredPort],
     bound_ports: &[(String, SocketAddr)],
@@ -59,7 +61,7 @@ pub fn check_ports(
 }
 
 /// Checks that the configuration leads to the leader, and that authentication succeeds there.
-pub fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String> {
+pub(super) fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), String> {
     let Some((ensemble, id)) = config.ensemble.as_ref().zip(leader["id"].as_i64()) else {
         return Ok(());
     };

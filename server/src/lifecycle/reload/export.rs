@@ -57,7 +57,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 const GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 /// The parts of the running server that a reload needs.
-pub struct RunningServer {
+pub(crate) struct RunningServer {
     pub dispatcher: Arc<Dispatcher>,
     pub tasks: TaskQueues,
     /// Weak, since other threads end when the reactors are dropped.
@@ -71,7 +71,7 @@ pub struct RunningServer {
 }
 
 /// Performs the reload. Returns only if it is refused, in which case the server keeps running.
-pub fn hand_off(
+pub(super) fn hand_off(
     reloader: &Reloader,
     server: &RunningServer,
     signal_requests: &mut SignalRequests,

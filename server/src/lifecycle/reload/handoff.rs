@@ -12,10 +12,10 @@ use std::net::SocketAddr;
 use std::os::fd::RawFd;
 
 /// Incremented for incompatible changes: a new required field, or a changed meaning.
-pub const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 1;
 
 #[derive(Debug, Default, PartialEq)]
-pub struct HandoffState {
+pub(super) struct HandoffState {
     /// The zoo.cfg that was checked.
     pub zoo_cfg: Option<Vec<u8>>,
     /// The wall clock time at which the process started, before any reload.
@@ -54,14 +54,14 @@ pub struct HandoffState {
 }
 
 #[derive(Debug, PartialEq)]
-pub struct DroppedConnection {
+pub(super) struct DroppedConnection {
     pub fd: RawFd,
     pub session: SessionId,
     pub peer: SocketAddr,
 }
 
 impl HandoffState {
-    pub fn descriptors(&self) -> impl Iterator<Item = RawFd> {
+    pub(super) fn descriptors(&self) -> impl Iterator<Item = RawFd> {
         let ports = self.ports.iter().map(|(_, fd)| fd);
         let dropped = self.dropped.iter().map(|dropped| &dropped.fd);
         let own = self.locks.iter().chain(&self.listener).chain(self.callers.iter().flatten());
@@ -69,7 +69,7 @@ impl HandoffState {
     }
 
     /// The keys are read by other releases, so they must not be renamed.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let dropped =
             self.dropped.iter().map(|it| json!([it.fd, it.session.0, it.peer.to_string()]));
         let replaced =
@@ -99,7 +99,7 @@ impl HandoffState {
     }
 
     /// Returns `None` for corrupt input, or for another version.
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut handoff_state: Value = serde_json::from_slice(bytes).ok()?;
         let handoff_state = handoff_state
             .as_object_mut()
@@ -147,25 +147,25 @@ impl HandoffState {
 }
 
 /// Encodes a connection's file descriptor and a timestamp.
-pub fn encode_socket(fd: RawFd, start_ms: u64) -> Vec<u8> {
+pub(super) fn encode_socket(fd: RawFd, start_ms: u64) -> Vec<u8> {
     [&fd.to_be_bytes()[..], &start_ms.to_be_bytes()].concat()
 }
 
-pub fn decode_socket(bytes: &[u8]) -> Option<(RawFd, u64)> {
+pub(super) fn decode_socket(bytes: &[u8]) -> Option<(RawFd, u64)> {
     let (fd, rest) = bytes.split_first_chunk()?;
     Some((RawFd::from_be_bytes(*fd), u64::from_be_bytes(*rest.first_chunk()?)))
 }
 
-pub fn to_base64(bytes: &[u8]) -> String {
+pub(super) fn to_base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-pub fn from_base64(text: &Value) -> Option<Vec<u8>> {
+pub(super) fn from_base64(text: &Value) -> Option<Vec<u8>> {
     STANDARD.decode(text.as_str()?).ok()
 }
 
 /// Returns the elements of a JSON array, and none for any other value.
-pub fn as_array(value: &Value) -> &[Value] {
+pub(super) fn as_array(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 

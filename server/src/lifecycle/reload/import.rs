@@ -57,7 +57,7 @@ const MAX_RESULT_TIMEOUT_MS: u64 = 60_000;
 const MAX_DISCARDED_BYTES: u64 = 4 << 20;
 
 /// The inherited state and descriptors, held until the tree is loaded.
-pub struct InheritedState {
+pub(crate) struct InheritedState {
     state: State,
     /// The socket of each connection of the state.
     sockets: GuardedSockets,
@@ -70,7 +70,7 @@ pub struct InheritedState {
 }
 
 /// What is left to do when the reactors have their connections.
-pub struct PendingReload {
+pub(crate) struct PendingReload {
     handoff_state: HandoffState,
     /// Connections that have been half-closed.
     closed: Vec<ClosedConnection>,
@@ -173,33 +173,33 @@ impl InheritedState {
     }
 
     /// Returns the zoo.cfg that was checked.
-    pub fn take_zoo_cfg(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn take_zoo_cfg(&mut self) -> Option<Vec<u8>> {
         self.pending_reload.handoff_state.zoo_cfg.take()
     }
 
     /// Returns the listening sockets that this configuration keeps, and closes the others.
-    pub fn take_ports(&mut self, config: &ServerConfig) -> Vec<(&'static str, TcpListener)> {
+    pub(crate) fn take_ports(&mut self, config: &ServerConfig) -> Vec<(&'static str, TcpListener)> {
         let mut configured = ports::configured_ports(config);
         configured.extend(ports::line_port(config));
         ports::assign_listeners(configured, std::mem::take(&mut self.ports))
     }
 
-    pub fn locks(&self) -> &[Arc<File>] {
+    pub(crate) fn locks(&self) -> &[Arc<File>] {
         &self.locks
     }
 
-    pub fn logs(&self) -> &LogHandoff {
+    pub(crate) fn logs(&self) -> &LogHandoff {
         &self.pending_reload.handoff_state.logs
     }
 
     /// Returns the last transaction that the clients have seen.
-    pub fn applied(&self) -> Option<Milestone> {
+    pub(crate) fn applied(&self) -> Option<Milestone> {
         self.state.applied()
     }
 
     /// Closes the connections that this configuration would not admit, or admit with other rights.
     /// That is done before the files are loaded, so that their clients can go elsewhere.
-    pub fn revalidate(
+    pub(crate) fn revalidate(
         &mut self,
         config: &ServerConfig,
         schemes: &Schemes,
@@ -233,7 +233,7 @@ impl InheritedState {
     }
 
     /// Installs the sessions and connections in the core and the fronts.
-    pub fn adopt(
+    pub(crate) fn adopt(
         self,
         services: &Services,
         tree: &mut Tree,
@@ -313,7 +313,7 @@ fn start_ms(connection: &reload::Connection) -> u64 {
 }
 
 /// Connections that the fronts have, and whose sockets wait for the reactors.
-pub struct InstalledConnections {
+pub(crate) struct InstalledConnections {
     /// In the order of the sockets, with an id if a front has taken it.
     connections: Vec<(reload::Connection, Option<Admission>, Option<ConnId>)>,
     sockets: GuardedSockets,
@@ -322,7 +322,7 @@ pub struct InstalledConnections {
 
 impl InstalledConnections {
     /// Returns the connections of each reactor. From here on the reactors enforce the deadlines.
-    pub fn release(
+    pub(crate) fn release(
         self,
         services: &Services,
         reactors: usize,
@@ -407,7 +407,7 @@ impl PendingReload {
     }
 
     /// Waits until the server is serving, resumes accepting connections, and reports the result.
-    pub fn finish(self, server: &RunningServer, signal_requests: &mut SignalRequests) {
+    pub(crate) fn finish(self, server: &RunningServer, signal_requests: &mut SignalRequests) {
         let Self { handoff_state, closed, kept, callers, http, watchdog, has_lost_state } = self;
         watchdog.disarm();
         let Services { status, config, health, .. } = &*server.dispatcher.services;

@@ -21,7 +21,7 @@ const STATE_VARIABLE: &str = "OXKEEPER_RELOAD_STATE";
 /// Passes the path from which the server was originally started.
 const PATH_VARIABLE: &str = "OXKEEPER_RELOAD_PROGRAM";
 
-pub struct LaunchContext {
+pub(crate) struct LaunchContext {
     /// The path of the binary. A relative one stays valid, since the server never calls `chdir`.
     path: Option<PathBuf>,
     arguments: Vec<OsString>,
@@ -33,7 +33,7 @@ pub struct LaunchContext {
 impl LaunchContext {
     /// Call this before the environment is changed: `KRB5_CONFIG` may get names of descriptors,
     /// which mean nothing to another binary.
-    pub fn capture() -> Self {
+    pub(crate) fn capture() -> Self {
         let state_fd = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
         let started_as = exec::invocation_path();
         let original_path =
@@ -55,7 +55,7 @@ impl LaunchContext {
         }
     }
 
-    pub fn is_check(&self) -> bool {
+    pub(crate) fn is_check(&self) -> bool {
         self.arguments.get(1).is_some_and(|first| first == CHECK_FLAG)
     }
 
@@ -97,7 +97,7 @@ impl LaunchContext {
 
 /// Classifies an exec error: a restart helps if resources are exhausted, but not if the binary is
 /// broken.
-pub fn exec_refusal(binary: &Path, error: &io::Error) -> Refusal {
+pub(super) fn exec_refusal(binary: &Path, error: &io::Error) -> Refusal {
     let reason = format!("cannot execute {}: {error}", binary.display());
     match error.raw_os_error() {
         Some(libc::EAGAIN | libc::ENOMEM | libc::EMFILE | libc::ENFILE) => Refusal::Restart(reason),
@@ -106,7 +106,7 @@ pub fn exec_refusal(binary: &Path, error: &io::Error) -> Refusal {
 }
 
 /// An executable that is held open, so that the checked file is the one that runs.
-pub struct Executable<'a> {
+pub(super) struct Executable<'a> {
     launch_context: &'a LaunchContext,
     pub path: &'a Path,
     runs_as: PathBuf,
@@ -123,7 +123,7 @@ fn stamp(file: &Metadata) -> FileStamp {
 
 impl Executable<'_> {
     /// Returns the original command line, with [`CHECK_FLAG`] as its first argument.
-    pub fn check_command(&self) -> Command {
+    pub(super) fn check_command(&self) -> Command {
         let LaunchContext { arguments, variables, .. } = self.launch_context;
         let mut command = Command::new(&self.runs_as);
         command.arg0(arguments.first().map_or(self.path.as_os_str(), |name| name));
@@ -133,12 +133,12 @@ impl Executable<'_> {
     }
 
     /// Whether somebody has written into the file since it was opened, as `cp` does.
-    pub fn has_changed(&self) -> bool {
+    pub(super) fn has_changed(&self) -> bool {
         !fs::metadata(&self.runs_as).is_ok_and(|file| stamp(&file) == self.stamp)
     }
 
     /// Calls `execve`. Returns only on failure.
-    pub fn exec(&self, state_fd: RawFd, kept_fds: &[RawFd]) -> io::Error {
+    pub(super) fn exec(&self, state_fd: RawFd, kept_fds: &[RawFd]) -> io::Error {
         let own = [
             (STATE_VARIABLE.into(), state_fd.to_string().into()),
             (PATH_VARIABLE.into(), self.path.into()),

@@ -35,13 +35,14 @@ mod ports;
 mod revalidation;
 mod signal_handling;
 
-pub use check::check_in_child;
+pub(crate) use check::check_in_child;
 pub use control_socket::{Outcome, request_reload};
-pub use export::RunningServer;
-pub use import::{InheritedState, PendingReload};
-pub use launch_context::{CHECK_FLAG, LaunchContext};
-pub use pause::{RecoverySpeed, Slowdown, StateSize};
-pub use signal_handling::{SignalRequests, StopReason};
+pub(crate) use export::RunningServer;
+pub(crate) use import::{InheritedState, PendingReload};
+pub use launch_context::CHECK_FLAG;
+pub(crate) use launch_context::LaunchContext;
+pub(crate) use pause::{RecoverySpeed, Slowdown, StateSize};
+pub(crate) use signal_handling::{SignalRequests, StopReason};
 
 use crate::lifecycle::{signals, thread_dump};
 use crate::system::clock;
@@ -86,7 +87,7 @@ impl fmt::Display for Refusal {
 }
 
 /// The reload state that lives as long as the process.
-pub struct Reloader {
+pub(crate) struct Reloader {
     launch_context: LaunchContext,
     receiver: Receiver,
     callers: ControlSocket,
@@ -102,7 +103,9 @@ impl Reloader {
     ///
     /// # Errors
     /// A signal handler or thread cannot be set up, or the inherited state is unreadable.
-    pub fn begin(launch_context: LaunchContext) -> Result<(Self, Option<InheritedState>), Failure> {
+    pub(crate) fn begin(
+        launch_context: LaunchContext,
+    ) -> Result<(Self, Option<InheritedState>), Failure> {
         let blocked =
             Receiver::block().map_err(Failure::with_context("cannot set up signal handling"))?;
         let mut inherited_state = launch_context.state_fd.map(InheritedState::take).transpose()?;
@@ -131,7 +134,7 @@ impl Reloader {
     ///
     /// # Errors
     /// A signal handler cannot be installed.
-    pub fn signal_requests(&mut self) -> Result<SignalRequests, Failure> {
+    pub(crate) fn signal_requests(&mut self) -> Result<SignalRequests, Failure> {
         let signals = self.signals.take().map_or_else(signals::register_shutdown_signals, Ok)?;
         self.receiver
             .signal_requests(signals)
@@ -139,7 +142,7 @@ impl Reloader {
     }
 
     /// Executes the new binary. Returns only if the reload is refused.
-    pub fn reload(&self, server: &RunningServer, signal_requests: &mut SignalRequests) {
+    pub(crate) fn reload(&self, server: &RunningServer, signal_requests: &mut SignalRequests) {
         let callers = self.callers.take_waiting();
         service_manager::notify_reloading(
             rustix::time::clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default(),

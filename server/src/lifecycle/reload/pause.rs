@@ -34,7 +34,7 @@ const MIN_SAMPLE: Duration = Duration::from_millis(10);
 
 /// What a new binary has to load.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct StateSize {
+pub(crate) struct StateSize {
     pub nodes: u64,
     pub data_bytes: u64,
     pub backlog: ReplaySize,
@@ -43,7 +43,7 @@ pub struct StateSize {
 }
 
 impl StateSize {
-    pub fn from_tree(tree: &Tree, backlog: ReplaySize) -> Self {
+    pub(crate) fn from_tree(tree: &Tree, backlog: ReplaySize) -> Self {
         let data_bytes = tree.approximate_data_size().unsigned_abs();
         Self { nodes: tree.node_count() as u64, data_bytes, backlog, ..Self::default() }
     }
@@ -68,14 +68,14 @@ impl StateSize {
 /// The wall time of some work as a percentage of its CPU time. Other processes, CPU limits and slow
 /// reads raise it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Slowdown(u64);
+pub(crate) struct Slowdown(u64);
 
 impl Slowdown {
-    pub const NONE: Self = Self(100);
-    pub const NEGLIGIBLE: Self = Self(125);
+    pub(crate) const NONE: Self = Self(100);
+    pub(crate) const NEGLIGIBLE: Self = Self(125);
 
     /// Times work that runs on the calling thread only.
-    pub fn measure<E>(work: impl FnOnce() -> Result<(), E>) -> Result<Self, E> {
+    pub(crate) fn measure<E>(work: impl FnOnce() -> Result<(), E>) -> Result<Self, E> {
         let started = Instant::now();
         let used_before = cpu_time(ClockId::ThreadCPUTime);
         work()?;
@@ -89,7 +89,7 @@ impl Slowdown {
         Self((wall.as_micros() * 100 / cpu.max(MIN_SAMPLE).as_micros()).max(100) as u64)
     }
 
-    pub fn factor(self) -> f64 {
+    pub(crate) fn factor(self) -> f64 {
         self.0 as f64 / 100.0
     }
 
@@ -104,11 +104,11 @@ fn cpu_time(clock: ClockId) -> Duration {
 
 /// This machine's loading time as a percentage of the baseline.
 #[derive(Clone, Copy, Debug)]
-pub struct RecoverySpeed(u64);
+pub(crate) struct RecoverySpeed(u64);
 
 impl RecoverySpeed {
     /// Times a recovery, whose size `state_size` returns.
-    pub fn measure<T, E>(
+    pub(crate) fn measure<T, E>(
         recover: impl FnOnce() -> Result<T, E>,
         state_size: impl FnOnce(&T) -> StateSize,
     ) -> Result<(T, Self), E> {
@@ -135,13 +135,18 @@ impl RecoverySpeed {
         }
     }
 
-    pub fn estimate_pause_ms(self, size: &StateSize, slowdown: Slowdown, is_member: bool) -> u64 {
+    pub(crate) fn estimate_pause_ms(
+        self,
+        size: &StateSize,
+        slowdown: Slowdown,
+        is_member: bool,
+    ) -> u64 {
         slowdown.scale(START_MS + self.to_ms(size.baseline_ns()))
             + u64::from(is_member) * JOINING_MS
     }
 
     /// Whether the replay would take longer than both 100 ms and loading the tree.
-    pub fn is_snapshot_worthwhile(self, size: &StateSize, slowdown: Slowdown) -> bool {
+    pub(crate) fn is_snapshot_worthwhile(self, size: &StateSize, slowdown: Slowdown) -> bool {
         size.backlog.txns > 0
             && size.replay_ns() > size.tree_ns()
             && slowdown.scale(self.to_ms(size.replay_ns())) > MAX_REPLAY_MS

@@ -12,13 +12,13 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 
 /// A port that a configuration needs.
 #[derive(Clone, Copy, Debug)]
-pub struct ConfiguredPort {
+pub(super) struct ConfiguredPort {
     pub option: &'static str,
     pub address: SocketAddr,
 }
 
 /// Returns the client and admin ports, except for [`line_port`].
-pub fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
+pub(super) fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
     let at = |host: Option<IpAddr>, port| {
         SocketAddr::new(host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port)
     };
@@ -42,7 +42,7 @@ pub fn configured_ports(config: &ServerConfig) -> Vec<ConfiguredPort> {
 }
 
 /// Returns the TLS port of the own `server.N` line, without which a server can start.
-pub fn line_port(config: &ServerConfig) -> Option<ConfiguredPort> {
+pub(super) fn line_port(config: &ServerConfig) -> Option<ConfiguredPort> {
     let address = line_ports::configured_address(config)?;
     Some(ConfiguredPort { option: SECURE_CLIENTS, address })
 }
@@ -68,13 +68,13 @@ fn collide(one: SocketAddr, other: SocketAddr) -> bool {
 }
 
 /// Returns whether a connection to `address` arrives at a socket that is bound to `bound`.
-pub fn reaches(address: SocketAddr, bound: SocketAddr) -> bool {
+pub(super) fn reaches(address: SocketAddr, bound: SocketAddr) -> bool {
     let is_any = bound.ip().is_unspecified() && (bound.is_ipv6() || address.is_ipv4());
     address.port() == bound.port() && (is_any || address.ip() == bound.ip().to_canonical())
 }
 
 /// Gives each wanted port its socket, and closes the others so that their ports can be bound.
-pub fn assign_listeners(
+pub(super) fn assign_listeners(
     mut configured: Vec<ConfiguredPort>,
     mut sockets: Vec<(String, TcpListener)>,
 ) -> Vec<(&'static str, TcpListener)> {
@@ -93,7 +93,7 @@ pub fn assign_listeners(
 ///
 /// # Errors
 /// The first port that the new binary could not bind, and why.
-pub fn check_bindable(
+pub(super) fn check_bindable(
     configured: &[ConfiguredPort],
     bound_ports: &[(String, SocketAddr)],
 ) -> Result<(), String> {

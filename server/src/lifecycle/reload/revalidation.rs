@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Serialises the authentication settings under which these connections were accepted.
-pub fn auth_settings(
+pub(super) fn auth_settings(
     config: &ServerConfig,
     schemes: &Schemes,
     sasl_registry: &SaslRegistry,
@@ -45,7 +45,7 @@ fn ids_of<'a>(scheme: &'a str, identities: &'a [Identity]) -> impl Iterator<Item
 }
 
 /// Compares the authentication settings from before and after the reload.
-pub struct Revalidator<'a> {
+pub(super) struct Revalidator<'a> {
     schemes: &'a Schemes,
     before: &'a Value,
     now: Value,
@@ -53,7 +53,7 @@ pub struct Revalidator<'a> {
 }
 
 impl<'a> Revalidator<'a> {
-    pub fn new(
+    pub(super) fn new(
         before: &'a Value,
         config: &ServerConfig,
         schemes: &'a Schemes,
@@ -69,7 +69,7 @@ impl<'a> Revalidator<'a> {
 
     /// Returns the reason to close a session's connection, if any. `is_sasl_finished` means that
     /// its SASL exchange has finished, successfully or not.
-    pub fn close_reason(
+    pub(super) fn close_reason(
         &self,
         identities: &[Identity],
         is_sasl_finished: bool,

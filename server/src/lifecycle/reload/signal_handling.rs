@@ -18,14 +18,14 @@ const SIGNALS: [i32; 5] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR2];
 
 /// The reason for a shutdown.
 #[derive(Clone, Copy)]
-pub enum StopReason {
+pub(crate) enum StopReason {
     Signal(i32),
     /// The server restarts within the process, to restore a staged snapshot.
     Restore,
 }
 
 /// The thread that receives the signals.
-pub struct Receiver {
+pub(super) struct Receiver {
     /// Set by SIGUSR2, also while no server runs.
     is_reload_requested: Arc<AtomicBool>,
     /// Sends a channel to the signal thread, which blocks signals until that channel is closed.
@@ -33,16 +33,16 @@ pub struct Receiver {
 }
 
 /// A [`Receiver`] whose thread does not run yet.
-pub struct BlockedSignals(Arc<AtomicBool>);
+pub(super) struct BlockedSignals(Arc<AtomicBool>);
 
 /// Signals stay pending until this is dropped.
-pub struct SignalBlockGuard(
+pub(super) struct SignalBlockGuard(
     #[expect(dead_code, reason = "dropping it ends the hold")] SyncSender<()>,
 );
 
 impl Receiver {
     /// Blocks the signals for this thread and for all that it will start.
-    pub fn block() -> io::Result<BlockedSignals> {
+    pub(super) fn block() -> io::Result<BlockedSignals> {
         block_signals(&SIGNALS, true);
         let is_reload_requested = Arc::default();
         signal_hook::flag::register(SIGUSR2, Arc::clone(&is_reload_requested))?;
@@ -50,7 +50,7 @@ impl Receiver {
     }
 
     /// Adds SIGUSR2 to the shutdown signals, so that one wait covers all.
-    pub fn signal_requests(&self, signals: Signals) -> io::Result<SignalRequests> {
+    pub(super) fn signal_requests(&self, signals: Signals) -> io::Result<SignalRequests> {
         signals.add_signal(SIGUSR2)?;
         Ok(SignalRequests {
             signals,
@@ -60,7 +60,7 @@ impl Receiver {
     }
 
     /// Blocks the signals in the signal thread. Once this returns, no handler is running.
-    pub fn hold(&self) -> SignalBlockGuard {
+    pub(super) fn hold(&self) -> SignalBlockGuard {
         // On a rendezvous channel, `send` returns only when the thread has received the message.
         let (sender, hold) = sync_channel(0);
         let _ = self.holds.send(hold);
@@ -77,7 +77,7 @@ impl Receiver {
 
 impl BlockedSignals {
     /// Starts the thread. Signals that have no handler by then have their default effect.
-    pub fn spawn_receiver(self) -> io::Result<Receiver> {
+    pub(super) fn spawn_receiver(self) -> io::Result<Receiver> {
         let (holds, hold_requests) = mpsc::channel::<mpsc::Receiver<()>>();
         thread::Builder::new().name("SignalReceiver".to_owned()).spawn(move || {
             block_signals(&SIGNALS, false);
@@ -92,7 +92,7 @@ impl BlockedSignals {
 }
 
 /// Pending shutdown, restore and reload requests.
-pub struct SignalRequests {
+pub(crate) struct SignalRequests {
     signals: Signals,
     stop_reason: Option<StopReason>,
     is_reload_requested: Arc<AtomicBool>,
@@ -100,12 +100,12 @@ pub struct SignalRequests {
 
 impl SignalRequests {
     /// Returns a handle that requests a restore when it is closed.
-    pub fn handle(&self) -> Handle {
+    pub(crate) fn handle(&self) -> Handle {
         self.signals.handle()
     }
 
     /// Returns the pending shutdown request, if any.
-    pub fn stop_reason(&mut self) -> Option<StopReason> {
+    pub(crate) fn stop_reason(&mut self) -> Option<StopReason> {
         let signal = self.signals.pending().find(|signal| *signal != SIGUSR2);
         let restore = self.signals.is_closed().then_some(StopReason::Restore);
         self.stop_reason = self.stop_reason.or(signal.map(StopReason::Signal)).or(restore);
@@ -113,7 +113,7 @@ impl SignalRequests {
     }
 
     /// Blocks until a shutdown or a reload is requested. Returns `None` for a reload.
-    pub fn wait(&mut self) -> Option<StopReason> {
+    pub(crate) fn wait(&mut self) -> Option<StopReason> {
         while self.stop_reason().is_none()
             && !self.is_reload_requested.swap(false, Ordering::SeqCst)
         {

@@ -61,16 +61,16 @@ struct Measurement {
 }
 
 impl ClockLog {
-    pub fn record_connection(&mut self, now_ms: u64) {
+    pub(super) fn record_connection(&mut self, now_ms: u64) {
         self.connected_ms = now_ms;
     }
 
-    pub fn role_changed(&mut self, now_ms: u64) {
+    pub(super) fn role_changed(&mut self, now_ms: u64) {
         self.sync_ms = now_ms.saturating_sub(self.connected_ms);
         self.delays = Delays::default();
     }
 
-    pub fn record_delay(&mut self, now_ms: u64, delay_ms: i64) {
+    pub(super) fn record_delay(&mut self, now_ms: u64, delay_ms: i64) {
         let delays = &mut self.delays;
         let elapsed_ms = |sample: Sample| now_ms.saturating_sub(sample.at_ms);
         let growth_ms = |sample: Sample| delay_ms.saturating_sub(sample.delay_ms);
@@ -89,7 +89,7 @@ impl ClockLog {
         }
     }
 
-    pub fn needs_measurement(&self, now_ms: u64) -> bool {
+    pub(super) fn needs_measurement(&self, now_ms: u64) -> bool {
         let is_suspect = |last: Sample| {
             last.delay_ms > ClockFacts::MAX_DELAY_MS && now_ms < last.at_ms + 2 * SKEW_PERIOD_MS
         };
@@ -97,7 +97,7 @@ impl ClockLog {
             && self.delays.measurement.is_none_or(|measurement| now_ms >= measurement.next_ms)
     }
 
-    pub fn record_measurement(&mut self, now_ms: u64, ahead_ms: Option<i64>) {
+    pub(super) fn record_measurement(&mut self, now_ms: u64, ahead_ms: Option<i64>) {
         let interval_ms = if ahead_ms.is_some() { MEASURE_INTERVAL_MS } else { RETRY_INTERVAL_MS };
         self.delays.measurement = Some(Measurement { ahead_ms, next_ms: now_ms + interval_ms });
     }
@@ -111,7 +111,7 @@ impl ClockLog {
         Some(measured.ahead_ms.unwrap_or(if may_be_backlog { 0 } else { baseline_ms }))
     }
 
-    pub fn own_lag(&self, now_ms: u64) -> Option<OwnLag> {
+    pub(super) fn own_lag(&self, now_ms: u64) -> Option<OwnLag> {
         let last = self.delays.last.filter(|last| now_ms < last.at_ms + LAG_RETENTION_MS)?;
         Some(OwnLag {
             delay_ms: last.delay_ms.saturating_sub(self.skew_ms(now_ms)?),
@@ -119,7 +119,7 @@ impl ClockLog {
         })
     }
 
-    pub fn facts(&mut self, now: Now) -> ClockFacts {
+    pub(super) fn facts(&mut self, now: Now) -> ClockFacts {
         self.delays.rotate_period(now.mono_ms);
         let difference_ms = now.wall_ms - now.mono_ms as i64;
         let jump_ms = self

@@ -12,7 +12,7 @@ const RETENTION_MS: u64 = 10_000;
 
 /// The last refusal by each of the two options.
 #[derive(Default)]
-pub struct RefusedConnections(Mutex<BTreeMap<&'static str, RefusedConnection>>);
+pub(crate) struct RefusedConnections(Mutex<BTreeMap<&'static str, RefusedConnection>>);
 
 struct RefusedConnection {
     limits: Arc<ConnectionLimits>,
@@ -23,7 +23,7 @@ struct RefusedConnection {
 
 impl RefusedConnections {
     /// Records a refused client, if the configured `limits` of its port are the reason.
-    pub fn record(&self, limits: &Arc<ConnectionLimits>, client: IpAddr, now_ms: u64) {
+    pub(crate) fn record(&self, limits: &Arc<ConnectionLimits>, client: IpAddr, now_ms: u64) {
         let (option, max) = match limits.check(client) {
             Ok(()) => return,
             Err(Refusal::PerAddress(max)) => ("maxClientCnxns", max),
@@ -34,7 +34,7 @@ impl RefusedConnections {
     }
 
     /// Returns the limits that have just refused a client, or would refuse it again.
-    pub fn reached_limits(&self, now_ms: u64, shows_clients: bool) -> Vec<ReachedLimit> {
+    pub(crate) fn reached_limits(&self, now_ms: u64, shows_clients: bool) -> Vec<ReachedLimit> {
         let mut refusals = unpoisoned(self.0.lock());
         refusals.retain(|_, refused| {
             now_ms < refused.at_ms + RETENTION_MS || refused.limits.check(refused.client).is_err()

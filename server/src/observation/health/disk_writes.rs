@@ -6,10 +6,10 @@ use std::io;
 use std::sync::Mutex;
 
 #[derive(Default)]
-pub struct DiskWrites(Mutex<DiskErrors>);
+pub(crate) struct DiskWrites(Mutex<DiskErrors>);
 
 impl DiskWrites {
-    pub fn record<T>(&self, write: DiskWrite, outcome: &io::Result<T>) {
+    pub(crate) fn record<T>(&self, write: DiskWrite, outcome: &io::Result<T>) {
         let mut errors = unpoisoned(self.0.lock());
         match outcome {
             Ok(_) => errors.failures.remove(&write),
@@ -17,19 +17,19 @@ impl DiskWrites {
         };
     }
 
-    pub fn set_leader_snapshot_error(&self, error: Option<String>) {
+    pub(crate) fn set_leader_snapshot_error(&self, error: Option<String>) {
         unpoisoned(self.0.lock()).leader_snapshot = error;
     }
 
-    pub fn is_failing(&self, write: DiskWrite) -> bool {
+    pub(crate) fn is_failing(&self, write: DiskWrite) -> bool {
         unpoisoned(self.0.lock()).failures.contains_key(&write)
     }
 
-    pub fn set_writing_since(&self, since_ms: Option<u64>) {
+    pub(crate) fn set_writing_since(&self, since_ms: Option<u64>) {
         unpoisoned(self.0.lock()).writing_since_ms = since_ms;
     }
 
-    pub fn errors(&self) -> DiskErrors {
+    pub(crate) fn errors(&self) -> DiskErrors {
         unpoisoned(self.0.lock()).clone()
     }
 }

@@ -5,7 +5,7 @@ use oxkeeper_monitor::health::FsyncFacts;
 
 const WINDOW_SECONDS: u64 = 60;
 
-pub struct FsyncMedian {
+pub(super) struct FsyncMedian {
     /// A ring with one bucket per second.
     buckets: [Bucket; WINDOW_SECONDS as usize],
     /// The seconds of the first and last slow fsync, with no window free of them in between.
@@ -26,7 +26,7 @@ impl Default for FsyncMedian {
 }
 
 impl FsyncMedian {
-    pub fn record(&mut self, now_ms: u64, duration_ms: u64) {
+    pub(super) fn record(&mut self, now_ms: u64, duration_ms: u64) {
         let second = now_ms / 1000;
         let bucket = &mut self.buckets[(second % WINDOW_SECONDS) as usize];
         if bucket.second != second {
@@ -42,7 +42,7 @@ impl FsyncMedian {
         }
     }
 
-    pub fn is_slow(&self, now_ms: u64) -> bool {
+    pub(super) fn is_slow(&self, now_ms: u64) -> bool {
         // On an idle server, a short burst would otherwise be the median of a whole minute.
         let has_lasted = self.episode.is_some_and(|(first, last)| last >= first + WINDOW_SECONDS);
         let recent = self.buckets.iter().filter(|it| now_ms / 1000 < it.second + WINDOW_SECONDS);

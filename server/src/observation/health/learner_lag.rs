@@ -30,14 +30,14 @@ struct LinkProgress {
 }
 
 impl LagTracker {
-    pub fn record_ping_reply(&mut self, link: LinkId, zxid: Zxid) {
+    pub(super) fn record_ping_reply(&mut self, link: LinkId, zxid: Zxid) {
         if let Some(progress) = self.links.get_mut(&link) {
             progress.received = progress.received.max(zxid);
         }
     }
 
     /// Returns the lag of each learner that has one. Call it about once a second, or more often.
-    pub fn sample(
+    pub(super) fn sample(
         &mut self,
         now_ms: u64,
         last_sent: Zxid,

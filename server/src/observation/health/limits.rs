@@ -14,7 +14,7 @@ const MAX_FRAMES: usize = 32;
 
 /// Usage of operating system resources.
 #[derive(Clone, Default)]
-pub struct Resources {
+pub(crate) struct Resources {
     /// Each file system with data, and a directory on it.
     pub disks: Vec<(PathBuf, Disk)>,
     pub descriptors: Option<ResourceUsage>,
@@ -22,29 +22,29 @@ pub struct Resources {
 }
 
 #[derive(Default)]
-pub struct LimitObservations {
+pub(crate) struct LimitObservations {
     resources: Mutex<Resources>,
     /// The last large frame of each kind, path and client's host, and when it was seen.
     frames: Mutex<Vec<(LargeFrame, u64)>>,
 }
 
 impl LimitObservations {
-    pub fn resources(&self) -> Resources {
+    pub(crate) fn resources(&self) -> Resources {
         unpoisoned(self.resources.lock()).clone()
     }
 
-    pub fn set_resources(&self, resources: Resources) {
+    pub(crate) fn set_resources(&self, resources: Resources) {
         *unpoisoned(self.resources.lock()) = resources;
     }
 
     /// Returns the large frames of the last minutes, the largest first.
-    pub fn large_frames(&self, now_ms: u64) -> Vec<LargeFrame> {
+    pub(crate) fn large_frames(&self, now_ms: u64) -> Vec<LargeFrame> {
         let mut frames = unpoisoned(self.frames.lock());
         frames.retain(|(_, at_ms)| now_ms < at_ms + FRAME_RETENTION_MS);
         frames.iter().map(|(frame, _)| frame.clone()).collect()
     }
 
-    pub fn record_long_frames(&self, now_ms: u64, new: impl Iterator<Item = LargeFrame>) {
+    pub(crate) fn record_long_frames(&self, now_ms: u64, new: impl Iterator<Item = LargeFrame>) {
         let mut frames = unpoisoned(self.frames.lock());
         for new in new {
             frames.retain(|(old, _)| {

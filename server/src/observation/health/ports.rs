@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 #[derive(Default)]
-pub struct PortObservations {
+pub(crate) struct PortObservations {
     /// By option. The system may have chosen the number.
     http: Mutex<BTreeMap<&'static str, u16>>,
     /// By purpose.
@@ -14,25 +14,25 @@ pub struct PortObservations {
 }
 
 impl PortObservations {
-    pub fn record_http_port(&self, option: &'static str, port: u16) {
+    pub(crate) fn record_http_port(&self, option: &'static str, port: u16) {
         unpoisoned(self.http.lock()).insert(option, port);
     }
 
     /// Returns the bound port of an option; `None` if it is not configured, or has failed.
-    pub fn http_port(&self, option: &str) -> Option<u16> {
+    pub(crate) fn http_port(&self, option: &str) -> Option<u16> {
         unpoisoned(self.http.lock()).get(option).copied()
     }
 
     /// Reports a port as `port-unserved`, in place of an earlier one with the same purpose.
-    pub fn record_unserved(&self, port: UnservedPort) {
+    pub(crate) fn record_unserved(&self, port: UnservedPort) {
         unpoisoned(self.unserved.lock()).insert(port.purpose, port);
     }
 
-    pub fn clear_unserved(&self, purpose: &str) {
+    pub(crate) fn clear_unserved(&self, purpose: &str) {
         unpoisoned(self.unserved.lock()).remove(purpose);
     }
 
-    pub fn unserved(&self) -> Vec<UnservedPort> {
+    pub(crate) fn unserved(&self) -> Vec<UnservedPort> {
         unpoisoned(self.unserved.lock()).values().cloned().collect()
     }
 }

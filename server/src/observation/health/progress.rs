@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 const PAUSE_MS: u64 = 1_000;
 
 /// Since when this process has run without a pause, such as by SIGSTOP or of its virtual machine.
-pub struct PauseTracker {
+pub(crate) struct PauseTracker {
     since_ms: AtomicU64,
     sampled_ms: AtomicU64,
     is_asleep: AtomicBool,
 }
 
 impl PauseTracker {
-    pub fn new(now_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64) -> Self {
         Self { since_ms: now_ms.into(), sampled_ms: now_ms.into(), is_asleep: false.into() }
     }
 
     /// Records that the sampling thread has woken up.
-    pub fn record_wakeup(&self, now_ms: u64) {
+    pub(crate) fn record_wakeup(&self, now_ms: u64) {
         if self.is_late(now_ms) {
             self.since_ms.store(now_ms, Ordering::SeqCst);
         }
@@ -29,14 +29,14 @@ impl PauseTracker {
     }
 
     /// Records that the sampling thread is going to sleep.
-    pub fn record_sleep(&self) {
+    pub(crate) fn record_sleep(&self) {
         self.is_asleep.store(true, Ordering::SeqCst);
     }
 
     /// Returns when the last pause ended. Another thread may ask before the sampling thread has
     /// woken from it, so oversleeping counts as a pause. Being late while awake does not: the
     /// thread is then blocked on a lock or on logging, and that stall must be reported.
-    pub fn since_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn since_ms(&self, now_ms: u64) -> u64 {
         if self.is_asleep.load(Ordering::SeqCst) && self.is_late(now_ms) {
             now_ms
         } else {
@@ -62,7 +62,7 @@ pub(super) struct CommitProgress {
 impl CommitProgress {
     /// Returns since when a proposal or a request has waited while nothing was committed.
     /// `requested_ms` is when the oldest request without an answer arrived.
-    pub fn sample(
+    pub(super) fn sample(
         &mut self,
         now_ms: u64,
         committed: Zxid,

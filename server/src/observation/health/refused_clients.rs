@@ -15,7 +15,7 @@ const MAX_OVERSIZED_GAP_MS: u64 = 600_000;
 const MAX_SESSIONS: usize = 64;
 
 #[derive(Default)]
-pub struct RefusedClients {
+pub(crate) struct RefusedClients {
     oversized: Mutex<Option<OversizedRequests>>,
     /// The zxid is part of the key: a client that returns with another one was served meanwhile.
     ahead: Mutex<BTreeMap<(SessionId, Zxid), SessionAhead>>,
@@ -23,7 +23,13 @@ pub struct RefusedClients {
 
 impl RefusedClients {
     /// Records a request of an established session that exceeded `jute.maxbuffer`.
-    pub fn record_oversized(&self, now_ms: u64, session: SessionId, host: IpAddr, bytes: u64) {
+    pub(crate) fn record_oversized(
+        &self,
+        now_ms: u64,
+        session: SessionId,
+        host: IpAddr,
+        bytes: u64,
+    ) {
         let mut oversized = unpoisoned(self.oversized.lock());
         let series = oversized.filter(|series| now_ms <= series.last_ms + MAX_OVERSIZED_GAP_MS);
         *oversized = Some(OversizedRequests {
@@ -35,12 +41,16 @@ impl RefusedClients {
         });
     }
 
-    pub fn oversized_requests(&self, shows_clients: bool) -> Option<OversizedRequests> {
+    pub(crate) fn oversized_requests(&self, shows_clients: bool) -> Option<OversizedRequests> {
         let series = (*unpoisoned(self.oversized.lock()))?;
         Some(OversizedRequests { client: series.client.filter(|_| shows_clients), ..series })
     }
 
-    pub fn record_ahead(&self, now_ms: u64, ClientAhead { session, seen, peer }: ClientAhead) {
+    pub(crate) fn record_ahead(
+        &self,
+        now_ms: u64,
+        ClientAhead { session, seen, peer }: ClientAhead,
+    ) {
         let mut sessions = unpoisoned(self.ahead.lock());
         if let Some(known) = sessions.get_mut(&(session, seen)) {
             known.last_ms = now_ms;
@@ -60,7 +70,7 @@ impl RefusedClients {
     }
 
     /// Returns the sessions that this server would refuse again, and forgets the others.
-    pub fn sessions_ahead(&self, last_zxid: Zxid, shows_clients: bool) -> Vec<SessionAhead> {
+    pub(crate) fn sessions_ahead(&self, last_zxid: Zxid, shows_clients: bool) -> Vec<SessionAhead> {
         let mut sessions = unpoisoned(self.ahead.lock());
         sessions.retain(|_, session| session.seen > last_zxid);
 

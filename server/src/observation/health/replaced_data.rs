@@ -6,20 +6,20 @@ use oxkeeper_proto::Zxid;
 use std::sync::Mutex;
 
 #[derive(Default)]
-pub struct Replacements {
+pub(crate) struct Replacements {
     /// The last mismatch in the present data.
     mismatch: Mutex<Option<Zxid>>,
     last: Mutex<Option<ReplacedData>>,
 }
 
 impl Replacements {
-    pub fn record_mismatch(&self, zxid: Zxid) {
+    pub(crate) fn record_mismatch(&self, zxid: Zxid) {
         *unpoisoned(self.mismatch.lock()) = Some(zxid);
     }
 
     /// Records that a snapshot has replaced the files. `is_requested` tells this server's request
     /// from an ordinary SNAP, which may follow a harmless wrong digest of a ZooKeeper leader.
-    pub fn record_snapshot(&self, now_ms: u64, is_requested: bool, set_aside: Vec<String>) {
+    pub(crate) fn record_snapshot(&self, now_ms: u64, is_requested: bool, set_aside: Vec<String>) {
         let mismatch = unpoisoned(self.mismatch.lock()).take();
         if let Some(mismatch) = mismatch.filter(|_| is_requested) {
             let replaced = ReplacedData { replaced_ms: now_ms, mismatch, set_aside };
@@ -28,11 +28,11 @@ impl Replacements {
     }
 
     /// Takes over the replacement from before a reload, unless there has been another since.
-    pub fn inherit(&self, replaced: ReplacedData) {
+    pub(crate) fn inherit(&self, replaced: ReplacedData) {
         unpoisoned(self.last.lock()).get_or_insert(replaced);
     }
 
-    pub fn last(&self) -> Option<ReplacedData> {
+    pub(crate) fn last(&self) -> Option<ReplacedData> {
         unpoisoned(self.last.lock()).clone()
     }
 }

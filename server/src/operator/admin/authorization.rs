@@ -17,7 +17,7 @@ use oxkeeper_proto::perms;
 use std::net::{IpAddr, SocketAddr};
 
 /// The HTTP status and the text of a refusal.
-pub type Refusal = (u16, &'static str);
+pub(super) type Refusal = (u16, &'static str);
 
 const ALL_PERMISSIONS: [i32; 5] =
     [perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN];
@@ -74,7 +74,7 @@ fn proven_identities(
 ///
 /// # Errors
 /// Authentication fails, or no client port would serve this caller.
-pub fn caller_identities(
+pub(super) fn caller_identities(
     attached: &AttachedServer,
     request: &Request,
 ) -> Result<Vec<Identity>, Refusal> {
@@ -136,7 +136,10 @@ pub fn caller_identities(
 ///
 /// # Errors
 /// ZooKeeper's status and text for missing or wrong credentials, or a missing permission.
-pub fn authorize_command(attached: &AttachedServer, request: &Request) -> Result<(), Refusal> {
+pub(super) fn authorize_command(
+    attached: &AttachedServer,
+    request: &Request,
+) -> Result<(), Refusal> {
     let authorization = request.header("authorization").ok_or(AUTH_MISSING)?;
     // ZooKeeper accepts no space in the credentials.
     let ids = authenticate(attached, request, authorization)
@@ -153,7 +156,7 @@ pub fn authorize_command(attached: &AttachedServer, request: &Request) -> Result
 /// # Errors
 /// The user lacks a permission on `/`, or is neither the super user nor one whom a client port
 /// would serve.
-pub fn authorize_operator(
+pub(super) fn authorize_operator(
     attached: &AttachedServer,
     request: &Request,
     ids: &mut Vec<Identity>,
@@ -165,7 +168,7 @@ pub fn authorize_operator(
 ///
 /// # Errors
 /// As [`authorize_operator`].
-pub fn authorize_with_permissions(
+pub(super) fn authorize_with_permissions(
     attached: &AttachedServer,
     request: &Request,
     ids: &mut Vec<Identity>,
@@ -184,7 +187,7 @@ pub fn authorize_with_permissions(
 ///
 /// # Errors
 /// As [`authorize_operator`], if that option is set.
-pub fn authorize_if_required(
+pub(super) fn authorize_if_required(
     config: &AdminConfig,
     attached: Option<&AttachedServer>,
     request: &Request,
@@ -228,19 +231,19 @@ fn check_root_permissions(
 }
 
 /// Returns whether the caller [can read](can_read_path) a path. Lists leave out other paths.
-pub fn may_see(attached: &AttachedServer, ids: &[Identity], path: &str) -> bool {
+pub(super) fn may_see(attached: &AttachedServer, ids: &[Identity], path: &str) -> bool {
     can_read_path(&attached.services, &attached.dispatcher.tree(), ids, path)
 }
 
 /// Like [`may_see`], but the znode must exist, since the ACL of a deleted one is unknown.
-pub fn may_see_existing(attached: &AttachedServer, ids: &[Identity], path: &str) -> bool {
+pub(super) fn may_see_existing(attached: &AttachedServer, ids: &[Identity], path: &str) -> bool {
     let tree = attached.dispatcher.tree();
     tree.get(path).is_some() && can_read_path(&attached.services, &tree, ids, path)
 }
 
 /// What a request would do.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Action {
+pub(super) enum Action {
     /// One of ZooKeeper's commands that changes nothing.
     Report,
     /// A route of our own, or a command that needs `Authorization`. A browser lets no other site
@@ -258,7 +261,7 @@ pub enum Action {
 ///
 /// # Errors
 /// The request may come from such a page.
-pub fn reject_cross_site(
+pub(super) fn reject_cross_site(
     config: &AdminConfig,
     own_host: &str,
     request: &Request,

@@ -62,7 +62,7 @@ const OPTIONS: &[(&str, &str, &str)] = &[
 const FAST_LEADER_ELECTION: i32 = 3;
 
 /// Answers the JMX bridge, which forwards its caller's credentials.
-pub fn handle(attached: Option<&AttachedServer>, request: &Request) -> Response {
+pub(super) fn handle(attached: Option<&AttachedServer>, request: &Request) -> Response {
     let text = |status, text: &str| Response::text(status, "text/plain;charset=utf-8", text);
     let Some(attached) = attached.filter(|attached| !attached.services.is_stopping()) else {
         return text(503, "The server is starting or stopping.");

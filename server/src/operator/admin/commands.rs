@@ -15,7 +15,7 @@ use std::time::UNIX_EPOCH;
 
 impl AttachedServer {
     /// Returns the answer to a command.
-    pub fn render(&self, command: AdminCommand) -> String {
+    pub(crate) fn render(&self, command: AdminCommand) -> String {
         let services = &self.services;
         let quorum = self.quorum_view();
         let properties =
@@ -51,7 +51,7 @@ impl AttachedServer {
     }
 
     /// Returns what a member knows about its ensemble.
-    pub fn quorum_view(&self) -> Option<QuorumView> {
+    pub(crate) fn quorum_view(&self) -> Option<QuorumView> {
         self.services.config.ensemble.as_ref()?;
         let core = self.dispatcher.core();
         let peer = core.peer();

@@ -22,9 +22,9 @@ mod timeline;
 mod value;
 mod znode;
 
-pub use barrier::BarrierCache;
-pub use largest::LargestNodes;
-pub use timeline::RecordedTimeline;
+pub(super) use barrier::BarrierCache;
+pub(super) use largest::LargestNodes;
+pub(super) use timeline::RecordedTimeline;
 
 use crate::operator::admin::{AttachedServer, answer, authorization, one_line, refuse};
 use crate::system::locks::unpoisoned;
@@ -38,7 +38,7 @@ use std::sync::Mutex;
 
 /// Handles a console request. `response_lock` ensures that only one large response is built at a
 /// time.
-pub fn handle(
+pub(super) fn handle(
     page: &Page,
     config: &AdminConfig,
     attached: Option<&AttachedServer>,

@@ -34,10 +34,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Counts the running downloads.
 #[derive(Default)]
-pub struct Downloads(AtomicUsize);
+pub(super) struct Downloads(AtomicUsize);
 
 /// Returns a response whose body is a snapshot.
-pub fn response(content: Content) -> Response {
+pub(super) fn response(content: Content) -> Response {
     Response { content, ..Response::text(200, "application/octet-stream", "") }
 }
 
@@ -45,7 +45,7 @@ pub fn response(content: Content) -> Response {
 ///
 /// # Errors
 /// The server is not serving, or other downloads take too long.
-pub fn begin(attached: &Arc<AttachedServer>, peer: SocketAddr) -> io::Result<Response> {
+pub(super) fn begin(attached: &Arc<AttachedServer>, peer: SocketAddr) -> io::Result<Response> {
     let permit = Permit::wait_for(attached)?;
 
     let (started, zxid) = channel();

@@ -21,7 +21,7 @@ use std::hash::{BuildHasher, RandomState};
 
 const MAX_BODY_BYTES: usize = 4096;
 
-pub fn handle(
+pub(super) fn handle(
     config: &AdminConfig,
     attached: &AttachedServer,
     request: &Request,

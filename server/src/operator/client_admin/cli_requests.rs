@@ -7,7 +7,7 @@ use oxkeeper_admin_api::client_admin::{ClientAdminRequest as Request, HasEnded};
 use oxkeeper_admin_api::{ErrorResponse, to_line};
 use oxkeeper_replica::front::AdminRequest;
 
-pub fn handle(client_admin: &ClientAdmin, admin_request: AdminRequest) {
+pub(super) fn handle(client_admin: &ClientAdmin, admin_request: AdminRequest) {
     let response =
         execute(client_admin, &admin_request).unwrap_or_else(|Refusal(status, error)| {
             to_line(&ErrorResponse { error, status: Some(status) })

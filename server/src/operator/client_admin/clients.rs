@@ -13,7 +13,7 @@ use oxkeeper_auth::Identity;
 use oxkeeper_proto::perms;
 
 /// Returns whether the caller may see the address and the identities of any client.
-pub fn may_see_clients(dispatcher: &Dispatcher, ids: &[Identity]) -> bool {
+pub(crate) fn may_see_clients(dispatcher: &Dispatcher, ids: &[Identity]) -> bool {
     let tree = dispatcher.tree();
     let schemes = &dispatcher.services.schemes;
     tree.get("/").is_some_and(|root| schemes.permits(root.acl(), perms::ADMIN, ids))
@@ -22,7 +22,7 @@ pub fn may_see_clients(dispatcher: &Dispatcher, ids: &[Identity]) -> bool {
 impl ClientAdmin {
     /// # Errors
     /// The caller may not see other clients.
-    pub fn authorize(&self, ids: &[Identity]) -> Result<(), Refusal> {
+    pub(crate) fn authorize(&self, ids: &[Identity]) -> Result<(), Refusal> {
         may_see_clients(&self.dispatcher, ids).then_some(()).ok_or_else(|| {
             Refusal::new(403, "Permission denied: authenticate as a user with ADMIN on /.")
         })
@@ -32,7 +32,7 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// The caller may not see them, or too many queries are running.
-    pub fn heaviest_clients(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
+    pub(crate) fn heaviest_clients(&self, ids: &[Identity]) -> Result<EnsembleClients, Refusal> {
         self.authorize(ids)?;
 
         let work = || {
@@ -59,7 +59,7 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// The caller may not see it, too many queries are running, or there is no such session.
-    pub fn session_details(
+    pub(crate) fn session_details(
         &self,
         ids: &[Identity],
         session: &str,

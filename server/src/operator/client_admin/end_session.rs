@@ -43,7 +43,7 @@ type MemberResponse = fan_out::MemberResponse<DisconnectResponse>;
 
 /// The requested action.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum EndAction {
+pub(crate) enum EndAction {
     Disconnect,
     End,
     /// Closes the session without waiting until its client has noticed.
@@ -51,7 +51,7 @@ pub enum EndAction {
 }
 
 /// The caller of an action.
-pub struct Operator<'a> {
+pub(crate) struct Operator<'a> {
     pub ids: &'a [Identity],
     pub address: IpAddr,
     /// [`SessionId::NONE`] over HTTP.
@@ -122,23 +122,23 @@ struct Termination {
 
 /// The pending `endsession` requests that this server coordinates.
 #[derive(Default)]
-pub struct SessionTerminations {
+pub(super) struct SessionTerminations {
     pending: Mutex<BTreeMap<SessionId, Termination>>,
     thread: OnceLock<Thread>,
 }
 
 impl SessionTerminations {
-    pub fn set_thread(&self, thread: Thread) {
+    pub(super) fn set_thread(&self, thread: Thread) {
         let _ = self.thread.set(thread);
     }
 
-    pub fn contains(&self, session: SessionId) -> bool {
+    pub(super) fn contains(&self, session: SessionId) -> bool {
         unpoisoned(self.pending.lock()).contains_key(&session)
     }
 }
 
 /// Returns the error for an unknown session.
-pub fn unknown_session(session: SessionId, fan_out: &FanOut<'_>) -> Refusal {
+pub(super) fn unknown_session(session: SessionId, fan_out: &FanOut<'_>) -> Refusal {
     let caveat = if fan_out.is_complete() {
         ""
     } else {
@@ -175,7 +175,7 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// The feature is disabled, the caller lacks ADMIN on `/`, or there is no such client.
-    pub fn execute_end_action(
+    pub(crate) fn execute_end_action(
         &self,
         operator: &Operator<'_>,
         admission: Result<(), Refusal>,
@@ -355,7 +355,7 @@ impl ClientAdmin {
     }
 
     /// Serialises the pending requests for a reload.
-    pub fn export_terminations(&self) -> Value {
+    pub(crate) fn export_terminations(&self) -> Value {
         let describe = |(session, termination): (&SessionId, &Termination)| {
             let Termination { tracker, requested_by, give_up_ms } = termination;
             let DisconnectTracker { timeout_ms, since_ms, has_returned, is_complete } = tracker;
@@ -373,7 +373,7 @@ impl ClientAdmin {
     }
 
     /// Resumes the pending requests after a reload, unless the feature is now disabled.
-    pub fn import_terminations(&self, exported: &Value) {
+    pub(crate) fn import_terminations(&self, exported: &Value) {
         let Some(thread) = self.terminations.thread.get() else { return };
         let terminations: Vec<_> = serde_json::from_value(exported.clone()).unwrap_or_default();
         for (session, requested_by, give_up_ms, timeout_ms, since_ms, has_returned, is_complete) in
@@ -451,7 +451,7 @@ fn address_of(text: &str) -> Option<(IpAddr, Option<u16>)> {
 }
 
 /// Resumes a session on this member, and closes it.
-pub fn close_session(client_admin: &ClientAdmin, session: SessionId) -> Result<(), String> {
+pub(super) fn close_session(client_admin: &ClientAdmin, session: SessionId) -> Result<(), String> {
     let schemes = &client_admin.dispatcher.services.schemes;
     // The internal connection must satisfy `enforce.auth.schemes`.
     let enforced = ["digest", "sasl", "x509"].into_iter().filter(|name| schemes.enforces(name));
@@ -470,7 +470,7 @@ pub fn close_session(client_admin: &ClientAdmin, session: SessionId) -> Result<(
 }
 
 /// Drives the pending `endsession` requests until shutdown.
-pub fn run(client_admin: &ClientAdmin) {
+pub(super) fn run(client_admin: &ClientAdmin) {
     let pending = || unpoisoned(client_admin.terminations.pending.lock());
     while !client_admin.is_stopping() {
         let terminations = pending().clone();

@@ -9,7 +9,7 @@ use oxkeeper_zab::Sid;
 use std::collections::BTreeMap;
 
 /// A series of queries. A server that fails to answer one is skipped afterwards.
-pub struct FanOut<'a> {
+pub(super) struct FanOut<'a> {
     client_admin: &'a ClientAdmin,
     /// This server's id; `None` when standalone.
     me: Option<Sid>,
@@ -18,7 +18,7 @@ pub struct FanOut<'a> {
 }
 
 /// What a member has answered.
-pub struct MemberResponse<T> {
+pub(super) struct MemberResponse<T> {
     /// `None` on a standalone server.
     pub member: Option<Sid>,
     pub response: T,
@@ -26,13 +26,13 @@ pub struct MemberResponse<T> {
 
 impl<T> MemberResponse<T> {
     /// Tags an item with the id of the responding server.
-    pub fn with_member<U>(&self, item: U) -> OnMember<U> {
+    pub(super) fn with_member<U>(&self, item: U) -> OnMember<U> {
         OnMember { item, member: self.member.map(|member| member.0) }
     }
 }
 
 impl<'a> FanOut<'a> {
-    pub fn new(client_admin: &'a ClientAdmin) -> Self {
+    pub(super) fn new(client_admin: &'a ClientAdmin) -> Self {
         if client_admin.members.is_none() {
             return Self { client_admin, me: None, others: BTreeMap::new() };
         }
@@ -43,7 +43,7 @@ impl<'a> FanOut<'a> {
     }
 
     /// Returns the answers of the members that give one. The first is this member's.
-    pub fn query_all<Q: Rpc>(&mut self, request: &Q) -> Vec<MemberResponse<Q::Response>> {
+    pub(super) fn query_all<Q: Rpc>(&mut self, request: &Q) -> Vec<MemberResponse<Q::Response>> {
         let present = self.others.iter().filter(|(_, missing)| missing.is_none());
         let present: Vec<Sid> = present.map(|(sid, _)| *sid).collect();
         let mut answers = self.query_one(self.me, request).into_iter().collect::<Vec<_>>();
@@ -51,7 +51,7 @@ impl<'a> FanOut<'a> {
         answers
     }
 
-    pub fn query_one<Q: Rpc>(
+    pub(super) fn query_one<Q: Rpc>(
         &mut self,
         member: Option<Sid>,
         request: &Q,
@@ -86,18 +86,18 @@ impl<'a> FanOut<'a> {
     }
 
     /// Returns whether every member has answered every request.
-    pub fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.others.values().all(Option::is_none)
     }
 
     /// Returns whether a server is reachable but did not answer. A banned client could reconnect
     /// there.
-    pub fn has_unresponsive_member(&self) -> bool {
+    pub(super) fn has_unresponsive_member(&self) -> bool {
         self.others.values().any(|missing| *missing == Some(RpcError::Silent))
     }
 
     /// Lists the members that have not answered, each with the cause.
-    pub fn missing(&self) -> Vec<MissingMember> {
+    pub(super) fn missing(&self) -> Vec<MissingMember> {
         let entry = |(member, missing): (&Sid, &Option<RpcError>)| {
             let cause = match (*missing)? {
                 RpcError::Unreachable => "it is down, or its election port cannot be reached",

@@ -28,7 +28,7 @@ use std::net::SocketAddr;
 /// Connections that are examined under one lock of a front.
 const SLOTS_PER_SLICE: u32 = 1024;
 /// Limit on the watchers in an answer.
-pub const MAX_WATCHERS: usize = 1000;
+pub(super) const MAX_WATCHERS: usize = 1000;
 /// Limits on a list of paths in an answer.
 const MAX_PATHS: usize = 500;
 const MAX_PATH_BYTES: usize = 128 << 10;
@@ -41,7 +41,7 @@ const MAX_IDENTITIES: usize = 4;
 const MAX_IDENTITY_CHARS: usize = 128;
 
 /// A request, with the type of its response.
-pub trait Rpc: Clone {
+pub(super) trait Rpc: Clone {
     type Response: Serialize + DeserializeOwned;
 
     fn into_request(self) -> Request;
@@ -85,7 +85,7 @@ requests! {
 }
 
 /// Answers the request of another member, with `null` if it is unknown.
-pub fn handle_peer_request(client_admin: &ClientAdmin, rpc_request: RpcRequest) {
+pub(super) fn handle_peer_request(client_admin: &ClientAdmin, rpc_request: RpcRequest) {
     let request = serde_json::from_slice(&rpc_request.payload);
     let work = || Ok(request.map_or(to_line(&()), |request| respond(client_admin, &request)));
     let response = client_admin.rpc_throttle.run(|| client_admin.is_stopping(), work);
@@ -138,7 +138,7 @@ fn address_of(info: &ConnectionInfo) -> SocketAddr {
 }
 
 /// Formats a client's authenticated identities, without `ip` and without password hashes.
-pub fn format_identities(identities: &[Identity]) -> Vec<String> {
+pub(super) fn format_identities(identities: &[Identity]) -> Vec<String> {
     let text = |identity: &Identity| match user_name(identity) {
         "" => identity.scheme.to_string(),
         name => format!("{}:{}", identity.scheme, truncate(name, MAX_IDENTITY_CHARS)),
@@ -148,7 +148,9 @@ pub fn format_identities(identities: &[Identity]) -> Vec<String> {
 }
 
 /// Limits a list of paths by count and total size.
-pub fn limit_paths<P: AsRef<str>>(paths: impl Iterator<Item = P>) -> impl Iterator<Item = P> {
+pub(super) fn limit_paths<P: AsRef<str>>(
+    paths: impl Iterator<Item = P>,
+) -> impl Iterator<Item = P> {
     let mut bytes = 0;
     paths.take(MAX_PATHS).take_while(move |path| {
         bytes += path.as_ref().len();

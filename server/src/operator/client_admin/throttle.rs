@@ -17,7 +17,7 @@ const MAX_WAIT: Duration = Duration::from_secs(8);
 /// How often a waiting caller checks for shutdown.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub struct Throttle {
+pub(crate) struct Throttle {
     /// The clock that measures the work.
     clock: ClockId,
     callers: AtomicUsize,
@@ -27,12 +27,12 @@ pub struct Throttle {
 
 impl Throttle {
     /// Measures CPU time, for queries that mostly wait for other servers.
-    pub fn by_cpu_time() -> Self {
+    pub(crate) fn by_cpu_time() -> Self {
         Self::new(ClockId::ThreadCPUTime)
     }
 
     /// Measures elapsed time, for queries that compete with the transaction log for the disk.
-    pub fn by_elapsed_time() -> Self {
+    pub(crate) fn by_elapsed_time() -> Self {
         Self::new(ClockId::Monotonic)
     }
 
@@ -44,7 +44,7 @@ impl Throttle {
     ///
     /// # Errors
     /// Too many callers wait, the wait would be too long, or the work fails.
-    pub fn run<T>(
+    pub(crate) fn run<T>(
         &self,
         is_stopping: impl Fn() -> bool,
         work: impl FnOnce() -> Result<T, Refusal>,

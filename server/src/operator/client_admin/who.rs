@@ -127,7 +127,7 @@ struct Caller<'a> {
     permissions: PermissionCache,
 }
 
-pub fn child_path(parent: &str, name: &str) -> String {
+pub(super) fn child_path(parent: &str, name: &str) -> String {
     match name {
         "" => parent.to_owned(),
         _ => format!("{}/{name}", parent.trim_end_matches('/')),
@@ -139,7 +139,12 @@ impl ClientAdmin {
     ///
     /// # Errors
     /// The znode does not exist, the caller may not read it, or too many queries are running.
-    pub fn who(&self, ids: &[Identity], session: SessionId, path: &str) -> Result<Who, Refusal> {
+    pub(crate) fn who(
+        &self,
+        ids: &[Identity],
+        session: SessionId,
+        path: &str,
+    ) -> Result<Who, Refusal> {
         if path.len() > MAX_PATH_BYTES {
             let text =
                 format!("Path too long: the who command accepts at most {MAX_PATH_BYTES} bytes.");

@@ -14,13 +14,13 @@ pub(super) struct SizeFile {
 }
 
 impl SizeFile {
-    pub fn new(path: PathBuf) -> Self {
+    pub(super) fn new(path: PathBuf) -> Self {
         Self { path, last: None }
     }
 
     /// Returns the size, or `None` if the file is missing or invalid, as it may be while it is
     /// being replaced.
-    pub fn read(&mut self) -> Option<usize> {
+    pub(super) fn read(&mut self) -> Option<usize> {
         let text = File::open(&self.path).and_then(|file| io::read_to_string(file.take(MAX_BYTES)));
         let is_missing = text.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         // Helm deletes and recreates the ConfigMap in each upgrade.

@@ -24,7 +24,7 @@ fn each_slice(reactor: &ReactorHandle, mut each: impl FnMut(&mut Front, Range<u3
 }
 
 /// Returns the connections of a reactor, in the order of their slots.
-pub fn connections_of(reactor: &ReactorHandle) -> Vec<ConnectionInfo> {
+pub(crate) fn connections_of(reactor: &ReactorHandle) -> Vec<ConnectionInfo> {
     let mut all = Vec::new();
     each_slice(reactor, |front, slots| all.extend(front.connections_in(slots)));
     all
@@ -41,7 +41,7 @@ impl Views {
     }
 
     /// Resets the connection statistics (`crst`).
-    pub fn reset_connections(&self) {
+    pub(crate) fn reset_connections(&self) {
         for reactor in &self.dispatcher.reactors {
             each_slice(reactor, |front, slots| front.reset_connection_stats(slots));
         }
@@ -49,7 +49,7 @@ impl Views {
 
     /// Answers `clts`. Four-letter commands are unauthenticated, so identities are shown only if
     /// anonymous clients are accepted and have ADMIN on `/`.
-    pub fn clts_response(&self) -> String {
+    pub(crate) fn clts_response(&self) -> String {
         let schemes = &self.services.schemes;
         let is_open =
             |root: oxkeeper_tree::Node<'_>| schemes.permits(root.acl(), perms::ADMIN, &[]);
@@ -59,7 +59,7 @@ impl Views {
     }
 
     /// Returns the resource usage of this server's clients.
-    pub fn clients(&self, selection: Selection) -> Clients {
+    pub(crate) fn clients(&self, selection: Selection) -> Clients {
         // Held throughout, so that the samples behind the rates are taken in order.
         let mut rates = unpoisoned(self.rates.lock());
 

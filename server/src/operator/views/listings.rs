@@ -177,7 +177,7 @@ pub(super) struct Ephemerals<'a> {
 }
 
 impl<'a> Ephemerals<'a> {
-    pub fn new(dispatcher: &'a Dispatcher) -> Self {
+    pub(super) fn new(dispatcher: &'a Dispatcher) -> Self {
         let mut owners = Vec::new();
         slices::walk(EphemeralCursor::FIRST, |from, budget| {
             dispatcher.tree().visit_all_ephemerals(from, budget, |owner, _| {
@@ -189,7 +189,7 @@ impl<'a> Ephemerals<'a> {
         Self { dispatcher, owners }
     }
 
-    pub fn owner_count(&self) -> usize {
+    pub(super) fn owner_count(&self) -> usize {
         self.owners.len()
     }
 }

@@ -24,7 +24,7 @@ impl Views {
     /// Returns the number of watched paths, and at most `max` of those with the most watchers, in
     /// descending order. The numbers are exact. A path is missed if it is among the first `max` of
     /// no single front.
-    pub fn most_watched(&self, max: usize) -> (usize, Vec<(String, u64)>) {
+    pub(crate) fn most_watched(&self, max: usize) -> (usize, Vec<(String, u64)>) {
         // Collect each reactor's most watched paths as candidates.
         let mut paths: Vec<(String, u64)> = Vec::new();
         for reactor in &self.dispatcher.reactors {

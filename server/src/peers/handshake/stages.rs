@@ -23,13 +23,13 @@ const CANCEL: Token = Token(1);
 const SCRATCH_BYTES: usize = 16 << 10;
 
 /// Cancels a handshake from another thread.
-pub struct CancelHandle {
+pub(crate) struct CancelHandle {
     is_cancelled: AtomicBool,
     waker: Waker,
 }
 
 impl CancelHandle {
-    pub fn cancel(&self) {
+    pub(crate) fn cancel(&self) {
         self.is_cancelled.store(true, Ordering::SeqCst);
         // If that fails, the handshake still ends at its deadline.
         let _ = self.waker.wake();
@@ -38,7 +38,7 @@ impl CancelHandle {
 
 /// Why a connection is not open.
 #[derive(Debug)]
-pub struct HandshakeFailure {
+pub(crate) struct HandshakeFailure {
     pub reason: String,
     /// The peer has sent only a [`tls_probe`], or no byte at all, as port scans, health checks and
     /// redundant connections of members do.
@@ -50,21 +50,21 @@ pub struct HandshakeFailure {
 
 impl HandshakeFailure {
     /// A failure that deserves a warning, and no backoff.
-    pub fn new(reason: String) -> Self {
+    pub(crate) fn new(reason: String) -> Self {
         Self { reason, is_silent: false, is_auth_refused: false }
     }
 }
 
 /// What the connecting server sends between TLS and SASL: the initial message of an election.
 #[derive(Default)]
-pub struct Preamble {
+pub(crate) struct Preamble {
     pub bytes: Vec<u8>,
     /// The other server has the higher id, so it closes this connection and connects back.
     pub closes_after_send: bool,
 }
 
 /// A connection that is open.
-pub struct Established {
+pub(crate) struct Established {
     pub connection: Connection,
     /// The first message of a server that has connected to the election port.
     pub initial_message: Option<InitialMessage>,
@@ -81,7 +81,7 @@ enum Arrival {
 }
 
 /// A connection that is not open yet.
-pub struct Handshake {
+pub(crate) struct Handshake {
     connection: Connection,
     poll: Poll,
     cancel_handle: Arc<CancelHandle>,
@@ -94,7 +94,7 @@ pub struct Handshake {
 
 impl Handshake {
     /// Takes a connection that is registered nowhere.
-    pub fn new(mut connection: Connection, timeout: Duration) -> io::Result<Self> {
+    pub(crate) fn new(mut connection: Connection, timeout: Duration) -> io::Result<Self> {
         let poll = Poll::new()?;
         let cancel_handle = Arc::new(CancelHandle {
             is_cancelled: AtomicBool::new(false),
@@ -118,12 +118,12 @@ impl Handshake {
         })
     }
 
-    pub fn cancel_handle(&self) -> Arc<CancelHandle> {
+    pub(crate) fn cancel_handle(&self) -> Arc<CancelHandle> {
         self.cancel_handle.clone()
     }
 
     /// Opens a connection that we have made to a server on this host.
-    pub fn dial(
+    pub(crate) fn dial(
         mut self,
         security: &LinkSecurity,
         host: &str,
@@ -152,7 +152,7 @@ impl Handshake {
     }
 
     /// Opens a connection that we have accepted. Only the election port expects an initial message.
-    pub fn accept(
+    pub(crate) fn accept(
         mut self,
         security: &LinkSecurity,
         hosts: &[String],

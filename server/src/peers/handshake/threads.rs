@@ -30,14 +30,14 @@ const MAX_DIALLED: usize = 128;
 
 /// The port of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Port {
+pub(crate) enum Port {
     /// Its connections begin with an initial message.
     Election,
     Quorum,
 }
 
 /// A handshake that has ended.
-pub struct FinishedHandshake<K> {
+pub(crate) struct FinishedHandshake<K> {
     /// The server that we have dialled; `None` if the connection was accepted.
     pub dialled: Option<K>,
     pub address: SocketAddr,
@@ -45,7 +45,7 @@ pub struct FinishedHandshake<K> {
 }
 
 /// The handshakes of one port.
-pub struct Handshakes<K> {
+pub(crate) struct Handshakes<K> {
     security: Arc<LinkSecurity>,
     port: Port,
     timeout_ms: u64,
@@ -100,7 +100,7 @@ enum Work {
 
 impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     /// `wakeup` is that of the thread that calls [`Self::take_finished`].
-    pub fn new(
+    pub(crate) fn new(
         security: Arc<LinkSecurity>,
         port: Port,
         timeout_ms: u64,
@@ -122,33 +122,33 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     }
 
     /// Replaces the hosts of the members.
-    pub fn set_hosts(&mut self, hosts: Vec<String>) {
+    pub(crate) fn set_hosts(&mut self, hosts: Vec<String>) {
         self.hosts = hosts.into();
     }
 
     /// Like [`Self::set_hosts`], and also prepares the authentication to the members.
-    pub fn set_members(&mut self, ensemble: &EnsembleConfig) {
+    pub(crate) fn set_members(&mut self, ensemble: &EnsembleConfig) {
         self.set_hosts(ensemble.hosts());
         if let Some(sasl) = &self.security.sasl {
             sasl.set_members(ensemble);
         }
     }
 
-    pub fn needs_outbound_handshake(&self) -> bool {
+    pub(crate) fn needs_outbound_handshake(&self) -> bool {
         self.security.needs_outbound_handshake()
     }
 
-    pub fn is_dialling(&self, to: K) -> bool {
+    pub(crate) fn is_dialling(&self, to: K) -> bool {
         self.running.values().any(|running| running.is_active_dial() && running.dialled == Some(to))
     }
 
     /// Whether [`Self::take_finished`] has something to return.
-    pub fn has_finished(&self) -> bool {
+    pub(crate) fn has_finished(&self) -> bool {
         !self.refused.is_empty() || !self.reports.is_empty()
     }
 
     /// Returns when [`Self::take_finished`] has something to do without a report.
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         if !self.refused.is_empty() {
             return Some(0);
         }
@@ -160,7 +160,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     }
 
     /// Begins the handshake of a connection that we have made.
-    pub fn dial(
+    pub(crate) fn dial(
         &mut self,
         registry: &Registry,
         dialled: OutboundConnection<K>,
@@ -180,7 +180,7 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     }
 
     /// Begins the handshake of a connection that we have accepted, or lets it wait for a thread.
-    pub fn accept(
+    pub(crate) fn accept(
         &mut self,
         registry: &Registry,
         connection: Connection,
@@ -206,14 +206,18 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
     }
 
     /// Cancels the handshake with a server that we have dialled, without a report.
-    pub fn cancel(&mut self, to: K) {
+    pub(crate) fn cancel(&mut self, to: K) {
         for running in self.running.values_mut().filter(|running| running.dialled == Some(to)) {
             running.cancel();
         }
     }
 
     /// Returns the handshakes that have ended. Their connections are registered again.
-    pub fn take_finished(&mut self, registry: &Registry, now_ms: u64) -> Vec<FinishedHandshake<K>> {
+    pub(crate) fn take_finished(
+        &mut self,
+        registry: &Registry,
+        now_ms: u64,
+    ) -> Vec<FinishedHandshake<K>> {
         let mut reports = Vec::new();
         self.reports.take(&mut reports);
 

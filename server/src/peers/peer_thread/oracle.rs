@@ -17,7 +17,7 @@ pub(super) struct Oracle {
 impl Oracle {
     /// Reads the file every [`MAX_SLEEP_MS`], and at once if `is_needed`. Returns the input for the
     /// core if the decision has changed.
-    pub fn poll(&mut self, path: &Path, now_ms: u64, is_needed: bool) -> Option<Input> {
+    pub(super) fn poll(&mut self, path: &Path, now_ms: u64, is_needed: bool) -> Option<Input> {
         if !is_needed && now_ms < self.next_read_ms {
             return None;
         }

@@ -27,7 +27,7 @@ pub(super) struct PacketBuffer {
 }
 
 impl PacketBuffer {
-    pub fn new(transport: &Transport) -> Self {
+    pub(super) fn new(transport: &Transport) -> Self {
         Self {
             segments: VecDeque::new(),
             segment_bytes: 0,
@@ -36,16 +36,16 @@ impl PacketBuffer {
         }
     }
 
-    pub fn pending_bytes(&self) -> usize {
+    pub(super) fn pending_bytes(&self) -> usize {
         self.segment_bytes + self.tail.pending_bytes()
     }
 
-    pub fn push_bytes(&mut self, bytes: &[u8]) {
+    pub(super) fn push_bytes(&mut self, bytes: &[u8]) {
         self.tail.tail().extend_from_slice(bytes);
     }
 
     #[inline]
-    pub fn push(&mut self, packet: &Packet) {
+    pub(super) fn push(&mut self, packet: &Packet) {
         match &packet.data {
             Some(data) if data.len() >= MIN_SHARED_BYTES && self.shares_data => {
                 self.push_shared(packet, data)
@@ -86,7 +86,7 @@ impl PacketBuffer {
     ///
     /// # Errors
     /// The connection is broken.
-    pub fn send(&mut self, transport: &mut Transport) -> io::Result<FlushOutcome> {
+    pub(super) fn send(&mut self, transport: &mut Transport) -> io::Result<FlushOutcome> {
         if self.segments.is_empty() {
             return transport.send(&mut self.tail);
         }
@@ -126,7 +126,7 @@ impl PacketBuffer {
 
     /// Returns the memory that is not shared with `data`.
     #[cfg(test)]
-    pub fn bytes_outside(&self, data: &[u8]) -> usize {
+    pub(super) fn bytes_outside(&self, data: &[u8]) -> usize {
         let copies = self.segments.iter().filter(|it| !data.as_ptr_range().contains(&it.as_ptr()));
         self.tail.held_bytes() + copies.map(Bytes::len).sum::<usize>()
     }

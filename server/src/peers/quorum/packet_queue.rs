@@ -20,18 +20,18 @@ impl PacketQueue {
         size_of::<Packet>() + packet.data.as_ref().map_or(0, Bytes::len)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.front.is_empty() && self.packets.is_empty()
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Queues a packet. PINGs and their replies overtake the backlog, because they carry the
     /// session reports. So does the BEAT that completes a report, without which no session of the
     /// learner can expire. ACKs overtake forwarded requests, or the follower would seem stalled.
-    pub fn push(&mut self, packet: &Packet) {
+    pub(super) fn push(&mut self, packet: &Packet) {
         self.bytes += Self::cost(packet);
 
         let mut packet = packet.clone();
@@ -56,7 +56,7 @@ impl PacketQueue {
         self.front.push_back(packet);
     }
 
-    pub fn pop(&mut self) -> Option<Packet> {
+    pub(super) fn pop(&mut self) -> Option<Packet> {
         let packet = self.front.pop_front().or_else(|| self.packets.pop_front())?;
         self.bytes -= Self::cost(&packet);
         if self.is_empty() {
@@ -71,7 +71,7 @@ impl PacketQueue {
     /// # Errors
     /// One of them is a reconfiguration. Its packet tells the learner about new members, which a
     /// snapshot does not.
-    pub fn drop_through(&mut self, through: Zxid) -> Result<Option<Zxid>, MembersChanged> {
+    pub(super) fn drop_through(&mut self, through: Zxid) -> Result<Option<Zxid>, MembersChanged> {
         self.front.append(&mut self.packets);
         let is_contained = |packet: &Packet| packet.zxid > Zxid::ZERO && packet.zxid <= through;
         let activates = |packet: &Packet| {

@@ -15,7 +15,7 @@ use std::time::Instant;
 
 /// Reports the progress of one catch-up, at a limited rate.
 #[derive(Clone)]
-pub struct Progress {
+pub(super) struct Progress {
     /// Weak, because the links own a received snapshot, and that owns one of these.
     links: Weak<Links>,
     link: LinkId,
@@ -25,7 +25,7 @@ pub struct Progress {
 
 impl Progress {
     /// Reports to this server's core only.
-    pub fn local(links: &Arc<Links>, link: LinkId) -> Self {
+    pub(super) fn local(links: &Arc<Links>, link: LinkId) -> Self {
         let last_report = Cell::new(Instant::now());
         Self { links: Arc::downgrade(links), link, reports_to_leader: false, last_report }
     }
@@ -36,7 +36,7 @@ impl Progress {
         Self { reports_to_leader: true, ..Self::local(links, link) }
     }
 
-    pub fn report(&self) {
+    pub(super) fn report(&self) {
         if self.last_report.get().elapsed() >= PROGRESS_INTERVAL {
             self.report_now();
         }
@@ -55,7 +55,7 @@ impl Progress {
 
 /// The reports that a leader has requested on one link.
 #[derive(Default)]
-pub struct CatchUpReports {
+pub(super) struct CatchUpReports {
     /// Set from the request until NEWLEADER.
     transfer: Option<Progress>,
     /// Reports once that the proposals after NEWLEADER arrive, without waiting for the disk. The
@@ -64,7 +64,7 @@ pub struct CatchUpReports {
 }
 
 impl CatchUpReports {
-    pub fn handle_packet(&mut self, links: &Arc<Links>, link: LinkId, packet: &Packet) {
+    pub(super) fn handle_packet(&mut self, links: &Arc<Links>, link: LinkId, packet: &Packet) {
         match packet.kind {
             PacketKind::PROGRESS if is_outgoing(link) => {
                 self.transfer = Some(Progress::to_leader(links, link));
@@ -79,13 +79,13 @@ impl CatchUpReports {
     }
 
     /// Handles the arrival of a proposal, or of a part of one.
-    pub fn report_receipt(&mut self) {
+    pub(super) fn report_receipt(&mut self) {
         if let Some(receipt) = self.receipt.take_if(|_| self.transfer.is_none()) {
             receipt.report_now();
         }
     }
 
-    pub fn transfer(&self) -> Option<&Progress> {
+    pub(super) fn transfer(&self) -> Option<&Progress> {
         self.transfer.as_ref()
     }
 }

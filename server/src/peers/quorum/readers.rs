@@ -28,7 +28,7 @@ const PACKET_OVERHEAD_BYTES: usize = 64 << 10;
 const UNIDENTIFIED_BYTES: usize = 16 << 10;
 
 /// The receiving side of the open links, which belongs to the peer thread.
-pub struct Readers {
+pub(crate) struct Readers {
     links: Arc<Links>,
     store: Arc<Mutex<Store>>,
     max_packet_bytes: usize,
@@ -59,7 +59,7 @@ enum ReadOutcome {
 
 impl Readers {
     /// `max_txn_bytes` is the limit for the transactions in packets.
-    pub fn new(links: Arc<Links>, store: Arc<Mutex<Store>>, max_txn_bytes: usize) -> Self {
+    pub(crate) fn new(links: Arc<Links>, store: Arc<Mutex<Store>>, max_txn_bytes: usize) -> Self {
         Self {
             links,
             store,
@@ -72,20 +72,20 @@ impl Readers {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.readers.len()
     }
 
-    pub fn is_leader_paused(&self) -> bool {
+    pub(crate) fn is_leader_paused(&self) -> bool {
         self.is_leader_paused
     }
 
     /// Returns whether [`Self::read_ready`] has something to do at once.
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         !self.ready.is_empty() && !self.is_leader_paused
     }
 
-    pub fn add(&mut self, link: Arc<Link>, token: Token) {
+    pub(crate) fn add(&mut self, link: Arc<Link>, token: Token) {
         self.links.insert(link.clone());
         self.by_token.insert(token, link.id);
         let reader = Reader {
@@ -100,7 +100,7 @@ impl Readers {
     }
 
     /// Returns the accepted links that have not identified themselves, the oldest first.
-    pub fn unidentified(&self) -> Vec<(LinkId, SocketAddr)> {
+    pub(crate) fn unidentified(&self) -> Vec<(LinkId, SocketAddr)> {
         let mut unidentified: Vec<_> = self
             .readers
             .values()
@@ -112,7 +112,12 @@ impl Readers {
     }
 
     /// Closes the oldest unidentified links, so that there are at most `max` with a new one.
-    pub fn limit_unidentified(&mut self, registry: &Registry, max: usize, inputs: &mut Vec<Input>) {
+    pub(crate) fn limit_unidentified(
+        &mut self,
+        registry: &Registry,
+        max: usize,
+        inputs: &mut Vec<Input>,
+    ) {
         let unidentified = self.unidentified();
         for (id, address) in &unidentified[..(unidentified.len() + 1).saturating_sub(max)] {
             warn_evicted(*address);
@@ -121,7 +126,7 @@ impl Readers {
     }
 
     /// Handles an event of the poll. Returns false if the token is not one of a link.
-    pub fn on_event(
+    pub(crate) fn on_event(
         &mut self,
         registry: &Registry,
         event: &Event,
@@ -143,7 +148,7 @@ impl Readers {
     }
 
     /// Handles bytes that have arrived with the handshake of a new link.
-    pub fn feed(
+    pub(crate) fn feed(
         &mut self,
         registry: &Registry,
         id: LinkId,
@@ -165,7 +170,12 @@ impl Readers {
     }
 
     /// Reads each link that may have bytes, for one turn.
-    pub fn read_ready(&mut self, registry: &Registry, host: &dyn Host, inputs: &mut Vec<Input>) {
+    pub(crate) fn read_ready(
+        &mut self,
+        registry: &Registry,
+        host: &dyn Host,
+        inputs: &mut Vec<Input>,
+    ) {
         self.is_leader_paused = false;
         for _ in 0..self.ready.len() {
             let Some(id) = self.ready.pop_front() else { break };
@@ -250,7 +260,13 @@ impl Readers {
     }
 
     /// Closes a broken link and tells the core.
-    pub fn fail(&mut self, registry: &Registry, id: LinkId, reason: &str, inputs: &mut Vec<Input>) {
+    pub(crate) fn fail(
+        &mut self,
+        registry: &Registry,
+        id: LinkId,
+        reason: &str,
+        inputs: &mut Vec<Input>,
+    ) {
         if let Some(reader) = self.readers.get(&id) {
             debug!("The link with {} is closed: {reason}", reader.link.peer);
             self.close(registry, id);
@@ -259,7 +275,7 @@ impl Readers {
     }
 
     /// Closes a link that the core no longer knows.
-    pub fn close(&mut self, registry: &Registry, id: LinkId) {
+    pub(crate) fn close(&mut self, registry: &Registry, id: LinkId) {
         self.links.remove(id);
         if let Some(reader) = self.readers.remove(&id) {
             self.by_token.remove(&reader.token);
@@ -271,7 +287,7 @@ impl Readers {
     }
 
     /// Sends what the sockets take, and closes all links.
-    pub fn close_all(&self) {
+    pub(crate) fn close_all(&self) {
         for reader in self.readers.values() {
             reader.link.flush();
             reader.link.fail();

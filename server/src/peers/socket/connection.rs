@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// Options of the sockets of one port.
 #[derive(Clone, Copy, Debug)]
-pub struct SocketOptions {
+pub(crate) struct SocketOptions {
     pub keep_alive: bool,
     /// Whether TCP retransmits at least once a second.
     pub caps_retransmit_backoff: bool,
@@ -28,7 +28,7 @@ pub struct SocketOptions {
 }
 
 /// A socket that is registered with the poll.
-pub struct Connection {
+pub(crate) struct Connection {
     pub stream: Transport,
     pub address: SocketAddr,
     pub token: Token,
@@ -36,7 +36,7 @@ pub struct Connection {
 
 impl Connection {
     /// Sets the options of a new socket and registers it, for reading and writing.
-    pub fn register(
+    pub(crate) fn register(
         registry: &Registry,
         mut stream: Transport,
         address: SocketAddr,
@@ -56,23 +56,23 @@ impl Connection {
     }
 
     /// Makes the poll report the current readiness again, for the connection's next owner.
-    pub fn rearm(&mut self, registry: &Registry) -> io::Result<()> {
+    pub(crate) fn rearm(&mut self, registry: &Registry) -> io::Result<()> {
         self.stream.reregister(registry, self.token, Interest::READABLE | Interest::WRITABLE)
     }
 
     /// Takes the connection out of the poll, for a thread that waits for it with a poll of its own.
-    pub fn suspend(mut self, registry: &Registry) -> Self {
+    pub(crate) fn suspend(mut self, registry: &Registry) -> Self {
         // It fails only if the connection is not registered.
         let _ = self.stream.deregister(registry);
         self
     }
 
     /// Registers a suspended connection again, with its old token.
-    pub fn resume(&mut self, registry: &Registry) -> io::Result<()> {
+    pub(crate) fn resume(&mut self, registry: &Registry) -> io::Result<()> {
         self.stream.register(registry, self.token, Interest::READABLE | Interest::WRITABLE)
     }
 
-    pub fn close(mut self, registry: &Registry) {
+    pub(crate) fn close(mut self, registry: &Registry) {
         // Closing the socket removes it from the poll, too.
         let _ = self.stream.deregister(registry);
     }
@@ -80,16 +80,16 @@ impl Connection {
 
 /// Allocates poll tokens from one of 256 disjoint ranges. A range has 2^56 tokens, so none is
 /// reused.
-pub struct TokenAllocator {
+pub(crate) struct TokenAllocator {
     next: usize,
 }
 
 impl TokenAllocator {
-    pub const fn in_range(range: u8) -> Self {
+    pub(crate) const fn in_range(range: u8) -> Self {
         Self { next: (range as usize) << 56 }
     }
 
-    pub fn next(&mut self) -> Token {
+    pub(crate) fn next(&mut self) -> Token {
         self.next += 1;
         Token(self.next)
     }

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 const MAX_ADDRESSES: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
-pub struct DialOptions {
+pub(crate) struct DialOptions {
     pub strategy: DialStrategy,
     /// The next address is tried when the one before has not answered for so long.
     pub next_address_ms: u64,
@@ -22,7 +22,7 @@ pub struct DialOptions {
 
 /// How the addresses of one server are tried.
 #[derive(Clone, Copy, Debug)]
-pub enum DialStrategy {
+pub(crate) enum DialStrategy {
     /// The next attempt runs beside the earlier ones, each of which has this limit.
     Parallel { limit_ms: u64 },
     /// The next attempt replaces the earlier one. The last address has no limit; meanwhile the
@@ -31,7 +31,7 @@ pub enum DialStrategy {
 }
 
 /// The progress of a dial. `K` is the caller's id for the server.
-pub enum DialEvent<K> {
+pub(crate) enum DialEvent<K> {
     /// The dial has ended with a connection.
     Connected(OutboundConnection<K>),
     /// An attempt has failed; other addresses may be left.
@@ -43,7 +43,7 @@ pub enum DialEvent<K> {
 }
 
 /// A connection that a dial has made.
-pub struct OutboundConnection<K> {
+pub(crate) struct OutboundConnection<K> {
     pub to: K,
     /// The host name as configured, which TLS and Kerberos verify.
     pub host: String,
@@ -51,7 +51,7 @@ pub struct OutboundConnection<K> {
 }
 
 /// All dials of one port.
-pub struct Dialer<K> {
+pub(crate) struct Dialer<K> {
     options: DialOptions,
     tokens: TokenAllocator,
     dials: BTreeMap<K, Dial>,
@@ -122,7 +122,7 @@ impl Dial {
 }
 
 impl<K: Copy + Ord + Send + 'static> Dialer<K> {
-    pub fn new(options: DialOptions, tokens: TokenAllocator) -> Self {
+    pub(crate) fn new(options: DialOptions, tokens: TokenAllocator) -> Self {
         Self {
             options,
             tokens,
@@ -133,13 +133,13 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         }
     }
 
-    pub fn is_dialling(&self, to: K) -> bool {
+    pub(crate) fn is_dialling(&self, to: K) -> bool {
         self.dials.contains_key(&to)
     }
 
     /// Starts connecting to a server, unless that is in progress. [`Self::take_events`] returns the
     /// outcome.
-    pub fn dial(&mut self, registry: &Registry, to: K, hosts: Vec<HostPort>, now_ms: u64) {
+    pub(crate) fn dial(&mut self, registry: &Registry, to: K, hosts: Vec<HostPort>, now_ms: u64) {
         if self.is_dialling(to) {
             return;
         }
@@ -161,7 +161,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     /// Repeats the oldest attempt of a dial on a second socket, which replaces the last such one.
     /// TCP sends a lost SYN again only after a second or more. The first socket stays, since the
     /// path may just be slow.
-    pub fn retry_connect(&mut self, registry: &Registry, to: K, now_ms: u64) {
+    pub(crate) fn retry_connect(&mut self, registry: &Registry, to: K, now_ms: u64) {
         let is_due = |dial: &&mut Dial| dial.untried.is_empty() && dial.next_at_ms <= now_ms;
         let Some(dial) = self.dials.get_mut(&to).filter(is_due) else { return };
         let Some(&Attempt { candidate, deadline_ms, .. }) = dial.attempts.first() else { return };
@@ -180,19 +180,19 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     }
 
     /// Ends a dial without an event.
-    pub fn cancel(&mut self, registry: &Registry, to: K) {
+    pub(crate) fn cancel(&mut self, registry: &Registry, to: K) {
         if let Some(dial) = self.dials.remove(&to) {
             close_all(registry, dial.attempts);
         }
         self.events.retain(|event| event.to() != to);
     }
 
-    pub fn take_events(&mut self) -> Vec<DialEvent<K>> {
+    pub(crate) fn take_events(&mut self) -> Vec<DialEvent<K>> {
         std::mem::take(&mut self.events)
     }
 
     /// Returns when [`Self::tick`] has something to do.
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         if !self.events.is_empty() {
             return Some(0);
         }
@@ -208,7 +208,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         dials.chain(self.lookups.next_timer_ms()).min()
     }
 
-    pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
+    pub(crate) fn tick(&mut self, registry: &Registry, now_ms: u64) {
         for LookupResult { key, found, is_late } in self.lookups.take_results(now_ms) {
             let LookupKey { to, serial, index } = key;
             let Some(dial) = self.dials.get_mut(&to).filter(|dial| dial.serial == serial) else {
@@ -235,7 +235,7 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
     }
 
     /// Handles an event of the poll. Returns false if the token is not one of a dial.
-    pub fn on_event(&mut self, registry: &Registry, token: Token, now_ms: u64) -> bool {
+    pub(crate) fn on_event(&mut self, registry: &Registry, token: Token, now_ms: u64) -> bool {
         let mut attempts = self.dials.iter().flat_map(|(to, dial)| {
             dial.attempts.iter().enumerate().map(|(at, attempt)| (*to, at, attempt))
         });

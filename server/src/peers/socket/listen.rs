@@ -14,7 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 
 #[derive(Clone, Copy, Debug)]
-pub struct ListenOptions {
+pub(crate) struct ListenOptions {
     /// Pause between attempts to bind.
     pub retry_ms: u64,
     /// Attempts to bind one address; 0: no limit.
@@ -28,14 +28,14 @@ pub struct ListenOptions {
 }
 
 /// The outcome of an attempt to listen on an address.
-pub enum ListenEvent {
+pub(crate) enum ListenEvent {
     Bound { address: HostPort, bound_to: SocketAddr },
     Failed { address: HostPort, error: io::Error },
 }
 
 /// Returns the advice to append to a bind error if a member's own address is not local, which is
 /// typical of a cloned host. Empty for other errors.
-pub fn my_id_advice(error: &io::Error, my_id: oxkeeper_zab::Sid) -> String {
+pub(crate) fn my_id_advice(error: &io::Error, my_id: oxkeeper_zab::Sid) -> String {
     if error.kind() != io::ErrorKind::AddrNotAvailable {
         return String::new();
     }
@@ -46,7 +46,7 @@ pub fn my_id_advice(error: &io::Error, my_id: oxkeeper_zab::Sid) -> String {
 }
 
 /// Warns that an unidentified connection was evicted by a new one.
-pub fn warn_evicted(address: SocketAddr) {
+pub(crate) fn warn_evicted(address: SocketAddr) {
     static REPLACED: SharedLogLimiter = SharedLogLimiter::new();
     if let Some(suppressed) = REPLACED.allow() {
         warn!(
@@ -64,7 +64,7 @@ fn warn_not_accepted(address: &HostPort, error: &io::Error) {
 }
 
 /// The addresses on which one port is open.
-pub struct Listeners {
+pub(crate) struct Listeners {
     options: ListenOptions,
     tokens: TokenAllocator,
     ports: Vec<Port>,
@@ -97,7 +97,7 @@ enum PortState {
 }
 
 impl Listeners {
-    pub fn new(options: ListenOptions, tokens: TokenAllocator) -> Self {
+    pub(crate) fn new(options: ListenOptions, tokens: TokenAllocator) -> Self {
         Self {
             options,
             tokens,
@@ -109,14 +109,14 @@ impl Listeners {
     }
 
     /// Replaces the addresses. The next [`Self::tick`] binds them.
-    pub fn open(&mut self, registry: &Registry, addresses: Vec<HostPort>) {
+    pub(crate) fn open(&mut self, registry: &Registry, addresses: Vec<HostPort>) {
         self.close(registry);
         let port =
             |address| Port { address, state: PortState::Closed { bind_at_ms: 0 }, failures: 0 };
         self.ports = addresses.into_iter().map(port).collect();
     }
 
-    pub fn close(&mut self, registry: &Registry) {
+    pub(crate) fn close(&mut self, registry: &Registry) {
         self.generation += 1;
         for port in self.ports.drain(..) {
             if let PortState::Open { mut listener, .. } = port.state {
@@ -125,23 +125,23 @@ impl Listeners {
         }
     }
 
-    pub fn take_events(&mut self) -> Vec<ListenEvent> {
+    pub(crate) fn take_events(&mut self) -> Vec<ListenEvent> {
         std::mem::take(&mut self.events)
     }
 
     /// Returns whether every address has failed as often as the options allow.
-    pub fn has_given_up(&self) -> bool {
+    pub(crate) fn has_given_up(&self) -> bool {
         !self.ports.is_empty()
             && self.ports.iter().all(|port| matches!(port.state, PortState::GivenUp))
     }
 
     /// Returns the addresses as configured.
-    pub fn configured(&self) -> impl Iterator<Item = &HostPort> {
+    pub(crate) fn configured(&self) -> impl Iterator<Item = &HostPort> {
         self.ports.iter().map(|port| &port.address)
     }
 
     /// Returns the addresses that are bound, with their real ports.
-    pub fn bound(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+    pub(crate) fn bound(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.ports.iter().filter_map(|port| match &port.state {
             PortState::Open { listener, .. } => listener.local_address().ok(),
             _ => None,
@@ -149,7 +149,7 @@ impl Listeners {
     }
 
     /// Returns when [`Self::tick`] or [`Self::accept`] has something to do.
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         let ports = self.ports.iter().filter_map(|port| match port.state {
             PortState::Closed { bind_at_ms } => self.may_bind(port).then_some(bind_at_ms),
             PortState::Open { accept_at_ms, .. } => accept_at_ms,
@@ -159,7 +159,7 @@ impl Listeners {
     }
 
     /// Records that connections are waiting. Returns false if the token is not one of a listener.
-    pub fn on_event(&mut self, token: Token) -> bool {
+    pub(crate) fn on_event(&mut self, token: Token) -> bool {
         for port in &mut self.ports {
             if let PortState::Open { token: own, accept_at_ms, .. } = &mut port.state
                 && *own == token
@@ -172,7 +172,7 @@ impl Listeners {
     }
 
     /// Binds the addresses that are due.
-    pub fn tick(&mut self, registry: &Registry, now_ms: u64) {
+    pub(crate) fn tick(&mut self, registry: &Registry, now_ms: u64) {
         for LookupResult { key: (generation, index), found, is_late } in
             self.lookups.take_results(now_ms)
         {
@@ -204,7 +204,7 @@ impl Listeners {
     }
 
     /// Accepts waiting connections, each with the descriptor headroom at its arrival.
-    pub fn accept(
+    pub(crate) fn accept(
         &mut self,
         registry: &Registry,
         now_ms: u64,

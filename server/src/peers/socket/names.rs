@@ -40,7 +40,7 @@ struct Pending {
 }
 
 /// Runs each lookup on its own thread. `K` is the caller's id for a lookup.
-pub struct Lookups<K> {
+pub(crate) struct Lookups<K> {
     sender: Sender<LookupResult<K>>,
     receiver: Receiver<LookupResult<K>>,
     outstanding: usize,
@@ -48,7 +48,7 @@ pub struct Lookups<K> {
 }
 
 /// The addresses of one name.
-pub struct LookupResult<K> {
+pub(crate) struct LookupResult<K> {
     pub key: K,
     pub found: io::Result<Vec<SocketAddr>>,
     /// A second answer to the same lookup: the first one held the last known addresses.
@@ -56,12 +56,12 @@ pub struct LookupResult<K> {
 }
 
 impl<K: Copy + Send + 'static> Lookups<K> {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (sender, receiver) = channel();
         Self { sender, receiver, outstanding: 0, check_at_ms: 0 }
     }
 
-    pub fn begin(&mut self, key: K, HostPort { host, port }: HostPort, now_ms: u64) {
+    pub(crate) fn begin(&mut self, key: K, HostPort { host, port }: HostPort, now_ms: u64) {
         self.outstanding += 1;
         self.check_at_ms = now_ms;
 
@@ -85,14 +85,14 @@ impl<K: Copy + Send + 'static> Lookups<K> {
     }
 
     /// Returns the answers since the last call.
-    pub fn take_results(&mut self, now_ms: u64) -> Vec<LookupResult<K>> {
+    pub(crate) fn take_results(&mut self, now_ms: u64) -> Vec<LookupResult<K>> {
         self.check_at_ms = now_ms + LOOKUP_POLL_MS;
         let answers: Vec<_> = self.receiver.try_iter().collect();
         self.outstanding -= answers.iter().filter(|answer| !answer.is_late).count();
         answers
     }
 
-    pub fn next_timer_ms(&self) -> Option<u64> {
+    pub(crate) fn next_timer_ms(&self) -> Option<u64> {
         (self.outstanding > 0).then_some(self.check_at_ms)
     }
 }
@@ -113,7 +113,7 @@ fn names() -> MutexGuard<'static, Names> {
 ///
 /// # Errors
 /// The name has no address, and none is known from before.
-pub fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+pub(crate) fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     look_up_with_update(host, port, |_| ())
 }
 
@@ -131,12 +131,12 @@ fn look_up_with_update(
 }
 
 /// Returns the address if the host is one and not a name.
-pub fn parse_ip_literal(HostPort { host, port }: &HostPort) -> Option<SocketAddr> {
+pub(crate) fn parse_ip_literal(HostPort { host, port }: &HostPort) -> Option<SocketAddr> {
     host.parse::<IpAddr>().ok().map(|address| SocketAddr::new(address, *port))
 }
 
 /// Returns the last known addresses of a name, without a lookup.
-pub fn last_known(HostPort { host, port }: &HostPort) -> Option<Vec<SocketAddr>> {
+pub(crate) fn last_known(HostPort { host, port }: &HostPort) -> Option<Vec<SocketAddr>> {
     names().last.get(host).cloned().map(|found| with_port(found, *port))
 }
 

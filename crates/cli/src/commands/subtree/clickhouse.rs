@@ -23,7 +23,7 @@ pub(super) struct KeeperFilter<'a> {
 }
 
 impl<'a> KeeperFilter<'a> {
-    pub fn new(context: &'a Context<'a>, root: &str, skips: bool) -> Result<Self, Failure> {
+    pub(super) fn new(context: &'a Context<'a>, root: &str, skips: bool) -> Result<Self, Failure> {
         let chroot = context.session.call(root, |zk| Ok(zk.handle().chroot().prefix().to_vec()))?;
         let server_root = match (&*text::data(&chroot), root) {
             (chroot, "/") if !chroot.is_empty() => chroot.to_owned(),
@@ -33,14 +33,14 @@ impl<'a> KeeperFilter<'a> {
     }
 
     /// Returns whether a znode is to be imported.
-    pub fn includes(&self, node: &Node) -> bool {
+    pub(super) fn includes(&self, node: &Node) -> bool {
         let is_below = |rest: &str| rest.is_empty() || rest.starts_with('/');
         !self.skips
             || !target_path(&self.server_root, node).strip_prefix(ROOT).is_some_and(is_below)
     }
 
     /// Counts a znode that is left out, and warns of one that makes ClickHouse hang.
-    pub fn note(&mut self, node: &Node, progress: &Progress) {
+    pub(super) fn note(&mut self, node: &Node, progress: &Progress) {
         let path = target_path(&self.server_root, node);
         if !self.includes(node) {
             self.skipped += 1;
@@ -55,7 +55,7 @@ impl<'a> KeeperFilter<'a> {
     }
 
     /// Says how many znodes were left out, if that was asked for.
-    pub fn report(&self) {
+    pub(super) fn report(&self) {
         if self.skips {
             self.context.print_result(
                 || format!("Skipped {} znodes of {ROOT}", self.skipped),

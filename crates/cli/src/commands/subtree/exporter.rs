@@ -19,7 +19,7 @@ use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-pub fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
+pub(crate) fn export(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(1);
     path::validate(root, false).map_err(CallError::Path)?;
 

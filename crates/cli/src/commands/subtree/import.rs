@@ -27,7 +27,7 @@ const EXIT_COUNTERS_BEHIND: u8 = 3;
 
 type Visitor<'a> = &'a mut dyn FnMut(Node) -> Result<(), Failure>;
 
-pub fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
+pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), Failure> {
     let root = arguments.operand(2);
     path::validate(root, false).map_err(CallError::Path)?;
     let on_existing = match (arguments.parsed.has("f"), arguments.has_switch("skip-existing")) {

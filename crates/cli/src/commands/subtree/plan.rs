@@ -21,7 +21,7 @@ const REMEDY: &str = "`import --skip-existing` keeps them and creates only the m
 
 /// What an import does about a znode that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnExisting {
+pub(super) enum OnExisting {
     /// A znode that differs from the export is a conflict. An equal one is not, so that an import
     /// can be run again.
     KeepIfSame,
@@ -31,14 +31,14 @@ pub enum OnExisting {
 
 /// What the server has at the path of an exported znode.
 #[derive(Clone, Copy, Debug)]
-pub enum State {
+pub(super) enum State {
     Missing,
     Exists(AclMatch),
 }
 
 /// How the ACL of an existing znode compares with the exported one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AclMatch {
+pub(super) enum AclMatch {
     Same,
     /// The same but for digest hashes, which a server masks for a client without ADMIN.
     Masked,
@@ -65,7 +65,7 @@ impl BadParent {
 }
 
 /// The comparison of the znodes so far.
-pub struct Plan<'a> {
+pub(super) struct Plan<'a> {
     context: &'a Context<'a>,
     root: &'a str,
     on_existing: OnExisting,
@@ -98,7 +98,7 @@ pub struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub fn new(
+    pub(super) fn new(
         context: &'a Context<'a>,
         root: &'a str,
         on_existing: OnExisting,
@@ -131,7 +131,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Asks the server for the znode at the place of an exported one.
-    pub fn add(&mut self, node: Node) -> Result<(), Failure> {
+    pub(super) fn add(&mut self, node: Node) -> Result<(), Failure> {
         if matches!(node.kind, Kind::Ephemeral(_)) {
             self.skipped += 1;
             return Ok(());
@@ -166,7 +166,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Completes the comparison.
-    pub fn await_all(&mut self) -> Result<(), Failure> {
+    pub(super) fn await_all(&mut self) -> Result<(), Failure> {
         while !self.in_flight.is_empty() {
             self.await_oldest()?;
         }
@@ -326,7 +326,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Warns of what the import can neither check nor change.
-    pub fn warn(&self) {
+    pub(super) fn warn(&self) {
         let warn = |text: String| self.context.console.error(&format!("Warning: {text}"));
         for (path, kind) in self.transient.iter().take(MAX_LISTED_ZNODES) {
             let kind = match kind {
@@ -354,7 +354,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns what the import needs, or prints why it must not start.
-    pub fn approve(self) -> Result<(Vec<State>, SequenceCounters), Failure> {
+    pub(super) fn approve(self) -> Result<(Vec<State>, SequenceCounters), Failure> {
         if let Some((parent, cause)) = self.bad_parent {
             let (key, code) = match cause {
                 BadParent::Missing => ("missingParent", ErrorCode::NO_NODE),
@@ -391,7 +391,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Prints the counters and the summary of a dry run. Fails if the import would.
-    pub fn print(self, max_children: u64) -> Result<(), Failure> {
+    pub(super) fn print(self, max_children: u64) -> Result<(), Failure> {
         let (raised, children) = self.print_counters();
 
         let Self { root, created, replaced, unchanged, skipped, .. } = self;

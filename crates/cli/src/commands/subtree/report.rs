@@ -8,10 +8,10 @@ use crate::failure::{CANCELLED, CallError, Failure};
 use serde_json::{Value, json};
 
 /// The number of znodes that text output lists. JSON lists all.
-pub const MAX_LISTED_ZNODES: usize = 20;
+pub(super) const MAX_LISTED_ZNODES: usize = 20;
 
 /// The results of the znodes that an import has reached, which are the first ones of its file.
-pub struct Report<'a> {
+pub(super) struct Report<'a> {
     root: &'a str,
     /// The znodes to import, without the ephemeral ones.
     total: u64,
@@ -31,16 +31,22 @@ struct FailedRequest {
 }
 
 impl<'a> Report<'a> {
-    pub fn new(root: &'a str, total: u64, ephemerals: u64) -> Self {
+    pub(super) fn new(root: &'a str, total: u64, ephemerals: u64) -> Self {
         Self { root, total, ephemerals, created: 0, replaced: 0, kept: 0, failed: Vec::new() }
     }
 
-    pub fn keep(&mut self, path: &str) {
+    pub(super) fn keep(&mut self, path: &str) {
         // The root always exists, so it is not counted at all.
         if path == "/" { self.total -= 1 } else { self.kept += 1 }
     }
 
-    pub fn fail(&mut self, path: &str, node: &Node, operation: &'static str, error: CallError) {
+    pub(super) fn fail(
+        &mut self,
+        path: &str,
+        node: &Node,
+        operation: &'static str,
+        error: CallError,
+    ) {
         // Such a znode counts as not attempted, unless its data have been replaced.
         if error.is(CANCELLED) && operation != "setACL" {
             return;
@@ -53,12 +59,12 @@ impl<'a> Report<'a> {
     }
 
     /// Returns the first failure.
-    pub fn failure(&self) -> Option<&Failure> {
+    pub(super) fn failure(&self) -> Option<&Failure> {
         self.failed.first().map(|failed| &failed.failure)
     }
 
     /// Prints the summary of a complete import.
-    pub fn print(&self, context: &Context<'_>, lagging: &[LaggingCounter]) {
+    pub(super) fn print(&self, context: &Context<'_>, lagging: &[LaggingCounter]) {
         context.session.summarize_changes(self.summary_text());
         let mut summary = self.summary_json();
         summary["sequencesBehind"] = lagging.iter().map(|lagging| lagging.path.as_str()).collect();
@@ -66,7 +72,7 @@ impl<'a> Report<'a> {
     }
 
     /// Prints what a failed import has done, and returns the failure with the way to continue.
-    pub fn print_incomplete(&self, context: &Context<'_>, mut failure: Failure) -> Failure {
+    pub(super) fn print_incomplete(&self, context: &Context<'_>, mut failure: Failure) -> Failure {
         // A znode whose setACL has failed has its new data, and counts as replaced already.
         let unwritten = self.failed.iter().filter(|failed| failed.operation != "setACL").count();
         let reached = self.created + self.replaced + self.kept + unwritten as u64;

@@ -9,7 +9,7 @@ const MAX_BYTES: usize = 16 << 20;
 const FIRST_REPLY_BYTES: usize = 1 << 20;
 
 /// The znodes whose replies are awaited, oldest first.
-pub struct RequestWindow<T> {
+pub(super) struct RequestWindow<T> {
     entries: VecDeque<(T, usize)>,
     bytes: usize,
     /// The length of a reply is unknown when its request is sent, so recent ones are the estimate.
@@ -17,36 +17,36 @@ pub struct RequestWindow<T> {
 }
 
 impl<T> RequestWindow<T> {
-    pub fn for_writes() -> Self {
+    pub(super) fn for_writes() -> Self {
         Self { entries: VecDeque::new(), bytes: 0, reply_bytes: 0 }
     }
 
-    pub fn for_reads() -> Self {
+    pub(super) fn for_reads() -> Self {
         Self { reply_bytes: FIRST_REPLY_BYTES, ..Self::for_writes() }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.entries.len() >= MAX_ZNODES || self.bytes >= MAX_BYTES
     }
 
     /// Adds a znode that holds `bytes` of data. Its reply is expected to be at least as long.
-    pub fn push(&mut self, entry: T, bytes: usize) {
+    pub(super) fn push(&mut self, entry: T, bytes: usize) {
         let bytes = bytes + bytes.max(self.reply_bytes);
         self.bytes += bytes;
         self.entries.push_back((entry, bytes));
     }
 
-    pub fn pop(&mut self) -> Option<T> {
+    pub(super) fn pop(&mut self) -> Option<T> {
         let (entry, bytes) = self.entries.pop_front()?;
         self.bytes -= bytes;
         Some(entry)
     }
 
-    pub fn note_reply(&mut self, bytes: usize) {
+    pub(super) fn note_reply(&mut self, bytes: usize) {
         self.reply_bytes = bytes.max(self.reply_bytes / 2);
     }
 }

@@ -33,7 +33,7 @@ struct Sample {
 
 impl Trends {
     /// Records the usages, and returns each with the time until it reaches its limit.
-    pub fn headroom(&mut self, now_ms: u64, usages: &[Usage]) -> Vec<Headroom> {
+    pub(super) fn headroom(&mut self, now_ms: u64, usages: &[Usage]) -> Vec<Headroom> {
         let mut previous = std::mem::take(&mut self.0);
 
         let mut headroom = Vec::with_capacity(usages.len());

@@ -33,7 +33,7 @@ struct Run {
 
 impl PendingSamples {
     #[inline]
-    pub fn push(&mut self, key: &str, value: i64, times: u64) {
+    pub(super) fn push(&mut self, key: &str, value: i64, times: u64) {
         let is_same = |run: &&mut Run| self.text.as_bytes()[run.key.start..] == *key.as_bytes();
         let key = match self.runs.last_mut().filter(is_same) {
             Some(last) if last.value == value => {
@@ -50,11 +50,11 @@ impl PendingSamples {
     }
 
     #[inline]
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.runs.len() >= MAX_RUNS || self.text.len() >= MAX_TEXT_BYTES
     }
 
-    pub fn flush(&mut self, shared: &Shared, set: SummarySet) {
+    pub(super) fn flush(&mut self, shared: &Shared, set: SummarySet) {
         let mut cells = lock(&shared.sets[set.index()]);
         let detail = shared.detail(set.detail());
 

@@ -31,7 +31,7 @@ pub(super) struct BaseSnapshot {
 }
 
 impl BaseSnapshot {
-    pub fn is_intact(&self, disk: &DiskRef) -> io::Result<bool> {
+    pub(super) fn is_intact(&self, disk: &DiskRef) -> io::Result<bool> {
         let found = Fingerprint::of_snapshot(disk, &self.path)?;
         Ok(self.fingerprint.is_none_or(|known| known == found))
     }
@@ -57,7 +57,7 @@ pub(crate) struct Inventory {
 }
 
 impl Inventory {
-    pub fn new(directories: Arc<DataDirectories>) -> Self {
+    pub(crate) fn new(directories: Arc<DataDirectories>) -> Self {
         Self {
             directories,
             logs: LogIndex::default(),
@@ -101,16 +101,16 @@ impl Inventory {
         self.snapshots.insert(path, created);
     }
 
-    pub fn base_zxid(&self) -> Zxid {
+    pub(crate) fn base_zxid(&self) -> Zxid {
         self.base.as_ref().map_or(Zxid::ZERO, |base| base.zxid)
     }
 
-    pub fn later_snapshots(&self) -> MutexGuard<'_, BTreeSet<Zxid>> {
+    pub(crate) fn later_snapshots(&self) -> MutexGuard<'_, BTreeSet<Zxid>> {
         unpoisoned(self.later_snapshots.lock())
     }
 
     /// Returns a log after this zxid that was lost, and that only a snapshot makes up for.
-    pub fn gap_after(&self, zxid: Zxid) -> Option<Zxid> {
+    pub(crate) fn gap_after(&self, zxid: Zxid) -> Option<Zxid> {
         self.gap.filter(|gap| zxid < gap.covered_by).map(|gap| gap.log)
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct BatchWriter<'a> {
 }
 
 impl BatchWriter<'_> {
-    pub fn record(&mut self, payload: &[u8]) -> io::Result<()> {
+    pub(super) fn record(&mut self, payload: &[u8]) -> io::Result<()> {
         let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
         let exceeds_window = self.exceeds_window(length);
         if self.buffer.len() > FILE_HEADER.len() && (exceeds_window || length > PIECE_BYTES) {
@@ -71,7 +71,7 @@ impl BatchWriter<'_> {
     }
 
     /// Writes the buffer. A single record that exceeds [`MAX_BATCH_BYTES`] is fsynced in pieces.
-    pub fn write(&mut self) -> io::Result<()> {
+    pub(super) fn write(&mut self) -> io::Result<()> {
         let buffer = std::mem::take(self.buffer);
         let is_oversized = self.exceeds_window(buffer.len());
         for (nth, piece) in buffer.chunks(PIECE_BYTES).enumerate() {

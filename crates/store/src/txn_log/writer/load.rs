@@ -19,16 +19,16 @@ pub(super) struct WriteLoad {
 
 impl WriteLoad {
     #[inline]
-    pub fn record_batch(&mut self, first_record_bytes: usize, batch_bytes: usize) {
+    pub(super) fn record_batch(&mut self, first_record_bytes: usize, batch_bytes: usize) {
         update_average(&mut self.first_record_bytes, first_record_bytes.min(MAX_COUNTED_BYTES));
         update_average(&mut self.backlog_bytes, batch_bytes - first_record_bytes);
     }
 
-    pub fn is_saturated(&self) -> bool {
+    pub(super) fn is_saturated(&self) -> bool {
         self.backlog_bytes >= SATURATED_BYTES
     }
 
-    pub fn has_mostly_large_records(&self) -> bool {
+    pub(super) fn has_mostly_large_records(&self) -> bool {
         self.first_record_bytes >= LARGE_RECORD_BYTES
     }
 }

@@ -16,17 +16,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// From 2020 to 2100, in seconds since 1970.
-pub const LONG_VALIDITY: Range<i64> = 1_577_836_800..4_102_444_800;
+pub(crate) const LONG_VALIDITY: Range<i64> = 1_577_836_800..4_102_444_800;
 
 /// A certificate for `localhost`, and its key.
-pub struct TestCertificate {
+pub(crate) struct TestCertificate {
     fields: CertificateParams,
     key: KeyPair,
     certificate: rcgen::Certificate,
 }
 
 impl TestCertificate {
-    pub fn new(name: &str, issuer: Option<&Self>, is_ca: bool, validity: Range<i64>) -> Self {
+    pub(crate) fn new(
+        name: &str,
+        issuer: Option<&Self>,
+        is_ca: bool,
+        validity: Range<i64>,
+    ) -> Self {
         static SERIAL: AtomicU64 = AtomicU64::new(1);
         let time = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds as u64);
         let mut fields = CertificateParams::new(["localhost".to_owned()]).unwrap();
@@ -44,16 +49,20 @@ impl TestCertificate {
         Self { certificate: certificate.unwrap(), fields, key }
     }
 
-    pub fn ca(name: &str, issuer: Option<&Self>) -> Self {
+    pub(crate) fn ca(name: &str, issuer: Option<&Self>) -> Self {
         Self::new(name, issuer, true, LONG_VALIDITY)
     }
 
-    pub fn issue(&self, name: &str) -> Self {
+    pub(crate) fn issue(&self, name: &str) -> Self {
         Self::new(name, Some(self), false, LONG_VALIDITY)
     }
 
     /// Issues a certificate whose fields differ from the defaults.
-    pub fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Self {
+    pub(crate) fn issue_with(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Self {
         let mut issued = self.issue(name);
         change(&mut issued.fields);
         issued.certificate = issued.fields.signed_by(&issued.key, &self.as_issuer()).unwrap();
@@ -64,21 +73,21 @@ impl TestCertificate {
         Issuer::from_params(&self.fields, &self.key)
     }
 
-    pub fn pem(&self) -> String {
+    pub(crate) fn pem(&self) -> String {
         self.certificate.pem()
     }
 
-    pub fn key_pem(&self) -> String {
+    pub(crate) fn key_pem(&self) -> String {
         self.key.serialize_pem()
     }
 
     /// The key and the certificate.
-    pub fn store(&self) -> String {
+    pub(crate) fn store(&self) -> String {
         self.key_pem() + &self.pem()
     }
 
     /// A list of 2020 whose next update is due in the given year.
-    pub fn crl(&self, revoked: &[&Self], due: i32) -> rcgen::CertificateRevocationList {
+    pub(crate) fn crl(&self, revoked: &[&Self], due: i32) -> rcgen::CertificateRevocationList {
         let entry = |one: &&Self| RevokedCertParams {
             serial_number: one.fields.serial_number.clone().unwrap(),
             revocation_time: date_time_ymd(2020, 1, 1),
@@ -96,13 +105,13 @@ impl TestCertificate {
         fields.signed_by(&self.as_issuer()).unwrap()
     }
 
-    pub fn revoke(&self, revoked: &[&Self]) -> String {
+    pub(crate) fn revoke(&self, revoked: &[&Self]) -> String {
         self.crl(revoked, 2100).pem().unwrap()
     }
 
     /// A client of rustls that presents this certificate, signs with the key of `holder`, and
     /// resumes its sessions.
-    pub fn client(
+    pub(crate) fn client(
         &self,
         holder: &Self,
         root: &Self,
@@ -126,7 +135,10 @@ impl TestCertificate {
 }
 
 /// Lets a client of rustls make a handshake, whose bytes arrive in small pieces.
-pub fn connect(server: &Context, config: &Arc<ClientConfig>) -> Result<ClientConnection, String> {
+pub(crate) fn connect(
+    server: &Context,
+    config: &Arc<ClientConfig>,
+) -> Result<ClientConnection, String> {
     let mut client =
         ClientConnection::new(config.clone(), "localhost".try_into().unwrap()).unwrap();
     let mut accepted = server.accept(PortMode::Tls, &[]);
@@ -150,25 +162,25 @@ pub fn connect(server: &Context, config: &Arc<ClientConfig>) -> Result<ClientCon
 }
 
 /// A directory with the key store `key`, the trust store `trust`, and further files.
-pub struct Files(tempfile::TempDir);
+pub(crate) struct Files(tempfile::TempDir);
 
 impl Files {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
     /// Puts a new file in place of the old one.
-    pub fn write(&self, name: &str, content: &(impl AsRef<[u8]> + ?Sized)) {
+    pub(crate) fn write(&self, name: &str, content: &(impl AsRef<[u8]> + ?Sized)) {
         std::fs::write(self.path("next"), content).unwrap();
         std::fs::rename(self.path("next"), self.path(name)).unwrap();
     }
 
     /// `more` has options and the names of their files.
-    pub fn options(&self, more: &[(&str, &str)]) -> Result<Options, OptionError> {
+    pub(crate) fn options(&self, more: &[(&str, &str)]) -> Result<Options, OptionError> {
         let defaults = [("ssl.keyStore.location", "key"), ("ssl.trustStore.location", "trust")];
         Options::read(Family::Client, true, &|name| {
             let (_, file) = more.iter().chain(&defaults).find(|(option, _)| *option == name)?;
@@ -176,7 +188,7 @@ impl Files {
         })
     }
 
-    pub fn open(&self, side: Side, more: &[(&str, &str)]) -> Context {
+    pub(crate) fn open(&self, side: Side, more: &[(&str, &str)]) -> Context {
         Context::open(self.options(more).unwrap(), side).unwrap_or_else(|error| panic!("{error}"))
     }
 }

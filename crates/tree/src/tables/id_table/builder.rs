@@ -41,7 +41,7 @@ impl Default for TableBuilder {
 impl TableBuilder {
     /// Adds an id.
     #[inline]
-    pub fn push(&mut self, hash: u64, id: u32) {
+    pub(crate) fn push(&mut self, hash: u64, id: u32) {
         self.count += 1;
         self.groups[(hash >> (64 - GROUP_BITS)) as usize]
             .push(Entry { hash: [(hash >> 32) as u32, hash as u32], id });
@@ -50,7 +50,7 @@ impl TableBuilder {
     /// Builds the table. The error is an id that is the same as an earlier one. `hash_of` computes
     /// the hash of any id. A large table is built in parts by `run_on_threads`, which calls its
     /// argument once or, on several threads, at the same time.
-    pub fn build(
+    pub(crate) fn build(
         mut self,
         is_same: impl Fn(u32, u32) -> bool + Sync,
         hash_of: impl Fn(u32) -> u64,

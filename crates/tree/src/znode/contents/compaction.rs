@@ -10,7 +10,7 @@ const MIN_PAGES_IN_BLOCK: usize = 256;
 impl Contents {
     /// Moves a content to the page that is being filled, if its own is less than half full. Returns
     /// its address afterwards.
-    pub fn compact_cell(&mut self, at: u32) -> u32 {
+    pub(crate) fn compact_cell(&mut self, at: u32) -> u32 {
         if at <= NULL || at >= ALLOCATED {
             return at;
         }
@@ -34,7 +34,7 @@ impl Contents {
 
     /// Gives each page of a block an allocation of its own, if less than half of the block is in
     /// use. No address changes. Returns false if no page is in this block or a later one.
-    pub fn compact_block(&mut self, block: usize) -> bool {
+    pub(crate) fn compact_block(&mut self, block: usize) -> bool {
         let mut pages_in_block = Vec::new();
         let mut has_later = false;
         for (number, page) in self.pages.iter().enumerate().filter(|(_, p)| p.block != NO_BLOCK) {

@@ -24,12 +24,12 @@ pub(super) struct RestoreGuard {
 }
 
 impl RestoreGuard {
-    pub fn new(last: Zxid) -> Self {
+    pub(super) fn new(last: Zxid) -> Self {
         Self { last, conflicts: BTreeMap::new() }
     }
 
     /// Returns whether a vote is for an unrestored server whose history ends before this one's.
-    pub fn conflicts_with(&self, vote: &Vote) -> bool {
+    pub(super) fn conflicts_with(&self, vote: &Vote) -> bool {
         // A server that leads or follows repeats the zxid of its election, which is outdated.
         let zxid = if vote.state == PeerState::Looking { vote.zxid } else { i64::MAX };
         vote.peer_epoch > RESTORED_EPOCH
@@ -37,7 +37,7 @@ impl RestoreGuard {
             && (vote.peer_epoch, zxid) < (epoch_of(self.last), self.last.0)
     }
 
-    pub fn record_vote(&mut self, from: Sid, vote: &Vote) {
+    pub(super) fn record_vote(&mut self, from: Sid, vote: &Vote) {
         if self.conflicts_with(vote) {
             self.conflicts.insert(from, vote.leader);
         } else {
@@ -47,11 +47,11 @@ impl RestoreGuard {
 
     /// Returns whether a vote may win. Restored servers elect none of themselves beside an
     /// unrestored one.
-    pub fn allows(&self, vote: &Vote) -> bool {
+    pub(super) fn allows(&self, vote: &Vote) -> bool {
         vote.peer_epoch > RESTORED_EPOCH || self.conflicts.is_empty()
     }
 
-    pub fn obstacle(&self) -> Option<Obstacle> {
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
         let unrestored = *self.conflicts.values().next()?;
         Some(Obstacle::Restored { last: self.last, unrestored })
     }

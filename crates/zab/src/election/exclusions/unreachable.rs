@@ -21,7 +21,7 @@ pub(super) struct UnreachableLeaders {
 }
 
 impl UnreachableLeaders {
-    pub fn add(&mut self, now_ms: u64, leader: Sid) {
+    pub(super) fn add(&mut self, now_ms: u64, leader: Sid) {
         if !mutant!(UnreachableReelected) {
             self.failed_ms.insert(leader, now_ms);
             self.failures = self.failures.saturating_add(1);
@@ -30,33 +30,33 @@ impl UnreachableLeaders {
 
     /// Returns how long a learner may take to connect. The time doubles with each failure, since
     /// the cause may be a slow name server.
-    pub fn connect_timeout_ms(&self) -> u64 {
+    pub(super) fn connect_timeout_ms(&self) -> u64 {
         CONNECT_TIMEOUT_MS << self.failures.min(16)
     }
 
     /// Records that this server serves under a leader.
-    pub fn mark_reachable(&mut self, leader: Sid) {
+    pub(super) fn mark_reachable(&mut self, leader: Sid) {
         self.failed_ms.remove(&leader);
         self.failures = 0;
     }
 
-    pub fn begin_election(&mut self, now_ms: u64) {
+    pub(super) fn begin_election(&mut self, now_ms: u64) {
         self.failed_ms.retain(|_, at_ms| now_ms < *at_ms + UNREACHABLE_TTL_MS);
         self.began_ms = now_ms;
         self.elapsed_ms = 0;
     }
 
     /// When [`Self::advance`] makes more servers eligible.
-    pub fn next_timer_ms(&self) -> u64 {
+    pub(super) fn next_timer_ms(&self) -> u64 {
         let next_ms = [AVOID_EARLIER_MS, AVOID_MS].into_iter().find(|ms| *ms > self.elapsed_ms);
         next_ms.filter(|_| !self.failed_ms.is_empty()).map_or(u64::MAX, |ms| self.began_ms + ms)
     }
 
-    pub fn advance(&mut self, now_ms: u64) {
+    pub(super) fn advance(&mut self, now_ms: u64) {
         self.elapsed_ms = now_ms.saturating_sub(self.began_ms);
     }
 
-    pub fn is_avoided(&self, sid: Sid) -> bool {
+    pub(super) fn is_avoided(&self, sid: Sid) -> bool {
         self.failed_ms.get(&sid).is_some_and(|at_ms| {
             let is_last = self.failed_ms.values().all(|other_ms| other_ms <= at_ms);
             self.elapsed_ms < if is_last { AVOID_MS } else { AVOID_EARLIER_MS }
@@ -64,7 +64,7 @@ impl UnreachableLeaders {
     }
 
     /// Returns whether a server was avoided, and nobody else has been elected in that time.
-    pub fn is_due_for_retry(&self, sid: Sid) -> bool {
+    pub(super) fn is_due_for_retry(&self, sid: Sid) -> bool {
         !self.is_avoided(sid) && self.failed_ms.contains_key(&sid)
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct Batches {
 
 impl Batches {
     /// Adds the transactions up to `committed`, and requests a barrier if the batch is full.
-    pub fn extend(&mut self, shared: &mut Shared, committed: Zxid) {
+    pub(super) fn extend(&mut self, shared: &mut Shared, committed: Zxid) {
         let added =
             shared.history.tail_after(self.through).take_while(|(zxid, _)| *zxid <= committed);
         self.bytes += added.map(|(_, payload)| payload.len() + TXN_OVERHEAD_BYTES).sum::<usize>();
@@ -40,7 +40,7 @@ impl Batches {
     }
 
     /// Removes the batches before a completed barrier, and returns their last zxid.
-    pub fn take_durable(&mut self, step: u64) -> Option<Zxid> {
+    pub(super) fn take_durable(&mut self, step: u64) -> Option<Zxid> {
         let count = self.full.partition_point(|(barrier, _)| *barrier <= step);
         self.full.drain(..count).next_back().map(|(_, through)| through)
     }

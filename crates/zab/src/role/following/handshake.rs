@@ -19,7 +19,7 @@ const CONNECT_ATTEMPTS: u32 = 9;
 
 impl Following {
     /// Returns how far this learner is; `None` once it serves.
-    pub fn join_step(&self) -> Option<JoinStep> {
+    pub(crate) fn join_step(&self) -> Option<JoinStep> {
         let sid = self.upstream.sid;
         match self.stage {
             Stage::Connecting { .. } => Some(JoinStep::Connecting(sid)),
@@ -37,7 +37,7 @@ impl Following {
 
     /// Reports that the leader's own vote does not count, if the leader is a new server and has
     /// made no progress for two ticks after an existing member's ACKEPOCH.
-    pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
         let is_leader_new =
             self.is_upstream_oxkeeper && !self.was_upstream_member && !self.is_upstream_established;
         let is_overdue =
@@ -47,7 +47,7 @@ impl Following {
     }
 
     /// Whether the upstream has sent LEADERINFO on any link of this role.
-    pub fn has_leader_info(&self) -> bool {
+    pub(crate) fn has_leader_info(&self) -> bool {
         self.has_leader_info
     }
 
@@ -219,7 +219,11 @@ impl Following {
     ///
     /// # Errors
     /// A voter has a later history than this leader, and can lead in its place.
-    pub fn recheck_promise(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
+    pub(crate) fn recheck_promise(
+        &mut self,
+        now_ms: u64,
+        shared: &mut Shared,
+    ) -> Result<(), RoleEnd> {
         let Stage::AwaitingVoters { until_ms, had_newer_voter } = self.stage else { return Ok(()) };
         let counts = shared.counts_towards_quorum(self.was_upstream_member);
         if shared.voter_summary.has_newer_voter && !had_newer_voter {

@@ -36,7 +36,7 @@ impl Following {
     }
 
     /// Whether the leader grants leases, which also enables fast failure detection.
-    pub fn is_leased(&self) -> bool {
+    pub(crate) fn is_leased(&self) -> bool {
         self.flags.grants_leases
     }
 
@@ -100,7 +100,7 @@ impl Following {
 
     /// Tells the leader up to which time the session report just sent is complete, for this learner
     /// and for its observers.
-    pub fn finish_session_report(&mut self, shared: &mut Shared) {
+    pub(crate) fn finish_session_report(&mut self, shared: &mut Shared) {
         let observer_markers = self
             .observer_master
             .as_mut()
@@ -115,7 +115,7 @@ impl Following {
 
     /// When the leader was heard last, on the link or by a heartbeat. An observer master may be
     /// partitioned itself, so its packets count only where there are no heartbeats.
-    pub fn last_heard_ms(&self, shared: &Shared) -> u64 {
+    pub(crate) fn last_heard_ms(&self, shared: &Shared) -> u64 {
         let on_link_ms =
             if self.uses_observer_master() && self.is_leased() { 0 } else { self.heard_ms };
         // `heartbeats-bypass-data`: a heartbeat counts, too, since large writes can block the link.

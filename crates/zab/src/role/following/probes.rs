@@ -23,7 +23,7 @@ impl Following {
         }
     }
 
-    pub fn cancel_probes(&mut self, shared: &mut Shared) {
+    pub(crate) fn cancel_probes(&mut self, shared: &mut Shared) {
         self.prober.close(shared);
     }
 }

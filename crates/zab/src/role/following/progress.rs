@@ -19,11 +19,11 @@ pub(super) struct ProgressReports {
 }
 
 impl ProgressReports {
-    pub fn handle_request(&mut self, packet: &Packet) {
+    pub(super) fn handle_request(&mut self, packet: &Packet) {
         self.is_enabled = packet.zxid == REPORT_WHILE_SERVING;
     }
 
-    pub fn record_session_report(&mut self, now_ms: u64) {
+    pub(super) fn record_session_report(&mut self, now_ms: u64) {
         self.session_report_ms = now_ms;
     }
 }

@@ -258,7 +258,7 @@ impl Leading {
     }
 
     /// See [`crate::Peer::announce_session_move`].
-    pub fn announce_session_move(
+    pub(crate) fn announce_session_move(
         &self,
         shared: &mut Shared,
         session: SessionId,

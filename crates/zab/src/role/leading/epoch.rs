@@ -89,7 +89,7 @@ impl Leading {
     }
 
     /// Chooses the epoch above all that a quorum has promised, once a quorum has connected.
-    pub fn choose_epoch(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
+    pub(crate) fn choose_epoch(&mut self, now_ms: u64, shared: &mut Shared) -> Result<(), RoleEnd> {
         if !self.is_quorum(shared, |learner| learner.stage == Stage::Registered) {
             return Ok(());
         }
@@ -205,7 +205,7 @@ impl Leading {
     }
 
     /// Returns how far this leader is; `None` once it is established.
-    pub fn join_step(&self) -> Option<JoinStep> {
+    pub(crate) fn join_step(&self) -> Option<JoinStep> {
         match self.phase {
             Phase::Discovery | Phase::Promises => Some(JoinStep::AwaitingFollowers),
             Phase::CatchingUp { .. } => Some(JoinStep::Synchronising),
@@ -214,7 +214,7 @@ impl Leading {
     }
 
     /// Returns whose vote does not count, if this leader has waited for promises for a tick.
-    pub fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, now_ms: u64, shared: &Shared) -> Option<Obstacle> {
         let asked_ms = self.deadline_ms.saturating_sub(shared.ticks_ms(shared.options.init_limit));
         if self.phase != Phase::Promises || now_ms < asked_ms + shared.options.tick_ms {
             return None;
@@ -253,7 +253,7 @@ impl Leading {
 
     /// Makes the history that of the epoch, once a quorum has promised it. Also to be called when a
     /// new server has heard more of the voters.
-    pub fn finish_discovery(&mut self, now_ms: u64, shared: &mut Shared) {
+    pub(crate) fn finish_discovery(&mut self, now_ms: u64, shared: &mut Shared) {
         let is_own_durable = shared.epochs.accepted() >= self.epoch;
         if self.phase != Phase::Promises || !is_own_durable || !self.is_promised(shared) {
             return;

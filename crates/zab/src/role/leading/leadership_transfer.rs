@@ -45,18 +45,18 @@ pub(super) struct LeadershipTransfer {
 }
 
 impl LeadershipTransfer {
-    pub fn owns(&self, input: &Input) -> bool {
+    pub(super) fn owns(&self, input: &Input) -> bool {
         self.reachability.prober.owns(input)
     }
 }
 
 impl Leading {
-    pub fn is_transferring_leadership(&self) -> bool {
+    pub(crate) fn is_transferring_leadership(&self) -> bool {
         self.transfer.is_some()
     }
 
     #[inline]
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.transfer.as_ref().is_some_and(|transfer| transfer.step != Step::Probing)
     }
 
@@ -131,7 +131,7 @@ impl Leading {
         }
     }
 
-    pub fn cancel_probes(&mut self, shared: &mut Shared) {
+    pub(crate) fn cancel_probes(&mut self, shared: &mut Shared) {
         if let Some(transfer) = &mut self.transfer {
             transfer.reachability.prober.close(shared);
         }
@@ -238,7 +238,7 @@ impl Leading {
 
     /// Returns whether a follower could take over, or `to` if that is one, while this server
     /// continues as a follower.
-    pub fn can_transfer_leadership(&self, shared: &Shared, to: Option<Sid>) -> bool {
+    pub(crate) fn can_transfer_leadership(&self, shared: &Shared, to: Option<Sid>) -> bool {
         self.candidates(shared, to).next().is_some()
             && self.may_have_successor(shared, AfterTransfer::Follow)
     }

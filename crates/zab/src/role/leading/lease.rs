@@ -31,7 +31,7 @@ impl Leading {
         if self.is_leased() || self.may_lease(shared) { self.heartbeats.next_ms } else { u64::MAX }
     }
 
-    pub fn is_leased(&self) -> bool {
+    pub(crate) fn is_leased(&self) -> bool {
         self.heartbeats.leased_since_ms.is_some()
     }
 
@@ -119,7 +119,12 @@ impl Leading {
 
     /// Returns whether no quorum has been heard within the heartbeat timeout. A learner that is
     /// catching up may be silent for longer.
-    pub fn is_quorum_silent(&self, now_ms: u64, shared: &Shared, own_pauses: PauseTracker) -> bool {
+    pub(crate) fn is_quorum_silent(
+        &self,
+        now_ms: u64,
+        shared: &Shared,
+        own_pauses: PauseTracker,
+    ) -> bool {
         let since_ms = self.heartbeats.leased_since_ms.filter(|_| !self.is_departing());
         let Some(since_ms) = since_ms else { return false };
 

@@ -21,12 +21,12 @@ pub(super) struct ReachabilityCheck {
 }
 
 impl ReachabilityCheck {
-    pub fn next_timer_ms(&self) -> u64 {
+    pub(super) fn next_timer_ms(&self) -> u64 {
         self.next_ms
     }
 
     /// Sends the probes that have no answer yet, if that is due.
-    pub fn send_probes(
+    pub(super) fn send_probes(
         &mut self,
         now_ms: u64,
         shared: &mut Shared,
@@ -53,7 +53,7 @@ impl ReachabilityCheck {
     }
 
     /// Handles the answer of a voter.
-    pub fn handle_reply(&mut self, shared: &Shared, from: Sid, answer: Probe) {
+    pub(super) fn handle_reply(&mut self, shared: &Shared, from: Sid, answer: Probe) {
         match answer {
             Probe::Port(candidate) if shared.quorum.is_voter(candidate) => {
                 if self.reached.insert((from, candidate)) && from == candidate {
@@ -70,7 +70,7 @@ impl ReachabilityCheck {
 
     /// Returns whether a voter has reached a candidate. One on Oxkeeper 0.2.0 or older cannot be
     /// checked, and is taken to be reachable.
-    pub fn has_reached(&self, voter: Sid, candidate: &Learner) -> bool {
+    pub(super) fn has_reached(&self, voter: Sid, candidate: &Learner) -> bool {
         !candidate.supports_probes
             || self.reached.contains(&(voter, candidate.sid))
             || (mutant!(SuccessorUnreachable) && voter != candidate.sid)

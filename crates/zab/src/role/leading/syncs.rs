@@ -44,11 +44,11 @@ pub(super) struct PendingSyncs {
 
 impl PendingSyncs {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.queues.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.queues.values().map(VecDeque::len).sum()
     }
 
@@ -140,7 +140,7 @@ impl Leading {
 
     /// See [`crate::Peer::poll_sync_ping`].
     #[inline]
-    pub fn poll_sync_ping(&mut self, shared: &Shared) -> Option<PeerStep> {
+    pub(crate) fn poll_sync_ping(&mut self, shared: &Shared) -> Option<PeerStep> {
         // Replies are matched to PINGs by their order, so this one must not overtake an earlier one.
         if self.syncs.is_empty() || !shared.outputs.is_empty() {
             return None;

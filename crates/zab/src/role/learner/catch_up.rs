@@ -41,7 +41,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    pub fn of(plan: Option<SyncPlan>) -> Self {
+    pub(crate) fn of(plan: Option<SyncPlan>) -> Self {
         match plan {
             Some(SyncPlan::Diff { .. } | SyncPlan::Trunc { .. }) => Source::Memory,
             Some(SyncPlan::Snap) | None => Source::Files,
@@ -49,7 +49,7 @@ impl Source {
     }
 
     /// The number of concurrent syncs from this source at which observers are refused.
-    pub fn limit(self, options: &PeerOptions) -> usize {
+    pub(crate) fn limit(self, options: &PeerOptions) -> usize {
         match self {
             Source::Memory => options.max_diff_syncs,
             Source::Files => options.max_snap_syncs,

@@ -25,11 +25,11 @@ pub(crate) struct PingTracker {
 }
 
 impl PingTracker {
-    pub fn record_sent(&mut self, sent_ms: u64, last_sync: SyncNumber) {
+    pub(crate) fn record_sent(&mut self, sent_ms: u64, last_sync: SyncNumber) {
         self.unanswered.push_back(Ping { sent_ms, last_sync });
     }
 
-    pub fn record_reply(&mut self) {
+    pub(crate) fn record_reply(&mut self) {
         let ping = if mutant!(EarlierPingConfirms) {
             self.unanswered.pop_back()
         } else {
@@ -39,18 +39,18 @@ impl PingTracker {
     }
 
     /// Returns when the last answered PING was sent, milliseconds.
-    pub fn confirmed_ms(&self) -> u64 {
+    pub(crate) fn confirmed_ms(&self) -> u64 {
         self.last_answered.sent_ms
     }
 
     /// Returns whether a PING was sent after this sync arrived.
-    pub fn was_sent_after(&self, sync: SyncNumber) -> bool {
+    pub(crate) fn was_sent_after(&self, sync: SyncNumber) -> bool {
         self.unanswered.back().unwrap_or(&self.last_answered).last_sync >= sync
     }
 
     /// Returns whether such a PING is answered. An earlier answer proves nothing: the learner may
     /// have elected another leader since (`sync-confirmed`).
-    pub fn confirms(&self, sync: SyncNumber) -> bool {
+    pub(crate) fn confirms(&self, sync: SyncNumber) -> bool {
         self.last_answered.last_sync >= sync || mutant!(SyncNotConfirmed)
     }
 }

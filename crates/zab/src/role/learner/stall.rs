@@ -13,21 +13,21 @@ pub(crate) struct StallCounter {
 
 impl StallCounter {
     /// Records how far the work is; `None` if there is none.
-    pub fn observe(&mut self, position: Option<Zxid>) {
+    pub(crate) fn observe(&mut self, position: Option<Zxid>) {
         let is_unchanged = position.is_some() && position == self.position;
         self.rounds = if is_unchanged { self.rounds + 1 } else { 0 };
         self.position = position;
     }
 
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.observe(None);
     }
 
-    pub fn duration_ms(self, tick_ms: u64) -> u64 {
+    pub(crate) fn duration_ms(self, tick_ms: u64) -> u64 {
         self.rounds * tick_ms / 2
     }
 
-    pub fn is_stall(self, tick_ms: u64) -> bool {
+    pub(crate) fn is_stall(self, tick_ms: u64) -> bool {
         self.duration_ms(tick_ms) >= stall_threshold_ms(tick_ms)
     }
 }

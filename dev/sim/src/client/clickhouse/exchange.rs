@@ -9,34 +9,35 @@ use oxkeeper_proto::{ErrorCode, Reader, Record, Write};
 const ALL_PERMISSIONS: i32 = 31;
 
 /// The numbers of the operations.
-pub mod op {
-    pub const CREATE: i32 = 1;
-    pub const DELETE: i32 = 2;
-    pub const EXISTS: i32 = 3;
-    pub const GET_DATA: i32 = 4;
-    pub const SET_DATA: i32 = 5;
-    pub const GET_CHILDREN: i32 = 8;
-    pub const GET_CHILDREN2: i32 = 12;
-    pub const CHECK: i32 = 13;
-    pub const MULTI: i32 = 14;
-    pub const MULTI_READ: i32 = 22;
-    pub const FILTERED_LIST: i32 = 500;
-    pub const CHECK_NOT_EXISTS: i32 = 501;
-    pub const CREATE_IF_NOT_EXISTS: i32 = 502;
-    pub const REMOVE_RECURSIVE: i32 = 503;
+pub(crate) mod op {
+    pub(crate) const CREATE: i32 = 1;
+    pub(crate) const DELETE: i32 = 2;
+    pub(crate) const EXISTS: i32 = 3;
+    pub(crate) const GET_DATA: i32 = 4;
+    pub(crate) const SET_DATA: i32 = 5;
+    pub(crate) const GET_CHILDREN: i32 = 8;
+    pub(crate) const GET_CHILDREN2: i32 = 12;
+    pub(crate) const CHECK: i32 = 13;
+    pub(crate) const MULTI: i32 = 14;
+    pub(crate) const MULTI_READ: i32 = 22;
+    pub(crate) const FILTERED_LIST: i32 = 500;
+    pub(crate) const CHECK_NOT_EXISTS: i32 = 501;
+    pub(crate) const CREATE_IF_NOT_EXISTS: i32 = 502;
+    pub(crate) const REMOVE_RECURSIVE: i32 = 503;
 
     /// The parts of a multi-read.
-    pub const READS: [i32; 5] = [EXISTS, GET_DATA, GET_CHILDREN, GET_CHILDREN2, FILTERED_LIST];
+    pub(crate) const READS: [i32; 5] =
+        [EXISTS, GET_DATA, GET_CHILDREN, GET_CHILDREN2, FILTERED_LIST];
 
     /// Returns whether a request changes nothing.
-    pub fn is_read(op: i32) -> bool {
+    pub(crate) fn is_read(op: i32) -> bool {
         op == MULTI_READ || READS.contains(&op)
     }
 }
 
 /// An operation, alone or within a multi.
 #[derive(Clone, Debug)]
-pub struct SubRequest {
+pub(crate) struct SubRequest {
     pub op: i32,
     pub path: String,
     /// The filter of a list, the flags of a create, the limit of a removal, or a version.
@@ -47,7 +48,7 @@ pub struct SubRequest {
 
 /// The result of a part.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     pub error: ErrorCode,
     /// What a successful read has found.
     pub answer: Option<Answer>,
@@ -55,7 +56,7 @@ pub struct Outcome {
 
 /// A request and its reply.
 #[derive(Clone, Debug)]
-pub struct Exchange {
+pub(crate) struct Exchange {
     /// The zxid of the reply.
     pub zxid: i64,
     pub op: i32,
@@ -65,13 +66,13 @@ pub struct Exchange {
 }
 
 impl Outcome {
-    pub fn new(error: ErrorCode) -> Self {
+    pub(crate) fn new(error: ErrorCode) -> Self {
         Self { error, answer: None }
     }
 }
 
 impl SubRequest {
-    pub fn new(op: i32, path: String, argument: i32) -> Self {
+    pub(crate) fn new(op: i32, path: String, argument: i32) -> Self {
         Self { op, path, argument, watch: false, data: Vec::new() }
     }
 
@@ -128,7 +129,7 @@ impl SubRequest {
 }
 
 /// Returns the body of a request.
-pub fn encode(op: i32, parts: &[SubRequest]) -> Vec<u8> {
+pub(super) fn encode(op: i32, parts: &[SubRequest]) -> Vec<u8> {
     let mut out = Vec::new();
     if !matches!(op, op::MULTI | op::MULTI_READ) {
         parts[0].encode(&mut out);
@@ -153,7 +154,7 @@ impl Exchange {
     ///
     /// # Panics
     /// When it has another layout than ClickHouse expects.
-    pub fn decode(
+    pub(crate) fn decode(
         zxid: i64,
         op: i32,
         parts: Vec<SubRequest>,
@@ -189,7 +190,7 @@ impl Exchange {
     }
 
     /// Returns the first byte of the flags if it has asked for them; 0 if there are none.
-    pub fn flags(&self) -> Option<u8> {
+    pub(crate) fn flags(&self) -> Option<u8> {
         (self.parts[0].path == FLAGS_PATH).then(|| match &self.outcomes[0] {
             Outcome { answer: Some(Answer::Data(Some(bytes), _)), .. } => bytes[0],
             Outcome { error: ErrorCode::NO_NODE, .. } => 0,
@@ -198,6 +199,6 @@ impl Exchange {
     }
 }
 
-pub fn read_string(r: &mut Reader<'_>) -> String {
+pub(super) fn read_string(r: &mut Reader<'_>) -> String {
     String::from_utf8(r.buffer().expect("a string").expect("no null").to_vec()).expect("text")
 }

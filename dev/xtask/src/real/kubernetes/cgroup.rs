@@ -9,11 +9,11 @@ use oxkeeper_testkit::Wait;
 use crate::stage::{path_error, read};
 
 /// Dropping the value kills its processes and removes it.
-pub struct Cgroup(PathBuf);
+pub(super) struct Cgroup(PathBuf);
 
 impl Cgroup {
     /// Creates a child of this process's cgroup, so the caller's resource limits still apply.
-    pub fn delegated_to(owner: u32) -> Result<Self, String> {
+    pub(super) fn delegated_to(owner: u32) -> Result<Self, String> {
         let mounts = read(Path::new("/proc/self/mounts"))?;
         let mount = mounts.lines().find(|line| line.split(' ').nth(2) == Some("cgroup2"));
         let mount =
@@ -33,7 +33,7 @@ impl Cgroup {
         Ok(group)
     }
 
-    pub fn add(&self, pid: u32) -> Result<(), String> {
+    pub(super) fn add(&self, pid: u32) -> Result<(), String> {
         fs::write(self.0.join("cgroup.procs"), pid.to_string()).map_err(path_error(&self.0))
     }
 }

@@ -13,13 +13,17 @@ use crate::process::{cargo, execute};
 use crate::stage::StagingDir;
 
 /// The release that the upgrade starts from.
-pub struct Previous {
+pub(super) struct Previous {
     pub sources: PathBuf,
     pub image: PathBuf,
 }
 
 /// Runs `dist`, and returns the plain image and the one with Kerberos.
-pub fn current(root: &Path, out: &StagingDir, options: &[String]) -> Result<[PathBuf; 2], String> {
+pub(super) fn current(
+    root: &Path,
+    out: &StagingDir,
+    options: &[String],
+) -> Result<[PathBuf; 2], String> {
     let out = StagingDir::empty(out.path("dist"))?;
     let fixed = ["image", "kerberos-image", "--quick", "--out", &out.0.to_string_lossy()]
         .map(str::to_owned);
@@ -29,7 +33,7 @@ pub fn current(root: &Path, out: &StagingDir, options: &[String]) -> Result<[Pat
 }
 
 /// Unpacks the previous release from the history, and runs its own `dist`.
-pub fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String> {
+pub(super) fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String> {
     let sources = StagingDir(target().join("released").join(PREVIOUS_VERSION));
     sources.directory("", 0o755)?;
     let mut archive = Command::new("git");
@@ -48,7 +52,7 @@ pub fn previous(root: &Path, program: Option<&Path>) -> Result<Previous, String>
 }
 
 /// Builds the image whose process holds the namespaces of each pod, in the format of `docker save`.
-pub fn pause(out: &StagingDir) -> Result<PathBuf, String> {
+pub(super) fn pause(out: &StagingDir) -> Result<PathBuf, String> {
     let stage = StagingDir::empty(out.path("pause"))?;
     let tar =
         |arguments: &[&str]| execute(Command::new("tar").args(arguments).current_dir(&stage.0));

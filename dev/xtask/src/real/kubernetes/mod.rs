@@ -14,16 +14,16 @@ use crate::prerequisites::{self, KUBERNETES};
 use crate::process::{execute, text};
 use crate::stage::{self, StagingDir};
 use crate::test::libtest::TestBinary;
-pub use sandbox::Sandbox;
+pub(crate) use sandbox::Sandbox;
 use sysctls::Sysctls;
 
 mod cgroup;
 mod images;
 mod sandbox;
 mod sysctls;
-pub mod tools;
+pub(crate) mod tools;
 
-pub const USAGE: &str = "\
+pub(crate) const USAGE: &str = "\
 cargo xtask real kubernetes [SCENARIO...] [option...]
   SCENARIO                a part of the names of the scenarios to run; without one, all
   --list                  print the names of the scenarios
@@ -47,7 +47,7 @@ struct Options {
 ///
 /// # Errors
 /// If the host refuses the namespaces, a scenario fails, or a sysctl of the host has changed.
-pub fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<(), String> {
     let options = Options::parse(arguments)?;
     if options.only_lists {
         println!("{}", scenarios(&build_tests(root)?)?.join("\n"));

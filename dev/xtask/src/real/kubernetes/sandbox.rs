@@ -34,13 +34,13 @@ const ENTER: &str = r#"read mapped && exec setpriv --pdeathsig KILL \
     setsid sh -c '"$@"; exit' init "$@""#;
 
 #[derive(Default)]
-pub struct Sandbox {
+pub(crate) struct Sandbox {
     is_interrupted: Arc<AtomicBool>,
 }
 
 impl Sandbox {
     /// Fails if the host does not allow a sandbox.
-    pub fn check_host() -> Result<(), String> {
+    pub(crate) fn check_host() -> Result<(), String> {
         let directory = TemporaryDirectory::new();
         let probe = ["mount", "-t", "sysfs", "sysfs", "/sys"];
         Self::default().run(&directory.path, &probe).map_err(|reason| {
@@ -52,7 +52,7 @@ impl Sandbox {
     }
 
     /// From here on, Ctrl-C makes [`Self::run`] return, so that the caller can clean up.
-    pub fn new() -> Result<Self, String> {
+    pub(crate) fn new() -> Result<Self, String> {
         let sandbox = Self::default();
         for signal in [SIGHUP, SIGINT, SIGTERM] {
             signal_hook::flag::register(signal, Arc::clone(&sandbox.is_interrupted))
@@ -62,7 +62,7 @@ impl Sandbox {
     }
 
     /// Gives `directory` to the sandbox, and runs the command there. No process outlives the call.
-    pub fn run(&self, directory: &Path, command: &[&str]) -> Result<(), String> {
+    pub(crate) fn run(&self, directory: &Path, command: &[&str]) -> Result<(), String> {
         let cgroup = Cgroup::delegated_to(FIRST_ID)?;
         chown(directory, Some(FIRST_ID), Some(FIRST_ID)).map_err(path_error(directory))?;
         let mut unshare = Command::new("unshare");

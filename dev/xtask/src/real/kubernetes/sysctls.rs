@@ -10,10 +10,10 @@ use crate::stage::files_below;
 const IGNORED: &[&str] = &["ns_last_pid", "stat_refresh"];
 
 /// The values of the writable files below `/proc/sys`. The read-only ones are statistics.
-pub struct Sysctls(BTreeMap<String, String>);
+pub(super) struct Sysctls(BTreeMap<String, String>);
 
 impl Sysctls {
-    pub fn read() -> Result<Self, String> {
+    pub(super) fn read() -> Result<Self, String> {
         let root = Path::new("/proc/sys");
         let settings = files_below(root, IGNORED)?.into_iter().filter_map(|name| {
             let file = root.join(&name);
@@ -23,7 +23,7 @@ impl Sysctls {
         Ok(Self(settings.collect()))
     }
 
-    pub fn check_unchanged(&self) -> Result<(), String> {
+    pub(super) fn check_unchanged(&self) -> Result<(), String> {
         let changes = self.changes(&Self::read()?);
         if !changes.is_empty() {
             return Err(format!("sysctls of the host changed: {}", changes.join(", ")));

@@ -23,7 +23,7 @@ const BINARY_DIRECTORIES: [&str; 4] =
     ["conda/bin", "debian/usr/bin", "debian/usr/sbin", "debian/usr/lib/cni"];
 
 /// Downloads the packages, unless an earlier run has.
-pub fn fetch() -> Result<(), String> {
+pub(crate) fn fetch() -> Result<(), String> {
     let wanted = [&CONDA_PACKAGES[..], &DEBIAN_PACKAGES].concat().join(" ");
     if fs::read_to_string(directory("cluster/made-from")).is_ok_and(|made| made == wanted) {
         return Ok(());
@@ -41,7 +41,7 @@ pub fn fetch() -> Result<(), String> {
 }
 
 /// Puts all binaries into one directory, as hard links where the file system allows it.
-pub fn copy_to(bin: &StagingDir) -> Result<(), String> {
+pub(crate) fn copy_to(bin: &StagingDir) -> Result<(), String> {
     bin.directory("", 0o755)?;
     for source in BINARY_DIRECTORIES.map(|name| directory("cluster").join(name)) {
         for name in names_in(&source)? {

@@ -21,7 +21,7 @@ const MAX_SEARCHES: usize = 16;
 /// The newest zxids at which something is hidden from a caller. They do not apply to the znode that
 /// exists today.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct VisibilityBarrier {
+pub(crate) struct VisibilityBarrier {
     /// Hides everything: an unreadable ancestor, or a gap.
     pub hides_all_through: Zxid,
     /// Hides everything but the fact of this deletion, which a listing of the parent reveals too.
@@ -32,17 +32,17 @@ pub struct VisibilityBarrier {
 
 impl VisibilityBarrier {
     /// Returns the zxid after which changes are shown.
-    pub fn zxid(self) -> Zxid {
+    pub(crate) fn zxid(self) -> Zxid {
         self.hides_all_through.max(self.own_deletion)
     }
 
     /// Returns whether the fact of a deletion at this zxid is shown, although its details are not.
-    pub fn shows_deletion_at(self, zxid: Zxid) -> bool {
+    pub(crate) fn shows_deletion_at(self, zxid: Zxid) -> bool {
         zxid == self.own_deletion && zxid > self.hides_all_through
     }
 
     /// Returns the barrier that hides what either of them hides.
-    pub fn merge(self, other: Self) -> Self {
+    pub(crate) fn merge(self, other: Self) -> Self {
         Self {
             hides_all_through: self.hides_all_through.max(other.hides_all_through),
             own_deletion: self.own_deletion.max(other.own_deletion),
@@ -51,18 +51,18 @@ impl VisibilityBarrier {
     }
 }
 
-pub fn is_deletion(event: &Event) -> bool {
+pub(super) fn is_deletion(event: &Event) -> bool {
     matches!(event.action, Action::Delete | Action::Reap | Action::DeleteWithSession(_))
 }
 
 /// Returns the last zxid that may be missing in a gap.
-pub fn end_of(gap: &Gap) -> Zxid {
+pub(super) fn end_of(gap: &Gap) -> Zxid {
     gap.before.map_or(Zxid(i64::MAX), |before| Zxid(before.0 - 1).max(gap.after))
 }
 
 /// The cache key of a barrier.
 #[derive(PartialEq)]
-pub struct CacheKey {
+pub(crate) struct CacheKey {
     pub path: String,
     pub ids: Vec<Identity>,
     /// The first transaction in the logs. It changes when a restore replaces them.
@@ -72,7 +72,7 @@ pub struct CacheKey {
 /// A cache of recent searches. Each page scans only the additional logs, and a search that timed
 /// out resumes with the next request.
 #[derive(Default)]
-pub struct BarrierCache(Mutex<VecDeque<Search>>);
+pub(crate) struct BarrierCache(Mutex<VecDeque<Search>>);
 
 struct Search {
     cache_key: CacheKey,
@@ -88,7 +88,7 @@ impl BarrierCache {
     ///
     /// # Errors
     /// The range cannot be searched completely.
-    pub fn find(
+    pub(crate) fn find(
         &self,
         history: &History<'_>,
         cache_key: CacheKey,

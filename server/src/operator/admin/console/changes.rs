@@ -41,7 +41,7 @@ const MAX_LINES: usize = 100;
 const MAX_LINE_CHARS: usize = 500;
 
 /// Answers with a page of changes, newest first.
-pub fn respond(
+pub(super) fn respond(
     attached: &AttachedServer,
     ids: &[Identity],
     parameters: &ChangesQuery,

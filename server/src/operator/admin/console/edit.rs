@@ -11,7 +11,7 @@ use oxkeeper_monitor::admin::http::{Body, Request, Response};
 use oxkeeper_proto::{ErrorCode, perms};
 
 /// Creates, changes or deletes a znode as the user of the request.
-pub fn handle(
+pub(super) fn handle(
     attached: &AttachedServer,
     ids: Vec<Identity>,
     request: &Request,

@@ -23,7 +23,7 @@ const VISIT_COST: usize = 4;
 
 /// The last search for the largest znodes.
 #[derive(Default)]
-pub struct LargestNodes(Mutex<Option<SearchResult>>);
+pub(crate) struct LargestNodes(Mutex<Option<SearchResult>>);
 
 struct SearchResult {
     at: Instant,
@@ -35,7 +35,7 @@ struct SearchResult {
 
 /// Returns the cached result, refreshing it if it is stale. ACLs are checked again, because they
 /// may have changed since the search.
-pub fn respond(attached: &AttachedServer, ids: &[Identity]) -> api::LargestNodes {
+pub(super) fn respond(attached: &AttachedServer, ids: &[Identity]) -> api::LargestNodes {
     let mut found = unpoisoned(attached.largest.0.lock());
     if found.as_ref().is_none_or(|found| found.at.elapsed() > CACHE_TTL) {
         *found = Some(search(attached));

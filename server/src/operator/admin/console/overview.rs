@@ -24,7 +24,7 @@ const MAX_BUSY_PATHS: usize = 20;
 /// Paths with less than this share of the requests of the busiest one are not listed.
 const MIN_REQUEST_SHARE: f64 = 0.01;
 
-pub fn overview(
+pub(super) fn overview(
     attached: &AttachedServer,
     config: &AdminConfig,
     ids: &[Identity],
@@ -185,7 +185,7 @@ fn busiest_namespaces(reading: &Reading, may_see: impl Fn(&str) -> bool) -> Vec<
     rows.filter(|row| may_see(&row.path)).take(MAX_NAMESPACES).collect()
 }
 
-pub fn watches(attached: &AttachedServer, ids: &[Identity]) -> Watches {
+pub(super) fn watches(attached: &AttachedServer, ids: &[Identity]) -> Watches {
     // Fetch more than are shown, because ACLs may hide some from this caller.
     let (paths, counts) = attached.views.most_watched(5 * MAX_WATCHED_PATHS);
     let visible =

@@ -62,14 +62,14 @@ struct Records {
 }
 
 /// The recorded timeline. Dropping it stops the thread.
-pub struct RecordedTimeline {
+pub(crate) struct RecordedTimeline {
     records: Arc<Mutex<Records>>,
     thread: Option<(Sender<()>, JoinHandle<()>)>,
 }
 
 impl RecordedTimeline {
     /// Starts recording. If the thread cannot be spawned, the timeline stays empty.
-    pub fn start(dispatcher: &Arc<Dispatcher>) -> Self {
+    pub(crate) fn start(dispatcher: &Arc<Dispatcher>) -> Self {
         let records = Arc::<Mutex<Records>>::default();
         let shared_records = records.clone();
         // A strong reference would keep the server's files open after it has stopped.
@@ -87,7 +87,7 @@ impl RecordedTimeline {
     }
 
     /// Returns the samples later than `since_ms`, and all events.
-    pub fn since(&self, since_ms: i64) -> Timeline {
+    pub(crate) fn since(&self, since_ms: i64) -> Timeline {
         let records = unpoisoned(self.records.lock());
         let row = |sample: &Sample| {
             // Two decimals are more than a chart shows.

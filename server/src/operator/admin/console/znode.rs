@@ -23,11 +23,11 @@ const MAX_COPIED_BYTES: usize = oxkeeper_value::MAX_INPUT_BYTES + 1;
 /// Longest decoded text. A hex dump of [`MAX_DATA_BYTES`] fits.
 const MAX_VIEW_BYTES: usize = 512 << 10;
 
-pub const LOADING: &str = "The server is loading its data. Try again later.";
+pub(super) const LOADING: &str = "The server is loading its data. Try again later.";
 
 /// Answers with a znode: metadata, the beginning of its data, ACL, and a page of its children. If
 /// `parts` is given, what it does not name stays empty, so that polling the Stat is cheap.
-pub fn show(
+pub(super) fn show(
     attached: &AttachedServer,
     ids: &[Identity],
     query: &NodeQuery,

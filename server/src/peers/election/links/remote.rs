@@ -41,7 +41,7 @@ pub(super) struct Notification {
 impl Remote {
     /// Queues the last notification again unless there is a newer one. It may have been lost with
     /// its connection.
-    pub fn requeue_last_sent(&mut self) {
+    pub(super) fn requeue_last_sent(&mut self) {
         if self.queued.is_none() {
             self.queued = self.last_sent.clone();
         }
@@ -49,7 +49,7 @@ impl Remote {
 
     /// Limits the warnings that this server is unreachable. Probes dial a stopped server
     /// indefinitely, so the warning is repeated only while an election needs that server.
-    pub fn allows_warning(&mut self, now_ms: u64) -> bool {
+    pub(super) fn allows_warning(&mut self, now_ms: u64) -> bool {
         let is_needed =
             self.queued.as_ref().is_some_and(|it| now_ms < it.at_ms + STALE_NOTIFICATION_MS);
         let is_due = |at_ms| is_needed && at_ms + UNREACHABLE_WARNING_INTERVAL_MS <= now_ms;
@@ -61,14 +61,14 @@ impl Remote {
     }
 
     /// Schedules the next attempt with exponential backoff.
-    pub fn back_off(&mut self, first_ms: u64, now_ms: u64) {
+    pub(super) fn back_off(&mut self, first_ms: u64, now_ms: u64) {
         let pause_ms = first_ms.saturating_mul(1 << self.refusals.min(16)).min(MAX_AUTH_BACKOFF_MS);
         self.refusals = self.refusals.saturating_add(1);
         self.backoff_until_ms = now_ms.saturating_add(pause_ms);
         self.redial_at_ms = self.queued.as_ref().map(|_| self.backoff_until_ms);
     }
 
-    pub fn reset_backoff(&mut self) {
+    pub(super) fn reset_backoff(&mut self) {
         self.refusals = 0;
         self.backoff_until_ms = 0;
     }

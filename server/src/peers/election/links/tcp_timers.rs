@@ -17,7 +17,7 @@ pub(super) struct TcpTimers {
 pub(super) struct UserTimeout(u128);
 
 impl TcpTimers {
-    pub fn start(self, socket: &Stream) {
+    pub(super) fn start(self, socket: &Stream) {
         let _ = socket.set_keep_alive(KEEP_ALIVE_INTERVAL);
         self.update(socket, &mut UserTimeout::default());
     }
@@ -27,7 +27,7 @@ impl TcpTimers {
     /// TCP doubles its retransmission interval, so a connection recovers only after up to twice the
     /// length of an outage, and never if a firewall has dropped its state. A new connection is
     /// faster. A fixed limit would break every connection on a path that is slower than the limit.
-    pub fn update(self, socket: &Stream, current: &mut UserTimeout) {
+    pub(super) fn update(self, socket: &Stream, current: &mut UserTimeout) {
         if self.heartbeat_timeout.is_zero() {
             return;
         }

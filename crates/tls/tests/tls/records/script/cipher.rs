@@ -6,12 +6,12 @@ use aws_lc_rs::hmac;
 use rustls::ConnectionTrafficSecrets;
 use std::collections::BTreeSet;
 
-pub const ALERT: u8 = 21;
-pub const HANDSHAKE: u8 = 22;
-pub const DATA: u8 = 23;
+pub(super) const ALERT: u8 = 21;
+pub(super) const HANDSHAKE: u8 = 22;
+pub(super) const DATA: u8 = 23;
 const TAG_BYTES: usize = 16;
 
-pub struct Cipher {
+pub(super) struct Cipher {
     algorithm: &'static aead::Algorithm,
     key: Vec<u8>,
     iv: Vec<u8>,
@@ -22,7 +22,10 @@ pub struct Cipher {
 }
 
 impl Cipher {
-    pub fn new((sequence, keys): (u64, ConnectionTrafficSecrets), secret: Option<Vec<u8>>) -> Self {
+    pub(super) fn new(
+        (sequence, keys): (u64, ConnectionTrafficSecrets),
+        secret: Option<Vec<u8>>,
+    ) -> Self {
         let (algorithm, key, iv) = match keys {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&aead::AES_128_GCM, key, iv),
             ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&aead::AES_256_GCM, key, iv),
@@ -36,11 +39,11 @@ impl Cipher {
         Self { algorithm, key, iv, sequence, secret, used_nonces: BTreeSet::new() }
     }
 
-    pub fn is_tls13(&self) -> bool {
+    pub(super) fn is_tls13(&self) -> bool {
         self.secret.is_some()
     }
 
-    pub fn update_key(&mut self) {
+    pub(super) fn update_key(&mut self) {
         let old = self.secret.take().expect("only TLS 1.3 updates keys");
         let secret = expand_label(&old, "traffic upd", old.len());
         self.key = expand_label(&secret, "key", self.key.len());
@@ -50,7 +53,7 @@ impl Cipher {
     }
 
     /// Only TLS 1.3 has padding.
-    pub fn seal(&mut self, mut kind: u8, content: &[u8], padding: usize) -> Vec<u8> {
+    pub(super) fn seal(&mut self, mut kind: u8, content: &[u8], padding: usize) -> Vec<u8> {
         let mut body = content.to_vec();
         if self.is_tls13() {
             body.push(std::mem::replace(&mut kind, DATA));
@@ -68,7 +71,7 @@ impl Cipher {
     }
 
     /// Takes the first record, and returns its type and content.
-    pub fn open(&mut self, records: &mut &[u8]) -> (u8, Vec<u8>) {
+    pub(super) fn open(&mut self, records: &mut &[u8]) -> (u8, Vec<u8>) {
         let mut kind = if self.is_tls13() { DATA } else { records[0] };
         let length = usize::from(u16::from_be_bytes([records[3], records[4]]));
         let (record, rest) = records.split_at(5 + length);

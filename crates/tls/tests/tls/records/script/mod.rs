@@ -14,7 +14,7 @@ use rustls::{ClientConfig, ClientConnection, KeyLog, RootCertStore, SupportedCip
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-pub const SUITE_COUNT: usize = 6;
+pub(super) const SUITE_COUNT: usize = 6;
 static SUITES: [SupportedCipherSuite; SUITE_COUNT] = [
     cipher_suite::TLS13_AES_128_GCM_SHA256,
     cipher_suite::TLS13_AES_256_GCM_SHA384,
@@ -29,20 +29,20 @@ const MAX_EMPTY_RECORDS: usize = 32;
 const KEY_UPDATE: u8 = 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub(super) enum Outcome {
     Open,
     Closed,
     Failed,
 }
 
-pub struct Fixture {
+pub(super) struct Fixture {
     server: Context,
     roots: Arc<RootCertStore>,
 }
 
 impl Fixture {
     /// `stores` is the directory of the test certificates, with a final slash.
-    pub fn new(stores: &str) -> Self {
+    pub(super) fn new(stores: &str) -> Self {
         let ca = format!("{stores}ca.pem");
         let lookup = |name: &str| match name {
             "ssl.keyStore.location" => Some(format!("{stores}server.pem")),
@@ -59,7 +59,7 @@ impl Fixture {
     }
 
     /// The first two bytes select the cipher suite and the server's framing. Steps follow.
-    pub fn run(&self, script: &[u8]) -> Outcome {
+    pub(super) fn run(&self, script: &[u8]) -> Outcome {
         let mut script = Script(script);
         let mut connection = self.connect(SUITES[script.number() % SUITE_COUNT]);
         if script.byte() & 1 == 1 {
