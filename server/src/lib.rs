@@ -35,7 +35,7 @@ mod system;
 pub mod tls;
 
 pub use lifecycle::reload::{CHECK_FLAG, Outcome, request_reload};
-pub use system::failure::Failure;
+pub use oxkeeper_config::Failure;
 
 use lifecycle::reload::{self, InheritedState, LaunchContext, Reloader};
 use oxkeeper_config::args::{self, Invocation, Request};
@@ -77,9 +77,8 @@ fn run(
     arguments: impl IntoIterator<Item = String>,
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<(), Failure> {
-    let failed = |e: config::ConfigError| Failure { exit_code: e.exit_code, message: e.message };
     let launch_context = LaunchContext::capture();
-    let mut request = match args::parse(arguments, variable).map_err(failed)? {
+    let mut request = match args::parse(arguments, variable)? {
         Invocation::Help => {
             println!("{}", args::USAGE);
             return Ok(());
@@ -106,10 +105,10 @@ fn run(
 
     // A reload must not stop a server that is already running.
     if request.source == args::Source::Defaults && inherited_state.is_none() {
-        config::check_no_installed_member().map_err(failed)?;
+        config::check_no_installed_member()?;
     }
     request.content = inherited_state.as_mut().and_then(InheritedState::take_zoo_cfg);
-    let config::LoadedConfig { config, notices } = config::load(&request).map_err(failed)?;
+    let config::LoadedConfig { config, notices } = config::load(&request)?;
     config.apply_address_preference();
 
     start_logging(&request, &config, &notices);

@@ -11,13 +11,12 @@ use crate::peers::handshake::{probe, tls_probe};
 use crate::peers::socket::listen::my_id_advice;
 use crate::peers::socket::loopback;
 use crate::sasl;
-use crate::system::failure::Failure;
 use crate::tls::{self, ClientAuth, ClientContext, Family, Side};
 use oxkeeper_auth::Schemes;
 use oxkeeper_config::args::Request;
 use oxkeeper_config::ensemble::hosts_of;
 use oxkeeper_config::{
-    EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR,
+    EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_BIND_QUORUM_PORT, EXIT_UNEXPECTED_ERROR, Failure,
     MetricsProvider, ServerConfig,
 };
 use oxkeeper_monitor::admin::http;
@@ -114,9 +113,7 @@ fn load_certificates(
 
 fn load_admin_certificates(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let Some(admin) = &config.operator.admin else { return Ok(None) };
-    let client_auth = admin
-        .tls_client_auth()
-        .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.message })?;
+    let client_auth = admin.tls_client_auth()?;
     client_auth
         .map(|client_auth| load_certificates(config, Family::Quorum, Some(client_auth)))
         .transpose()

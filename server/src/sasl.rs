@@ -10,14 +10,13 @@ mod ticket_versions;
 
 pub(crate) use registry::SaslRegistry;
 
-use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use log::{info, warn};
 use oxkeeper_auth::{
     Ensemble, EnsembleNameCheck, EnsembleNameObserver, ExternalScheme, Identity, Mechanism,
     MechanismFactory, Sasl, SchemeOptions, SessionSecret,
 };
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
 use oxkeeper_java_text::system;
 use oxkeeper_kerberos::{Kerberos, KerberosError, Settings};
 use oxkeeper_monitor::metrics::{Counter, Metrics, Recorder};

@@ -2,10 +2,9 @@
 //! key stores, trust stores and CRLs, so that certificates can be rotated without a restart.
 
 use crate::system::clock;
-use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use log::{Level, info, log, warn};
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
 use oxkeeper_monitor::health::certificates::{CertificateStatus, check_certificates};
 use oxkeeper_tls::Problem;
 pub use oxkeeper_tls::{

@@ -11,7 +11,7 @@ use oxkeeper_java_text::properties::is_utf16;
 
 use super::security_settings::{self, SecuritySetting};
 use super::table::{self, Status};
-use super::{ConfigError, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Notice, rows};
+use super::{EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, Failure, Notice, rows};
 
 /// The output of `--help`, which also follows the reason for a refused invocation.
 pub const USAGE: &str = "Usage: oxkeeper [server] [-Dkey=value ...] [zoo.cfg]
@@ -309,12 +309,13 @@ impl std::fmt::Debug for Definition {
 pub fn parse(
     arguments: impl IntoIterator<Item = String>,
     variable: impl Fn(&str) -> Option<String>,
-) -> Result<Invocation, ConfigError> {
+) -> Result<Invocation, Failure> {
     let mut request = Request::from_environment(variable);
     let mut words = Vec::new();
     let mut arguments =
-        jvm::expand_argument_files(arguments.into_iter().collect()).map_err(|error| {
-            ConfigError { exit_code: EXIT_UNEXPECTED_ERROR, message: error.to_string() }
+        jvm::expand_argument_files(arguments.into_iter().collect()).map_err(|error| Failure {
+            exit_code: EXIT_UNEXPECTED_ERROR,
+            message: error.to_string(),
         })?;
 
     // Scripts call this binary in place of `java`, with any flag that a JVM accepts.
@@ -366,8 +367,8 @@ fn help_or_version(flag: &str) -> Option<Invocation> {
 }
 
 /// Returns the error for a wrong invocation: the reason and the usage.
-pub(super) fn usage_error(reason: &str) -> ConfigError {
-    ConfigError {
+pub(super) fn usage_error(reason: &str) -> Failure {
+    Failure {
         exit_code: EXIT_INVALID_INVOCATION,
         message: format!("Invalid arguments: {reason}\n{USAGE}"),
     }
@@ -491,7 +492,7 @@ pub(super) fn split_words(text: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn serve(arguments: &[&str], server_flags: &str, flags: &str) -> Result<Request, ConfigError> {
+    fn serve(arguments: &[&str], server_flags: &str, flags: &str) -> Result<Request, Failure> {
         let parsed =
             parse(arguments.iter().map(|&argument| argument.to_owned()), |name| match name {
                 "JVMFLAGS" => Some(flags.to_owned()),

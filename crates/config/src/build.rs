@@ -35,8 +35,8 @@ use crate::security_settings::SecuritySetting;
 use crate::table::OptionRow;
 use crate::value::Value;
 use crate::{
-    ConfigError, EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, EffectiveProperties,
-    EnsembleConfig, LoadedConfig, Notice, Secret, ServerConfig, message_text, rows,
+    EXIT_INVALID_INVOCATION, EXIT_UNEXPECTED_ERROR, EffectiveProperties, EnsembleConfig, Failure,
+    LoadedConfig, Notice, Secret, ServerConfig, message_text, rows,
 };
 
 pub use installed::check_no_installed_member;
@@ -48,7 +48,7 @@ pub(crate) use sources::is_quorum_key;
 ///
 /// # Errors
 /// Exit code 2, with a line for each problem.
-pub fn load(request: &Request) -> Result<LoadedConfig, ConfigError> {
+pub fn load(request: &Request) -> Result<LoadedConfig, Failure> {
     let mut loader = Loader { notices: request.notices.clone(), ..Loader::default() };
     if let Source::File(path) = &request.source {
         loader.file.clone_from(path);
@@ -61,11 +61,11 @@ pub fn load(request: &Request) -> Result<LoadedConfig, ConfigError> {
     let notices = notices.map(|notice| Notice { message: readable(&notice.message), ..*notice });
     match config {
         Ok(config) => Ok(LoadedConfig { config, notices: notices.collect() }),
-        Err(error) => Err(ConfigError { message: readable(&error.message), ..error }),
+        Err(error) => Err(Failure { message: readable(&error.message), ..error }),
     }
 }
 
-fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigError> {
+fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, Failure> {
     let mut config_file = None;
     let mut initial_config = None;
     loader.add_definitions(request);
@@ -90,7 +90,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, ConfigEr
     let config = loader.build(config_file, initial_config);
     let refuse = |exit_code, mut lines: Vec<String>| {
         lines.extend(warnings);
-        Err(ConfigError { exit_code, message: lines.join("\n") })
+        Err(Failure { exit_code, message: lines.join("\n") })
     };
     match config {
         Some(mut config) if loader.problems.is_empty() => match loader.unexpected.take() {

@@ -11,6 +11,7 @@
 //! | `message_text` | shows text of zoo.cfg that is not ASCII in messages |
 //! | `components` | the options of other crates, made from the configuration |
 //! | [`ensemble`], `operator` | the options of members, and those for operators |
+//! | `failure` | the fatal error of a server, and its exit codes |
 //! | `secrets` | what is shown as `***` |
 //! | [`dynamic`] | members that may change while the server runs |
 //! | [`auto_reconfig`] | the files of members that change the configuration by themselves |
@@ -31,6 +32,7 @@ mod components;
 pub mod dynamic;
 pub mod ensemble;
 pub mod environment;
+mod failure;
 pub mod four_letter;
 mod key;
 mod manual;
@@ -51,6 +53,10 @@ use std::path::{Path, PathBuf};
 
 pub use build::{ClientPort, PartialConfig, PortSource, check_no_installed_member, load};
 pub use ensemble::{EnsembleConfig, MemberOptions};
+pub use failure::{
+    EXIT_INVALID_INVOCATION, EXIT_UNABLE_TO_ACCESS_DATADIR, EXIT_UNABLE_TO_BIND_QUORUM_PORT,
+    EXIT_UNEXPECTED_ERROR, Failure,
+};
 pub use operator::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig};
 pub use oxkeeper_proto::ZooKeeperVersion;
 pub use secrets::{is_secret, mask_key, mask_value};
@@ -60,25 +66,6 @@ use oxkeeper_net::AddressOrder;
 use oxkeeper_replica::limits::rates::Rule;
 use oxkeeper_replica::multi_read_limits::MultiReadLimits;
 use rustix::fs::Access;
-
-/// Exit code for errors without a code of their own (Java's `UNEXPECTED_ERROR`).
-pub const EXIT_UNEXPECTED_ERROR: i32 = 1;
-/// Exit code for a wrong invocation or configuration (Java's `INVALID_INVOCATION`).
-pub const EXIT_INVALID_INVOCATION: i32 = 2;
-/// Exit code for a data directory that cannot be used (Java's `UNABLE_TO_ACCESS_DATADIR`).
-pub const EXIT_UNABLE_TO_ACCESS_DATADIR: i32 = 3;
-/// Exit code for an election port that cannot be bound (Java's `UNABLE_TO_BIND_QUORUM_PORT`).
-pub const EXIT_UNABLE_TO_BIND_QUORUM_PORT: i32 = 14;
-
-/// The reason why the server does not start.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct ConfigError {
-    /// The exit code of the process.
-    pub exit_code: i32,
-    /// One line for each problem, without secrets.
-    pub message: String,
-}
 
 /// A message about the configuration, to be logged when the log has started.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -527,7 +514,7 @@ impl ServerConfig {
     ///
     /// # Errors
     /// As [`Self::check_directories`].
-    pub fn prepare_directories(&self) -> Result<(), ConfigError> {
+    pub fn prepare_directories(&self) -> Result<(), Failure> {
         for (option, directory) in self.named_directories() {
             if self.storage.data_dir_autocreate && !directory.exists() {
                 std::fs::create_dir_all(&directory).map_err(|error| {
@@ -544,7 +531,7 @@ impl ServerConfig {
     /// # Errors
     /// Exit code 3: a directory is missing, cannot be created or written to, or contains files that
     /// belong to the other one.
-    pub fn check_directories(&self) -> Result<(), ConfigError> {
+    pub fn check_directories(&self) -> Result<(), Failure> {
         for (option, directory) in self.named_directories() {
             let path = directory.display();
             if directory.is_dir() {
@@ -574,7 +561,7 @@ impl ServerConfig {
     }
 
     /// Rejects snapshots in `dataLogDir` and transaction logs in `dataDir`.
-    fn check_not_swapped(&self) -> Result<(), ConfigError> {
+    fn check_not_swapped(&self) -> Result<(), Failure> {
         for (directory, prefix, kind, option) in [
             (self.log_dir(), "snapshot.", "snapshots", "dataLogDir"),
             (self.snap_dir(), "log.", "transaction logs", "dataDir"),
@@ -598,8 +585,8 @@ impl ServerConfig {
     }
 }
 
-fn unusable(message: &str) -> ConfigError {
-    ConfigError {
+fn unusable(message: &str) -> Failure {
+    Failure {
         exit_code: EXIT_UNABLE_TO_ACCESS_DATADIR,
         message: format!("Unable to access datadir: {message}"),
     }

@@ -1,6 +1,6 @@
 //! Typed options of the AdminServer, the metrics provider, the server log and the audit log.
 
-use crate::{ConfigError, EXIT_INVALID_INVOCATION};
+use crate::{EXIT_INVALID_INVOCATION, Failure};
 use oxkeeper_tls::ClientAuth;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -88,11 +88,11 @@ impl AdminConfig {
     ///
     /// # Errors
     /// Exit code 2: certificates are required on a port without TLS.
-    pub fn tls_client_auth(&self) -> Result<Option<ClientAuth>, ConfigError> {
+    pub fn tls_client_auth(&self) -> Result<Option<ClientAuth>, Failure> {
         match (self.force_https || self.port_unification, self.need_client_auth) {
             (true, true) => Ok(Some(ClientAuth::Need)),
             (true, false) => Ok(Some(ClientAuth::None)),
-            (false, true) => Err(ConfigError {
+            (false, true) => Err(Failure {
                 exit_code: EXIT_INVALID_INVOCATION,
                 message: "admin.needClientAuth=true requires TLS on the AdminServer port; add \
                           admin.forceHttps=true"

@@ -3,9 +3,9 @@
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::clock;
-use crate::system::failure::Failure;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use log::{error, info, warn};
+use oxkeeper_config::Failure;
 use oxkeeper_config::rate_limits::{self, RateLimitsError};
 use oxkeeper_proto::SessionId;
 use oxkeeper_replica::limits::rates::{Limit, Rates, Rule};

@@ -4,11 +4,11 @@
 use crate::clients::tasks::{ReactorTask, TaskQueues};
 use crate::dispatch::services::Services;
 use crate::system::clock;
-use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
 use log::warn;
 use oxkeeper_base::log_limiter::LogLimiter;
+use oxkeeper_config::Failure;
 use oxkeeper_replica::front::SaslStep;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};

@@ -5,9 +5,8 @@
 use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::ReplayStats;
 use crate::dispatch::dispatcher::prepare_tree;
-use crate::system::failure::Failure;
 use log::{info, warn};
-use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, ServerConfig};
+use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, Failure, ServerConfig};
 use oxkeeper_ledger::{MismatchLog, ReplayOutcome, ReplayTarget};
 use oxkeeper_monitor::metrics::{Metrics, Recorder, Summary};
 use oxkeeper_proto::{Milestone, ZooKeeperVersion, Zxid};

@@ -26,12 +26,11 @@ use crate::operator::membership::Membership;
 use crate::operator::ports::Sockets;
 use crate::peers::handshake::security::LinkSecurity;
 use crate::sasl::SaslRegistry;
-use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::ThreadGroup;
 use crate::tls::ClientContext;
 use log::{error, info, warn};
-use oxkeeper_config::{ServerConfig, dynamic};
+use oxkeeper_config::{Failure, ServerConfig, dynamic};
 use oxkeeper_ledger::Ledger;
 use oxkeeper_monitor::audit::AuditLog;
 use oxkeeper_monitor::service_manager::Notifier;
@@ -103,9 +102,7 @@ fn run_in_directories(
     if let Some(inherited_state) = &mut process.inherited_state {
         process.sockets.inherited = inherited_state.take_ports(&config);
     }
-    config
-        .prepare_directories()
-        .map_err(|error| Failure { exit_code: error.exit_code, message: error.message })?;
+    config.prepare_directories()?;
 
     let security = LinkSecurity::open(&config)?;
     let operators = OperatorPorts::open(&config, &mut process.sockets)?;

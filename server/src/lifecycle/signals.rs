@@ -1,6 +1,6 @@
 //! Installs the handlers for the signals that trigger a graceful shutdown.
 
-use crate::system::failure::Failure;
+use oxkeeper_config::Failure;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 

@@ -1,11 +1,10 @@
 //! Configures HTTPS for the AdminServer and the metrics port, and maps the AdminServer's client
 //! certificates to `x509` identities.
 
-use crate::system::failure::Failure;
 use crate::tls::{self, Certificate, ClientAuth, Family, PortMode, Side};
 use log::warn;
 use oxkeeper_auth::Identity;
-use oxkeeper_config::{AdminConfig, EXIT_INVALID_INVOCATION, MetricsTls, ServerConfig};
+use oxkeeper_config::{AdminConfig, Failure, MetricsTls, ServerConfig};
 use oxkeeper_monitor::admin::http::TlsPort;
 use oxkeeper_monitor::log_limiter::SharedLogLimiter;
 
@@ -18,9 +17,7 @@ pub(super) fn admin_server_tls(
     config: &ServerConfig,
     admin: &AdminConfig,
 ) -> Result<Option<TlsPort>, Failure> {
-    let client_auth = admin
-        .tls_client_auth()
-        .map_err(|error| Failure { exit_code: EXIT_INVALID_INVOCATION, message: error.message })?;
+    let client_auth = admin.tls_client_auth()?;
     let mode = if admin.force_https { PortMode::Tls } else { PortMode::Either };
     client_auth.map(|client_auth| open(config, Family::Quorum, client_auth, mode)).transpose()
 }

@@ -1,8 +1,7 @@
-//! Low-level utilities for all server modules: clocks, lock helpers, pause detection, thread
-//! management and fatal errors.
+//! Low-level utilities for all server modules: clocks, lock helpers, pause detection and thread
+//! management.
 
 pub(crate) mod clock;
-pub(crate) mod failure;
 pub(crate) mod lock_profile;
 pub(crate) mod locks;
 pub(crate) mod pause_detector;

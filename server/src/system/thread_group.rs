@@ -1,8 +1,8 @@
 //! Spawns the server's threads and joins them in a fixed order at shutdown, so that each outlives
 //! the threads that send it work.
 
-use crate::system::failure::Failure;
 use log::warn;
+use oxkeeper_config::Failure;
 use std::thread::{Builder, JoinHandle, Thread};
 
 /// Shutdown order. A thread may send work to later stages until it exits.

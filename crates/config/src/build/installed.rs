@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use oxkeeper_zab::{Member, Sid};
 
 use super::{Loader, PartialConfig, PortSource};
-use crate::{ConfigError, EXIT_INVALID_INVOCATION, rows};
+use crate::{EXIT_INVALID_INVOCATION, Failure, rows};
 
 /// The client port of a server without a configuration.
 const DEFAULT_PORT: u16 = 2181;
@@ -23,7 +23,7 @@ const UNIT_DIRECTORIES: [&str; 3] =
 ///
 /// # Errors
 /// Exit code 2 if an installed zoo.cfg makes this host an ensemble member on the same port.
-pub fn check_no_installed_member() -> Result<(), ConfigError> {
+pub fn check_no_installed_member() -> Result<(), Failure> {
     // The binary may be a symlink into a tarball, or a tarball may have a symlink to the binary.
     let binaries = [oxkeeper_kernel::exec::invocation_path(), std::env::current_exe().ok()];
     let mut installations = Vec::new();
@@ -69,7 +69,7 @@ impl Installation {
         Self { zoo_cfg: PACKAGE_ZOO_CFG.into(), start_command }
     }
 
-    fn refusal(&self) -> ConfigError {
+    fn refusal(&self) -> Failure {
         let file = self.zoo_cfg.display();
         let mut start = format!("oxkeeper {file}");
         if let Some(command) = &self.start_command {
@@ -83,7 +83,7 @@ impl Installation {
              To start a separate server on another port: oxkeeper PORT DATADIR\n\
              To list the commands: oxkeeper --help"
         );
-        ConfigError { exit_code: EXIT_INVALID_INVOCATION, message }
+        Failure { exit_code: EXIT_INVALID_INVOCATION, message }
     }
 }
 

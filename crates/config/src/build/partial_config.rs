@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use oxkeeper_zab::{HostPort, Member, Sid};
 
 use super::Loader;
-use crate::{ConfigError, EffectiveProperties, message_text, rows};
+use crate::{EffectiveProperties, Failure, message_text, rows};
 
 /// The parts of a configuration that scripts and tools need.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,14 +64,14 @@ impl PartialConfig {
     ///
     /// # Errors
     /// The zoo.cfg itself cannot be read or parsed.
-    pub fn read(file: &Path) -> Result<Self, ConfigError> {
+    pub fn read(file: &Path) -> Result<Self, Failure> {
         let mut loader = Loader { file: file.to_owned(), ..Loader::default() };
         // With settings, the error is one of the dynamic file, which is read last.
         if let Err(error) = loader.add_file(file, None)
             && loader.settings.is_empty()
         {
             let verbatim = [file.display().to_string()];
-            return Err(ConfigError {
+            return Err(Failure {
                 message: message_text::sanitize_message(&error.message, &verbatim),
                 ..error
             });

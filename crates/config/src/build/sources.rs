@@ -10,7 +10,7 @@ use oxkeeper_zab::{Config, DynamicConfigFiles};
 use super::{Loader, Origin, Setting};
 use crate::args::{self, Request};
 use crate::table::{self, OptionRow, Scope};
-use crate::{ConfigError, EXIT_INVALID_INVOCATION, dynamic, mask_key, rows, secrets};
+use crate::{EXIT_INVALID_INVOCATION, Failure, dynamic, mask_key, rows, secrets};
 
 impl Loader {
     /// Sets up the standalone server that runs when there is no configuration at all.
@@ -140,7 +140,7 @@ impl Loader {
         &mut self,
         path: &Path,
         content: Option<&[u8]>,
-    ) -> Result<String, ConfigError> {
+    ) -> Result<String, Failure> {
         if path.is_relative() && !path.starts_with(".") {
             self.info(format!(
                 "{} is a relative path; prefix it with ./ if that is intended",
@@ -258,7 +258,7 @@ impl Loader {
 
     /// Reads the dynamic configuration, which may contain `server.N`, `group.N` and `weight.N`
     /// only.
-    fn add_dynamic_file(&mut self, path: &Path) -> Result<(), ConfigError> {
+    fn add_dynamic_file(&mut self, path: &Path) -> Result<(), Failure> {
         let (_, entries) = read_properties(path, None)?;
         self.warn_of_bom(path, &entries);
         if entries.is_empty() {
@@ -303,7 +303,7 @@ impl Loader {
 
     /// Reads `<port> <dataDir> [tickTime] [maxClientCnxns]`. As in Java, connections of one address
     /// are not limited by default.
-    pub(super) fn add_positional(&mut self, arguments: &[String]) -> Result<(), ConfigError> {
+    pub(super) fn add_positional(&mut self, arguments: &[String]) -> Result<(), Failure> {
         self.set(rows::MAX_CLIENT_CNXNS.name, "0", Origin::Default);
         let options = [
             (rows::CLIENT_PORT.name, rows::CLIENT_PORT.kind),
@@ -333,8 +333,8 @@ pub(crate) fn is_quorum_key(key: &str) -> bool {
 fn read_properties(
     path: &Path,
     content: Option<&[u8]>,
-) -> Result<(Vec<u8>, Vec<properties::Entry>), ConfigError> {
-    let refuse = |message: String| ConfigError { exit_code: EXIT_INVALID_INVOCATION, message };
+) -> Result<(Vec<u8>, Vec<properties::Entry>), Failure> {
+    let refuse = |message: String| Failure { exit_code: EXIT_INVALID_INVOCATION, message };
     let bytes = content
         .map_or_else(|| std::fs::read(path), |content| Ok(content.to_vec()))
         .map_err(|error| refuse(format!("{} cannot be read: {error}", path.display())))?;

@@ -1,10 +1,10 @@
 //! Tests the options that take a client's identity from a subject alternative name (SAN).
 
 use oxkeeper_config::args::{self, Invocation};
-use oxkeeper_config::{ConfigError, LoadedConfig};
+use oxkeeper_config::{Failure, LoadedConfig};
 use oxkeeper_keystore::NameKind;
 
-fn load(options: &[&str]) -> Result<LoadedConfig, ConfigError> {
+fn load(options: &[&str]) -> Result<LoadedConfig, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let mut text = format!("dataDir={}\nsecureClientPort=2281\n", directory.path().display());
     text.extend(options.iter().map(|option| format!("ssl.x509.clientCertId{option}\n")));

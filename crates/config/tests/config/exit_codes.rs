@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use oxkeeper_config::args::{self, Invocation};
-use oxkeeper_config::{self as config, ConfigError};
+use oxkeeper_config::{self as config, Failure};
 
 /// Where we differ on purpose: flags, words, our answer, reason.
 const DIFFERENCES: &[(&str, &str, &str, &str)] = &[
@@ -88,7 +88,7 @@ fn exit_codes_match_zookeeper() {
 }
 
 /// What a start does before it opens a port.
-fn invoke(flags: &str, command_line: &str, directory: &Path) -> Result<(), ConfigError> {
+fn invoke(flags: &str, command_line: &str, directory: &Path) -> Result<(), Failure> {
     let directory_name = directory.display().to_string();
     let command_line = match command_line
         .strip_prefix("myid=")

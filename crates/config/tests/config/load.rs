@@ -10,7 +10,7 @@ use oxkeeper_config::args::{self, Invocation};
 use oxkeeper_config::four_letter::Command;
 use oxkeeper_config::table::{OptionRow, Reader, Scope, Status, rows};
 use oxkeeper_config::{
-    self, ConfigError, EnsembleConfig, LoadedConfig, MemberOptions, MetricsProvider, ServerConfig,
+    self, EnsembleConfig, Failure, LoadedConfig, MemberOptions, MetricsProvider, ServerConfig,
     SnapshotCompression, value::Kind,
 };
 use oxkeeper_zab::Sid;
@@ -36,7 +36,7 @@ impl Sandbox {
     }
 }
 
-fn run(arguments: &[String], flags: &str) -> Result<LoadedConfig, ConfigError> {
+fn run(arguments: &[String], flags: &str) -> Result<LoadedConfig, Failure> {
     let variable = |name: &str| (name == "SERVER_JVMFLAGS").then(|| flags.to_owned());
     match args::parse(arguments.iter().cloned(), variable)? {
         Invocation::Serve(request) => config::load(&request),
@@ -45,11 +45,11 @@ fn run(arguments: &[String], flags: &str) -> Result<LoadedConfig, ConfigError> {
 }
 
 /// Loads a file of these lines behind `dataDir` and `clientPort`, with these flags.
-fn load(lines: &str, flags: &str) -> Result<LoadedConfig, ConfigError> {
+fn load(lines: &str, flags: &str) -> Result<LoadedConfig, Failure> {
     load_file(&format!("dataDir=/nonexistent/data\nclientPort=2181\n{lines}"), flags)
 }
 
-fn load_file(text: &str, flags: &str) -> Result<LoadedConfig, ConfigError> {
+fn load_file(text: &str, flags: &str) -> Result<LoadedConfig, Failure> {
     let sandbox = Sandbox::new();
     let file = sandbox.write("zoo.cfg", text);
     run(&[file.display().to_string()], flags)
@@ -799,7 +799,7 @@ fn client_port_is_taken_from_the_own_server_line() {
 }
 
 /// A member's configuration: myid, the lines behind dataDir, initLimit and syncLimit, other files.
-fn member(my_id: &str, lines: &str, files: &[(&str, &str)]) -> Result<LoadedConfig, ConfigError> {
+fn member(my_id: &str, lines: &str, files: &[(&str, &str)]) -> Result<LoadedConfig, Failure> {
     let sandbox = Sandbox::new();
     sandbox.write("myid", my_id);
     for (name, text) in files {

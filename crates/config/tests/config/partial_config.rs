@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use oxkeeper_config::args::Request;
-use oxkeeper_config::{ConfigError, LoadedConfig, PartialConfig, PortSource};
+use oxkeeper_config::{Failure, LoadedConfig, PartialConfig, PortSource};
 use tempfile::TempDir;
 
 /// Makes these directories and files (a name with `=` has the text behind it), and a zoo.cfg in
@@ -25,7 +25,7 @@ fn installation(entries: &[&str], zoo_cfg: &str) -> (TempDir, PathBuf) {
     (home, file)
 }
 
-fn load(file: &Path) -> Result<LoadedConfig, ConfigError> {
+fn load(file: &Path) -> Result<LoadedConfig, Failure> {
     oxkeeper_config::load(&Request::from_file(file, |_| None))
 }
 

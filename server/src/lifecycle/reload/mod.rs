@@ -46,9 +46,9 @@ pub(crate) use signal_handling::{SignalRequests, StopReason};
 
 use crate::lifecycle::{signals, thread_dump};
 use crate::system::clock;
-use crate::system::failure::Failure;
 use control_socket::ControlSocket;
 use log::warn;
+use oxkeeper_config::Failure;
 use oxkeeper_monitor::service_manager;
 use rustix::time::ClockId;
 use signal_handling::Receiver;

@@ -3,9 +3,9 @@
 use super::Context;
 use crate::peers::election::rpc::{MEMBERSHIP_PREFIX, RpcError, RpcRequest};
 use crate::peers::handshake::probe;
-use crate::system::failure::Failure;
 use crate::system::locks::unpoisoned;
 use crate::system::thread_group::{ShutdownStage, ThreadGroup};
+use oxkeeper_config::Failure;
 use oxkeeper_zab::membership::{Answer, Answers};
 use oxkeeper_zab::{HostPort, Sid};
 use std::sync::mpsc::{channel, sync_channel};

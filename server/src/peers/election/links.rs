@@ -31,8 +31,8 @@ use crate::peers::timers::{
 use bytes::Bytes;
 use log::{debug, info, warn};
 use messages::ReadUntil;
-use oxkeeper_config::EnsembleConfig;
 use oxkeeper_config::ensemble::hosts_of;
+use oxkeeper_config::{EnsembleConfig, Failure};
 use oxkeeper_net::mio::event::Event;
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_net::{Wakeup, WriteBuffer};
@@ -50,14 +50,6 @@ const MAX_UNIDENTIFIED: usize = 64;
 /// oldest.
 const MAX_NON_MEMBERS: usize = 64;
 const SCRATCH_BYTES: usize = 16 << 10;
-
-/// The reason why the server has to stop.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ElectionFailure {
-    /// Exit code of the process.
-    pub exit_code: i32,
-    pub message: String,
-}
 
 /// A server's connection has been opened or closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +96,7 @@ pub struct ElectionLinks {
     changed: BTreeSet<Sid>,
     /// Servers that have refused a connection.
     refusing: BTreeSet<Sid>,
-    failure: Option<ElectionFailure>,
+    failure: Option<Failure>,
     scratch: Vec<u8>,
 }
 
@@ -241,7 +233,7 @@ impl ElectionLinks {
     }
 
     /// Returns the reason to stop the server: none of its election addresses could be bound.
-    pub fn failure(&self) -> Option<&ElectionFailure> {
+    pub fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
     }
 

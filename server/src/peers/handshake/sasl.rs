@@ -5,10 +5,9 @@ use crate::sasl::peer_tickets::{ANY_HOST, PeerTickets, ServicePrincipal};
 use crate::sasl::{
     Acceptor, jaas_file, kerberos_settings, kerberos_watch, open_section, read_jaas,
 };
-use crate::system::failure::Failure;
 use log::info;
 use oxkeeper_config::ensemble::{EnsembleConfig, QuorumSaslOptions};
-use oxkeeper_config::{EXIT_INVALID_INVOCATION, ServerConfig};
+use oxkeeper_config::{EXIT_INVALID_INVOCATION, Failure, ServerConfig};
 use oxkeeper_kerberos::{Kerberos, KerberosError};
 use oxkeeper_sasl::{
     DigestAcceptor, DigestInitiator, GssAcceptor, GssInitiator, JaasFile, Login, Members,

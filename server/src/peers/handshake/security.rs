@@ -1,10 +1,9 @@
 //! Loads the TLS and SASL settings for connections between servers.
 
 use super::sasl::QuorumSasl;
-use crate::system::failure::Failure;
 use crate::tls::{self, Context, Family, PortMode, Session, Side};
-use oxkeeper_config::ServerConfig;
 use oxkeeper_config::ensemble::LinkTlsOptions;
+use oxkeeper_config::{Failure, ServerConfig};
 use oxkeeper_monitor::health::{HOSTNAME_REMEDY, hostname_mismatch_text};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::sync::Arc;

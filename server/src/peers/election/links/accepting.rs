@@ -1,10 +1,10 @@
 //! Accepts connections on the election port, and identifies them by their initial message.
 
-use super::{ElectionFailure, ElectionLinks, Link, MAX_NON_MEMBERS, MAX_UNIDENTIFIED, Stage};
+use super::{ElectionLinks, Link, MAX_NON_MEMBERS, MAX_UNIDENTIFIED, Stage};
 use crate::peers::socket::listen::{ListenEvent, my_id_advice, warn_evicted};
 use crate::peers::socket::loopback;
 use log::{debug, error, info, warn};
-use oxkeeper_config::EXIT_UNABLE_TO_BIND_QUORUM_PORT;
+use oxkeeper_config::{EXIT_UNABLE_TO_BIND_QUORUM_PORT, Failure};
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::{ANONYMOUS_SID, HostPort, InitialMessage, Sid};
 use std::net::SocketAddr;
@@ -38,8 +38,7 @@ impl ElectionLinks {
                 self.bind_retries,
                 addresses.join(", ")
             );
-            self.failure =
-                Some(ElectionFailure { exit_code: EXIT_UNABLE_TO_BIND_QUORUM_PORT, message });
+            self.failure = Some(Failure { exit_code: EXIT_UNABLE_TO_BIND_QUORUM_PORT, message });
         }
     }
 

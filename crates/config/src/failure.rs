@@ -1,19 +1,32 @@
 //! A fatal server error: the message to print, and the exit code that ZooKeeper uses for it.
 
-use oxkeeper_config::{EXIT_UNABLE_TO_ACCESS_DATADIR, EXIT_UNEXPECTED_ERROR};
 use oxkeeper_store::OpenError;
 use std::fmt::Display;
 
-#[derive(Debug)]
+/// Exit code for errors without a code of their own (Java's `UNEXPECTED_ERROR`).
+pub const EXIT_UNEXPECTED_ERROR: i32 = 1;
+/// Exit code for a wrong invocation or configuration (Java's `INVALID_INVOCATION`).
+pub const EXIT_INVALID_INVOCATION: i32 = 2;
+/// Exit code for a data directory that cannot be used (Java's `UNABLE_TO_ACCESS_DATADIR`).
+pub const EXIT_UNABLE_TO_ACCESS_DATADIR: i32 = 3;
+/// Exit code for an election port that cannot be bound (Java's `UNABLE_TO_BIND_QUORUM_PORT`).
+pub const EXIT_UNABLE_TO_BIND_QUORUM_PORT: i32 = 14;
+
+/// The reason why the server does not start, or has to stop.
+///
+/// The tools have a type of their own, in `oxkeeper_base`. It converts a broken pipe to the exit
+/// code 0, which must not happen to a server.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Failure {
     /// The exit code of the process.
     pub exit_code: i32,
-    /// One line with the cause and the remedy.
+    /// One line for each problem, with its cause and remedy, and without secrets.
     pub message: String,
 }
 
 impl Failure {
-    /// A failure that has no exit code of its own in ZooKeeper.
+    /// Creates a failure that has no exit code of its own in ZooKeeper.
     pub fn unexpected(message: impl Into<String>) -> Self {
         Self { exit_code: EXIT_UNEXPECTED_ERROR, message: message.into() }
     }
