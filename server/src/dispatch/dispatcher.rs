@@ -70,7 +70,7 @@ pub(crate) struct Dispatcher {
     /// was started with.
     pub is_observing: AtomicBool,
     /// Triggers a file check and a write of the last committed zxid; `None` during shutdown.
-    pub milestones: Mutex<Option<mpsc::Sender<()>>>,
+    pub file_check_trigger: Mutex<Option<mpsc::Sender<()>>>,
     pub watermarks: InputWatermarks,
     core: Mutex<RecordedCore>,
     tree: RwLock<Tree>,
@@ -199,7 +199,7 @@ impl Dispatcher {
             links,
             unwritten_bytes: AtomicUsize::new(0),
             is_observing: AtomicBool::new(false),
-            milestones: Mutex::default(),
+            file_check_trigger: Mutex::default(),
             tree: RwLock::new(tree),
             waiting_writers: AtomicUsize::new(0),
             commits: Mutex::default(),
@@ -479,9 +479,9 @@ impl Dispatcher {
         });
 
         if service.is_full()
-            && let Some(milestones) = &*unpoisoned(self.milestones.lock())
+            && let Some(trigger) = &*unpoisoned(self.file_check_trigger.lock())
         {
-            let _ = milestones.send(());
+            let _ = trigger.send(());
         }
         if refuses_clients { Service::None } else { service }
     }

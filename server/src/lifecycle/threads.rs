@@ -175,10 +175,10 @@ fn start_file_monitor(
     snapshots: &SnapshotRequests,
 ) -> Result<SharedIntegrityChecker, Failure> {
     let (sender, requests) = mpsc::channel();
-    *unpoisoned(dispatcher.milestones.lock()) = Some(sender);
+    *unpoisoned(dispatcher.file_check_trigger.lock()) = Some(sender);
     let close_channel = {
         let dispatcher = dispatcher.clone();
-        move || drop(unpoisoned(dispatcher.milestones.lock()).take())
+        move || drop(unpoisoned(dispatcher.file_check_trigger.lock()).take())
     };
 
     let files = IntegrityChecker::shared(dispatcher.clone(), snapshots.clone());
@@ -187,7 +187,7 @@ fn start_file_monitor(
         let files = files.clone();
         move || data_file_monitor::run(&dispatcher, &files, &requests)
     };
-    threads.spawn_with_stop(ShutdownStage::Milestones, "DataFileMonitor", close_channel, run)?;
+    threads.spawn_with_stop(ShutdownStage::StateFiles, "DataFileMonitor", close_channel, run)?;
     Ok(files)
 }
 
@@ -204,7 +204,7 @@ fn start_session_log(
     let dispatcher = dispatcher.clone();
     let run = move || session_log::run(&dispatcher);
     threads
-        .spawn_with_stop(ShutdownStage::Milestones, "SessionLogger", move || queue.close(), run)
+        .spawn_with_stop(ShutdownStage::StateFiles, "SessionLogger", move || queue.close(), run)
         .map(drop)
 }
 

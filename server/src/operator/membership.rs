@@ -81,7 +81,7 @@ impl Membership {
         };
         // Stopped after the transaction writer, which stores the epochs.
         let thread =
-            threads.spawn_with_stop(ShutdownStage::Milestones, "Membership", record_stop, body)?;
+            threads.spawn_with_stop(ShutdownStage::StateFiles, "Membership", record_stop, body)?;
         Ok(Some(Self { context, thread, exited }))
     }
 

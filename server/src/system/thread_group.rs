@@ -14,7 +14,7 @@ pub(crate) enum ShutdownStage {
     FourLetterCommands,
     Log,
     /// The threads that write the small files: the last committed zxid, sessions and membership.
-    Milestones,
+    StateFiles,
     Snapshots,
     /// Preallocation for the transaction log.
     LogSpace,

@@ -144,7 +144,7 @@ impl TransactionWriter {
             }
             AppendError::NoFile(reason) => {
                 warn!("The transaction log is not writable ({reason}): {effect} until it is");
-                if let Some(check_files) = &*unpoisoned(self.dispatcher.milestones.lock()) {
+                if let Some(check_files) = &*unpoisoned(self.dispatcher.file_check_trigger.lock()) {
                     let _ = check_files.send(());
                 }
             }
