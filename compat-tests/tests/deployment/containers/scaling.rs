@@ -62,7 +62,7 @@ cases!(
 );
 
 cases!(
-    helm_scaling_loses_no_write_soak,
+    helm_scaling_loses_no_write_extended,
     run,
     [
         #[ignore = "needs helm; part of the release check"]

@@ -126,7 +126,7 @@ fn helm_pods_reload_renewed_certificates_under_an_arbitrary_user() {
 /// The steps are those of docs/operate/kubernetes.md.
 #[test]
 #[ignore = "needs helm; part of the release check"]
-fn helm_enables_tls_and_sasl_on_a_running_release_soak() {
+fn helm_enables_tls_and_sasl_on_a_running_release_extended() {
     let steps = [
         "options.portUnification=true,options.sslQuorum=false,auth.client.required=false,\
          options.quorum.auth.learnerRequireSasl=false,options.quorum.auth.serverRequireSasl=false",
@@ -157,7 +157,7 @@ fn helm_enables_tls_and_sasl_on_a_running_release_soak() {
 /// The release has only a secure client port, so the tools in the pods need TLS and SASL.
 #[test]
 #[ignore = "needs helm; part of the release check"]
-fn helm_backs_up_and_restores_a_secured_release_soak() {
+fn helm_backs_up_and_restores_a_secured_release_extended() {
     let values = "tls.client.only=true,storage.log.enabled=true,backup.enabled=true,\
                   backup.existingClaim=backups,backup.existingSecret=passwords";
     let render = |more| Manifests::render(SECURED_VALUES, &["--set", values, "--set", more]);

@@ -170,7 +170,7 @@ pub(super) fn ci_steps() -> Vec<Step> {
     }
     steps.push(
         ignored("helm", "deployment::containers", "helm")
-            .args(&["--skip=_soak"])
+            .args(&["--skip=_extended"])
             .skip_without(&HELM),
     );
     steps.sort_by_key(|step| step.runs_alone);

@@ -99,7 +99,7 @@ const SEPARATE_STEPS: &[(&str, &str, &str, u8, u64)] = &[
     ("hbase-kerberos", "clients::hbase", "secured::", 2, 4),
     ("hbase-managed", "clients::hbase", "managed::", 2, 2),
     ("xfs", "protocol::resource_exhaustion", "xfs", 2, 1),
-    ("helm", CONTAINERS, "_soak", 2, 4),
+    ("helm", CONTAINERS, "_extended", 2, 4),
     ("package migration", PACKAGES, "migration::", 3, 4),
     ("old_glibc", "security::kerberos_servers", "old_glibc", 3, 1),
     ("static binary", PACKAGES, "static_binary", 3, 1),
