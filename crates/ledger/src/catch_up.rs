@@ -1,9 +1,13 @@
-//! Syncs a learner with the leader (DIFF, TRUNC or SNAP). Sends the transactions after its last one
-//! if the log reaches back so far and is not too long, otherwise a snapshot of the running tree;
-//! then the transactions from the leader's memory. If the tree lags or may hold uncommitted
-//! transactions, a snapshot file and its log are sent instead.
+//! Syncs a learner with the leader (DIFF, TRUNC or SNAP). If the log reaches back to the learner's
+//! last transaction and is not too long, the learner gets the transactions from the log. Otherwise
+//! it gets a snapshot of the running (in-memory) tree. The transactions that the leader caches in
+//! memory follow in both cases. If the tree lags or may hold uncommitted transactions, a snapshot
+//! file and its log are sent instead.
 //!
 //! The log is read twice, to check it and to send it, so that only a window of it is in memory.
+//!
+//! A *catch-up* is one such synchronisation. A *mark* is the hash of a transaction's header, which
+//! distinguishes transactions of different ensembles with the same zxid.
 
 use crate::receive::SIGNATURE;
 use crate::stream::SnapshotStream;
@@ -26,8 +30,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// buffer everything after DIFF, TRUNC or SNAP in memory until it is up to date, so a newer
 /// snapshot is better beyond that.
 pub const MAX_LOG_BYTES: u64 = 16 << 20;
-/// The same for a learner whose clients a snapshot would disconnect ([`SyncJob::wants_diff`]). It
-/// covers a pause of some seconds at the speed of a disk.
+/// Replaces a lower limit for a learner whose clients a snapshot would disconnect
+/// ([`SyncJob::wants_diff`]). It covers a pause of some seconds at the speed of a disk.
 const MAX_WANTED_LOG_BYTES: u64 = 256 << 20;
 /// By how much [`Store::log_bytes_from`] may overestimate: zeros written ahead, and the distance
 /// from the last indexed record.
@@ -36,7 +40,7 @@ const ESTIMATE_ERROR_BYTES: u64 = 16 << 20;
 /// The reason why a catch-up has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
-    /// The files lack something that the learner needs.
+    /// The data files cannot be read, or lack something that the learner needs.
     #[error("{0}")]
     Files(String),
     /// The log ends too early: a quorum may have committed what this server is still writing.
@@ -83,7 +87,7 @@ pub struct SyncResources<'a> {
 /// The outcome of a catch-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncOutcome {
-    /// Its first step.
+    /// Whether the catch-up began with DIFF, TRUNC or SNAP.
     pub plan: SyncPlan,
     /// The last transaction that was sent: [`SyncJob::through`], or the end of a later snapshot.
     /// Broadcasts up to here must not be sent again.
@@ -92,6 +96,7 @@ pub struct SyncOutcome {
 
 /// Gathers packets for the learner, and sends them in pieces.
 struct SyncWriter<'a> {
+    /// The encoded packets that have not been sent yet.
     piece: Vec<u8>,
     send: &'a mut dyn FnMut(&[u8]) -> io::Result<()>,
     /// The last transaction that the learner has, or was sent.
@@ -110,7 +115,7 @@ impl SyncWriter<'_> {
         self.piece.int(kind.0);
         self.piece.long(zxid.0);
         self.piece.buffer(data);
-        // No identities follow.
+        // The packet's `authinfo` vector is null, which jute encodes as length -1.
         self.piece.int(-1);
         if self.piece.len() >= PIECE_BYTES { self.flush() } else { Ok(()) }
     }
@@ -138,6 +143,7 @@ impl SyncWriter<'_> {
         self.packet(PacketKind::COMMIT, zxid, None)
     }
 
+    /// Adds the transactions of `replay` up to and including `through`.
     fn log(&mut self, replay: &Replay, through: Zxid) -> Result<(), SyncError> {
         let mut records = replay.records();
         while let Some(record) = records.read_next()?.filter(|record| record.zxid <= through) {
@@ -223,7 +229,7 @@ fn send_diff_or_trunc(
     out.last = if let SyncPlan::Diff { after } = plan { after } else { zxid };
 
     // `one-history`: an Oxkeeper learner truncates only if it has the same transaction at that
-    // zxid, so it gets our mark.
+    // zxid, so TRUNC carries the leader's mark. Only learners that read marks have `epoch_starts`.
     let mark = || encode_milestones(&[Milestone { zxid, mark: lock(store).mark_at(zxid) }]);
     let marks = (kind == PacketKind::TRUNC && job.epoch_starts.is_some()).then(mark);
     out.packet(kind, zxid, marks.as_deref())
@@ -243,7 +249,8 @@ fn plan_by_log(
     };
     let max_bytes = if job.wants_diff { max_bytes.max(MAX_WANTED_LOG_BYTES) } else { max_bytes };
 
-    // An estimate first, so that no gigabytes are read only to be counted.
+    // Check a cheap estimate first. The exact size is known only after reading the log, which may
+    // have gigabytes.
     let estimated_bytes = lock(store).log_bytes_from(job.peer_last)?;
     if estimated_bytes > max_bytes.saturating_add(ESTIMATE_ERROR_BYTES) {
         info!(
@@ -326,10 +333,10 @@ fn needs_later_snapshot(
     Ok(job.cached.iter().any(|(at, payload)| is_unreadable(*at, payload)))
 }
 
-/// Returns whether the log has everything from here to the transactions in memory.
+/// Returns whether the log has every transaction between `from` and the cached transactions.
 ///
 /// # Errors
-/// When the log ends before them.
+/// [`SyncError::TooEarly`] if the log ends before the cached transactions begin.
 fn log_reaches_cache(from: Zxid, replay: &Replay, job: &SyncJob) -> Result<bool, SyncError> {
     if from < job.files_through && replay.last() < job.files_through {
         return Err(SyncError::TooEarly(format!(
@@ -348,8 +355,9 @@ fn send_snapshot(
     take: Option<TakeSnapshot<'_>>,
     out: &mut SyncWriter<'_>,
 ) -> Result<Option<Replay>, SyncError> {
-    // `only-committed-is-served`: a learner can truncate a log, but not a snapshot. A tree in doubt
-    // is sent only if the files cannot serve, since the quorum may depend on this learner.
+    // `only-committed-is-served`: a learner can truncate a log, but not a snapshot. So a file is
+    // preferred if the tree may contain uncommitted transactions. If no file is usable, that tree
+    // is sent anyway, since the quorum may depend on this learner.
     let open = || open_snapshot(&lock(store), job);
     let is_readable = |file: &StoredSnapshot| {
         matches!(needs_later_snapshot(job, file.zxid, file.log.as_ref()), Ok(false))
@@ -437,8 +445,8 @@ fn send_file(
         }
     }
 
-    // The body is sent already. If the file is corrupt, the link is closed and the learner drops
-    // it.
+    // The body is sent already. If the file is corrupt, the link is closed and the learner discards
+    // the snapshot, because the signature after it never arrives.
     reader.finish()?;
     Ok(())
 }

@@ -1,6 +1,10 @@
 //! Executes Zab's storage operations on an ensemble member: appends transactions, writes epochs,
 //! truncates the log and installs snapshots. Each step of a role change runs once everything before
 //! it is durable. After a failure the state of the files is unknown, and the process must exit.
+//!
+//! A *step* is a [`DiskStep`], and the *running tree* is the server's in-memory tree. A leader's
+//! snapshot and the log after it are *staged* while they are on disk but ignored by recovery. They
+//! are *adopted* when they replace the old files at the end of the synchronisation.
 
 use crate::mismatch_log::MismatchLog;
 use crate::receive::Received;
@@ -21,13 +25,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The options of a ledger.
 #[derive(Clone, Debug)]
 pub struct LedgerOptions {
-    /// For the trees that the ledger loads.
+    /// The options of the trees that the ledger loads.
     pub tree: TreeOptions,
-    /// For the log.
+    /// The options of the transaction log.
     pub log: LogOptions,
 }
 
-/// A failure after which the files are in doubt.
+/// A failure after which the state of the files is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct LedgerError {
@@ -44,14 +48,14 @@ impl LedgerError {
 /// The effect of a step on the running tree.
 #[derive(Debug)]
 pub enum StepOutcome {
-    /// The tree stays.
+    /// The running tree remains valid.
     Unchanged,
-    /// This tree replaces it.
+    /// This tree replaces the running tree.
     Replaced(Box<Tree>),
     /// A leader's history has replaced ours.
     Adopted {
-        /// Its last zxid. Its snapshot may be fuzzy and contain effects of transactions up to this
-        /// one, so the digests in them must not be compared.
+        /// The last zxid of the adopted history. The leader's snapshot may be fuzzy and contain
+        /// effects of transactions up to this one, so the digests in them must not be compared.
         through: Zxid,
         /// The new names of the old files, the oldest first.
         set_aside: Vec<String>,
@@ -59,10 +63,10 @@ pub enum StepOutcome {
     /// The truncation was refused, and nothing has changed. Give the core `TruncateRefused`. Until
     /// it answers with [`DiskStep::Resume`] only barriers are executed.
     TruncateRefused,
-    /// The leader's snapshot cannot be used, and its link must be closed. The old history counts,
-    /// and nothing is executed before [`DiskStep::AbandonSnapshot`].
+    /// The leader's snapshot cannot be used, and its link must be closed. The old history remains
+    /// valid, and nothing is executed before [`DiskStep::AbandonSnapshot`].
     SnapshotRefused {
-        /// For the log.
+        /// Why the snapshot cannot be used, as text for the server log.
         reason: String,
         /// The tree of the old history, if the running one was released.
         reloaded: Option<Box<Tree>>,
@@ -75,7 +79,7 @@ pub enum StepOutcome {
 /// The files of a member.
 pub struct Ledger {
     store: Arc<Mutex<Store>>,
-    /// Absent only during a step.
+    /// The open transaction log. `None` only while a step replaces it.
     log: Option<TxnLog>,
     options: LedgerOptions,
     /// After a refused step, everything that was queued after it assumes that it succeeded. Steps
@@ -108,7 +112,7 @@ impl Ledger {
     /// Appends transactions, see [`TxnLog::append`].
     ///
     /// # Errors
-    /// When they are not in the log.
+    /// When the transactions could not be written to the log.
     pub fn append<P: AsRef<[u8]>>(&mut self, payloads: &[P]) -> Result<(), AppendError> {
         self.log().append(payloads)
     }
@@ -121,7 +125,7 @@ impl Ledger {
     /// Makes the appended transactions durable.
     ///
     /// # Errors
-    /// When they may not be durable.
+    /// When the transactions may not be durable.
     pub fn sync(&mut self) -> Result<Synced, LedgerError> {
         self.log().sync().map_err(LedgerError::new)
     }
@@ -129,7 +133,7 @@ impl Ledger {
     /// Closes the log, so that the next start trusts its end.
     ///
     /// # Errors
-    /// When its end may not be durable.
+    /// When the end of the log may not be durable.
     pub fn close(mut self) -> Result<(), LedgerError> {
         self.close_log()
     }
@@ -140,7 +144,7 @@ impl Ledger {
     /// the outcome has a tree or is an error.
     ///
     /// # Errors
-    /// When the step has failed, and the files are in doubt.
+    /// When the step has failed, and the state of the files is unknown.
     pub fn step(
         &mut self,
         step: DiskStep,
@@ -150,7 +154,7 @@ impl Ledger {
     ) -> Result<StepOutcome, LedgerError> {
         if let Some(awaited) = self.ignores_until {
             // NEWLEADER has arrived before the refusal. The core has given up the old history, and
-            // would vote and serve as if it had the leader's. Only a start corrects that.
+            // would vote and serve as if it had the leader's. Only a restart corrects that.
             if awaited == DiskStep::AbandonSnapshot && matches!(step, DiskStep::CommitEpoch(_)) {
                 return Err(LedgerError::new(
                     "cannot complete the sync without the leader's snapshot. The local data is \
@@ -354,7 +358,9 @@ impl Ledger {
         self.staged = Some(zxid);
         self.ignores_until = Some(DiskStep::AbandonSnapshot);
 
-        // A reload, a repair or a shutdown may come before the next step.
+        // If the running tree was freed, load the old tree now rather than in the next step. A
+        // reload, a repair or a shutdown may come before that step, and must not find an empty
+        // tree.
         let reload = || load_tree(&self.store(), self.options.tree).map(Box::new);
         let reloaded = running.is_released().then(reload).transpose()?;
         Ok(StepOutcome::SnapshotRefused { reason, reloaded })
@@ -391,9 +397,10 @@ impl Ledger {
         // after a crash completes the replacement with whatever the staged files contain.
         self.close_log()?;
 
-        // The announcement also comes before the replacement. A crash can leave either history, and
-        // Java starts on neither unless an epoch file has the epoch of its last transaction. The
-        // old history may depend on a higher announcement than the new one, so it is never lowered.
+        // The epoch is announced in `currentEpoch.tmp` before the replacement, too. A crash can
+        // leave either history, and Java starts on neither unless an epoch file has the epoch of
+        // its last transaction. The old history may depend on a higher announcement than the new
+        // one, so the announced epoch is never lowered.
         let epochs = self.store().epochs();
         let announced = epochs.announced().map_err(LedgerError::new)?.unwrap_or(0);
         let epoch = i64::from(last.epoch()).max(announced);
@@ -443,7 +450,8 @@ impl Ledger {
     }
 }
 
-/// Epoch files are replaced atomically, so a failed write can be repeated.
+/// Converts the result of writing an epoch file into an outcome. Epoch files are replaced
+/// atomically, so a write that failed for a temporary reason can be repeated.
 fn epoch_outcome(file: &str, written: io::Result<()>) -> Result<StepOutcome, LedgerError> {
     match written {
         Ok(()) => Ok(StepOutcome::Unchanged),

@@ -7,10 +7,10 @@ use oxkeeper_tree::{PrefaultRange, Tree, TreeOptions};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
-/// Further ranges are not prefaulted while this many wait.
+/// The capacity of the prefaulting thread's queue. A range that does not fit is not prefaulted.
 const MAX_QUEUED_PREFAULTS: usize = 16;
 
-/// Reads the body.
+/// Reads the body of a snapshot and builds its tree.
 ///
 /// # Errors
 /// The file cannot be read, or its body is corrupt.
@@ -59,9 +59,10 @@ fn spawn_prefaulter() -> SyncSender<PrefaultRange> {
     sender
 }
 
+/// Calls `work` on this thread and on a second one, and waits for both.
 fn on_two_threads(work: &(dyn Fn() + Sync)) {
     thread::scope(|scope| {
-        // Without a second thread, this one does it all.
+        // If the second thread cannot be started, the call below does all of the work.
         let _ = thread::Builder::new().name("snapshot-table".to_owned()).spawn_scoped(scope, work);
         work();
     });

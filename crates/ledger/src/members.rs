@@ -7,8 +7,8 @@ use oxkeeper_tree::Tree;
 use oxkeeper_zab::{AddressMatch, Config, KnownConfigs, Sid};
 
 /// Sets `known.last_seen` to the last proposed configuration that a starting member has seen. The
-/// member needs a quorum of that one, too, since it may have been committed. `epoch` is the
-/// member's `currentEpoch`.
+/// member needs a quorum of the proposed configuration, too, since the proposal may have been
+/// committed. `epoch` is the member's `currentEpoch`.
 ///
 /// There are two sources: the file that the member wrote for the proposal, which `known.last_seen`
 /// has on entry, and `/zookeeper/config` in the tree. The later one that is valid wins.
@@ -42,7 +42,8 @@ fn is_proposed_file_valid(
     tree: &Tree,
     epoch: i64,
 ) -> bool {
-    // It is committed or superseded, wherever the history here ends.
+    // The proposal is already committed or superseded, so the end of the local history does not
+    // matter.
     if proposed.version <= known.active.version || known.copy.was_active(proposed) {
         return true;
     }

@@ -1,4 +1,7 @@
-//! Logs digest mismatches. One cause usually affects every later transaction, so few get a line.
+//! Logs digest mismatches. One cause usually affects every later transaction, so the log lines are
+//! rate-limited.
+//!
+//! A mismatch is *excusable* if a ZooKeeper server with another charset could explain it.
 
 use log::{error, warn};
 use oxkeeper_base::log_limiter::LogLimiter;
@@ -7,6 +10,7 @@ use oxkeeper_tree::{CHARSET_EXPLANATION, DigestMismatch};
 /// Logs excusable mismatches once per epoch, and others once per minute.
 #[derive(Default)]
 pub struct MismatchLog {
+    /// The epoch of the last excusable mismatch that was logged.
     excused_epoch: Option<u32>,
     errors: LogLimiter<60_000>,
 }
@@ -30,7 +34,8 @@ impl MismatchLog {
         }
     }
 
-    /// Reports a mismatch of a replay, which logs only its first error.
+    /// Reports a mismatch during log replay. The time is always given as 0, so the rate limit lets
+    /// only the first error pass.
     pub fn report_replayed(&mut self, mismatch: DigestMismatch) {
         if mismatch.is_excusable {
             self.report(mismatch, 0);

@@ -1,4 +1,7 @@
 //! Opens a data directory and loads its tree.
+//!
+//! A snapshot is *suspect* if its digest does not match the log, and *foreign* if it turns out to
+//! belong to another history. Foreign snapshots are skipped.
 
 use crate::replay::set_snapshot_zxid;
 use log::warn;
@@ -12,7 +15,7 @@ use oxkeeper_tree::{NoopSink, Tree, TreeOptions};
 const MAX_OLDER_SNAPSHOTS: usize = 3;
 
 /// Opens a directory. Leaves out a snapshot of another history, which a mistaken copy may have put
-/// there, if the other files prove the state without it.
+/// there, if the other files can restore the state without that snapshot.
 ///
 /// # Errors
 /// As [`Store::open`].
@@ -60,8 +63,9 @@ pub fn open_after_reload(
         let before = foreign.clone();
         foreign.push(name);
 
-        // The digest in the log is the leader's, and that in the snapshot this member's. With a
-        // non-ASCII path they also differ if their charsets do, so skipping it needs proof.
+        // The leader computed the digest in the log, and this member the digest in the snapshot.
+        // With a non-ASCII path, different charsets are enough to make them differ. So the snapshot
+        // is skipped only if an older snapshot and the log reproduce the leader's digest.
         if has_non_ascii_path {
             let proven = prove_foreign(open, foreign, zxid)?;
             return open(&proven.unwrap_or(before));

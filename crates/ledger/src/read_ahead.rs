@@ -6,7 +6,8 @@ use oxkeeper_store::recovery::Replay;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 
-/// A second thread takes longer to start than it takes to read smaller logs.
+/// Smaller logs are read on the calling thread, because starting a second thread would take longer
+/// than reading them.
 const MIN_READ_AHEAD_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 /// Bytes after which a batch is passed on.
 const BATCH_BYTES: usize = if cfg!(test) { 100 } else { 64 << 10 };
@@ -16,14 +17,14 @@ const BATCHES_AHEAD: usize = 8;
 /// Consecutive records.
 #[derive(Default)]
 struct Batch {
-    /// Their payloads, concatenated.
+    /// The payloads of the records, concatenated.
     bytes: Vec<u8>,
-    /// The zxid of each, and its end in `bytes`.
+    /// For each record, its zxid and the offset in `bytes` at which its payload ends.
     records: Vec<(Zxid, usize)>,
 }
 
-/// Passes the records to `take`, in order. Another thread reads and checks those of a large log
-/// ahead.
+/// Passes the records to `take`, in order. Another thread reads and verifies the records of a large
+/// log ahead of `take`.
 ///
 /// # Errors
 /// When `take` fails, after which it is not called again. Or when the log cannot be read, in which
@@ -76,7 +77,7 @@ fn send_batches(log: &Replay, sender: &SyncSender<Result<Batch, LedgerError>>) {
         Ok(())
     });
 
-    // Nobody receives these if the replay has failed.
+    // A send fails only if the replay has failed and dropped the receiver, so errors are ignored.
     let _ = sender.send(Ok(batch));
     let _ = sender.send(outcome.map(|()| Batch::default()));
 }

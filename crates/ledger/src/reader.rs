@@ -32,7 +32,9 @@ pub enum Incoming {
 /// Splits the bytes of a quorum connection into packets and snapshots.
 #[derive(Default)]
 pub struct LinkReader {
+    /// Received bytes that do not form a complete packet yet.
     input: BytesMut,
+    /// The snapshot whose body is arriving, if any.
     receiving: Option<SnapshotReceiver>,
 }
 
@@ -66,7 +68,8 @@ impl LinkReader {
     /// Returns how many of the available bytes to buffer next. A large packet gets its memory in
     /// one step, because each growth of the buffer would copy it again.
     fn reserve_next_piece(&mut self, available_bytes: usize) -> usize {
-        // `Packet::decode` has already checked this length.
+        // Read the data length from the head of the incomplete packet, if the head has arrived.
+        // `Packet::decode` has already checked this length against the limit.
         let length = self.input.get(HEAD_BYTES - 4..HEAD_BYTES).map_or(0, |mut it| it.get_i32());
         let packet_bytes = HEAD_BYTES + usize::try_from(length).unwrap_or(0) + TRAILER_BYTES;
         let missing_bytes = packet_bytes.saturating_sub(self.input.len()).min(MAX_RESERVED_BYTES);
@@ -116,7 +119,8 @@ impl LinkReader {
         }
 
         if self.input.len() > max_length.saturating_mul(2).saturating_add(bytes.len()) {
-            // A packet may announce thousands of identities, each within its own bound.
+            // `Packet::decode` limits each field, but not their sum: a packet may announce
+            // thousands of identities, each within `max_length`.
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "quorum packet exceeds the size limit",

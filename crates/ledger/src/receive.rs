@@ -32,8 +32,9 @@ pub struct SnapshotReceiver {
     zxid: Zxid,
     scanner: BodyScanner,
     writer: SnapshotWriter,
-    /// The received bytes of the signature, once the body has ended.
+    /// How many bytes of the signature have arrived; `None` until the body has ended.
     signature_bytes: Option<usize>,
+    /// How many bytes of the body have arrived.
     bytes: u64,
 }
 
@@ -78,8 +79,9 @@ impl SnapshotReceiver {
         self.bytes += length as u64;
 
         if end.is_some() {
-            // A full disk must fail the transfer, which is retried. NEWLEADER follows at once, and
-            // a failure after it is fatal.
+            // Flush now, so that a full disk fails the transfer, which the learner can retry.
+            // NEWLEADER follows the snapshot at once, and a write error after NEWLEADER makes the
+            // server exit.
             self.writer.flush().map_err(write_error)?;
             self.signature_bytes = Some(0);
         }

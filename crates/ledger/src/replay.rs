@@ -1,4 +1,7 @@
 //! Loads a tree from a snapshot and the log, and writes a snapshot of a whole tree.
+//!
+//! After a reload, the replay may end at a *stop*: the last transaction that the previous process
+//! had applied. The logged transactions after the stop are the *tail*.
 
 use crate::ledger::LedgerError;
 use crate::read_ahead::for_each_record;
@@ -42,7 +45,7 @@ pub fn replay(
 /// Where the tree of the process before a reload has stopped.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplayTarget {
-    /// Its last transaction.
+    /// The last transaction that the previous process had applied.
     pub at: Milestone,
     /// Whether the log may continue after it. Only an ensemble member learns later whether those
     /// transactions are committed.
@@ -78,19 +81,22 @@ pub fn replay_to(
     let last = store.log_summary().last;
     let mark_at = |zxid| if zxid == last.zxid { last.mark } else { store.mark_at(zxid) };
 
-    // Without this, a log that is missing before an election could pass for another charset. The
-    // member would keep its vote, and as leader overwrite the intact members.
+    // Tell the tree in which epoch digests are known to use UTF-8. Otherwise the digest mismatch
+    // that a missing log causes could be excused as a different charset. The member would then keep
+    // its vote, and as leader overwrite the intact members.
     tree.set_recorded_utf8_epoch(store.epochs().utf8_epoch(mark_at));
 
     let at =
         stop.filter(|stop| stop.may_have_tail || stop.at.zxid == last.zxid).map(|stop| stop.at);
-    // A directory that may have been lost ends with -1, and holds not even the empty history.
+    // The startup findings report the last zxid -1 for a directory that may have lost its data. The
+    // first comparison then fails, because such a directory does not even hold the empty history.
     let is_at_stop = store.startup_findings().last == last.zxid
         && at.is_some_and(|at| at.zxid == tree.last_zxid() && !at.mark.differs(mark_at(at.zxid)));
     replay_until(tree, log, at, is_at_stop, record, mismatch)
 }
 
-/// `is_at_stop`: the snapshot itself ends with the stop.
+/// Applies the records up to `stop`, and collects the later ones as the tail. `is_at_stop` means
+/// that the snapshot itself ends at the stop, so that no record is applied.
 fn replay_until(
     tree: &mut Tree,
     log: &Replay,

@@ -1,4 +1,6 @@
-//! Keeps a member that loads or replays data within the memory of one tree.
+//! Limits memory use while a member loads or replays data, so that it needs room for only one tree.
+//! The old tree is freed before its replacement is loaded, and freed memory is regularly *trimmed*,
+//! that is, returned to the operating system.
 
 use log::warn;
 use oxkeeper_proto::Zxid;
@@ -21,6 +23,7 @@ pub fn trim_interval_bytes(tree: &Tree) -> u64 {
 /// The tree that a step may replace.
 pub(crate) struct RunningTree<'a> {
     pub last_zxid: Zxid,
+    /// Frees the tree.
     release: &'a mut dyn FnMut(),
     is_released: bool,
 }

@@ -51,7 +51,8 @@ pub fn load_durable_state(
         ),
     };
 
-    // The file itself is the evidence, so each start finds it until a SNAP sets it aside.
+    // A corrupt snapshot need not be recorded: every start finds the file again, until a SNAP moves
+    // it aside.
     if let Some(zxid) = found.corrupt_snapshot {
         warn!(
             "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {} with the \

@@ -76,7 +76,7 @@ impl SnapshotStream {
     }
 }
 
-/// A view that ends with its last chunk, or when it is dropped.
+/// Reads a view of the tree in chunks. The view is released after its last chunk, or on drop.
 struct Source<T: SharedTree> {
     tree: Arc<T>,
     view: Option<View>,
@@ -120,7 +120,9 @@ impl<T: SharedTree> Drop for Source<T> {
 /// A queue of bytes in a file.
 struct Spill {
     file: FileRef,
+    /// How many bytes were written to the file.
     written: u64,
+    /// How many of the written bytes were read back for sending.
     sent: u64,
     /// The checksums of the written and of the sent bytes. The learner gets no checksum, and the
     /// file is never fsynced, so nothing else would show that the disk has lost a page.
@@ -152,6 +154,8 @@ impl Spill {
     }
 }
 
+/// The iterator of [`SnapshotStream::chunks`]. It reads from the view or, once spilling has begun,
+/// from the file.
 struct Chunks<T: SharedTree> {
     source: Source<T>,
     store: Arc<Mutex<Store>>,
@@ -163,7 +167,8 @@ struct Chunks<T: SharedTree> {
 
 impl<T: SharedTree> Chunks<T> {
     fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
-        // The tree keeps saving znodes while the learner is stalled, so the wait happens here.
+        // Wait for the receiver here instead of blocking in the caller's send. The tree keeps
+        // saving old znodes while the receiver is stalled, and this loop can spill them meanwhile.
         self.spill_if_needed()?;
         while self.source.view.is_some() && !(self.wait_for_room)() {
             self.spill_if_needed()?;
