@@ -23,8 +23,8 @@ pub struct Config {
     pub version: u64,
     /// The servers.
     pub members: BTreeMap<Sid, Member>,
-    /// The groups of a hierarchical quorum with their numbers, in Java's order; empty for a
-    /// majority.
+    /// The groups of a hierarchical quorum as pairs of group number and members, in Java's order;
+    /// empty for a majority quorum.
     pub groups: Vec<(i64, Vec<Sid>)>,
     /// The weights of a hierarchical quorum; every participant has one.
     pub weights: BTreeMap<Sid, i64>,
@@ -33,7 +33,8 @@ pub struct Config {
 /// One server of the ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its addresses for other servers, at least one, in the order of the text.
+    /// The addresses at which other servers reach this member. There is at least one. Parsing sorts
+    /// them by host.
     pub addresses: Vec<MemberAddress>,
     /// Whether it votes.
     pub role: MemberRole,
@@ -50,7 +51,7 @@ pub struct MemberAddress {
     pub host: String,
     /// The quorum port, which is open while the server leads.
     pub quorum_port: u16,
-    /// The election address.
+    /// The election port.
     pub election_port: u16,
 }
 
@@ -70,7 +71,7 @@ pub enum AddressMatch {
     Here,
     /// At another address: the server has moved, or the configuration belongs to another ensemble.
     Elsewhere,
-    /// Not at all.
+    /// The other configuration does not list the server.
     Absent,
 }
 
@@ -199,6 +200,8 @@ impl Config {
         config.group(groups)
     }
 
+    /// Validates the groups of a hierarchical quorum and stores them in Java's order. A participant
+    /// without a weight gets weight 1.
     fn group(mut self, groups: BTreeMap<i64, Vec<Sid>>) -> Result<Self, ConfigError> {
         let mut grouped = BTreeSet::new();
         if let Some(duplicate) = groups.values().flatten().find(|sid| !grouped.insert(**sid)) {
@@ -306,8 +309,9 @@ impl Config {
             .map(|(sid, _)| *sid)
     }
 
-    /// Compares the address of a server in another configuration. Where one of them has a wildcard,
-    /// any other member at a common address shows that both belong to one ensemble.
+    /// Compares the address of a server in another configuration. If either configuration has a
+    /// wildcard for that server, the addresses cannot be compared. Then any other member with the
+    /// same address in both shows that both belong to one ensemble.
     pub fn compare_address(&self, sid: Sid, other: &Config) -> AddressMatch {
         if !other.members.contains_key(&sid) {
             return AddressMatch::Absent;
@@ -356,8 +360,9 @@ impl Config {
             let earlier = earlier.into_iter().flatten().filter(|address| !address.is_wildcard());
 
             for wildcard in &wildcards {
-                // Of several networks, the one with the same ports is meant. If there is none, the
-                // ports have changed.
+                // If the member has several known addresses, the wildcard stands for those with the
+                // same election port. If none has that port, the ports have changed, and all known
+                // hosts are used.
                 let has_ports =
                     |address: &&MemberAddress| address.election_port == wildcard.election_port;
                 let have_ports_changed = !earlier.clone().any(|address| has_ports(&address));
@@ -532,6 +537,7 @@ fn number_of(key: &str, text: &str) -> Result<i64, ConfigError> {
     text.parse().map_err(|_| ConfigError::unchecked(format!("{key}: {text:?} is not a number")))
 }
 
+/// Returns the text after the first dot of a key such as `group.1`, or the whole key without a dot.
 fn suffix(key: &str) -> &str {
     key.split_once('.').map_or(key, |(_, number)| number)
 }
@@ -636,6 +642,7 @@ fn hash_map_order(keys: impl Iterator<Item = i64>, put_order: impl Fn(&i64) -> u
     }
 
     keys.sort_by_cached_key(|key| {
+        // `Long.hashCode`, followed by the bit spreading of `HashMap.hash`.
         let hash = (key ^ ((*key as u64) >> 32) as i64) as u32;
         ((hash ^ (hash >> 16)) as usize & (buckets - 1), put_order(key))
     });

@@ -6,6 +6,10 @@
 //! Oxkeeper shortens the final wait for better votes in a compatible way. The candidate decides as
 //! soon as every connected voter agrees and announces LEADING; the others decide when they receive
 //! that. The wait only improves the choice and is not needed for safety.
+//!
+//! A *round* is ZooKeeper's logical clock (`electionEpoch`). The *proposal* is the vote that this
+//! server currently supports. An *offer* is the epoch and last zxid with which a candidate stands
+//! for election. A server whose history has a *gap* has lost transactions, and votes with zxid -1.
 
 mod decision;
 pub(crate) mod exclusions;
@@ -55,8 +59,8 @@ pub struct Candidate {
     pub zxid: i64,
     /// The current epoch.
     pub epoch: i64,
-    /// Its history has a gap: it has no vote, cannot be elected, and joins only a leader that a
-    /// quorum without it follows (`gap-has-no-vote`).
+    /// Whether the server has lost transactions. It then has no vote, cannot be elected, and joins
+    /// only a leader that has a quorum without it (`gap-has-no-vote`).
     pub has_gap: bool,
 }
 
@@ -81,7 +85,8 @@ pub enum ElectionOutput {
         /// The notification, without its length.
         message: Bytes,
     },
-    /// The election has ended. Its vote answers others until [`Election::stop`].
+    /// The election has ended. Until [`Election::stop`], servers that look for a leader get the
+    /// winning vote as their answer.
     Elected {
         /// `Leading`, `Following` or `Observing`.
         state: PeerState,
@@ -117,7 +122,7 @@ enum Phase {
     Voting,
     /// A quorum shares the proposal, which stands at this time unless a better vote arrives.
     Finalizing { until_ms: u64 },
-    /// Decided.
+    /// The election has ended with this vote, and has given this server this state.
     Decided { state: PeerState, vote: Vote },
 }
 
@@ -133,7 +138,8 @@ pub struct Election {
     next_quorum: Option<Quorum>,
     config: Config,
     config_text: String,
-    /// The last later configuration that was refused, and its server: logged once.
+    /// The sender and the version of the last newer configuration that was refused. It is kept so
+    /// that the refusal is logged only once.
     refused_config: Option<(Sid, u64)>,
     /// The voters by either rule.
     voters: BTreeSet<Sid>,
@@ -142,14 +148,14 @@ pub struct Election {
     /// The last leader, if a quorum has left it because it was silent. Its vote is not waited for
     /// either.
     silent: Option<Sid>,
-    /// What the oracle of an ensemble of two says; `None` without one.
+    /// The answer of the quorum oracle (`oraclePath`); `None` without an oracle.
     oracle: Option<bool>,
     phase: Phase,
     /// The round, which grows as long as the process lives.
     round: i64,
     candidate: Candidate,
-    /// The next leader, if the last one has named it. ZooKeeper servers hold no election then, so
-    /// this alone decides.
+    /// The next leader, if the last one has named it. ZooKeeper servers then follow that leader
+    /// without an election, so this server must be able to decide without their votes.
     designated: Option<Sid>,
     /// The votes that a new ensemble needs (`no-second-ensemble`).
     pub(crate) bootstrap_rule: Option<BootstrapRule>,
@@ -160,7 +166,7 @@ pub struct Election {
     pub(crate) shares_original_vote: bool,
     original_vote: OriginalVote,
     proposal: Vote,
-    /// No other vote was adopted in this round.
+    /// Whether `proposal` is still this server's own vote, with which it began the round.
     is_first_proposal: bool,
     /// The votes of this round, one for each voter.
     received: BTreeMap<Sid, Vote>,
@@ -176,6 +182,7 @@ pub struct Election {
     /// Notifications that are not handled yet: this server's own, and while idle the last one of
     /// each server.
     waiting: VecDeque<(Sid, Notification)>,
+    /// The current interval between notifications to all voters. It doubles after each timeout.
     wait_ms: u64,
     /// Clients wait for this election, so the wait does not grow beyond [`URGENT_NOTIFICATION_MS`].
     is_urgent: bool,
@@ -253,8 +260,8 @@ impl Election {
         self.is_observer = is_observer;
     }
 
-    /// Records whether the connection with a server has ended. A server that was never connected is
-    /// not gone: when an ensemble starts, its servers need time to appear.
+    /// Records whether the connection with a server has ended. A server that was never connected
+    /// does not count as disconnected: when an ensemble starts, its servers need time to appear.
     pub fn set_disconnected(&mut self, sid: Sid, disconnected: bool) {
         if disconnected {
             self.disconnected.insert(sid);
@@ -315,7 +322,8 @@ impl Election {
     }
 
     /// Begins to lead without votes, since the last leader has transferred leadership to this
-    /// server. Those that it has told so follow as soon as they hear it.
+    /// server. The servers that know of the transfer follow as soon as they get this server's
+    /// LEADING notification.
     pub fn lead_as_successor(&mut self, now_ms: u64, candidate: Candidate) {
         self.begin_round(now_ms, candidate);
         info!("Skipping the election: leadership was transferred to this server (id {})", self.me);
@@ -449,9 +457,9 @@ impl Election {
     /// Passes on the later configuration of another server if it may be adopted. Returns whether
     /// the server's vote counts.
     ///
-    /// The configuration may belong to an earlier life, or to the ensemble whose data was copied.
-    /// So it must have this server at its present address (`config-lists-own-address`), or not at
-    /// all if the sender has a leader.
+    /// The configuration may belong to an earlier deployment, or to the ensemble whose data was
+    /// copied. So it must have this server at its present address (`config-lists-own-address`), or
+    /// not at all if the sender has a leader.
     fn consider_config(&mut self, from: Sid, config: Config, notification: &Notification) -> bool {
         let is_led = notification.state.is_some_and(|state| state != PeerState::Looking);
         let is_taken = match self.config.compare_address(self.me, &config) {
@@ -498,7 +506,8 @@ impl Election {
         match self.phase {
             Phase::Finalizing { until_ms } if now_ms >= until_ms => self.decide(self.proposal),
             Phase::Voting if Some(now_ms) >= self.next_timer_ms() => {
-                // The answers repeat the votes that were ignored until now.
+                // Votes for an unreachable leader may be acceptable by now. The voters answer the
+                // notifications below, and so repeat any vote that was ignored.
                 self.exclusions.advance(now_ms);
 
                 self.wait_ms = self.wait_ms.saturating_mul(2).min(self.max_wait_ms());
@@ -672,9 +681,9 @@ impl Election {
                     && !self.is_later(&notification)
                     && !self.has_switched_to_avoided(from, &vote)
                 {
-                    // Java begins the wait again here. A voter that has missed a vote repeats its
-                    // own as often as the wait is long while its clients wait, and would keep the
-                    // others from ever deciding.
+                    // Java restarts the final wait here, but Oxkeeper must not. While its clients
+                    // wait, a voter that has missed a vote repeats its own every 200 ms. That is
+                    // the default length of the final wait, so the wait would never end.
                     self.confirm(from, &notification);
                     continue;
                 }
@@ -686,8 +695,8 @@ impl Election {
         }
     }
 
-    /// Whether the sender votes in a later round, which a winner of this round lacks. Java settles
-    /// without it, and may then wait for initLimit.
+    /// Returns whether the sender votes in a later round. It then does not support the winner of
+    /// this round. Java decides anyway, and its winner may wait for that voter until `initLimit`.
     fn is_later(&self, notification: &Notification) -> bool {
         notification.state == Some(PeerState::Looking)
             && notification.election_epoch > self.round
@@ -722,7 +731,8 @@ impl Election {
         notification: &Notification,
         is_for_a_voter: bool,
     ) {
-        // Ignore the vote if either side's history has a gap (`gap-has-no-vote`).
+        // Zxid -1 marks a history with a gap. Ignore the vote if either side has one
+        // (`gap-has-no-vote`).
         if self.own_vote().zxid == -1 || notification.zxid == -1 {
             return;
         }
@@ -731,7 +741,8 @@ impl Election {
             return;
         }
 
-        // Only a later round makes the others drop a vote.
+        // The vote may be one that this server sent before it lost its data. The others drop such a
+        // vote only when they see a later round, so this server starts one.
         let is_obsolete = self.exclusions.is_for_lost_data(&vote);
         if vote.election_epoch > self.round || is_obsolete {
             self.round = vote.election_epoch.saturating_add(i64::from(is_obsolete));
@@ -757,9 +768,10 @@ impl Election {
             return;
         }
         if !is_for_a_voter {
-            // A member named only by the pending configuration proposes no candidate, and ignores
-            // votes of earlier rounds. So its round had to be joined; Java does not, and waits
-            // until it begins again.
+            // The vote has no valid candidate, so it is not counted. A member that only the pending
+            // configuration lists sends such votes, and ignores votes of earlier rounds. That is
+            // why this server has joined the sender's round above. Java does not, and waits until
+            // the election restarts.
             return;
         }
 
@@ -913,6 +925,7 @@ impl Election {
     }
 }
 
+/// Returns the vote in a notification, with `version` as its [`Vote::version`].
 fn vote_of(notification: &Notification, version: i32) -> Vote {
     Vote {
         leader: notification.leader,

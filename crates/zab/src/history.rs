@@ -3,6 +3,10 @@
 //!
 //! It survives role changes. The storage layer maintains the log on disk by executing
 //! [`Output::Append`] and [`DiskStep::Truncate`].
+//!
+//! The *tail* consists of the transactions that are logged but not committed. The *base* is the
+//! last transaction before those in memory. A *mark* is the hash of a transaction's header, and a
+//! *milestone* is a zxid with its mark. Transactions are stored as pairs of zxid and payload.
 
 pub(crate) mod check;
 pub(crate) mod epochs;
@@ -26,11 +30,11 @@ pub(crate) struct HistoryEnd {
 pub(crate) enum Lookup {
     /// The history has a transaction with this mark.
     At(Mark),
-    /// The history lacks it and continues after it.
+    /// The history has no transaction with this zxid, but has later ones.
     Absent,
-    /// The history ends before it.
+    /// The history ends before this zxid.
     Beyond,
-    /// Memory does not reach back so far.
+    /// The zxid is older than the transactions in memory.
     Earlier,
 }
 
@@ -38,7 +42,7 @@ pub(crate) enum Lookup {
 #[derive(Clone)]
 pub(crate) struct History {
     /// Committed transactions for learners that were briefly away: oldest first, without a hole,
-    /// bounded by both limits.
+    /// bounded by `cache_entries` and `cache_bytes`.
     committed: VecDeque<(Zxid, Bytes)>,
     committed_bytes: usize,
     /// The transaction before the first of `committed`.
@@ -52,10 +56,10 @@ pub(crate) struct History {
     /// Commits are final: the role is that of an established leader, or of a learner that is up to
     /// date.
     are_commits_final: bool,
-    /// The last commit of the last such role.
+    /// The last committed zxid at the end of the last role whose commits were final.
     last_final_commit: Option<Zxid>,
-    /// Transactions that are logged and not committed, oldest first. Bounded by the credit of the
-    /// ensemble's connections.
+    /// Transactions that are logged and not committed, oldest first. Flow control on the ensemble's
+    /// client connections limits their number.
     tail: VecDeque<(Zxid, Bytes)>,
     last_logged: Zxid,
     last_committed: Zxid,
@@ -113,7 +117,8 @@ impl History {
     /// The first zxid after this one that is not committed.
     #[inline]
     pub(crate) fn next_outstanding(&self, after: Zxid) -> Option<Zxid> {
-        // Only a catch-up needs the search.
+        // While serving, the answer is the first entry of the tail. Only a catch-up, which leaves
+        // committed transactions in the tail, needs the binary search.
         let first = self.first_outstanding().filter(|first| *first > after);
         first.or_else(|| self.tail_after(after).next().map(|(zxid, _)| *zxid))
     }
@@ -203,8 +208,9 @@ impl History {
         }
     }
 
-    /// Returns whether a quorum is known to have committed all that was given to the tree. A start
-    /// applies the whole log, and a catch-up the history of a leader that may never be established.
+    /// Returns whether a quorum is known to have committed all that was given to the tree. That is
+    /// not always so: a start applies the whole log, and a catch-up may apply the history of a
+    /// leader that is never established.
     pub(crate) fn is_tree_committed(&self) -> bool {
         let known = [self.last_final_commit, self.committed_on_disk.map(|at| at.zxid)];
         self.are_commits_final || known.contains(&Some(self.last_committed))
@@ -310,6 +316,7 @@ impl History {
         outputs.push_back(Output::Disk(DiskStep::Truncate(to)));
     }
 
+    /// Removes the transactions after `zxid` from memory.
     fn cut(&mut self, zxid: Zxid) {
         self.tail.truncate(self.tail.partition_point(|(z, _)| *z <= zxid));
         while self.committed.back().is_some_and(|(z, _)| *z > zxid) {
@@ -339,7 +346,8 @@ impl History {
         mut epoch_starts: EpochStarts,
         outputs: &mut VecDeque<Output>,
     ) {
-        // The leader also sends the epochs of the transactions after the snapshot.
+        // The leader's list also covers the transactions after the snapshot. Drop those entries;
+        // they are added again when the transactions arrive.
         epoch_starts.cut(zxid);
         self.reset(&HistoryEnd { at: Milestone { zxid, mark: Mark::UNKNOWN }, epoch_starts });
         outputs.push_back(Output::Disk(DiskStep::InstallSnapshot(zxid)));
@@ -357,7 +365,8 @@ impl History {
         };
     }
 
-    /// Makes the end of a new history a tail that is not committed. All of it stays durable.
+    /// Marks the transactions after `applied` as not committed, after a reload. `tail` must contain
+    /// them. They still count as durable.
     pub(crate) fn restore_tail(&mut self, applied: Milestone, tail: Vec<(Zxid, Bytes)>) {
         let Some((last, _)) = tail.last() else { return };
         debug_assert!(*last == self.last_logged && self.committed.is_empty());

@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 pub use crate::timers::MIN_RESPONSE_WINDOW_MS;
 
-/// The base of a member that needs no lease, and serves as ZooKeeper does.
+/// The sentinel for the base of a member that needs no lease, and serves as ZooKeeper does.
 pub const UNLIMITED: u64 = u64::MAX;
 
 /// Returns for how long from the base a client with this timeout is answered, milliseconds.
@@ -35,7 +35,8 @@ pub fn response_window_ms(timeout_ms: u64) -> u64 {
     (timeout_ms / 3).max(MIN_RESPONSE_WINDOW_MS)
 }
 
-/// Returns how long after the base its connection is closed, milliseconds.
+/// Returns how long after the base the connection of a client with this timeout is closed,
+/// milliseconds.
 pub fn close_after_ms(timeout_ms: u64) -> u64 {
     response_window_ms(timeout_ms) + timeout_ms / 3
 }
@@ -50,20 +51,21 @@ pub fn failover_after_ms(timeout_ms: u64) -> u64 {
     (expiry_ms(timeout_ms) - reserve_ms).min(close_after_ms(timeout_ms))
 }
 
-/// Returns how long after the base its session expires at the earliest, milliseconds.
+/// Returns how long after the base a session with this timeout expires at the earliest,
+/// milliseconds.
 pub fn expiry_ms(timeout_ms: u64) -> u64 {
     response_window_ms(timeout_ms) + (timeout_ms - timeout_ms / 3)
 }
 
-/// What a server with a stale lease knows about the others.
+/// What a server with a stale lease knows about the other servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Outage {
-    /// They may be serving, so a new client that the lease does not cover is refused.
+    /// The other servers may be serving, so a new client that the lease does not cover is refused.
     #[default]
     Unknown,
     /// A quorum does not hear the leader either. New clients wait, since no server is better off.
     Shared,
-    /// It hears neither a leader nor a quorum. It refuses new clients, and closes each
+    /// This server hears neither a leader nor a quorum. It refuses new clients, and closes each
     /// connection at [`failover_after_ms`].
     Isolated,
 }
@@ -75,6 +77,7 @@ pub struct Lease {
     base_ms: AtomicU64,
     /// The greatest age that a base had when it was replaced, since the last [`Self::read`].
     lapse_ms: AtomicU64,
+    /// The discriminant of an [`Outage`].
     outage: AtomicU8,
 }
 
@@ -102,8 +105,9 @@ impl Lease {
     /// Returns the base, and the greatest age that an earlier one has reached since the last call.
     ///
     /// A reader that was delayed may find a fresh base although the lease had run out in between.
-    /// The leader may have ended sessions then, and their transactions may still be on the way, so
-    /// these connections have to be closed all the same.
+    /// The leader may have expired sessions during that lapse, and their `closeSession`
+    /// transactions may still be on the way. The reader must therefore close the connections whose
+    /// deadline the lapse has exceeded.
     pub fn read(&self) -> (u64, u64) {
         (self.base_ms.load(Ordering::SeqCst), self.lapse_ms.swap(0, Ordering::SeqCst))
     }
@@ -140,6 +144,8 @@ impl SessionLocation {
     }
 }
 
+/// Returns the bit that stands for a server in a mask of servers. Ids that are equal modulo 64
+/// share a bit.
 pub(crate) fn member_bit(sid: Sid) -> u64 {
     1 << sid.0.rem_euclid(64)
 }

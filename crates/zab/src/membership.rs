@@ -9,6 +9,9 @@
 //! A stopping server is not told whether it will return. If the orchestrator signals the wanted
 //! size, exactly the surplus servers leave. Otherwise every server after the third assumes that the
 //! ensemble shrinks, and joins again if it is restarted.
+//!
+//! *Listed* servers are those in this server's `server.N` lines. The *size signal* is the wanted
+//! number of voters from `oxkeeper.ensembleSizeFile`, and voters beyond that number are *surplus*.
 
 mod bootstrap_rule;
 mod split_brain;
@@ -32,7 +35,7 @@ use oxkeeper_proto::mutant;
 use split_brain::SplitBrainCheck;
 use std::collections::BTreeSet;
 
-/// Without a size signal, so many servers remain voters while they are stopped. With fewer, one
+/// Without a size signal, this many servers remain voters while they are stopped. With fewer, one
 /// disk could hold the only copy of a write.
 const PERMANENT_VOTERS: usize = 3;
 /// Consecutive successful checks before a server is ready. Each DNS replica has its own cache, so
@@ -87,10 +90,11 @@ pub enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Corrects its own line and removes unlisted servers. It does so only after a start: later,
-    /// other servers may have a more recent list.
+    /// The server adds or corrects its own `server.N` line, and removes unlisted servers. It does
+    /// so only after a start, because later other servers may have a more recent list.
     Joining,
-    /// Counts the consecutive checks in which all serving peers have reached it.
+    /// The server checks that all serving peers can connect to it. The number counts the
+    /// consecutive successful checks.
     Verifying(u32),
     Ready,
 }
@@ -191,7 +195,8 @@ impl Membership {
             return Action::Retry;
         }
 
-        // A leader without the option gives the configuration no version, and changes nothing.
+        // Version 0 means that the leader runs without `oxkeeper.autoReconfig`. Such a leader makes
+        // no changes, so none is requested.
         let change = (view.config.version != 0).then(|| self.change(view, answers)).flatten();
         change.unwrap_or_else(|| self.verify(now_ms, view, answers))
     }
@@ -242,7 +247,8 @@ impl Membership {
     }
 
     /// Checks that the serving peers can connect to this server (`ready-means-reachable`). A new
-    /// pod can follow a leader while DNS still returns its old address, but cannot take over.
+    /// pod can follow a leader while DNS still returns its old address, but cannot become the
+    /// leader.
     fn verify(&mut self, now_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
         let passed = match self.phase {
             Phase::Joining => 0,
@@ -277,9 +283,11 @@ impl Membership {
         }
     }
 
+    /// Decides the next action of a server that was asked to stop `waited_ms` ago.
     fn step_stopping(&mut self, waited_ms: u64, view: &View, answers: Option<&Answers>) -> Action {
         let config = &view.config;
-        // The shrink may have been cancelled since.
+        // The shrink that removed this server may have been cancelled since. It is still in
+        // progress only if some voter's list omits this server.
         self.was_removed &= answers.is_none_or(|all| {
             config.voters().any(|sid| all.status_matches(sid, |it| it.omits_sender))
         });
@@ -291,7 +299,8 @@ impl Membership {
             return Action::Exit;
         }
 
-        // Otherwise the first server of a full shutdown would leave, and the ensemble could not
+        // Wait until servers that are stopped together have all received their signals. Otherwise
+        // the first server of a full shutdown would leave the voters, and the ensemble could not
         // restart with just any majority.
         if waited_ms < STOP_SKEW_MS {
             return Action::Retry;
@@ -305,8 +314,9 @@ impl Membership {
             return Action::Exit;
         }
 
-        // Those that leave need the answer and the vote of this server. And a server that has left
-        // waits for a leader, since the others may need its vote to learn of its removal.
+        // A server that stays a voter delays its exit while others leave, because they need its
+        // answer and its vote. A leaving server waits for a stable leader, since the others may
+        // need its vote to learn of its removal.
         if !is_leaving || !view.is_stable() {
             let others_leave = config.voters().any(|sid| sid != self.me && answers.is_leaving(sid));
             return if is_leaving || others_leave { Action::Retry } else { Action::Exit };
@@ -350,9 +360,11 @@ impl Membership {
     }
 
     fn reconfigure(&mut self, view: &View, next: Config, answers: Option<&Answers>) -> Action {
-        // A leader that removes itself pauses writes, and may name a successor that is stopping.
-        // One that takes no clients cannot send itself the request. The lowest id is preferred
-        // because a StatefulSet restarts it last.
+        // A leader first transfers leadership in two cases. If it removed itself as the leader,
+        // writes would pause, and it might name a successor that is stopping. If it takes no
+        // clients (`leaderServes=no`), it cannot send itself the request.
+        //
+        // The successor with the lowest id is preferred, because a StatefulSet restarts it last.
         let must_follow = !next.is_voter(self.me) || !view.takes_clients;
         let is_fit = |sid: &&Sid| {
             next.is_voter(**sid)

@@ -45,11 +45,13 @@ use std::collections::VecDeque;
 pub use crate::timers::ISOLATION_GRACE_MS;
 pub use reload::{ServingState, Tail};
 
+/// The role of this server, or its stage between two roles.
 enum State {
     /// The last role has ended. The election begins when everything that the role wrote is durable,
-    /// so that the vote is what the disk holds, and no report about this role arrives during the
-    /// next (`roles-do-not-overlap`).
+    /// so that the vote describes durable data, and no disk completion of this role arrives during
+    /// the next one (`roles-do-not-overlap`).
     Ending {
+        /// The disk barrier after the role's last write.
         step: u64,
         /// The pause that follows, if the leader cannot be joined now; otherwise 0.
         pause_ms: u64,
@@ -69,7 +71,8 @@ pub struct Peer {
     /// `None` for a standalone server.
     election: Option<Election>,
     state: State,
-    /// The epoch that election messages announce.
+    /// The leader's epoch that was last put into this server's vote; `None` while it does not
+    /// serve.
     announced: Option<i64>,
     /// When the search for a leader began, while it is in progress, milliseconds.
     looking_since_ms: Option<u64>,
@@ -78,8 +81,8 @@ pub struct Peer {
     /// This server has transferred leadership and is shutting down, so it joins no election.
     is_retired: bool,
     next_leader: NextLeader,
-    /// A voter has accepted this epoch, which the quorum did not know. If this server leads again,
-    /// it takes a later one.
+    /// An epoch that a voter has accepted without the knowledge of the last quorum. If this server
+    /// leads again, it chooses a higher epoch, so that this voter can join.
     epoch_floor: i64,
     detector: FailureDetector,
     fsyncs: RecentFsyncs,
@@ -252,8 +255,8 @@ impl Peer {
     }
 
     /// Does the same as [`Peer::handle`] with [`Input::LogSynced`]. On a standalone server usually
-    /// only [`Output::Commit`]s follow from it. They are then put into `commits`, which is empty
-    /// and faster.
+    /// only [`Output::Commit`]s follow from it. They are then moved into `commits` instead of the
+    /// output queue, which is faster. `commits` must be empty.
     pub fn log_synced(
         &mut self,
         now_ms: u64,
@@ -273,7 +276,7 @@ impl Peer {
         self.handle(now_ms, Input::LogSynced { through });
     }
 
-    /// Does what follows from a change of the role or the configuration.
+    /// Updates the election and the counters after a possible change of the role or configuration.
     fn after_role_change(&mut self, now_ms: u64) {
         self.update_election_config();
         self.announce_epoch();
@@ -286,7 +289,8 @@ impl Peer {
     /// ([`DurableState::epoch_starts`]). `None` while a snapshot is replacing the history.
     pub fn milestones_to_persist(&self) -> Option<(Milestone, EpochStarts)> {
         let history = &self.shared.history;
-        // The record of a member with a gap names more than its history holds.
+        // A member with a gap has lost transactions, so its recorded last commit may not be in its
+        // history.
         let is_known = self.shared.standing != Standing::Gap && !self.shared.is_replacing();
         history
             .last_committed_on_disk()
@@ -392,7 +396,7 @@ impl Peer {
         }
 
         let before_election_ms = self.shared.random_below(self.shared.options.observer_delay_ms);
-        // Like Java, only after all observer masters were tried.
+        // Like Java, add the reconnect delay only after all observer masters were tried.
         let is_next_master = self.shared.options.observer_masters && !self.masters.is_exhausted();
         let reconnect_ms = if is_next_master { 0 } else { self.shared.options.reconnect_delay_ms };
         before_election_ms + self.shared.random_below(reconnect_ms)

@@ -55,8 +55,9 @@ pub(crate) const MAX_RECONNECT_MS: u64 = 1500;
 /// within a heartbeat.
 pub(crate) const PAUSE_MARGIN_MS: u64 = 3 * HEARTBEAT_MS;
 
-/// A longer leader pause is tolerated only once it has recurred. Clients with the default minimum
-/// timeout of 4 s may give up their sessions while they wait for that long.
+/// The longest leader pause that raises the heartbeat timeout the first time it happens. A longer
+/// pause must recur first, because clients with the default minimum timeout of 4 s may give up
+/// their sessions while they wait for that long.
 pub(crate) const MAX_HARMLESS_PAUSE_MS: u64 = 3700;
 
 /// A raised heartbeat timeout is reset after this long without a leader pause. It exceeds the
@@ -104,7 +105,7 @@ pub(crate) const URGENT_NOTIFICATION_MS: u64 = 200;
 /// The first timeout for a TCP connection to an elected leader. It allows for one lost SYN.
 pub(crate) const CONNECT_TIMEOUT_MS: u64 = 2000;
 
-/// The first pause between attempts to connect to it, which doubles up to
+/// The first pause between attempts to connect to an elected leader, which doubles up to
 /// `leaderConnectDelayDuringRetryMs`. Both sides decide an election at the same moment, so the
 /// leader may begin to listen a moment later.
 pub(crate) const FIRST_CONNECT_RETRY_MS: u64 = 10;
@@ -121,7 +122,8 @@ pub(crate) const REJECTED_PAUSE_MS: u64 = MIN_ATTEMPT_MS + 2 * HEARTBEAT_MS;
 /// ignored. The others can elect one of themselves meanwhile; if not, it is needed for the quorum.
 pub(crate) const AVOID_MS: u64 = 1200;
 
-/// The same for earlier ones. They may have been repaired, and be needed to replace the last one.
+/// For how long the votes for earlier unreachable leaders are ignored. It is shorter, because those
+/// may have been repaired, and be needed to replace the last unreachable leader.
 pub(crate) const AVOID_EARLIER_MS: u64 = 400;
 
 /// How long an unreachable leader is remembered: for a series of failed elections, but not for the
@@ -141,11 +143,12 @@ pub(crate) const TRANSFER_PROBE_INTERVAL_MS: u64 = 50;
 /// [`TRANSFER_PROBE_TIMEOUT_MS`] remains, so that probed ones are preferred.
 pub(crate) const UNPROBED_FALLBACK_MS: u64 = 1200;
 
-/// How long the leader then waits for its last commits. It is short because new writes wait too.
+/// How long the leader waits for its last commits once it has found a successor. It is short
+/// because new writes wait too.
 pub(crate) const DRAIN_TIMEOUT_MS: u64 = 1000;
 
-/// How long it waits for the notified followers to disconnect. If it closed the connections first,
-/// the last commits could be lost in transit.
+/// How long the leader waits for the notified followers to disconnect. If it closed the connections
+/// first, the last commits could be lost in transit.
 pub(crate) const DISCONNECT_TIMEOUT_MS: u64 = 200;
 
 /// How long a named successor waits for a quorum before there is an election after all. A follower

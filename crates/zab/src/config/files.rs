@@ -5,7 +5,7 @@
 use crate::config::Config;
 use crate::config::quorum::Sid;
 
-/// A change of a file next to zoo.cfg, to be made durable before the next.
+/// A change of a file next to zoo.cfg, which must be durable before the next change begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigFileStep {
     /// Replace the file atomically.
@@ -27,11 +27,13 @@ pub enum ConfigFileStep {
     RemoveNext,
 }
 
-/// The versions in the files of a member.
+/// Tracks which configuration versions a member's dynamic configuration files contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DynamicConfigFiles {
     me: Sid,
+    /// The version of the active configuration.
     active: u64,
+    /// The version of the last proposed configuration.
     last_seen: u64,
 }
 
@@ -39,7 +41,8 @@ impl DynamicConfigFiles {
     /// The end of the name for the proposed configuration.
     pub const NEXT: &str = ".dynamic.next";
 
-    /// Records what the files hold at the start. Returns what to do first.
+    /// Records what the files contain at startup. Also returns a step that removes `.dynamic.next`,
+    /// if that file is outdated.
     pub fn new(
         me: Sid,
         active: &Config,
@@ -74,8 +77,8 @@ impl DynamicConfigFiles {
         ]
     }
 
-    /// Records that the changes of [`DynamicConfigFiles::activate`] are done. Returns what remains
-    /// to do.
+    /// Records that the changes of [`DynamicConfigFiles::activate`] are done. Returns a step that
+    /// removes `.dynamic.next`, unless a later configuration is still proposed.
     pub fn activated(&mut self, config: &Config) -> Option<ConfigFileStep> {
         self.active = config.version;
         (self.last_seen <= self.active).then_some(ConfigFileStep::RemoveNext)

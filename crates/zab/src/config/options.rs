@@ -29,7 +29,7 @@ pub struct PeerOptions {
     /// The number of committed transactions that stay in memory for learners
     /// (`zookeeper.commitLogCount`).
     pub cache_entries: usize,
-    /// Their bytes at most.
+    /// The maximum total size of those cached transactions, in bytes.
     pub cache_bytes: usize,
     /// The seed of the random delays of observers.
     pub seed: u64,
@@ -50,7 +50,7 @@ pub struct PeerOptions {
     /// The number of learners that catch up from the files at a time before an observer is
     /// refused (`zookeeper.leader.maxConcurrentSnapSyncs`).
     pub max_snap_syncs: usize,
-    /// The same for learners that catch up from memory
+    /// The number of concurrent catch-ups from memory at which an observer is refused
     /// (`zookeeper.leader.maxConcurrentDiffSyncs`).
     pub max_diff_syncs: usize,
     /// `zookeeper.fastleader.minNotificationInterval`, milliseconds.
@@ -63,7 +63,8 @@ pub struct PeerOptions {
     /// looks for a leader again (`zookeeper.leader.maxTimeToWaitForEpoch`), milliseconds; `None`:
     /// only `initLimit` counts.
     pub epoch_timeout_ms: Option<u64>,
-    /// The counter at which a leader asks for a new epoch: the last one there is, except in tests.
+    /// The zxid counter at which a leader steps down to start a new epoch. It is `u32::MAX`, except
+    /// in tests.
     pub last_counter: u32,
     /// `reconfigEnabled`.
     pub reconfig_enabled: bool,
@@ -132,7 +133,7 @@ impl PeerOptions {
     }
 }
 
-/// What the disk holds at the start.
+/// The consensus state that a server recovers from disk at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DurableState {
     /// The last zxid of the history; all of it is durable.
@@ -141,7 +142,7 @@ pub struct DurableState {
     pub accepted: i64,
     /// The epoch of the history (`currentEpoch`).
     pub current: i64,
-    /// Whether the history is complete, which decides what the member's vote is worth.
+    /// Whether the history is complete, which decides whether the member's vote counts.
     pub standing: Standing,
     /// The operator has confirmed that the promise of a new server counts although a voter is
     /// missing (`newcomer-waits`).

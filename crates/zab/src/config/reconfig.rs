@@ -35,7 +35,8 @@ pub enum Refusal {
     OtherVersion,
     /// The arguments do not make a valid configuration.
     BadArguments,
-    /// The arguments end the preparation in a ZooKeeper leader with an unchecked exception.
+    /// A ZooKeeper leader would throw an unchecked exception for these arguments, which gives the
+    /// client another error code than [`Refusal::BadArguments`].
     Unreadable,
     /// The followers of this leader are no quorum of the new configuration.
     NoQuorum,
@@ -82,13 +83,15 @@ pub(crate) fn apply_change(
     }
 }
 
+/// Returns the configuration of a non-incremental `reconfig`, which lists all members.
 fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
     let config = Config::parse(&members.replace(',', "\n")).or_else(to_refusal)?;
     for (sid, member) in &config.members {
         check_supported(*sid, member, rules)?;
     }
 
-    // Java runs the check for files at a start here, and does not catch its exceptions.
+    // ZooKeeper validates the new members as it validates a configuration file at startup, and does
+    // not catch the exceptions of that check. These are the cases in which it throws.
     let voters = config.voters().count();
     let observers = config.observers().count();
     let is_impossible = match voters {
@@ -99,6 +102,7 @@ fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
     if is_impossible { Err(Refusal::Unreadable) } else { Ok(config) }
 }
 
+/// Returns the configuration of an incremental `reconfig`, which lists joining and leaving servers.
 fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, Refusal> {
     if from.is_hierarchical() {
         return refuse("incremental reconfig is not supported with groups");
@@ -120,6 +124,7 @@ fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, 
     Ok(config)
 }
 
+/// Parses and validates the `server.N=...` entry of a joining server.
 fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     let parts: Vec<&str> =
         joiner.split('=').map(str::trim).filter(|part| !part.is_empty()).collect();
@@ -138,7 +143,7 @@ fn joining(joiner: &str, rules: Rules) -> Result<(Sid, Member), Refusal> {
     Ok((sid, member))
 }
 
-/// Refuses what a line may ask for and this ensemble does not support.
+/// Refuses a member with several addresses, unless `multiAddress.enabled` is set.
 fn check_supported(sid: Sid, member: &Member, rules: Rules) -> Result<(), Refusal> {
     if !rules.multi_address_enabled && member.addresses.len() > 1 {
         return refuse(&format!("server {sid}: several addresses need multiAddress.enabled=true"));
@@ -170,7 +175,7 @@ fn is_everywhere(host: &str) -> bool {
             .is_ok_and(|address: IpAddr| address.is_loopback() || address.is_unspecified())
 }
 
-/// Splits like Java: trims blanks around an item and drops empty ones.
+/// Splits like Java: trims whitespace around an item and drops empty ones.
 fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }

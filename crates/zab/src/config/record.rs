@@ -19,8 +19,8 @@ const MAX_SUPERSEDED: usize = 64;
 const HEAD: &str = "# The configuration of the ensemble, as Oxkeeper keeps it beside the history. \
                     It counts while the files beside zoo.cfg are older.\n";
 const SUPERSEDED: &str = "superseded=";
-/// Begins the lines of the configuration with real hosts. They stand before the list of files,
-/// where Oxkeeper 0.1.0 skips them.
+/// The prefix of the lines that store real hosts for wildcard addresses. These lines precede the
+/// `superseded=` line, where Oxkeeper 0.1.0 skips them.
 const RESOLVED: &str = "reached.";
 const PROPOSED: &str = "[proposed]\n";
 const CHECKSUM: &str = "checksum=";
@@ -43,7 +43,7 @@ pub struct KnownConfigs {
     pub active: Config,
     /// The last proposed configuration, if it is later.
     pub last_seen: Option<Config>,
-    /// The record to continue.
+    /// The membership record that the server updates from now on.
     pub copy: MembershipRecord,
     /// Whether the record was later than the files next to zoo.cfg.
     pub is_from_record: bool,
@@ -56,7 +56,7 @@ pub struct KnownConfigs {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CorruptMembershipRecord {
-    /// It ends before its checksum.
+    /// The text ends before its checksum line.
     #[error("the file is truncated")]
     Truncated,
     /// Its checksum does not match.
@@ -153,8 +153,8 @@ impl MembershipRecord {
         self.proposed = Some(config.clone()).filter(|config| config.version > self.active.version);
     }
 
-    /// Records a configuration that is active. Files with the one before are out of date from now
-    /// on.
+    /// Records a configuration that is active. Files that contain the previous configuration count
+    /// as superseded from now on.
     pub fn activate(&mut self, config: &Config) {
         let before = checksum_of(&self.active.to_text());
         self.supersede(before);
@@ -183,7 +183,8 @@ impl MembershipRecord {
         self.active.version == config.version
     }
 
-    /// Compares the files next to zoo.cfg with the record of an earlier run.
+    /// Determines the configurations at startup. `files` and `next` are the active and the proposed
+    /// configuration in the files next to zoo.cfg, and `copy` is the record of an earlier run.
     ///
     /// If this server has left the ensemble by the record, it starts with the files and needs
     /// quorums of both configurations. Otherwise servers that have left could form an ensemble of
@@ -194,7 +195,8 @@ impl MembershipRecord {
             copy.superseded.contains(&sum) || checksum_of(&copy.active.to_text()) == sum
         };
 
-        // The hosts also count after an operator has edited the files, but not in another ensemble.
+        // The recorded hosts are also used after an operator has edited the files, but not if the
+        // files describe another ensemble, with no member in common.
         let earlier = copy
             .as_ref()
             .filter(|copy| is_known(copy) || copy.resolved.shares_a_member(&files))
@@ -226,7 +228,8 @@ impl MembershipRecord {
         let mut last_seen = latest(copy.proposed.clone(), next);
         let is_from_record = copy.active.version > files.version;
         if is_from_record {
-            // The same files may be there at each start.
+            // The files may be read-only or be reset with the container, so the next start may find
+            // them again and must recognise them.
             copy.supersede(sum);
         } else {
             copy.active = files.clone();

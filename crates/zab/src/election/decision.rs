@@ -8,8 +8,8 @@ use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 
 impl Election {
-    /// Decides without a further wait if this server would lead and every voter agrees or is gone:
-    /// nobody can offer a better vote.
+    /// Decides without a further wait if this server would lead and every voter agrees, is
+    /// disconnected or is the silent former leader. Nobody can then offer a better vote.
     pub(super) fn decide_early(&mut self) {
         let agrees =
             |sid: &Sid| self.received.get(sid).is_some_and(|vote| vote.agrees_with(&self.proposal));
@@ -107,8 +107,8 @@ impl Election {
     /// configuration if there is one.
     pub(super) fn has_quorum(&self, votes: &BTreeMap<Sid, Vote>, vote: &Vote) -> bool {
         let agrees = |sid| votes.get(&sid).is_some_and(|other| vote.agrees_with(other));
-        // A new leader would wait for these votes anyway, but would not notice an existing ensemble
-        // meanwhile.
+        // Apply the bootstrap rule in the election already. An elected leader would have to wait
+        // for the same servers anyway, but would not notice an existing ensemble while it waits.
         let bootstrap_rule = self.bootstrap_rule.as_ref().filter(|_| self.is_bootstrap_vote(vote));
         self.has_follower_quorum(votes, vote)
             && self.exclusions.may_win(vote)
@@ -180,8 +180,9 @@ impl Election {
     }
 
     /// Returns whether a server has weight in the active configuration or, unlike in Java, in the
-    /// proposed one. A server that holds more than the others votes for none of them; if the
-    /// proposed configuration needs its vote, it must be able to lead.
+    /// proposed one. A server with a longer log than the others votes for none of them. If the
+    /// proposed configuration needs its vote, an election can therefore succeed only if that server
+    /// may lead.
     pub(super) fn may_lead(&self, sid: Sid) -> bool {
         self.quorum.weight(sid) != 0
             || self
@@ -190,7 +191,8 @@ impl Election {
                 .is_some_and(|next| next.is_voter(sid) && next.weight(sid) != 0)
     }
 
-    /// The vote for this server. An observer's ranks below all others.
+    /// Returns this server's vote for itself. As in ZooKeeper, `i64::MIN` stands for no candidate,
+    /// and makes an observer's vote rank below all others. Zxid -1 marks a history with a gap.
     pub(super) fn own_vote(&self) -> Vote {
         let is_candidate =
             self.quorum.is_voter(self.me) || (self.auto_reconfig && self.is_needed_joiner(self.me));

@@ -33,14 +33,16 @@ pub(crate) struct Exclusions {
     me: Sid,
     /// What this server offers in the current election.
     own: Option<Candidate>,
-    /// Leaders that lack transactions committed here, with their last zxids.
+    /// The leaders that lack transactions committed here, each with the last zxid that it had then.
     lacking_commits: BTreeMap<Sid, i64>,
+    /// Set while this server is restored from a backup and has not joined an ensemble.
     restored: Option<RestoreGuard>,
     /// The last leader that has transferred leadership, and its epoch. It says that it leads until
     /// its followers have disconnected.
     former_leader: Option<(Sid, i64)>,
     unreachable: UnreachableLeaders,
-    /// The leader that has closed the last links without an answer, and their number.
+    /// The leader that has closed this server's last quorum connections without an answer, and the
+    /// number of those connections.
     rejections: Option<(Sid, u32)>,
 }
 
@@ -97,8 +99,9 @@ impl Exclusions {
         self.lacking_commits.get(&leader) == Some(&zxid)
     }
 
-    /// Returns whether this server sent the vote before it was emptied or restored. Others may
-    /// still pass it on, and it would outrank a voter that has the data.
+    /// Returns whether this is a vote for this server from before it was emptied or restored: the
+    /// vote claims an epoch and a zxid that this server no longer has. Others may still pass it on,
+    /// and it would outrank a voter that has the data.
     pub(crate) fn is_for_lost_data(&self, vote: &Vote) -> bool {
         vote.leader == self.me
             && vote.peer_epoch > 0

@@ -14,6 +14,7 @@ const MAX_SENDERS: usize = 256;
 /// The votes of servers that lead or follow.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderDetector {
+    /// The last vote of each sender, and the sender's configuration if it leads.
     votes: BTreeMap<Sid, (Vote, Option<Config>)>,
 }
 
@@ -50,9 +51,11 @@ impl LeaderDetector {
         self.votes.insert(from, (vote, config));
     }
 
-    /// Returns the vote of a leader that a quorum of its own configuration follows. Its epoch must
-    /// not be earlier than this server's, whose history would be truncated, nor its configuration,
-    /// in which this server may be missing.
+    /// Returns the vote of a leader that is followed by a quorum of the leader's own configuration.
+    ///
+    /// A leader with an epoch below `epoch` is ignored, because it would truncate this server's
+    /// history. So is a leader with a configuration older than `config_version`, because that
+    /// configuration may not list this server.
     pub(super) fn leader(&self, epoch: i64, config_version: u64) -> Option<Vote> {
         let has_quorum = |vote: &Vote, config: &Config| {
             let is_for_it =

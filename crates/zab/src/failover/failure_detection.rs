@@ -17,7 +17,7 @@ use log::info;
 use oxkeeper_proto::mutant;
 use std::collections::BTreeMap;
 
-/// What the current role hears of the servers that it depends on.
+/// The state of the heartbeats that the current role depends on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Contact {
     /// There is no role, or a learner has no lease. Only `syncLimit` applies.
@@ -28,19 +28,20 @@ pub(crate) enum Contact {
     Quorum { is_silent: bool },
 }
 
-/// What a learner hears of its leader.
+/// The state of a learner's contact with its leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaderContact {
     pub leader: Sid,
-    /// When anything last arrived from it.
+    /// When any packet or heartbeat last arrived from the leader.
     pub heard_ms: u64,
-    /// When it last renewed the lease, which it can do only with a quorum.
+    /// When the leader last renewed the lease, which it can do only with a quorum.
     pub renewed_ms: u64,
     /// The heartbeat timeout, before any increase for pauses.
     pub timeout_ms: u64,
-    /// The silence that is cheaper than an election on this server's disk.
+    /// How long a silent leader is tolerated because an election on this server's disk would take
+    /// as long (`slow-disks-wait-longer`).
     pub slow_disk_ms: u64,
-    /// Its election connection is broken.
+    /// Whether the election connection with the leader is broken.
     pub is_offline: bool,
 }
 
@@ -116,7 +117,8 @@ impl FailureDetector {
 
     /// Returns whether this server shares another one's suspicion of the current leader.
     pub(crate) fn agrees_with(&self, now_ms: u64, from: Sid, contact: Contact) -> bool {
-        // To the leader itself, an agreement would mean that this server has left.
+        // Never agree with the leader's own query: the leader would conclude that this server has
+        // left it. Do not agree with anybody while this server still tolerates the silence.
         if let Contact::Leader(contact) = contact
             && (from == contact.leader || self.is_tolerated(now_ms, contact))
         {
@@ -125,7 +127,7 @@ impl FailureDetector {
         self.has_timed_out(now_ms, contact)
     }
 
-    /// Returns the clock for silence, which leaves out the pauses of this process.
+    /// Returns the tracker that measures silence without counting the pauses of this process.
     pub(crate) fn own_pauses(&self) -> PauseTracker {
         self.own_pauses
     }
@@ -256,8 +258,9 @@ impl FailureDetector {
         let is_excused = now_ms < self.excused_until_ms && !mutant!(OutageDeposesLeader);
         let learned_ms = self.leader_pauses.min_timeout_ms(now_ms, contact.is_offline);
 
-        // The kernel of a paused process keeps the election connection open. Without it, the
-        // election is coming anyway.
+        // Waiting pays only if the leader may merely be paused. The kernel of a paused process
+        // keeps the election connection open. If that connection is broken, an election is needed
+        // anyway, so a slow disk is no reason to wait.
         let slow_disk_ms = if contact.is_offline { 0 } else { contact.slow_disk_ms };
         is_excused || self.silence_ms(now_ms, contact) < learned_ms.max(slow_disk_ms)
     }

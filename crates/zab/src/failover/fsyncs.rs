@@ -10,6 +10,7 @@ const SAMPLES: usize = 15;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecentFsyncs {
     durations_ms: [u64; SAMPLES],
+    /// The index in the ring buffer `durations_ms` that the next sample overwrites.
     next: usize,
 }
 
@@ -19,8 +20,9 @@ impl RecentFsyncs {
         self.next = (self.next + 1) % SAMPLES;
     }
 
-    /// Returns for how long a leader may be silent. `configured_ms` is `oxkeeper.leaderSilenceMs`,
-    /// which also applies if it is above the limit here.
+    /// Returns for how long a leader may be silent: `configured_ms` (`oxkeeper.leaderSilenceMs`)
+    /// plus the fsyncs of an election at their median duration. The result is capped, and may be
+    /// below `configured_ms`; the caller applies the configured timeout in any case.
     pub(crate) fn tolerated_silence_ms(&self, configured_ms: u64) -> u64 {
         let mut sorted_ms = self.durations_ms;
         sorted_ms.sort_unstable();

@@ -22,9 +22,10 @@ use oxkeeper_proto::mutant;
 pub(crate) struct Situation {
     /// Since when the server has had no role that serves; `None` while it has one.
     pub leaderless_since_ms: Option<u64>,
-    /// It still has its role, but hears no leader, or as a leader no quorum.
+    /// Whether the server still has its role, but gets no heartbeats from its leader or, as the
+    /// leader, from a quorum.
     pub has_heartbeat_timed_out: bool,
-    /// How far a role is that does not serve yet.
+    /// The progress of a role that does not serve yet.
     pub attempt: Option<JoinAttempt>,
     pub own_pauses: PauseTracker,
 }
@@ -74,9 +75,10 @@ pub(crate) struct Isolation {
     limit_ms: Option<u64>,
 
     served: Option<ServedRole>,
-    /// When the leader of that role was last confirmed.
+    /// When the leader of the role in `served` was last confirmed.
     confirmed_ms: u64,
-    /// That role has ended during a silent outage.
+    /// Whether the role in `served` ended during a silent outage, in which packets are dropped
+    /// without an error.
     has_ended_silently: bool,
 
     /// When this server last had a leader, or the prospect of one.
@@ -144,8 +146,8 @@ impl Isolation {
         match situation.attempt {
             None | Some(JoinAttempt::Connecting) => false,
             Some(JoinAttempt::QuorumConnected) => true,
-            // A leader that grants no leases keeps counting session timeouts while this server
-            // reconnects to it, however long that takes.
+            // Rejoining the same leader without a lease is no prospect. That leader keeps counting
+            // session timeouts while this server reconnects, however long that takes.
             Some(JoinAttempt::Admitted { epoch }) => {
                 self.served != Some(ServedRole { epoch, was_leased: false })
             }
@@ -163,8 +165,8 @@ impl Isolation {
         is_silent
     }
 
-    /// A ZooKeeper voter logs every probe. So a server without a role probes only if all voters
-    /// used leases, and only for a limited time.
+    /// Returns whether this server may probe the voters. A ZooKeeper voter logs every probe, so a
+    /// server without a role probes only if all voters used leases, and only for a limited time.
     fn may_probe(&self, now_ms: u64, situation: &Situation) -> bool {
         let is_recent = |since_ms| now_ms < since_ms + self.sync_limit_ms;
         self.was_leased() && situation.leaderless_since_ms.is_some_and(is_recent)
@@ -244,8 +246,8 @@ impl Isolation {
     /// Continues after the role of the process before a reload.
     pub(crate) fn restore(&mut self, role: ServedRole, confirmed_ms: u64) {
         self.confirmed_ms = confirmed_ms;
-        // Without a lease this stays unset, so that the way back to the same leader counts as a
-        // prospect. The deadline of each connection bounds it.
+        // Without a lease, `served` stays `None`, so that `is_joining` counts rejoining the same
+        // leader as a prospect. Each client connection's own deadline limits that wait.
         self.served = role.was_leased.then_some(role);
     }
 }

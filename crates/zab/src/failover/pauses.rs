@@ -13,7 +13,9 @@ use oxkeeper_proto::mutant;
 /// still unread, so it must not count as silence of other servers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PauseTracker {
+    /// When the last tick happened.
     ticked_ms: Option<u64>,
+    /// When the last pause ended, or the first tick happened.
     since_ms: u64,
 }
 
@@ -47,9 +49,11 @@ impl PauseTracker {
 /// pauses would keep the sessions of dead clients, and their locks, alive indefinitely.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaderPauses {
+    /// The last abandoned leader, until it votes again.
     suspect: Option<Suspect>,
-    /// The longest pause since the last reset, and the longest one that broke the connection.
+    /// The longest leader pause since the last reset.
     longest_ms: u64,
+    /// The longest of those pauses during which the election connection broke.
     longest_offline_ms: u64,
     /// When the last pause was observed.
     observed_ms: Option<u64>,
@@ -87,8 +91,10 @@ impl LeaderPauses {
 
     /// Raises the timeout above the pause of a suspect, which has just ended.
     pub(crate) fn raise_timeout(&mut self, now_ms: u64, suspect: Suspect, max_session_ms: u64) {
-        // Pauses that are more than a minute apart can still keep the longest sessions alive.
-        // Only then does the timeout stay raised for longer, so that it covers the next one.
+        // The timeout normally stays raised for `LEADER_PAUSE_TTL_MS` (a minute). But each election
+        // restarts all session timeouts, so pauses that are further apart still keep sessions alive
+        // if the interval is within `max_session_ms`. In that case the timeout stays raised for
+        // twice the interval, which covers the next pause.
         let interval_ms = self.observed_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
         let starving_ms = interval_ms.filter(|interval_ms| *interval_ms <= max_session_ms);
         let is_recurring = self.is_raised(now_ms) || starving_ms.is_some();

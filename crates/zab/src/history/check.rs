@@ -7,6 +7,9 @@
 //! transactions. The answer is [`HistoryMatch::Lacks`] only if that is proven, since it keeps the
 //! learner out of the ensemble until an operator decides. The exception is a restored history,
 //! which cannot be compared before its snapshot: the learner has to show that it belongs to it.
+//!
+//! A *mark* is the hash of a transaction's header. The *restore point* is the zxid of the backup
+//! from which a history was restored.
 
 use crate::history::{History, Lookup};
 use crate::wire::packet::{HistoryMatch, HistorySummary};
@@ -19,7 +22,8 @@ pub(crate) fn compare_histories(
     summary: &HistorySummary,
     is_established: bool,
 ) -> HistoryMatch {
-    // An uncommitted tail may be missing here, but no other transaction can have its zxid.
+    // The learner's last transaction may be uncommitted, so the leader may lack it. But a different
+    // transaction with the same zxid proves that the histories differ.
     if let Lookup::At(mark) = history.lookup(summary.last.zxid)
         && mark.differs(summary.last.mark)
     {
@@ -113,7 +117,7 @@ fn epoch_began_differently(
 }
 
 /// Returns the answer for a committed transaction whose mark cannot be compared, by the first
-/// transaction of its epoch. `learner_start` is that one in the learner's history.
+/// transaction of its epoch. `learner_start` is that first transaction in the learner's history.
 pub(crate) fn compare_epochs(
     history: &History,
     learner_start: Option<Milestone>,
@@ -128,9 +132,10 @@ pub(crate) fn compare_epochs(
         return HistoryMatch::Lacks;
     }
 
-    // An epoch has one leader and one order. If it began alike, and this history has a later
-    // transaction of it, then it has the committed one, too. If memory begins in a later epoch, it
-    // is unknown how far this one went.
+    // An epoch has one leader and one order. If the epoch began with the same transaction on both
+    // sides, and this history has a later transaction of that epoch, then it also has the committed
+    // one. If memory begins in a later epoch, it is unknown how far the committed transaction's
+    // epoch went here.
     let began_alike = learner_start.is_some_and(|learner_start| {
         leader_start.zxid == learner_start.zxid && leader_start.mark.is_same(learner_start.mark)
     });

@@ -2,14 +2,16 @@
 //! disk barrier after it is done.
 
 pub(crate) struct Epochs {
-    /// The promised epoch and that of the history, both durable.
+    /// The durable value of `acceptedEpoch`.
     accepted: i64,
+    /// The durable value of `currentEpoch`.
     current: i64,
-    /// Epochs being written to disk, with the number of the barrier after each.
+    /// A pending write of `acceptedEpoch`: the number of the barrier after it, and the epoch.
     accepting: Option<(u64, i64)>,
+    /// A pending write of `currentEpoch`, in the same form.
     committing: Option<(u64, i64)>,
-    /// The epoch in `currentEpoch.tmp`, durable or on its way; `None` for a standalone server,
-    /// which has no epoch files.
+    /// The epoch in `currentEpoch.tmp`, durable or being written, and 0 if none is known; `None`
+    /// for a standalone server, which has no epoch files.
     announced: Option<i64>,
 }
 
@@ -55,7 +57,7 @@ impl Epochs {
     }
 
     /// Returns whether `currentEpoch.tmp` has to be written before a transaction of this epoch, and
-    /// takes it as written.
+    /// if so records the epoch as announced. The caller must then write it.
     #[inline]
     pub(crate) fn announce(&mut self, epoch: i64) -> bool {
         let current = self.committing.map_or(self.current, |(_, epoch)| epoch);

@@ -1,17 +1,21 @@
 //! The events that drive a peer ([`Input`]), and the ids of its quorum connections.
+//!
+//! A *link* is a quorum connection between a learner and its leader or observer master. A *barrier*
+//! is a numbered marker among the disk operations, which the caller confirms once everything before
+//! it is durable. The crate documentation defines further terms.
 
 use crate::config::quorum::Sid;
 use crate::wire::packet::Packet;
 use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 
-/// The id of a link between a learner and its leader or observer master; never used twice. The
-/// network layer numbers the incoming links, and [`crate::PeerStep::Dial`] those that go out.
+/// The id of a link. Ids are never reused. The network layer assigns the ids of incoming links, and
+/// the peer assigns those of outgoing links in [`crate::PeerStep::Dial`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
 impl LinkId {
-    /// The bit that only the numbers of outgoing links have.
+    /// The bit that is set in the ids of outgoing links, and clear in those of incoming links.
     pub const OUTGOING_BIT: u64 = 1 << 63;
 }
 
@@ -24,19 +28,21 @@ pub enum LearnerPort {
     Observers,
 }
 
-/// Who has asked for a sync.
+/// The origin of a `sync` request, which determines how the leader answers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncOrigin {
     /// A learner; answered by a SYNC packet.
     Link(LinkId),
     /// A client of this server; answered by [`crate::ClientEvent::SyncDone`] with this ticket.
     Local(u64),
-    /// This server, before it tells a learner that a session has expired. It is answered like
-    /// [`SyncOrigin::Local`], and in one order with those.
+    /// The leader itself. Before it tells a learner that a session has expired, it must confirm
+    /// that it still leads. The answer is a [`crate::ClientEvent::SyncDone`], in the same queue as
+    /// the answers to [`SyncOrigin::Local`].
     Revalidation {
-        /// The link of the learner, whose request confirms the leader like a forwarded sync.
+        /// The link of the learner that sent REVALIDATE. That request counts as the learner's
+        /// confirmation of the leader, as a forwarded `sync` does.
         link: LinkId,
-        /// The ticket of the answer.
+        /// A number that the caller chooses, and that the answer repeats.
         ticket: u64,
     },
 }
@@ -44,22 +50,24 @@ pub enum SyncOrigin {
 /// What a leader does after it has transferred leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterTransfer {
-    /// It follows the next leader.
+    /// The server follows the next leader. If no follower can take over, it remains the leader.
     Follow,
-    /// The same, but it gives up the leadership even if no follower can take over.
+    /// The server follows the next leader, and steps down even if no follower can take over.
     Resign,
-    /// Its process ends, so it takes part in no further election.
+    /// The server is shutting down. It steps down in any case, and takes part in no further
+    /// election.
     Stop,
 }
 
 /// An event for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// A transaction was prepared under [`crate::Peer::next_zxid`]. Only for an established leader.
+    /// Proposes a transaction, whose zxid must be [`crate::Peer::next_zxid`]. Only an established
+    /// leader may get this input.
     Propose {
         /// The transaction's zxid.
         zxid: Zxid,
-        /// Its bytes, as they go to the log and to learners.
+        /// The serialised transaction, as it is logged and sent to learners.
         payload: Bytes,
     },
     /// The log is durable up to and including this zxid.
@@ -67,13 +75,14 @@ pub enum Input {
         /// The last durable zxid.
         through: Zxid,
     },
-    /// The log had no space for the transactions from this zxid on, and has written none of them.
-    /// Only a standalone server withdraws proposals; a member's role ends.
+    /// The log had no space for the transactions from this zxid on, and has written none of them. A
+    /// standalone server withdraws these proposals and continues. An ensemble leader also steps
+    /// down.
     LogRefused {
         /// The first zxid that was not written.
         from: Zxid,
     },
-    /// Everything before [`crate::DiskStep::Barrier`] is durable.
+    /// All disk operations before a [`crate::DiskStep::Barrier`] are durable.
     Done {
         /// The barrier's number.
         step: u64,
@@ -89,10 +98,11 @@ pub enum Input {
     Notification {
         /// The sender.
         from: Sid,
-        /// The message, without its length.
+        /// The message, without its length prefix.
         message: Bytes,
     },
-    /// A learner has connected, or the server that [`crate::PeerStep::Dial`] names has accepted.
+    /// A link is open: a learner has connected to this server, or a [`crate::PeerStep::Dial`] has
+    /// succeeded.
     LinkUp {
         /// The link.
         link: LinkId,
@@ -110,62 +120,70 @@ pub enum Input {
         /// The link.
         link: LinkId,
     },
-    /// The body after a SNAP packet has arrived whole.
+    /// The snapshot that follows a SNAP packet has arrived completely.
     SnapshotReceived {
         /// The link.
         link: LinkId,
     },
-    /// The body after a SNAP packet could not be written to the disk.
+    /// The snapshot that follows a SNAP packet could not be written to disk.
     SnapshotNotStored {
         /// The link.
         link: LinkId,
     },
-    /// A part of a snapshot's body arrived, or a part of a [`crate::PeerStep::Synchronise`] went
-    /// out, so the other side is alive. Needed once every quarter of `tickTime`, and when a dial
-    /// has connected and begins its TLS or SASL handshake.
+    /// A long transfer has advanced, which shows that the other side is alive: a part of a snapshot
+    /// or of a large packet has arrived, or a part of a [`crate::PeerStep::Synchronise`] was sent.
+    ///
+    /// The caller reports this every quarter of `tickTime` during the transfer, so that the link
+    /// does not time out. It also reports it when an outgoing connection is open and begins its TLS
+    /// or SASL handshake.
     Progress {
         /// The link.
         link: LinkId,
     },
-    /// [`crate::DiskStep::Truncate`] was refused, since the log does not reach back so far. Nothing
-    /// has changed, and only barriers are executed before [`crate::DiskStep::Resume`]. The tree
-    /// must be rebuilt from the whole log, as at a start.
+    /// [`crate::DiskStep::Truncate`] was refused, since the log does not reach back to the
+    /// truncation point. Nothing has changed, and only barriers are executed before
+    /// [`crate::DiskStep::Resume`]. The tree must be rebuilt from the whole log, as at a start.
     TruncateRefused,
-    /// A disk step must wait for an operator. The role ends, and the server takes part in no
-    /// election until the step is done.
+    /// A disk step must wait until an operator frees space or corrects permissions. The role ends,
+    /// and the server takes part in no election until the step is done.
     DiskBlocked,
-    /// The tree has another digest than the leader announced with this committed transaction.
+    /// Digest mismatch: after a committed transaction, the tree's digest differs from the digest
+    /// that the leader put into that transaction.
     Diverged {
         /// The transaction.
         zxid: Zxid,
-        /// The difference of the two digests. For a diverged tree it is constant until the affected
-        /// znodes change.
+        /// The difference between the two digests. If the tree has really diverged, later
+        /// transactions show the same difference until the affected znodes change.
         by: u64,
     },
-    /// Asks an established leader to answer when everything that was proposed so far is committed
-    /// and a quorum has confirmed it since the client's call (`sync-confirmed`). Any PINGs for that
-    /// come from [`crate::Peer::poll_sync_ping`].
+    /// A `sync` request for an established leader. The leader answers once all earlier proposals
+    /// are committed, and a quorum has confirmed its leadership since the client's call
+    /// (`sync-confirmed`). The PINGs that ask for this confirmation come from
+    /// [`crate::Peer::poll_sync_ping`].
     Sync {
-        /// Who asks.
+        /// The origin of the request.
         origin: SyncOrigin,
     },
     /// Asks an established leader to end its role as soon as everything that it has proposed is
-    /// committed. While [`crate::Peer::is_draining`], nothing should be proposed. A follower
-    /// that is to lead asks its leader.
+    /// committed. While [`crate::Peer::is_draining`], nothing should be proposed.
+    ///
+    /// A follower that gets this input with its own id in `to` asks its leader for the transfer.
     TransferLeadership {
-        /// What it does afterwards.
+        /// What the old leader does after the transfer.
         departure: AfterTransfer,
-        /// The follower that is to lead; `None` for any.
+        /// The follower that should become the leader; `None` lets the leader choose.
         to: Option<Sid>,
     },
-    /// Whether this server is about to stop or reload. It is not named as a successor meanwhile.
+    /// Sets whether this server is about to stop or reload. While that is true, a leader does not
+    /// choose this server as its successor.
     Stopping(bool),
-    /// What the oracle of an ensemble of two says (`oraclePath`; the file begins with `1` for yes):
-    /// whether one server may continue alone. Given whenever the answer may have changed.
+    /// The answer of ZooKeeper's quorum oracle, which decides whether this server may continue
+    /// alone in an ensemble of two voters. The answer is yes if the file at `oraclePath` begins
+    /// with `1`. The caller sends this input whenever the answer may have changed.
     Oracle {
         /// The answer; `None` without an oracle.
         answer: Option<bool>,
     },
-    /// Time has passed; due at [`crate::Peer::next_timer_ms`].
+    /// Runs the timers. The caller sends this input at [`crate::Peer::next_timer_ms`].
     Tick,
 }

@@ -24,11 +24,11 @@ pub enum Output {
         /// Its bytes.
         payload: Bytes,
     },
-    /// For the storage layer.
+    /// An operation for the storage layer.
     Disk(DiskStep),
-    /// For the network layer.
+    /// An operation for the network layer.
     Peer(PeerStep),
-    /// For the owners of both.
+    /// A configuration change, which concerns both the storage and the network layer.
     Config(ConfigStep),
     /// Apply a committed transaction. Transactions come in the order of their zxids, each once.
     Commit {
@@ -39,12 +39,12 @@ pub enum Output {
     },
     /// Take back the proposals from this zxid on, which the log has refused.
     Withdrawn {
-        /// The first zxid, which the next proposal gets again.
+        /// The first withdrawn zxid. The next proposal reuses it.
         zxid: Zxid,
     },
     /// The server's role has begun or ended.
     Role(RoleChange),
-    /// Another server asks or answers something about clients.
+    /// A request or reply from another server that concerns clients.
     Client(ClientEvent),
 }
 
@@ -95,7 +95,7 @@ pub enum PeerStep {
         link: LinkId,
         /// The server to connect to.
         leader: Sid,
-        /// Its port.
+        /// Which of that server's ports to connect to.
         port: LearnerPort,
     },
     /// Begin or stop to accept learners.
@@ -127,8 +127,8 @@ pub enum PeerStep {
     },
 }
 
-/// A configuration of the ensemble, to be written beside `zoo.cfg`. It names the servers to connect
-/// to.
+/// A configuration of the ensemble, to be written beside `zoo.cfg`. It also tells the network layer
+/// the addresses of the other servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigStep {
     /// Keep a proposed configuration, as Java does in `zoo.cfg.dynamic.next`. If it is the active
@@ -144,7 +144,7 @@ pub enum RoleChange {
     /// The role has ended, and an election follows. Requests wait for [`RoleChange::Lead`] or
     /// [`RoleChange::Serve`].
     Look {
-        /// Why it has ended.
+        /// Why the role has ended.
         reason: RoleEnd,
     },
     /// The server is the established leader. [`Output::Commit`] has come for everything that was

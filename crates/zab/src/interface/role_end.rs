@@ -14,7 +14,7 @@ pub enum RoleEnd {
     ConnectTimedOut,
     #[error("the leader cannot be reached")]
     ConnectFailed,
-    /// The link was closed before LEADERINFO.
+    /// The leader closed the quorum connection before it sent LEADERINFO.
     #[error("lost the connection to the leader")]
     LinkRejected,
     #[error("the leader cannot be reached, and another voter has left it")]
@@ -168,9 +168,9 @@ pub enum ProtocolError {
 /// The servers that the last leader has named to lead next.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NextLeader {
-    /// Named in a reconfiguration. It still takes part in an election.
+    /// The leader that a reconfiguration has named. An election still takes place.
     pub designated: Option<Sid>,
-    /// Named in a leadership transfer. It leads without an election.
+    /// The leader that a leadership transfer has named. It leads without an election.
     pub successor: Option<Sid>,
 }
 

@@ -16,11 +16,11 @@ pub struct SyncJob {
     pub peer_last: Zxid,
     /// Whether the learner is an Oxkeeper server, see [`plan_from_log`](crate::plan_from_log).
     pub is_oxkeeper: bool,
-    /// The hash of its last transaction. If the leader's differs at that zxid, a snapshot is
-    /// required (`one-history`).
+    /// The mark (header hash) of the learner's last transaction. If the leader has another mark at
+    /// that zxid, a snapshot is required (`one-history`).
     pub peer_mark: Mark,
-    /// The data of the SNAP packet for a learner that reads it: the first transaction of each
-    /// epoch.
+    /// The data of the SNAP packet: the encoded first transaction of each epoch. `None` for a
+    /// learner that does not read this extension, such as ZooKeeper.
     pub epoch_starts: Option<Bytes>,
     /// Whether a snapshot is required. Otherwise [`plan_from_log`](crate::plan_from_log) decides.
     pub must_snap: bool,
@@ -29,7 +29,7 @@ pub struct SyncJob {
     pub wants_diff: bool,
     /// The last transaction that may be read from the files.
     pub files_through: Zxid,
-    /// The transactions behind `files_through`, without a hole.
+    /// The transactions after `files_through`, as consecutive pairs of zxid and payload.
     pub cached: Vec<(Zxid, Bytes)>,
     /// The end of the committed history, to which the learner is brought.
     pub through: Zxid,
@@ -42,9 +42,10 @@ pub struct SyncJob {
 /// The version that a learner on ZooKeeper is known or configured to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OldReader {
-    /// It is sent only transactions that this version can read.
+    /// The learner is sent only transactions that this version can read.
     pub version: ZooKeeperVersion,
-    /// Whether a snapshot replaces transactions that it cannot read. That helps only if
-    /// `oxkeeper.compatibleWith` prevents further ones; otherwise the learner is refused.
+    /// Whether the learner may get a snapshot instead of transactions that it cannot read. That
+    /// helps only if `oxkeeper.compatibleWith` prevents further ones; otherwise the learner is
+    /// refused.
     pub may_snap: bool,
 }

@@ -40,12 +40,13 @@ pub struct PeerCounts {
     pub disloyal_voters: u64,
     /// Elections that have ended with a leader, without those of observers.
     pub elections: u64,
-    /// Duration of the last of them, milliseconds.
+    /// The duration of the last election, milliseconds.
     pub last_election_ms: u64,
     /// How often a leader was found, by the cause of the search ([`ElectionCause::ALL`]).
     pub leaders_found_by_cause: [u64; ElectionCause::ALL.len()],
-    /// The time without a leader before it was found, in all and the last time, milliseconds.
+    /// The total time without a leader, milliseconds. A period is added when it ends.
     pub leaderless_ms: u64,
+    /// The duration of the last period without a leader, milliseconds.
     pub last_leaderless_ms: u64,
     /// The cause of the last search.
     pub last_cause: ElectionCause,
@@ -79,7 +80,8 @@ pub struct LearnerView {
     pub is_observer: bool,
     /// Whether it has acknowledged NEWLEADER and is heard from in time.
     pub is_synced: bool,
-    /// When something arrived from it last, milliseconds on the clock of [`crate::Peer::handle`].
+    /// When data last arrived from the learner, milliseconds on the clock of
+    /// [`crate::Peer::handle`].
     pub heard_ms: u64,
     /// The last transaction that it has acknowledged on this link, -1 before the first. Observers
     /// acknowledge none.

@@ -31,7 +31,8 @@ pub enum Obstacle {
     Newcomer,
     /// This server has lost transactions, and has no vote (`gap-has-no-vote`).
     Gap,
-    /// A quorum needs this other voter, whose vote does not count for one of these two reasons.
+    /// A quorum needs this other voter, whose vote does not count because that voter is new or has
+    /// lost transactions.
     VoteUncounted(Sid),
     /// The history of the leader lacks what is committed here (`committed-stays`).
     LeaderLacksCommits {
@@ -47,7 +48,7 @@ pub enum Obstacle {
     AcceptedLaterEpoch {
         /// The leader.
         leader: Sid,
-        /// Its epoch.
+        /// The leader's epoch.
         offered: i64,
         /// The epoch that was promised here.
         promised: i64,
@@ -67,13 +68,13 @@ pub enum Obstacle {
     OtherAddress {
         /// The server that has the configuration.
         from: Sid,
-        /// Its version.
+        /// The version of that configuration.
         version: u64,
     },
 }
 
 impl Obstacle {
-    /// Returns the other member that it is about.
+    /// Returns the other member that causes the obstacle, if there is one.
     #[must_use]
     pub fn member(self) -> Option<Sid> {
         match self {
@@ -129,8 +130,8 @@ impl Obstacle {
         }
     }
 
-    /// Says what to do, in the same form. The advice never deletes anything
-    /// (`advice-deletes-nothing`).
+    /// Says what the operator should do, in lower case and without a full stop. The advice never
+    /// deletes anything (`advice-deletes-nothing`).
     #[must_use]
     pub fn remedy(self) -> String {
         const INITIALIZE: &str =
@@ -184,7 +185,7 @@ impl Obstacle {
     }
 }
 
-/// Both texts as sentences, for the log.
+/// Writes the problem and the remedy as sentences, for the log.
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut what = self.problem();
@@ -198,18 +199,19 @@ impl fmt::Display for Obstacle {
 /// A member that has asked for a leader, and has not caught up with this server since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoiningServer {
-    /// When it asked first, milliseconds on the clock of [`crate::Peer::handle`].
+    /// When the member first asked for a leader, milliseconds on the clock of
+    /// [`crate::Peer::handle`].
     pub first_ms: u64,
-    /// When it asked last.
+    /// When the member last asked, on the same clock.
     pub last_ms: u64,
 }
 
 /// Why a member does not serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    /// What it does at the moment.
+    /// The member's current step in joining the ensemble.
     pub step: JoinStep,
-    /// What stands in its way. An obstacle outlasts the attempt to join that has met it, since the
-    /// member goes through elections and handshakes again and again.
+    /// What prevents the member from joining. The obstacle remains set after the attempt that found
+    /// it, since the member keeps repeating elections and handshakes.
     pub obstacle: Option<Obstacle>,
 }

@@ -25,12 +25,14 @@ use std::collections::{BTreeMap, VecDeque};
 /// connections.
 const MAX_HOLDERS: usize = 1024;
 
+/// The leases that a leader has granted in one epoch.
 pub(super) struct Grants {
     pub epoch: i64,
     /// When this leader was elected. This is the lower bound of [`Self::confirmed_ms`].
     elected_ms: u64,
     /// The directly connected learners that have finished synchronising.
     learners: Vec<Sid>,
+    /// The lease of each learner on its current connection.
     holders: BTreeMap<Sid, Holder>,
     /// The records of learners' previous connections, oldest first. A learner that reconnects or
     /// restarts loses the session activity it had not reported yet. Its new reports prove nothing
@@ -118,6 +120,8 @@ impl Grants {
         true
     }
 
+    /// Records that a learner has reported all session activity before `through_ms`. A report from
+    /// another connection than the current one, which `since_ms` identifies, is ignored.
     pub(super) fn record_report(&mut self, from: Sid, since_ms: u64, through_ms: u64) {
         if let Some(holder) =
             self.holders.get_mut(&from).filter(|holder| holder.since_ms == since_ms)

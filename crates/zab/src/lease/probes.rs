@@ -3,6 +3,8 @@
 //! A server probes with every heartbeat while its leader is in doubt. Otherwise it probes every two
 //! seconds, so that firewalls and proxies keep the election connections open, and broken ones are
 //! replaced before a failover needs them (`election-links-stay-open`).
+//!
+//! A *probe* is a heartbeat on an election connection that the receiver answers whatever its role.
 
 use crate::config::quorum::Sid;
 use crate::timers::{IDLE_PROBE_INTERVAL_MS, MAX_ROUND_TRIP_MS, ROUND_TRIP_TTL_MS};

@@ -40,6 +40,7 @@ pub(crate) struct LeaseState {
     /// The base of this member's lease: 0 without one, [`UNLIMITED`] if it needs none. It outlives
     /// the role.
     base_ms: u64,
+    /// The lock-free copies of the lease, one for each thread that serves clients.
     readers: Vec<Arc<Lease>>,
     /// When the next heartbeats are due.
     next_ms: u64,
@@ -54,8 +55,9 @@ pub(crate) struct LeaseState {
     /// The voters are probed with every heartbeat until then.
     probes_until_ms: u64,
     pub probes: VoterProbes,
-    /// When each voter last answered a probe, and when it last reported having no leader.
+    /// When each voter was last heard, by its answer to a probe or by its vote.
     reached_ms: BTreeMap<Sid, u64>,
+    /// When each voter last reported that it has no leader.
     leaderless_ms: BTreeMap<Sid, u64>,
     /// When each voter has last refused an election connection.
     refused_ms: BTreeMap<Sid, u64>,
@@ -72,7 +74,10 @@ enum LeaseRole {
 struct HeldLease {
     leader: Sid,
     epoch: i64,
+    /// The server whose quorum connection carries this learner's session reports to the leader:
+    /// this learner, or its observer master.
     via: Sid,
+    /// When this learner began to request leases. The leader uses it to identify the connection.
     since_ms: u64,
     /// The leader's time in the last grant.
     echo_ms: u64,
@@ -284,7 +289,7 @@ impl LeaseState {
     }
 
     /// Ends the lease, so that all clients are disconnected and new ones refused until it is
-    /// renewed.
+    /// renewed. Returns whether there was a lease.
     pub(crate) fn revoke(&mut self, now_ms: u64) -> bool {
         let had_one = self.base_ms != 0;
         self.set_base(now_ms, 0);
@@ -480,7 +485,8 @@ impl LeaseState {
 
 /// Tracks which voters are reachable while there is no leader.
 impl LeaseState {
-    /// A ZooKeeper voter logs every probe, so there are none without leases.
+    /// Returns whether the voters are to be probed now. Servers without leases send no probes,
+    /// because they may have ZooKeeper voters, which log every probe.
     fn is_probe_due(&self, now_ms: u64) -> bool {
         let is_leased = !self.has_resigned() && self.base_ms != UNLIMITED;
         let is_renewal_late = now_ms.saturating_sub(self.base_ms) >= LATE_RENEWAL_MS;

@@ -47,11 +47,15 @@ impl BootstrapRule {
     }
 }
 
-/// Exists from startup until `oxkeeper.bootstrapTimeoutMs` has passed or an ensemble exists.
+/// The state of the bootstrap timeout. It exists from startup until `oxkeeper.bootstrapTimeoutMs`
+/// has passed or an ensemble exists.
 pub(crate) struct Bootstrap {
+    /// When the timeout expires.
     pub until_ms: u64,
-    /// Servers that start together find each other before this time, and log nothing.
+    /// The wait is not logged before this time, because servers that start together need a moment
+    /// to find each other.
     quiet_until_ms: u64,
+    /// The last wait that was logged.
     logged: Option<Wait>,
 }
 

@@ -8,6 +8,7 @@ use crate::timers::SPLIT_BRAIN_INTERVAL_MS;
 
 #[derive(Debug, Default)]
 pub(super) struct SplitBrainCheck {
+    /// When the next poll is due.
     next_ms: u64,
     found: Option<Wait>,
 }
@@ -34,7 +35,8 @@ impl SplitBrainCheck {
             self.found = answers.other_leader(view);
             self.next_ms = now_ms + SPLIT_BRAIN_INTERVAL_MS;
         } else if self.found.is_some() || now_ms >= self.next_ms {
-            // A finding is checked again at once, since it may be the tail of an election.
+            // A suspected split brain is checked again at once, since the other server may only
+            // have been slow to notice an election.
             return Action::Poll { servers, probes: false };
         }
         Action::Idle

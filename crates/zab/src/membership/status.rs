@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What a server says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// Its leader, while it serves.
+    /// The server's leader; `None` unless the server is serving.
     pub(super) leader: Option<Sid>,
     pub(super) is_stopping: bool,
-    /// It wants to be removed before it exits.
+    /// Whether the server wants to be removed from the configuration before it exits.
     pub(super) is_leaving: bool,
-    /// It has just connected to the election port of the server that asked.
+    /// Whether the server has just connected to the election port of the server that asked.
     pub(super) reaches_sender: bool,
-    /// Its `server.N` lines lack the server that asked.
+    /// Whether the server's `server.N` lines omit the server that asked.
     pub(super) omits_sender: bool,
     /// On a leader, the followers that are in sync.
     pub(super) followers: Vec<Sid>,
@@ -60,11 +60,11 @@ impl Status {
 /// The reaction of a connected server to a poll.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It has sent its status.
+    /// The server has sent its status.
     Status(Status),
-    /// It is alive but does not know the request: it runs 0.2.0, or lacks the option.
+    /// The server is alive but does not know the request: it runs 0.2.0, or lacks the option.
     Unsupported,
-    /// It has ignored the request: it is paused or partitioned, or runs ZooKeeper or 0.1.0.
+    /// The server has not answered: it is paused or partitioned, or runs ZooKeeper or 0.1.0.
     Silent,
 }
 

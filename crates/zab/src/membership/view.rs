@@ -23,7 +23,7 @@ pub struct View {
     pub(crate) is_transferring: bool,
     /// On a leader, the followers that are in sync.
     pub(crate) followers: Vec<Sid>,
-    /// Those of them that could take over, by ascending id.
+    /// The followers in `followers` that could become the leader, by ascending id.
     pub(crate) successors: Vec<Sid>,
 }
 

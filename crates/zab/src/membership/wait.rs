@@ -6,29 +6,29 @@ use std::collections::BTreeSet;
 /// What a server waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// It is empty, and waits for all listed voters.
+    /// The server has no data, and waits for all listed voters.
     Bootstrap {
         /// The voters that take no part in the election.
         absent: BTreeSet<Sid>,
         /// `oxkeeper.bootstrapTimeoutMs`; `None` for no limit.
         timeout_ms: Option<u64>,
     },
-    /// It is new, and founds no ensemble without this first listed server.
+    /// The server is new, and founds no ensemble without the first listed server, whose id this is.
     Founder(Sid),
-    /// It needs a quorum of its recorded voters, some of which are no longer listed.
+    /// The server needs a quorum of its recorded voters, some of which are no longer listed.
     RecordedVoters {
         /// The voters of the active and the proposed configuration.
         voters: BTreeSet<Sid>,
-        /// The version of the active one.
+        /// The version of the active configuration.
         version: u64,
     },
     /// The smaller ensemble would have no quorum while these servers are down.
     Remaining(BTreeSet<Sid>),
-    /// It is beyond this signalled size, and waits to be stopped.
+    /// The server is not needed for this wanted number of voters, and waits to be stopped.
     Surplus(usize),
-    /// Its election port is not bound.
+    /// The server has not been able to bind its election port.
     OwnAddress,
-    /// These serving voters cannot connect to it.
+    /// These serving voters cannot connect to the server.
     Unreachable(BTreeSet<Sid>),
     /// A listed server serves under another leader.
     OtherLeader {

@@ -1,4 +1,9 @@
-//! Times and reports the wait of an empty server for all listed voters (`no-second-ensemble`).
+//! Handles the bootstrap timeout, and reports which servers a new server is waiting for.
+//!
+//! To *found* (bootstrap) an ensemble is to elect its first leader. With `oxkeeper.autoReconfig`,
+//! an empty server does so only together with all listed voters, until
+//! `oxkeeper.bootstrapTimeoutMs` has passed. An absent voter may have the data of an existing
+//! ensemble (`no-second-ensemble`). `membership/bootstrap_rule.rs` has the rule itself.
 
 use super::{Peer, State};
 use crate::membership::Wait;
@@ -6,7 +11,11 @@ use log::warn;
 use oxkeeper_proto::Zxid;
 
 impl Peer {
-    /// Returns whom this server needs to found an ensemble, until it has been part of one.
+    /// Returns the servers without which this server may not found an ensemble: the absent voters
+    /// while all voters are required, and otherwise the first listed voter.
+    ///
+    /// Returns `None` if the bootstrap rule does not apply, for example because this server has
+    /// been part of an ensemble.
     pub(crate) fn bootstrap_wait(&self) -> Option<Wait> {
         let rule = self.shared.bootstrap_rule()?;
         let election = self.election.as_ref()?;
@@ -21,12 +30,14 @@ impl Peer {
         rule.listed.first().copied().map(Wait::Founder)
     }
 
-    /// Logs the absent voters when they change, and stops waiting for them at the timeout.
+    /// Logs the absent voters when they change, and stops waiting for them at the bootstrap
+    /// timeout. Call on every tick.
     pub(super) fn check_bootstrap(&mut self, now_ms: u64) {
         if self.shared.bootstrap.is_none() {
             return;
         }
 
+        // If the rule no longer applies, the timeout is not needed either.
         let Some(wait) = self.bootstrap_wait() else {
             self.shared.bootstrap = None;
             return;
@@ -45,12 +56,17 @@ impl Peer {
         }
     }
 
-    /// Counts the votes or followers again, since nobody may repeat a message for a minute.
+    /// Stops requiring all voters, and checks at once whether the present ones are enough.
+    ///
+    /// A quorum is normally checked only when a message arrives, and the next one may be far off.
+    /// The interval between election notifications doubles up to `maxNotificationInterval` (a
+    /// minute by default), and a follower sends FOLLOWERINFO only once per connection.
     fn end_bootstrap(&mut self, now_ms: u64) {
         self.shared.bootstrap = None;
         match &mut self.state {
             State::Looking => self.start_election(now_ms),
-            // Servers whose timeout passed earlier have elected this one.
+            // Servers whose timeout passed earlier have already elected this server. Those that
+            // have connected may be a quorum now.
             State::Leading(leading) if !leading.has_quorum() => {
                 if let Err(reason) = leading.choose_epoch(now_ms, &mut self.shared) {
                     self.end_role(now_ms, reason);

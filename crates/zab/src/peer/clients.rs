@@ -7,8 +7,8 @@ use bytes::Bytes;
 use oxkeeper_proto::{OpCode, SessionId, Zxid};
 
 impl Peer {
-    /// Forwards a request of this learner's client to the leader. Without a leader it is dropped;
-    /// the client's connection ends, too.
+    /// Forwards a request of this learner's client to the leader. The request is dropped unless
+    /// this learner is serving.
     pub fn request(
         &mut self,
         session: SessionId,
@@ -55,9 +55,10 @@ impl Peer {
         }
     }
 
-    /// Tells the other learners that a session was resumed on the one with this
-    /// [first link](Self::first_link), or on this leader. The next leader knows no owners, so each
-    /// server has to know which of its connections are stale (`newest-connection-writes`).
+    /// Tells the other learners that a session was resumed on the one with this [first
+    /// link](Self::first_link), or on this leader. The next leader does not know which server owns
+    /// a session, so each server has to know which of its connections are stale
+    /// (`newest-connection-writes`).
     pub fn announce_session_move(&mut self, session: SessionId, owner: Option<LinkId>) {
         if let State::Leading(leading) = &self.state {
             leading.announce_session_move(&mut self.shared, session, owner);

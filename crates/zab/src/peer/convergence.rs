@@ -1,5 +1,8 @@
 //! Restarts the election early when the elected leader cannot become established
 //! (`failed-leader-abandoned-early`). ZooKeeper waits for `initLimit` in these cases.
+//!
+//! A *supporter* is a voter that has elected the leader. It *withdraws* by voting in a later round
+//! or for a better candidate.
 
 use super::{Peer, State};
 use crate::config::quorum::Sid;
@@ -26,8 +29,10 @@ impl Peer {
             State::Following(following) if from == following.leader() => {
                 (!mutant!(ResignedLeaderAwaited)).then_some(RoleEnd::LeaderSteppedDown)
             }
-            // The voters' connect timeouts differ. Unless they give up together, they avoid the
-            // winner at different times, and it wins again.
+            // Another supporter has given up on the leader, and this server cannot connect either,
+            // so it gives up too. The voters' connect timeouts differ. If each waited for its own,
+            // they would avoid the unreachable leader at different times, and that leader would win
+            // again.
             State::Following(following) => {
                 let is_stuck = matches!(following.join_step(), Some(JoinStep::Connecting(_)))
                     && now_ms >= following.began_ms() + MIN_ATTEMPT_MS + handshake_ms;
@@ -35,8 +40,10 @@ impl Peer {
             }
             State::Leading(leading) => {
                 let can_vote = self.shared.quorum.is_voter(from) && vote.zxid != -1;
-                // A named successor has no votes to go by, and gives up soon in any case. With an
-                // oracle a leader may need no follower.
+                // The leader gives up if its remaining supporters are no quorum, with two
+                // exceptions. A named successor was not elected, so it has no supporters to count
+                // until a quorum has connected; its own short timeout applies instead. And with an
+                // oracle, a leader may need no follower.
                 let is_elected = election.is_supporter(self.me());
                 let needs_votes =
                     (is_elected || leading.has_quorum()) && self.shared.oracle.is_none();

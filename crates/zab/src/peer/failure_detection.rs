@@ -1,4 +1,6 @@
-//! Describes the role to the failure detector, and executes its verdicts.
+//! Connects the peer with the failure detector: passes it the state of the heartbeats, and executes
+//! its verdicts. A *suspicion* is a message that says that the sender gets no heartbeats from the
+//! leader of an epoch.
 
 use super::{Peer, State};
 use crate::config::quorum::Sid;
@@ -14,7 +16,8 @@ impl Peer {
         self.fsyncs.record(duration_ms);
     }
 
-    /// Call on every tick.
+    /// Runs the failure detector, and asks the voters or ends the role as it decides. Call on every
+    /// tick.
     pub(super) fn check_leader_liveness(&mut self, now_ms: u64) {
         let Some(leader) = self.leader() else { return };
         let epoch = self.epoch();
@@ -27,7 +30,8 @@ impl Peer {
             }
             Verdict::StepDown => self.end_role(now_ms, RoleEnd::FollowersLeft),
             Verdict::AbandonLeader => {
-                // The others wait for this agreement.
+                // The other voters need this server's agreement before they can abandon the leader,
+                // too.
                 self.send_suspicions(leader, Suspicion { epoch, wants_reply: false });
                 self.end_role(now_ms, RoleEnd::LeaderSilent { leader });
             }
@@ -70,7 +74,8 @@ impl Peer {
         }
     }
 
-    /// Always false without leases.
+    /// Returns whether this learner has not heard its leader, or this leader no quorum, for the
+    /// heartbeat timeout. Always false without leases.
     pub(super) fn has_heartbeat_timed_out(&self, now_ms: u64) -> bool {
         self.detector.has_timed_out(now_ms, self.contact(now_ms))
     }

@@ -1,5 +1,8 @@
 //! Describes the role to the isolation rules, and passes their decisions on to the lease, the
 //! election and the code that serves clients.
+//!
+//! A server is *isolated* if it hears neither a leader nor a quorum. `failover/isolation.rs` has
+//! the rules.
 
 use super::{Peer, State};
 use crate::failover::isolation::{JoinAttempt, ServedRole, Situation};
@@ -66,7 +69,8 @@ impl Peer {
         noticed_ms.max(now_ms + lease::expiry_ms(timeout_ms) - timeout_ms)
     }
 
-    /// Call on every tick and role change.
+    /// Re-evaluates whether this server is isolated, and applies the result. Call on every tick and
+    /// role change.
     pub(super) fn update_isolation(&mut self, now_ms: u64) {
         if self.is_standalone() {
             return;
@@ -87,7 +91,8 @@ impl Peer {
         self.pace_search(now_ms, &situation, assessment.is_searching);
     }
 
-    /// Call before a role ends.
+    /// Passes the last confirmation and the lease of the ending role to the isolation rules. Call
+    /// before a role ends.
     pub(super) fn record_role_end(&mut self, now_ms: u64) {
         let Some((confirmed_ms, was_leased)) = self.confirmation(now_ms) else {
             return self.isolation.record_failed_join();
@@ -120,7 +125,8 @@ impl Peer {
         }
     }
 
-    /// If the other voters are silent too, the network has failed rather than the leader.
+    /// Tells the failure detector for how long the other voters have been silent, too. The network
+    /// has then failed rather than the leader, which gets extra time to reconnect.
     fn excuse_leader(&mut self, now_ms: u64, unanswered_ms: u64) {
         let round_trip_ms = self.shared.leases.lock().round_trip_ms();
         self.detector.record_outage(now_ms, unanswered_ms, round_trip_ms);

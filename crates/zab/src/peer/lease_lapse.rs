@@ -5,7 +5,8 @@ use super::Peer;
 use crate::lease::response_window_ms;
 use crate::timers::MIN_RESPONSE_WINDOW_MS;
 
-/// Outlasts the role, so that a server which rejoins again and again without a lease is reported.
+/// Tracks since when the lease has been stale. The state outlasts the role, so that a server which
+/// rejoins again and again without a lease is reported.
 #[derive(Default)]
 pub(super) struct LeaseLapse {
     /// When the server first had a role but a stale lease.
@@ -23,7 +24,7 @@ impl Peer {
         (self.is_serving() && is_overdue && refuses_all).then_some(since_ms)
     }
 
-    /// Call on every tick.
+    /// Records when the lease becomes stale or fresh. Call on every tick.
     pub(super) fn update_lease_lapse(&mut self, now_ms: u64) {
         if self.is_standalone() || self.lease_age_ms(now_ms) < MIN_RESPONSE_WINDOW_MS {
             self.lease_lapse.since_ms = None;

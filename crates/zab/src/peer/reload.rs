@@ -85,8 +85,9 @@ impl Peer {
         self.shared.options.sync_limit_ms()
     }
 
-    /// Tells a new peer that the tree ends with `applied`, and the log continues with `tail`. These
-    /// are committed or truncated like the tail of a role that has ended.
+    /// Tells a new peer that the tree ends with `applied`, and the log continues with `tail`. The
+    /// transactions in `tail` are later committed or truncated like the tail of a role that has
+    /// ended.
     pub fn restore_tail(&mut self, applied: Milestone, tail: Tail) {
         self.shared.history.restore_tail(applied, tail);
     }

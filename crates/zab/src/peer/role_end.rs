@@ -57,10 +57,10 @@ impl Peer {
             RoleEnd::FollowerEpochHigher { accepted } => {
                 self.epoch_floor = self.epoch_floor.max(accepted)
             }
-            // No election is held for this server (`foreign-server-forces-no-election`), so it need
-            // not hurry back.
+            // The leader will not step down for this server's higher epoch
+            // (`foreign-server-forces-no-election`), so an immediate retry would fail again.
             RoleEnd::LeaderEpochTooLow => return self.shared.options.tick_ms,
-            // Each attempt costs the leader a snapshot.
+            // Pause, because each attempt makes the leader send a whole snapshot.
             RoleEnd::SnapshotNotStored => return self.shared.options.tick_ms,
             RoleEnd::LinkRejected if is_rejected => return REJECTED_PAUSE_MS,
             RoleEnd::LinkRejected

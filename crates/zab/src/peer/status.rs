@@ -57,8 +57,8 @@ impl Peer {
             && matches!(&self.state, State::Following(following) if following.is_upstream_oxkeeper())
     }
 
-    /// Whether a zxid is of the epoch of the present leader, and that is known to be Oxkeeper. An
-    /// observer master does not tell what its leader is.
+    /// Whether a zxid is of the epoch of the current leader, and that leader is known to run
+    /// Oxkeeper. An observer master does not tell what its leader is.
     pub fn is_from_oxkeeper_leader(&self, zxid: Zxid) -> bool {
         let is_oxkeeper = match &self.state {
             State::Leading(_) => true,
@@ -164,7 +164,7 @@ impl Peer {
         }
     }
 
-    /// The last zxid of the log, durable or on its way.
+    /// The last zxid of the log, whether it is durable yet or not.
     pub fn last_logged(&self) -> Zxid {
         self.shared.history.last_logged()
     }
@@ -200,7 +200,7 @@ impl Peer {
     /// checks are Java's, in its order.
     ///
     /// # Errors
-    /// Why it may not be proposed now.
+    /// The reason why the change may not be proposed now.
     pub fn plan_reconfig(&self, change: &Change<'_>, zxid: Zxid) -> Result<Config, Refusal> {
         let last_seen = self.shared.last_seen();
         if self.election.is_none() {
@@ -221,7 +221,8 @@ impl Peer {
             ..reconfig::apply_change(last_seen, change, rules)?
         };
 
-        // Every member would ignore it as outdated, after the client had been told of its success.
+        // Every member would ignore a configuration with a lower version as outdated, although the
+        // client would have been told that the change had succeeded.
         if config.version <= last_seen.version {
             return reconfig::refuse(&format!(
                 "the active configuration has the version {:x}, which is later than the data. It \
@@ -251,7 +252,7 @@ impl Peer {
         self.shared.me()
     }
 
-    /// Whether this member's history is complete, which decides what its vote is worth.
+    /// Whether this member's history is complete, which decides whether its vote counts.
     pub fn standing(&self) -> Standing {
         self.shared.standing
     }

@@ -54,7 +54,7 @@ impl Peer {
         }
     }
 
-    /// Handles what concerns the election, whatever the role.
+    /// Handles an input for the election, which gets votes and connection changes in every role.
     pub(super) fn handle_for_election(&mut self, now_ms: u64, input: Input) {
         if let Input::ElectionLink { peer, is_up: true } = input {
             self.shared.failing_learners.record_reconnect(peer);
@@ -106,7 +106,9 @@ impl Peer {
             && let Some(reason) = self.reason_to_end_role(now_ms, from, was_supporter, &vote)
         {
             self.end_role(now_ms, reason);
-            // The vote counts in the next election, and may not be repeated soon.
+            // Ending the role has cleared the election's queue, so pass the vote again for the next
+            // election. Its sender repeats it only after an interval that can grow to
+            // `maxNotificationInterval`.
             if let Some(election) = &mut self.election {
                 election.notification(now_ms, from, vote);
             }

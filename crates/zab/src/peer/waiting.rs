@@ -58,7 +58,7 @@ impl Peer {
     }
 
     /// Whether the leader has found that it cannot commit. Learners know it from its PINGs; a
-    /// ZooKeeper leader does not say it, and a standalone server does not look.
+    /// ZooKeeper leader does not report it, and a standalone server does not check.
     pub fn is_stalled(&self) -> bool {
         self.shared.diagnostics.is_stalled
     }

@@ -5,6 +5,10 @@
 //! Nothing is acknowledged before it is durable. Before UPTODATE, only the commits of an
 //! established leader are applied (`batches.rs`). At worst, an interrupted sync leaves a log that
 //! the next leader truncates or replaces (`staged-until-complete`).
+//!
+//! The *upstream* is the server from which the learner gets its transactions: the leader, or an
+//! observer master. The *link* is the connection to it. To *promise* an epoch is to store it in
+//! `acceptedEpoch` and answer with ACKEPOCH.
 
 mod batches;
 mod broadcast;
@@ -77,7 +81,7 @@ pub(crate) struct Following {
     deadline_ms: u64,
     /// When the upstream was heard last, milliseconds.
     heard_ms: u64,
-    /// What the upstream has said last about leases and leadership transfers, from UPTODATE on.
+    /// The lease and leadership transfer flags from the upstream's UPTODATE or last PING.
     flags: LeaderFlags,
     /// The configuration in NEWLEADER, which UPTODATE activates.
     new_config: Option<Config>,
@@ -92,15 +96,16 @@ pub(crate) struct Following {
     is_upstream_established: bool,
     /// The upstream continues this server's history, and does not replace it.
     is_continued: bool,
-    /// A snapshot is required: the history is another one, or the log does not reach back to where
-    /// it must be truncated.
+    /// Whether a snapshot is required: the history differs from the leader's, or the log does not
+    /// reach back to the truncation point.
     wants_snapshot: bool,
-    /// The first transaction of the epoch of the last committed one here. It is noted before the
-    /// catch-up, since a snapshot replaces the list of these.
+    /// The first transaction of the epoch that contains this server's last committed transaction.
+    /// It is saved before the catch-up, since a snapshot replaces the history's list of epoch
+    /// starts.
     begin: Option<Milestone>,
     /// The first transactions of the epochs of the snapshot that is arriving.
     epoch_starts: EpochStarts,
-    /// The end of the history in ACKEPOCH.
+    /// The last zxid that this learner has reported in ACKEPOCH.
     reported: Zxid,
     /// The last transaction that is known to be in both histories. Set only while this learner has
     /// not told the upstream of its uncommitted tail (`may_hide_tail`).
@@ -244,7 +249,8 @@ impl Following {
         (self.flags.supports_transfer || self.flags.has_frequent_pings) && !self.is_observer
     }
 
-    /// `next_tick_ms`: when the silence of the leader is measured next.
+    /// Returns when the next tick is due. `next_tick_ms` is when the failure detector next measures
+    /// the leader's silence.
     pub(crate) fn next_timer_ms(&self, shared: &Shared, next_tick_ms: u64) -> u64 {
         let observer_master = self
             .observer_master
@@ -339,7 +345,8 @@ impl Following {
                 self.handle_barrier_done(now_ms, shared, step);
             }
             Input::TruncateRefused => {
-                // A snapshot does not need the log to reach back. The promise has counted already.
+                // Ask for a snapshot, which replaces the log instead of truncating it. That needs a
+                // new connection, on which the promise need not count again.
                 warn!(
                     "Cannot truncate the log as far back as leader {} requests: a snapshot is \
                      needed",

@@ -4,6 +4,9 @@
 //!
 //! The leader counts its own ACK only after [`Input::LogSynced`], so every commit is durable on a
 //! quorum. A standalone server is a leader that starts established and has no learners or timers.
+//!
+//! A *link* is the connection to a learner, and a *term* is one run of this role. The leader is
+//! *established* once a quorum has acknowledged NEWLEADER.
 
 mod broadcast;
 mod epoch;
@@ -38,8 +41,8 @@ enum Phase {
     Discovery,
     /// Waiting until a quorum has promised the new epoch, the leader among them.
     Promises,
-    /// Waiting until a quorum has caught up. `own_step`: the leader's own epoch file is being
-    /// written to disk.
+    /// Waiting until a quorum has caught up. `own_step` is the barrier after the leader's own write
+    /// of `currentEpoch`, until that is durable.
     CatchingUp { own_step: Option<u64> },
     /// Proposing and committing transactions.
     Established,
@@ -70,7 +73,7 @@ pub(crate) struct Leading {
     reconfiguration: Option<Reconfiguration>,
     /// The active configuration names another leader, so this one commits nothing more.
     is_deposed: bool,
-    /// Once named, the next leader stands however this role ends.
+    /// The next leader, if this one has named it. It remains valid whatever ends this role.
     next_leader: NextLeader,
     /// The oracle has let this leader continue without the other of two voters.
     is_granted: bool,
@@ -110,8 +113,8 @@ impl Leading {
             ..Self::standalone(shared)
         };
 
-        // An ensemble of one has its quorum at once. If there is no later epoch, the deadline ends
-        // the role.
+        // An ensemble of one has its quorum at once. The only error is that the epochs are
+        // exhausted. It can be ignored here, because the role then ends at its deadline.
         let _ = leading.choose_epoch(now_ms, shared);
         leading
     }
@@ -294,7 +297,8 @@ impl Leading {
             Input::Progress { link } => {
                 if let Some(index) = self.learners.find(link) {
                     self.learners[index].record_activity(now_ms);
-                    // Later this is only a part of a packet from the learner, such as a heartbeat.
+                    // In later stages, this input only means that a part of a packet from the
+                    // learner has arrived. That may be a heartbeat, which is no progress.
                     if self.learners[index].stage == Stage::CatchingUp {
                         self.record_transfer_progress(now_ms, shared, index);
                     }
@@ -322,8 +326,8 @@ impl Leading {
         Ok(())
     }
 
-    /// Returns whether the oracle lets this leader continue alone. A grant that was taken back no
-    /// longer counts.
+    /// Returns whether the oracle lets this leader continue alone. The oracle's current answer must
+    /// still be yes.
     fn is_granted(&self, shared: &Shared) -> bool {
         self.is_granted && shared.oracle == Some(true)
     }
@@ -453,7 +457,7 @@ impl Leading {
         self.start_pending_catch_ups(now_ms, shared);
         self.check_progress(now_ms, shared)?;
 
-        // Like Java, with every second round of PINGs.
+        // Like Java, check the quorum with every second round of PINGs, which is once per tick.
         if self.is_established()
             && self.ping_rounds.is_multiple_of(2)
             && !self.is_quorum(shared, Learner::gets_broadcasts)

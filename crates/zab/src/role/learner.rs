@@ -3,6 +3,10 @@
 //!
 //! Both roles take a learner through the same stages. Only a leader makes it wait for a new epoch
 //! ([`Stage::Registered`]) and tracks its ACKs.
+//!
+//! A *link* is the connection to a learner, and a *catch-up* is its synchronisation by DIFF, TRUNC
+//! or SNAP. A learner *promises* an epoch by storing it in `acceptedEpoch` and answering with
+//! ACKEPOCH.
 
 pub(crate) mod catch_up;
 pub(crate) mod pings;
@@ -35,7 +39,7 @@ const DUPLICATE_ID: &str = "another live server with the same id is connected. I
 pub(crate) enum Stage {
     /// The link is open, and the learner has sent nothing.
     Connected,
-    /// The learner has sent its number and its promised epoch, and waits for LEADERINFO.
+    /// The learner has sent its server id and its promised epoch, and waits for LEADERINFO.
     Registered,
     /// LEADERINFO is sent.
     Informed,
@@ -52,38 +56,38 @@ pub(crate) enum Stage {
 /// One learner and its link.
 pub(crate) struct Learner {
     pub link: LinkId,
-    /// Its first link in this term, by which the leader knows it after it has lost one and come
-    /// back.
+    /// The learner's first link under this leader. It identifies the learner across reconnects.
     pub first_link: LinkId,
     pub stage: Stage,
     pub sid: Sid,
     pub is_observer: bool,
-    /// An Oxkeeper server, which understands more than Java's.
+    /// Whether the learner runs Oxkeeper, and so understands its protocol extensions.
     pub is_oxkeeper: bool,
-    /// It runs ZooKeeper 3.4, the only line that sends no configuration version.
+    /// Whether the learner runs ZooKeeper 3.4, the only release series that sends no configuration
+    /// version.
     pub is_3_4: bool,
-    /// What it has said about its history; ZooKeeper servers say nothing.
+    /// The learner's description of its history. ZooKeeper servers send none.
     pub summary: Option<HistorySummary>,
-    /// It holds a lease if the leader grants one.
+    /// Whether the learner holds a lease if the leader grants one.
     pub supports_leases: bool,
     /// See [`LearnerInfo::supports_probes`].
     pub supports_probes: bool,
     /// See [`LearnerInfo::supports_cumulative_commits`].
     pub supports_cumulative_commits: bool,
-    /// The last transaction that it had before its catch-up.
+    /// The last zxid that the learner has reported in ACKEPOCH.
     pub last: Zxid,
     /// See [`crate::SyncJob::wants_diff`].
     pub wants_diff: bool,
-    /// Where its catch-up comes from.
+    /// Whether the catch-up is sent from memory or from the files.
     source: Source,
     heard_ms: u64,
-    /// The epoch that it had promised when it connected.
+    /// The learner's accepted epoch when it connected.
     pub accepted: i64,
-    /// Its promise counts for the leader's election.
+    /// Whether the learner's promise counts towards the quorum for the new epoch.
     pub has_promised: bool,
-    /// It has been part of an ensemble.
+    /// Whether the learner has been part of an ensemble.
     pub was_member: bool,
-    /// The end of the history that it has caught up with.
+    /// The last zxid of the committed history that the catch-up sends.
     caught_up_to: Zxid,
     /// The last transaction that it has acknowledged on this link. Earlier links do not count: the
     /// catch-up may have truncated what was acknowledged there.
@@ -126,7 +130,8 @@ impl Learner {
         }
     }
 
-    /// Only 3.4 can be recognized on the wire. Later releases are taken for the configured one.
+    /// Returns the ZooKeeper version whose limits apply to this learner, if any. Only 3.4 can be
+    /// recognised on the wire. Any later release is assumed to be the one in `compatible_with`.
     fn old_reader(&self, compatible_with: Option<ZooKeeperVersion>) -> Option<OldReader> {
         let version = if self.is_3_4 { Some(ZooKeeperVersion::V3_4) } else { compatible_with };
         let version = version.filter(|_| !self.is_oxkeeper)?;
@@ -181,8 +186,11 @@ impl Learner {
         }
     }
 
-    /// Returns for how many ticks it may make no progress after UPTODATE. A ZooKeeper leader counts
-    /// resent proposals as part of the catch-up, and its followers cannot report their transfer.
+    /// Returns for how many ticks the learner may make no progress after UPTODATE.
+    ///
+    /// That is normally `syncLimit`. A learner that cannot send PROGRESS, such as ZooKeeper, gets
+    /// `initLimit` until it has acknowledged the proposals that followed its catch-up. A ZooKeeper
+    /// leader also counts those as part of the catch-up.
     pub(crate) fn progress_limit(&self, shared: &Shared) -> u32 {
         if !self.supports_probes && self.durable < self.last_resent {
             shared.options.init_limit.max(shared.options.sync_limit)
@@ -213,9 +221,10 @@ impl Learner {
 /// the newest.
 #[derive(Default)]
 pub(crate) struct AckTimer {
-    /// The zxid and when it was sent, milliseconds.
+    /// The zxid of the oldest timed proposal, and when it was sent, milliseconds.
     oldest: Option<(Zxid, u64)>,
-    /// Timed once `oldest` is acknowledged.
+    /// The newest proposal after `oldest`, in the same form. It replaces `oldest` when that is
+    /// acknowledged.
     next: Option<(Zxid, u64)>,
 }
 

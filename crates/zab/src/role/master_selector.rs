@@ -9,18 +9,21 @@ use crate::role::shared::Shared;
 /// How often every master is tried before the leader is.
 const ROUNDS: usize = 2;
 
-/// The order of the masters, and the next one in it.
+/// Cycles through the observer masters.
 #[derive(Default)]
 pub(crate) struct ObserverMasterSelector {
+    /// The voters in random order.
     order: Vec<Sid>,
+    /// The index in `order` of the next voter to try.
     next: usize,
-    /// Failed attempts since one has succeeded.
+    /// The number of attempts since the last successful one.
     failed: usize,
 }
 
 impl ObserverMasterSelector {
-    /// Returns the next server to connect to. When all masters have failed it is the leader: Java
-    /// never tries it, and cannot join as long as no follower has the port open.
+    /// Returns the next server to connect to. When all masters have failed, that is the leader. A
+    /// ZooKeeper observer never tries the leader, and so cannot join as long as no follower has the
+    /// port open.
     pub(crate) fn next(&mut self, shared: &mut Shared, leader: Sid) -> Upstream {
         if self.order.len() != shared.quorum.voters().len()
             || !self.order.iter().all(|sid| shared.quorum.is_voter(*sid))

@@ -50,8 +50,8 @@ pub(crate) struct ObserverMaster {
     observers: Learners,
     /// When the next PINGs are due, milliseconds.
     ping_ms: u64,
-    /// The origins of pending syncs, oldest first. Bounded, like `revalidations`, by the credit of
-    /// the ensemble's connections.
+    /// The origins of pending syncs, oldest first. Flow control on the ensemble's client
+    /// connections limits their number, and that of `revalidations`.
     syncs: VecDeque<Origin>,
     revalidations: VecDeque<Revalidation>,
     /// The last `Reported` message of each observer. It is held back until this server's next
@@ -109,7 +109,8 @@ impl ObserverMaster {
         std::mem::take(&mut self.report_markers)
     }
 
-    /// `is_leased`: the leader grants leases. Observers ask it for them themselves.
+    /// Closes silent links, and sends PINGs when they are due. `is_leased` says whether the leader
+    /// grants leases, which the observers then request from the leader themselves.
     pub(crate) fn tick(&mut self, now_ms: u64, shared: &mut Shared, is_leased: bool) {
         self.observers.close_silent(now_ms, shared);
         if now_ms < self.ping_ms {
@@ -144,8 +145,9 @@ impl ObserverMaster {
         match (self.observers[index].stage, packet.kind) {
             (Stage::Connected, PacketKind::OBSERVERINFO) => {
                 if self.observers.register(now_ms, shared, index, &packet) {
-                    // Not as an established leader: another master may have sent the observer more
-                    // than this one has.
+                    // Do not claim to be established. Another master may have sent the observer
+                    // more transactions than this one has, and an established leader would refuse
+                    // such a learner.
                     self.observers.send_leader_info(now_ms, shared, index, self.epoch, false);
                 }
             }

@@ -16,9 +16,9 @@ const MAX_LEARNERS: usize = 1024;
 /// The consecutive failures of one learner on ZooKeeper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SyncFailures {
-    /// Their number.
+    /// The number of consecutive failures.
     pub count: u32,
-    /// When the last one happened, milliseconds.
+    /// When the last failure happened, milliseconds.
     pub last_ms: u64,
     /// Whether the learner may have been restarted since, and so repaired.
     pub has_reconnected: bool,
@@ -58,7 +58,8 @@ impl FailingLearners {
         }
     }
 
-    /// Records a new election connection. A learner keeps that open while its catch-ups fail.
+    /// Records a new election connection. A learner keeps its election connection open while its
+    /// catch-ups fail, so a new one suggests a restart.
     pub(crate) fn record_reconnect(&mut self, sid: Sid) {
         self.0.entry(sid).and_modify(|failures| failures.has_reconnected = true);
     }

@@ -50,7 +50,8 @@ impl Probe {
 pub(crate) struct Prober {
     /// Connections that are being made, at most one for each voter.
     dials: BTreeMap<LinkId, Sid>,
-    /// The accepted connections, while the port is open. Their other ends close them.
+    /// The accepted connections; `None` while the port is closed. The servers that opened them
+    /// close them.
     accepted: Option<BTreeSet<LinkId>>,
 }
 

@@ -28,11 +28,12 @@ use oxkeeper_proto::{EpochStarts, Milestone, OpCode, Standing, Zxid, mutant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The shared state.
+/// The state that outlasts a role.
 pub(crate) struct Shared {
     pub options: PeerOptions,
-    /// The committed configuration and its rule.
+    /// The committed configuration.
     pub config: Config,
+    /// The quorum rule of `config`.
     pub quorum: Quorum,
     /// A later configuration that is proposed, and its rule.
     proposed: Option<(Config, Quorum)>,
@@ -50,12 +51,12 @@ pub(crate) struct Shared {
     /// While a truncation is being written to disk: the last barrier before it, and the history as
     /// it was.
     before_truncation: Option<(u64, History)>,
-    /// Whether the history is complete, which decides what this server's vote and promise are
-    /// worth.
+    /// Whether the history is complete, which decides whether this server's vote and promise count.
     pub standing: Standing,
     /// The operator has confirmed that the promise of a new server counts although a voter is
     /// missing.
     pub is_allowed_by_operator: bool,
+    /// Set while the bootstrap timeout is running.
     pub bootstrap: Option<Bootstrap>,
     /// What the election has heard of other voters, for a new server.
     pub voter_summary: VoterSummary,
@@ -75,7 +76,9 @@ pub(crate) struct Shared {
     pub counts: PeerCounts,
     pub diagnostics: Diagnostics,
     pub outputs: VecDeque<Output>,
+    /// The number of the last disk barrier.
     last_step: u64,
+    /// The id of the last outgoing link.
     last_link: u64,
 }
 
@@ -287,7 +290,8 @@ impl Shared {
     /// Returns the additional rule for the quorums of a new server (`no-second-ensemble`).
     pub(crate) fn bootstrap_rule(&self) -> Option<BootstrapRule> {
         // A server counts as a member from its first epoch on, even if that epoch's leader was
-        // never established. The version or a transaction proves that one was.
+        // never established. Only a configuration version or a transaction proves that an ensemble
+        // was really founded.
         let is_founded = || {
             self.was_member()
                 && (self.config.version != 0 || self.history.last_logged() != Zxid::ZERO)
@@ -298,8 +302,10 @@ impl Shared {
             .as_ref()
             .filter(|_| !self.is_allowed_by_operator && !is_founded())?;
 
-        // An orchestrator that signals the size starts all servers, so waiting for them costs
-        // little. Elsewhere a first start may leave a minority stopped, as ZooKeeper allows.
+        // Without a size file, a server that has refused a connection counts as stopped and is not
+        // waited for, because ZooKeeper allows a first start with a minority stopped. An
+        // orchestrator that writes the size file starts all servers, so waiting for them costs
+        // little.
         let is_stopped = |sid: &Sid| {
             !self.options.has_ensemble_size_file && self.leases.lock().has_refused(*sid)
         };
@@ -462,8 +468,8 @@ impl Shared {
         }
     }
 
-    /// Returns the data of LEADERINFO, with more than Java's only for a learner that has sent its
-    /// past.
+    /// Returns the data of LEADERINFO. Oxkeeper's extension is added only for a learner that has
+    /// sent a summary of its history.
     pub(crate) fn leader_info(
         &self,
         summary: Option<&HistorySummary>,

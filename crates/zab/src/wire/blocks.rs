@@ -5,7 +5,8 @@ use bytes::{Bytes, BytesMut};
 
 /// Size of a block. It is freed or reused when its last piece is dropped.
 const BLOCK_BYTES: usize = 64 << 10;
-/// A longer piece would waste the rest of a block, and keep its small neighbours in memory.
+/// The longest string that is copied into a shared block. A longer one would waste the rest of a
+/// block, and keep its small neighbours in memory.
 const MAX_PIECE: usize = BLOCK_BYTES / 8;
 
 /// Allocates from one block at a time.

@@ -13,6 +13,7 @@ use oxkeeper_proto::Zxid;
 const MAGIC: &[u8; 4] = b"beat";
 /// Occupies the version field of a notification. Version 0 carries no configuration.
 const VERSION: i32 = 0;
+/// The length of every heartbeat, in bytes.
 const LENGTH: usize = 74;
 
 /// The content of a [`LeaseMessage`]. Each timestamp is in milliseconds on the clock of the server
@@ -112,6 +113,8 @@ impl LeaseMessage {
 
     /// Writes the message, without its length.
     pub fn encode(&self) -> Bytes {
+        // All kinds share one layout, in which unused fields are 0. The four times are those that
+        // `decode` calls `since_ms`, `sent_ms`, `echo_ms` and `span_ms`.
         let (kind, flag, via, times_ms) = match self.body {
             LeaseMessageKind::Renew {
                 since_ms,

@@ -22,7 +22,7 @@ const VERSION_1: i64 = -65536;
 const VERSION_2: i64 = -65535;
 /// The version of a notification that carries a configuration.
 const NOTIFICATION_VERSION: i32 = 2;
-/// The fields before the configuration's text.
+/// The length of the fields before the configuration's text.
 const HEAD_BYTES: usize = 44;
 /// The notification of ZooKeeper 3.4.0 to 3.4.5, which ends before the version field.
 const UNVERSIONED_BYTES: usize = 36;
@@ -221,7 +221,7 @@ impl InitialMessage {
             return Ok(None);
         };
         if first >= 0 {
-            // Servers before 3.5 send only their number.
+            // Servers before 3.5 send only their server id.
             return Ok(Some((Self { sid: Sid(first), addresses: Vec::new() }, 8)));
         }
         if first != VERSION_1 && first != VERSION_2 {

@@ -77,10 +77,11 @@ kinds! {
     BEAT = 1001,
     /// Both ways, only with [`LearnerInfo::supports_probes`]: a check before a leadership transfer.
     PROBE = 1002,
-    /// Leader to such a learner: the session in the data was resumed on another server.
+    /// Leader to a learner with [`LearnerInfo::supports_probes`]: the session in the data was
+    /// resumed on another server.
     MOVED = 1003,
-    /// Leader to such a learner, before its catch-up: report progress. Learner to leader: the
-    /// catch-up or a large packet has advanced.
+    /// Leader to a learner with [`LearnerInfo::supports_probes`], before its catch-up: report
+    /// progress. Learner to leader: the catch-up or a large packet has advanced.
     PROGRESS = 1004,
     /// Learner to a leader that sent [`REPORT_WHILE_SERVING`]: a session report without a PING.
     SESSIONS = 1005,
@@ -125,7 +126,7 @@ pub enum PacketError {
 const HEAD_LENGTH: usize = 12;
 /// The length of an absent buffer or vector.
 const NULL: [u8; 4] = (-1_i32).to_be_bytes();
-/// The most identities of one client. Java has no limit.
+/// The maximum number of identities of one client. Java has no limit.
 const MAX_IDENTITIES: i32 = 10_000;
 
 impl Packet {
@@ -202,6 +203,7 @@ fn find_end(bytes: &[u8], max_length: usize) -> Result<Option<usize>, PacketErro
         return Err(PacketError::UnreasonableLength(count));
     }
 
+    // Each identity consists of two strings, the scheme and the id. A null vector has count -1.
     for _ in 0..2 * count.max(0) {
         let Some(end) = length_at(at)? else { return Ok(None) };
         at = end;
@@ -220,7 +222,8 @@ pub struct LearnerInfo {
     pub config_version: Option<i64>,
     /// Whether the learner is an Oxkeeper server, which says so after the bytes that Java reads.
     pub is_oxkeeper: bool,
-    /// The history of an Oxkeeper server. Those that write format 1 do not send it.
+    /// The history of an Oxkeeper server. Old releases, which write format 1 of `oxkeeper.epochs`,
+    /// do not send it.
     pub summary: Option<HistorySummary>,
     /// Whether the learner holds a lease if its leader grants one. It says so after its history.
     pub supports_leases: bool,
@@ -371,9 +374,9 @@ impl LeaderFlags {
     }
 }
 
-/// The data of a PING by which a follower asks its leader to transfer leadership to it. They are
-/// shorter than the entry of a session, so that [`decode_touched`] finds none. Only for leaders
-/// that send [`LeaderFlags`]s.
+/// The data of a PING by which a follower asks its leader to transfer leadership to it. It is
+/// shorter than one entry of a session report, so [`decode_touched`] finds no session in it. Only
+/// for leaders that send [`LeaderFlags`]s.
 pub const WANTS_TO_LEAD: &[u8] = b"lead";
 
 /// Writes milestones one after the other, as TRUNC and SNAP carry them to Oxkeeper learners.

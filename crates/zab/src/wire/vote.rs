@@ -52,7 +52,8 @@ pub struct Vote {
     pub peer_epoch: i64,
     /// The state of the voter.
     pub state: PeerState,
-    /// The version of the notification with the vote; 0 where Java forgets it.
+    /// The version of the notification with the vote; 0 where Java creates its `Vote` without a
+    /// version.
     pub version: i32,
 }
 
@@ -69,7 +70,7 @@ impl Vote {
                 || self.peer_epoch == other.peer_epoch)
     }
 
-    /// The key by which votes are ordered.
+    /// The key by which votes are ordered: the candidate's epoch, its last zxid, and its id.
     pub fn rank(&self) -> (i64, i64, Sid) {
         (self.peer_epoch, self.zxid, self.leader)
     }

@@ -17,9 +17,10 @@ pub(crate) const RESTORED_EPOCH: i64 = 0;
 
 #[derive(Debug)]
 pub(super) struct RestoreGuard {
+    /// The zxid to which this server was restored.
     last: Zxid,
-    /// The voters whose latest vote conflicts, and their candidates. A voter that stops keeps its
-    /// entry, since it keeps its data.
+    /// Maps each voter whose latest vote is for an unrestored server with older data to that
+    /// server. The entry remains when the voter stops, since the unrestored data still exists.
     conflicts: BTreeMap<Sid, Sid>,
 }
 
@@ -45,8 +46,8 @@ impl RestoreGuard {
         }
     }
 
-    /// Returns whether a vote may win. Restored servers elect none of themselves beside an
-    /// unrestored one.
+    /// Returns whether a vote may win. A vote for a restored server may not win while a conflicting
+    /// unrestored server is known.
     pub(super) fn allows(&self, vote: &Vote) -> bool {
         vote.peer_epoch > RESTORED_EPOCH || self.conflicts.is_empty()
     }

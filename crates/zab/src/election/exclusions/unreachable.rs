@@ -15,8 +15,9 @@ pub(super) struct UnreachableLeaders {
     failed_ms: BTreeMap<Sid, u64>,
     /// The number of failures since this server last served.
     failures: u32,
-    /// When the election began, and how long it has taken so far.
+    /// When the current election began.
     began_ms: u64,
+    /// How long the current election had taken at the last [`Self::advance`].
     elapsed_ms: u64,
 }
 
@@ -56,6 +57,7 @@ impl UnreachableLeaders {
         self.elapsed_ms = now_ms.saturating_sub(self.began_ms);
     }
 
+    /// Returns whether votes for this server are still ignored in the current election.
     pub(super) fn is_avoided(&self, sid: Sid) -> bool {
         self.failed_ms.get(&sid).is_some_and(|at_ms| {
             let is_last = self.failed_ms.values().all(|other_ms| other_ms <= at_ms);

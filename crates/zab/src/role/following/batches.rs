@@ -17,11 +17,12 @@ const BATCHES_PER_CACHE: usize = 4;
 /// The transactions that the upstream has committed, and the tree does not have yet.
 #[derive(Default)]
 pub(super) struct Batches {
-    /// The end and the size of the batch that is being filled.
+    /// The last zxid of the batch that is being filled.
     through: Zxid,
+    /// The memory that this batch takes.
     bytes: usize,
-    /// The barrier and the end of each full batch. The server bounds them: it stops reading from
-    /// the leader while its log is behind.
+    /// The barrier number and the last zxid of each full batch. The server limits their number: it
+    /// stops reading from the leader while its log is behind.
     full: VecDeque<(u64, Zxid)>,
 }
 

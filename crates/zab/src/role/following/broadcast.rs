@@ -110,7 +110,7 @@ impl Following {
         self.compare_tail(shared, zxid, &payload);
         let last = shared.history.last_logged();
         if zxid <= last {
-            // The catch-up has brought it already.
+            // The catch-up has already delivered this transaction.
             return Ok(());
         }
         if !shared.history.is_next(zxid) || epoch_of(zxid) > self.epoch {
@@ -191,7 +191,7 @@ impl Following {
         }
     }
 
-    /// Handles a COMMIT, and returns for how many transactions it stands. That of an Oxkeeper
+    /// Handles a COMMIT, and returns how many transactions it commits. The COMMIT of an Oxkeeper
     /// leader also commits all earlier proposals.
     pub(super) fn handle_commit(
         &mut self,

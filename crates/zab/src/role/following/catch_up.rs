@@ -1,5 +1,9 @@
 //! The learner's side of synchronisation: DIFF, TRUNC or SNAP, the transactions that follow,
 //! NEWLEADER and UPTODATE.
+//!
+//! The *tail* of a history is logged but not committed. A *mark* is the hash of a transaction's
+//! header. The *promise* is the learner's ACKEPOCH; it *counts* if the leader may use it for the
+//! quorum of its new epoch.
 
 use super::{Batches, Following, Stage};
 use crate::config::Config;
@@ -31,9 +35,10 @@ impl Following {
         let is_unverified =
             shared.is_restored() && shared.voter_summary.leader_epoch > RESTORED_EPOCH;
         if (shared.has_diverged || is_unverified) && self.is_continued {
-            // The tree here is wrong, and a DIFF or TRUNC would preserve it. ACKEPOCH had to name
-            // the true end of the log for the promise to count. On a second link it need not, and
-            // can ask for a snapshot.
+            // The tree here is wrong, and a DIFF or TRUNC would preserve it. The learner could not
+            // ask for a snapshot at once: a promise counts only if ACKEPOCH names the true end of
+            // the log. On a second connection the promise need not count, so ACKEPOCH can name zxid
+            // 0, which makes the leader send a snapshot.
             self.request_snapshot(now_ms, shared);
             return Ok(());
         }
@@ -52,8 +57,8 @@ impl Following {
         match packet.kind {
             PacketKind::DIFF => {
                 if self.reported != last {
-                    // The leader sends its whole history from the first transaction on, in place of
-                    // a snapshot.
+                    // This learner has reported zxid 0 to get a snapshot, but the leader sends its
+                    // whole history as a DIFF. So start from an empty history.
                     shared.install(Zxid::ZERO, EpochStarts::for_empty_history());
                 }
                 self.begin_transactions(now_ms, shared);
@@ -86,8 +91,9 @@ impl Following {
         }
 
         // A snapshot from an idle leader has the zxid of its epoch, with counter 0. A leader on
-        // ZooKeeper 3.4 finds no such transaction, and cuts back to the one before it. It lacks
-        // nothing, but the snapshot here cannot be truncated.
+        // ZooKeeper 3.4 finds no transaction with that zxid, and sends TRUNC to the one before it.
+        // That leader lacks nothing, but a snapshot cannot be truncated, so this learner needs a
+        // new one.
         let is_later_snapshot = |zxid: Zxid| zxid.counter() == 0 && zxid > packet.zxid;
         let committed = shared.history.last_committed_on_disk().map(|committed| committed.zxid);
         let truncates_into_snapshot =
@@ -103,8 +109,8 @@ impl Following {
             self.check_committed(shared, HistoryMatch::Lacks)?;
         }
 
-        // `one-history`: if the transaction at the cut is not the leader's, neither is what
-        // precedes it.
+        // `one-history`: if the transaction at the truncation point differs from the leader's, the
+        // earlier history cannot be trusted either.
         let cut = packet::decode_milestones(packet.data.as_deref()).first().copied();
         let is_other_history = cut.is_some_and(|cut| match shared.history.lookup(cut.zxid) {
             Lookup::At(local_txn) => local_txn.differs(cut.mark),
@@ -169,8 +175,8 @@ impl Following {
     /// difference.
     pub(super) fn compare_tail(&mut self, shared: &mut Shared, zxid: Zxid, payload: &[u8]) {
         // Truncating the whole tail and logging it again would be simpler. But this server has
-        // acknowledged it, so it may be committed, and a crash in between would leave less than a
-        // quorum with it.
+        // acknowledged the tail, so it may be committed. A crash between truncating and logging
+        // could leave those transactions on less than a quorum.
         let Some(common) = self.common.filter(|common| *common < zxid) else { return };
         let local_txn = shared.history.tail_after(common).next();
         let is_same = local_txn.is_some_and(|(at, local_txn)| {
@@ -186,7 +192,7 @@ impl Following {
     }
 
     fn connect_again(&mut self, now_ms: u64, shared: &mut Shared) {
-        // After a refused truncation, the disk has skipped their transactions.
+        // Forget the batches: after a refused truncation, the disk has skipped their transactions.
         self.batches = Batches::default();
         if let Some(link) = self.link.take() {
             shared.outputs.push_back(Output::Peer(PeerStep::Close { link }));
@@ -228,7 +234,8 @@ impl Following {
             PacketKind::PROPOSAL => self.handle_proposal(shared, packet),
             PacketKind::COMMIT => self.handle_commit(shared, packet.zxid).map(drop),
             PacketKind::INFORM => {
-                // An observer sends nothing else while UPTODATE is queued behind a backlog.
+                // An observer sends no ACKs. Without progress reports it would look dead while
+                // UPTODATE is queued behind a backlog.
                 self.report_progress(now_ms, shared);
                 let zxid = packet.zxid;
                 self.handle_proposal(shared, packet)?;
@@ -262,8 +269,9 @@ impl Following {
 
     /// Adds new commits to the current batch, if they may be applied before UPTODATE.
     pub(super) fn extend_batch(&mut self, shared: &mut Shared) {
-        // The next leader may truncate the history of one that is not established. ZooKeeper does
-        // not say which it is, but only an established leader commits in its own epoch.
+        // The next leader may truncate the history of one that is not established. A ZooKeeper
+        // leader does not say whether it is established, but only an established leader commits in
+        // its own epoch.
         let is_established = self.is_upstream_established
             || self.uses_observer_master()
             || self.committed > epoch_zxid(self.epoch);
@@ -277,8 +285,9 @@ impl Following {
     pub(super) fn apply_batches(&mut self, shared: &mut Shared, step: u64) {
         let Some(through) = self.batches.take_durable(step) else { return };
 
-        // `committed-stays`: applied transactions leave memory. Those that prove another history
-        // must stay until NEWLEADER, which refuses it.
+        // `committed-stays`: applied transactions may be evicted from memory. If they prove that
+        // the leader lacks this server's commits, they must not be applied, because the check at
+        // NEWLEADER needs them to refuse that leader.
         let committed = shared.history.last_committed_on_disk();
         let is_comparable = committed.is_some_and(|committed| committed.zxid <= through);
         if is_comparable && self.compare_committed(shared) == HistoryMatch::Lacks {
@@ -301,7 +310,7 @@ impl Following {
         }
         self.truncate_tail(shared);
 
-        // Every later release sends its configuration here.
+        // Only ZooKeeper 3.4 sends NEWLEADER without a configuration.
         shared.is_upstream_3_4 = !self.is_upstream_oxkeeper && packet.data.is_none();
         self.new_config = read_config(shared, packet.data.as_deref());
         if let Some(config) = &self.new_config {

@@ -1,5 +1,9 @@
 //! The learner's side of discovery: connects to the leader, and accepts (promises) or rejects its
 //! epoch.
+//!
+//! To *promise* an epoch is to store it in `acceptedEpoch` and answer with ACKEPOCH. A promise
+//! *counts* if the leader may use it for the quorum of its new epoch. ACKEPOCH carries the
+//! learner's current epoch if the promise counts, and -1 otherwise.
 
 use super::{Following, Stage};
 use crate::interface::input::LinkId;
@@ -14,7 +18,8 @@ use crate::wire::packet::{
 };
 use oxkeeper_proto::{Standing, Zxid, mutant};
 
-/// Attempts to connect, which take at least as long as Java's five.
+/// The number of attempts to connect. The first pauses are shorter than Java's, so more attempts
+/// are needed to keep trying for at least as long as Java's five.
 const CONNECT_ATTEMPTS: u32 = 9;
 
 impl Following {
@@ -126,7 +131,7 @@ impl Following {
             return Err(ProtocolError::ExpectedLeaderInfo.into());
         }
 
-        // These obstacles show again at once if they are still there.
+        // Clear the obstacles that LEADERINFO disproves, or that the checks below report again.
         shared.diagnostics.obstacle.take_if(|obstacle| {
             matches!(obstacle, Obstacle::RejectedByLeader(_) | Obstacle::AcceptedLaterEpoch { .. })
         });
@@ -142,8 +147,9 @@ impl Following {
         self.is_upstream_established = info.is_some_and(|info| info.is_established);
         self.check_committed(shared, info.map_or(HistoryMatch::Unknown, |info| info.answer))?;
 
-        // An observer's promise elects nobody. Binding it to a later epoch than that of its history
-        // could lock it out, since no leader raises its epoch for an observer.
+        // An observer's promise elects nobody, so an observer refuses only a leader whose epoch is
+        // below its current epoch. If its accepted epoch bound it, it could be locked out, since no
+        // leader raises its epoch for an observer.
         let is_bound = !self.is_observer || self.epoch < shared.epochs.current();
         if self.epoch < shared.epochs.accepted() && is_bound {
             shared.report_obstacle(Obstacle::AcceptedLaterEpoch {

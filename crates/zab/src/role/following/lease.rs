@@ -63,9 +63,11 @@ impl Following {
     pub(super) fn renew_lease(&self, now_ms: u64, shared: &mut Shared) {
         let mut leases = shared.leases.lock();
         if self.flags.has_frequent_pings {
-            // A leader on Oxkeeper 0.1.0 grants no lease, but its followers replace it after 700
-            // ms, which a follower on ZooKeeper would prevent. Its last packet is the best base
-            // there is. Observers get a PING only twice in a tick.
+            // A leader on Oxkeeper 0.1.0 grants no lease. But if it sends frequent PINGs, it has no
+            // follower on ZooKeeper, and is replaced after 700 ms of silence. So a lease is still
+            // needed, and the leader's last packet is the best available base.
+            //
+            // Observers get a PING only twice per tick, so their base is extended by that interval.
             let interval_ms =
                 if self.is_observer { ping_interval_ms(shared.options.tick_ms) } else { 0 };
             leases.renew(now_ms, now_ms.min(self.heard_ms + interval_ms));

@@ -1,6 +1,6 @@
 //! What a learner on a slow link tells the leader without being asked: that data is arriving
 //! although there is nothing to acknowledge (`progress-keeps-follower`), and which sessions are
-//! active. The connection itself reports the catch-up until NEWLEADER.
+//! active. Until NEWLEADER, the server's network layer sends the progress reports instead.
 
 use super::{Following, Stage};
 use crate::interface::output::{ClientEvent, Output};
@@ -12,9 +12,12 @@ use oxkeeper_proto::Zxid;
 /// Paces PROGRESS and SESSIONS packets.
 #[derive(Default)]
 pub(super) struct ProgressReports {
-    /// False under ZooKeeper, and under Oxkeeper before 0.4.0.
+    /// Whether the leader has asked for these reports. ZooKeeper, and Oxkeeper before 0.4.0, do
+    /// not.
     is_enabled: bool,
+    /// When the next PROGRESS packet may be sent.
     next_progress_ms: u64,
+    /// When the last session report was sent.
     session_report_ms: u64,
 }
 
@@ -34,7 +37,8 @@ impl Following {
         self.extend_deadline(now_ms, shared);
         self.report_overdue_sessions(now_ms, shared);
 
-        // A follower with a hung disk receives data too, and must still be dropped.
+        // Report progress only if everything that was received is durable. A follower with a hung
+        // disk receives data too, and the leader must still drop it.
         if shared.history.durable() >= shared.history.last_logged() {
             self.report_progress(now_ms, shared);
         }

@@ -62,7 +62,8 @@ impl Leading {
             shared.counts.proposals += 1;
         }
 
-        // 3.4 would acknowledge a multi with an unknown part, and apply only some of it.
+        // Disconnect the ZooKeeper 3.4 learners that cannot read this transaction. Such a learner
+        // would acknowledge a multi with an unknown operation, and apply only a part of it.
         while let Some(index) = self.learners.iter().position(|learner| {
             learner.is_3_4 && learner.gets_broadcasts() && !V3_4.can_read(&payload)
         }) {
@@ -124,7 +125,8 @@ impl Leading {
             return;
         }
 
-        // SYNC and COMMITANDACTIVATE must follow the COMMIT of everything before them.
+        // One COMMIT may cover several proposals, but not while a sync or a reconfiguration is
+        // pending: SYNC and COMMITANDACTIVATE must follow the COMMIT of everything before them.
         let has_syncs = !self.syncs.is_empty();
         let may_accumulate = !has_syncs && self.reconfiguration.is_none();
         let mut committable = self.next_committable(shared);
@@ -156,8 +158,9 @@ impl Leading {
         shared.history.first_outstanding().filter(|first| self.is_logged_by_quorum(shared, *first))
     }
 
-    /// Returns whether enough voters have a proposal in their logs, by the proposed configuration,
-    /// too, if it comes later. The oracle speaks for the active configuration only.
+    /// Returns whether a quorum has logged a proposal. From a pending reconfiguration on, a quorum
+    /// of the proposed configuration is needed, too. The oracle can replace only the quorum of the
+    /// active configuration.
     fn is_logged_by_quorum(&self, shared: &Shared, zxid: Zxid) -> bool {
         // `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a
         // power failure took the proposal from its log, less than a quorum would have it.
@@ -184,6 +187,8 @@ impl Leading {
         is_enough_now && is_enough_later
     }
 
+    /// Sends COMMIT to the followers and INFORM to the observers. If `is_covered_by_next`, a later
+    /// COMMIT follows at once, so followers that support cumulative commits get none now.
     fn send_commit(&self, shared: &mut Shared, zxid: Zxid, is_covered_by_next: bool) {
         let needs_packet = |learner: &&Learner| {
             let can_wait = learner.supports_cumulative_commits && !learner.is_observer;

@@ -64,7 +64,8 @@ impl Leading {
         }
     }
 
-    /// Returns whether the learner is a voter that could join but for its higher accepted epoch.
+    /// Returns whether the learner is a voter that cannot join only because it has accepted a
+    /// higher epoch.
     fn justifies_election(&self, shared: &Shared, learner: &Learner) -> bool {
         // With `oxkeeper.autoReconfig` a follower becomes a voter only after it has joined.
         let will_vote = shared.options.listed_voters.is_some() && !learner.is_observer;
@@ -232,8 +233,8 @@ impl Leading {
         voters.find(is_uncounted).map(|learner| Obstacle::VoteUncounted(learner.sid))
     }
 
-    /// Returns whether this leader's own vote counts. That of a new one does by the same rule as
-    /// its promise would (`newcomer-waits`).
+    /// Returns whether this leader's own vote counts. The vote of a new server counts under the
+    /// same conditions as its promise to another leader (`newcomer-waits`).
     fn is_own_counted(&self, shared: &Shared) -> bool {
         shared.counts_towards_quorum(
             self.learners.iter().any(|learner| learner.was_member && !learner.is_observer),
@@ -251,8 +252,9 @@ impl Leading {
             )
     }
 
-    /// Makes the history that of the epoch, once a quorum has promised it. Also to be called when a
-    /// new server has heard more of the voters.
+    /// Ends the discovery phase once a quorum has promised the epoch: writes `currentEpoch`, and
+    /// starts the catch-ups. Also call this when a new server has heard more of the voters, since
+    /// its own vote may count then.
     pub(crate) fn finish_discovery(&mut self, now_ms: u64, shared: &mut Shared) {
         let is_own_durable = shared.epochs.accepted() >= self.epoch;
         if self.phase != Phase::Promises || !is_own_durable || !self.is_promised(shared) {
@@ -286,9 +288,10 @@ impl Leading {
     fn catch_up(&mut self, now_ms: u64, shared: &mut Shared, index: usize) {
         // The initial history is committed as soon as the leader is established.
         let through = self.initial.max(shared.history.last_committed());
-        // An epoch begins with the configuration that was proposed last. Afterwards one that is
-        // only proposed may never be committed, and a learner activates what it gets here with
-        // UPTODATE.
+        // A learner activates the configuration in NEWLEADER when it gets UPTODATE. A new epoch
+        // commits the last proposed configuration, so that one is sent until the leader is
+        // established. Afterwards only the active one is sent, because a proposal may never be
+        // committed.
         let config = if self.is_established() { &shared.config } else { shared.last_seen() };
         let target = CatchUpTarget { epoch: self.epoch, through, config: config.to_text() };
         let Some(learner) = self.learners.catch_up(now_ms, shared, index, target) else { return };

@@ -23,7 +23,7 @@ use oxkeeper_proto::mutant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// No follower is known to be fit yet. Writes continue.
+    /// The leader checks which followers are reachable and not stopping. Writes continue.
     Probing,
     /// New writes wait, and the last proposals are being committed.
     Draining,
@@ -37,10 +37,11 @@ pub(super) struct LeadershipTransfer {
     /// The follower that the operator has chosen.
     to: Option<Sid>,
     step: Step,
-    /// The end of the step, milliseconds.
+    /// The deadline of the current step, milliseconds.
     deadline_ms: u64,
     reachability: ReachabilityCheck,
-    /// Servers that cannot be checked count as reachable, and as reaching all others.
+    /// Whether servers before 0.3.0, which cannot be probed, are assumed to be reachable and to
+    /// reach all others. This is set if no probed candidate is found in time.
     accepts_unprobed: bool,
 }
 
@@ -173,7 +174,8 @@ impl Leading {
         Ok(())
     }
 
-    /// Returns whether the transfer has to wait for more.
+    /// Advances the transfer as far as possible. Returns whether it is still in progress; false
+    /// means that it has finished or failed.
     fn advance(
         &mut self,
         now_ms: u64,
@@ -277,7 +279,7 @@ impl Leading {
             })
     }
 
-    /// Returns whether those that accept a named successor are a quorum.
+    /// Returns whether the voters that would accept a named successor are a quorum.
     fn may_have_successor(&self, shared: &Shared, departure: AfterTransfer) -> bool {
         let stays = departure == AfterTransfer::Follow;
         shared.is_quorum(|sid| {

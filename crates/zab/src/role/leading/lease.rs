@@ -44,8 +44,8 @@ impl Leading {
             .all(predicate)
     }
 
-    /// Returns whether leases can be used. The oracle of two voters decides by the link, not by
-    /// silence, so there are none with it.
+    /// Returns whether leases can be used. They are disabled with a quorum oracle, which lets a
+    /// leader continue alone when its follower's link closes, without regard to heartbeats.
     fn may_lease(&self, shared: &Shared) -> bool {
         self.is_established()
             && shared.supports_leases()
@@ -85,7 +85,9 @@ impl Leading {
         {
             let Some(replied_ms) = learner.pings.replied_ms else { continue };
 
-            // Replies are half a tick apart. A learner that has fallen silent gets no extension.
+            // Replies are normally one PING interval apart. Sessions are protected only if the next
+            // reply is overdue, and the learner has sent other packets after that reply was
+            // expected. A learner that is completely silent gets no extension.
             let due_ms = replied_ms + session_report_timeout_ms(shared.options.tick_ms);
             let active_ms = Some(learner.heard_ms()).filter(|ms| {
                 now_ms >= due_ms && *ms > replied_ms + ping_interval_ms(shared.options.tick_ms)
@@ -205,8 +207,8 @@ impl Leading {
         }
     }
 
-    /// Returns the PING for a learner. `asks_for_sessions`: it is one of those that ZooKeeper
-    /// leaders send, too.
+    /// Returns the PING for a learner. With `asks_for_sessions`, the reply lists the active
+    /// sessions, as it does for every PING of a ZooKeeper leader.
     pub(super) fn ping_for(
         &self,
         shared: &Shared,

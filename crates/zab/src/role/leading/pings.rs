@@ -8,8 +8,9 @@ use crate::role::shared::Shared;
 use crate::wire::packet::{Packet, WANTS_TO_LEAD};
 
 impl Leading {
-    /// Sends PINGs. `asks_for_sessions`: to all learners, twice in a tick as Java does. Otherwise
-    /// they only tell the learners that support leases whether there are any.
+    /// Sends a round of PINGs. With `asks_for_sessions`, this is the regular round to all learners,
+    /// twice per tick as in Java. Otherwise it only tells the learners that support leases whether
+    /// leases are now granted.
     pub(super) fn ping(&mut self, now_ms: u64, shared: &mut Shared, asks_for_sessions: bool) {
         for index in 0..self.learners.len() {
             let learner = &self.learners[index];

@@ -16,10 +16,12 @@ use crate::timers::MIN_STALL_MS;
 use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 
-/// What the leader's first outstanding proposal waits for.
+/// The leader's stall counters.
 #[derive(Default)]
 pub(super) struct Stalls {
+    /// For how long the first outstanding proposal has waited for its commit.
     commit: StallCounter,
+    /// For how long the leader's own log has had pending writes without advancing.
     own_log: StallCounter,
     /// The first link on which each voter has stalled since the last commit.
     first_links: BTreeMap<Sid, LinkId>,
@@ -35,8 +37,8 @@ impl Leading {
             && learner.stage == Stage::CatchingUp
             && shared.quorum.is_voter(learner.sid)
         {
-            // Java gives up here, and never gets a large tree across
-            // (`serving-waits-for-no-snapshot`).
+            // Restart `initLimit`, since a voter's catch-up is advancing. Java does not, so it can
+            // never transfer a tree that takes longer than that (`serving-waits-for-no-snapshot`).
             self.deadline_ms = now_ms + shared.ticks_ms(shared.options.init_limit);
         }
     }
@@ -101,8 +103,12 @@ impl Leading {
             is_stalled(learner) && self.stalls.first_links.get(&learner.sid) != Some(&learner.link)
         };
 
-        // No lease is renewed while the followers synchronise, so waiting for a second full stall
-        // would cost short sessions. The ACK of NEWLEADER is no progress: that packet is small.
+        // A reconnected follower also counts as stuck if its catch-up does not begin promptly. No
+        // lease is renewed while the followers synchronise, so waiting for a second full stall
+        // would make short sessions expire.
+        //
+        // The ACK of NEWLEADER is no progress, because that packet is small enough to pass a link
+        // that drops large ones.
         let is_commit_overdue =
             self.stalls.commit.duration_ms(tick_ms) >= shared.options.sync_limit_ms();
         let start_limit_ms = shared.handshake_ms(now_ms).max(MIN_STALL_MS);

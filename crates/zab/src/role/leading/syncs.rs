@@ -28,7 +28,7 @@ struct PendingSync {
 /// The link that gets a sync's answer; `None` for this server.
 type Recipient = Option<LinkId>;
 
-/// Syncs without an answer. Bounded by the credit of the ensemble's connections.
+/// Syncs without an answer. Flow control on the ensemble's client connections limits their number.
 #[derive(Default)]
 pub(super) struct PendingSyncs {
     /// An answer does not name its sync, so each recipient gets its answers in order. It need not
@@ -38,7 +38,7 @@ pub(super) struct PendingSyncs {
     pub last: SyncNumber,
     /// The last sync that needs PINGs.
     last_unconfirmed: SyncNumber,
-    /// When it arrived, milliseconds.
+    /// When the sync `last_unconfirmed` arrived, milliseconds.
     unconfirmed_ms: u64,
 }
 
@@ -106,7 +106,8 @@ impl Leading {
         self.answer_confirmed_syncs(shared);
     }
 
-    /// An observer proves nothing, even if the configuration lists it as a voter: it may follow a
+    /// Returns the follower that has forwarded a sync, and so confirms this leader for it. An
+    /// observer confirms nothing, even if the configuration lists it as a voter: it may follow a
     /// leader below the epoch that it has accepted.
     fn forwarder(&self, origin: SyncOrigin) -> Option<Sid> {
         let (SyncOrigin::Link(link) | SyncOrigin::Revalidation { link, .. }) = origin else {
@@ -152,8 +153,9 @@ impl Leading {
                 && !learner.pings.was_sent_after(self.syncs.last_unconfirmed)
         })?;
 
-        // A session report is work for all of the follower's reactors. Without a lease, though, the
-        // leader takes every reply for one.
+        // Avoid asking for a session report, which is work for all of the follower's reactors.
+        // Without a lease it must be requested anyway, because the leader then treats every PING
+        // reply as a session report.
         let asks_for_sessions = !(self.is_leased() && self.learners[index].supports_leases);
         Some(self.next_ping(self.syncs.unconfirmed_ms, shared, index, asks_for_sessions))
     }

@@ -1,6 +1,9 @@
 //! Chooses how to synchronise a learner: send the missing transactions (DIFF), truncate its log
 //! first (TRUNC), or send a snapshot (SNAP). The choice depends on the last transaction that both
 //! sides have in common (`common-prefix-decides`).
+//!
+//! A *mark* is the hash of a transaction's header, which distinguishes transactions of different
+//! ensembles with the same zxid. A *tail* is the uncommitted end of a log.
 
 use crate::config::options::PeerOptions;
 use crate::history::{History, Lookup};
@@ -107,7 +110,8 @@ pub(crate) fn adapt_plan_to_version(
     let newest_first = shared.history.cached_through(shared.history.last_logged()).rev();
     let mut missing = newest_first.take_while(|(zxid, _)| *zxid > after);
 
-    // Types are not the only obstacle: an earlier transaction may exceed the learner's size limit.
+    // A learner can also fail on transactions of known types, for example if one exceeds its size
+    // limit. So a learner that keeps failing gets a snapshot, too.
     let keeps_failing = learner.persistent_failures(shared).is_some();
     match missing.find(|(_, payload)| !reader.version.can_read(payload)) {
         Some((zxid, _)) if *zxid > through || !reader.may_snap => Err(*zxid),
@@ -160,8 +164,8 @@ pub fn plan_from_log(
     }
 }
 
-/// `common-prefix-decides`: plans the same by memory, for a committed history that ends with
-/// `through`; `None` if only the files can tell.
+/// `common-prefix-decides`: does the same as [`plan_from_log`] with the transactions in memory, for
+/// a committed history that ends with `through`; `None` if only the files can tell.
 fn plan_from_memory(
     history: &History,
     through: Zxid,

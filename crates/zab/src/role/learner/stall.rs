@@ -6,8 +6,11 @@ use oxkeeper_proto::Zxid;
 /// Counts the rounds for which work has waited at one position.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct StallCounter {
+    /// The position at the last round; `None` if no work was waiting.
     position: Option<Zxid>,
+    /// For how many consecutive rounds the position has not changed.
     pub rounds: u64,
+    /// Whether a catch-up or a large packet has ever advanced on this learner's link.
     pub has_transfer_advanced: bool,
 }
 
@@ -23,6 +26,7 @@ impl StallCounter {
         self.observe(None);
     }
 
+    /// Returns the duration of the stall. A PING round takes half a tick.
     pub(crate) fn duration_ms(self, tick_ms: u64) -> u64 {
         self.rounds * tick_ms / 2
     }
