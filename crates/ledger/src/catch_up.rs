@@ -287,9 +287,9 @@ fn plan_by_log(
         return Ok(None);
     }
 
-    let cached =
+    let next_cached =
         job.cached.iter().map(|(zxid, _)| *zxid).find(|next| *next > zxid && *next > job.peer_last);
-    let next = replay.first_after(job.peer_last.max(zxid)).or(cached);
+    let next = replay.first_after(job.peer_last.max(zxid)).or(next_cached);
     let plan = plan_from_log(job.peer_last, job.is_oxkeeper, std::iter::once(zxid).chain(next));
     Ok((plan != SyncPlan::Snap).then_some((plan, replay)))
 }
@@ -363,13 +363,14 @@ fn send_snapshot(
         matches!(needs_later_snapshot(job, file.zxid, file.log.as_ref()), Ok(false))
     };
     let file = if job.is_tree_committed { None } else { open().ok().filter(is_readable) };
-    let stream = take.filter(|_| file.is_none()).and_then(|take| {
-        take(job.files_through)
+    let stream = match take {
+        Some(take) if file.is_none() => take(job.files_through)
             .inspect_err(|error| {
                 info!("Cannot stream a snapshot from memory to a learner: {error}")
             })
-            .ok()
-    });
+            .ok(),
+        _ => None,
+    };
 
     let log = if let Some(SnapshotStream { zxid, chunks, .. }) = stream {
         announce_snapshot(zxid, job, out)?;

@@ -230,7 +230,7 @@ impl Ledger {
 
     /// Returns whether the directory holds no history at all, because a member has lost it and has
     /// not got a leader's yet.
-    fn is_lost(&mut self) -> Result<bool, LedgerError> {
+    fn is_history_lost(&mut self) -> Result<bool, LedgerError> {
         let snapshot = self.store().newest_snapshot_bytes().map_err(LedgerError::new)?;
         Ok(snapshot == 0 && self.log().total_bytes() == 0)
     }
@@ -434,9 +434,9 @@ impl Ledger {
         })?;
         self.reopen_log()?;
 
-        let tree = if self.is_lost()? {
+        let tree = if self.is_history_lost()? {
             let mut tree = Tree::new(self.options.tree);
-            tree.set_last_zxid(LOST);
+            tree.set_last_zxid(LOST_HISTORY_ZXID);
             tree
         } else {
             running.release_if_recoverable(&self.store, self.last_logged(), &|| {});
@@ -461,7 +461,7 @@ fn epoch_outcome(file: &str, written: io::Result<()>) -> Result<StepOutcome, Led
 }
 
 /// The last zxid of a lost history.
-const LOST: Zxid = Zxid(-1);
+const LOST_HISTORY_ZXID: Zxid = Zxid(-1);
 
 /// Loads the newest snapshot and replays the log after it.
 ///
@@ -507,19 +507,18 @@ mod tests {
             Err::<((), SnapshotEnd), _>("no snapshot".to_owned())
         })
         .expect("opens");
-        assert_eq!(opened.last_zxid, LOST);
+        assert_eq!(opened.last_zxid, LOST_HISTORY_ZXID);
         let options = LedgerOptions { tree: TreeOptions::default(), log: LogOptions::default() };
         let mut ledger = Ledger::new(Arc::new(Mutex::new(opened.store)), options).expect("lists");
         let installed = ledger
-            .step(DiskStep::InstallSnapshot(Zxid::ZERO), None, LOST, &mut || {})
+            .step(DiskStep::InstallSnapshot(Zxid::ZERO), None, LOST_HISTORY_ZXID, &mut || {})
             .expect("there is room");
         assert!(matches!(installed, StepOutcome::Replaced(tree) if tree.last_zxid() == Zxid::ZERO));
         let abandoned = ledger
             .step(DiskStep::AbandonSnapshot, None, Zxid::ZERO, &mut || {})
             .expect("nothing has to be there");
-        assert!(
-            matches!(abandoned, StepOutcome::Replaced(tree) if tree.last_zxid() == LOST && tree.node_count() > 0)
-        );
+        assert!(matches!(abandoned, StepOutcome::Replaced(tree)
+                if tree.last_zxid() == LOST_HISTORY_ZXID && tree.node_count() > 0));
     }
 
     fn open(disk: &DiskRef) -> oxkeeper_store::Opened<oxkeeper_tree::Tree> {

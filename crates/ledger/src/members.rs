@@ -101,18 +101,18 @@ pub fn write_config_znode(
     let version = Zxid(active.version.cast_signed());
 
     match config_in(tree) {
-        Some(shown) if !is_same_ensemble(me, active, &shown) => {
+        Some(in_tree) if !is_same_ensemble(me, active, &in_tree) => {
             warn!(
                 "Ignoring configuration {:x} in /zookeeper/config: it lists this server at a \
                  different address, so the address was edited or the data was copied from another \
                  ensemble. Using the servers in the local configuration files",
-                shown.version
+                in_tree.version
             );
             tree.set_config_node(&text, version, time_ms);
         }
         // A file that is edited in place keeps its version. Curator replaces its connect string
         // with this znode, and would follow the old list to servers that have left.
-        Some(shown) if shown != *active && (is_edited || shown.version == active.version) => {
+        Some(in_tree) if in_tree != *active && (is_edited || in_tree.version == active.version) => {
             tree.set_config_node(&text, version, time_ms);
         }
         _ => tree.set_config_node_if_newer(&text, version, time_ms, &mut oxkeeper_tree::NoopSink),

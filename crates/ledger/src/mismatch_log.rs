@@ -20,7 +20,8 @@ impl MismatchLog {
     pub fn report(&mut self, mismatch: DigestMismatch, now_ms: u64) {
         let DigestMismatch { zxid, announced, actual, is_excusable } = mismatch;
         if is_excusable {
-            if self.excused_epoch.replace(zxid.epoch()) != Some(zxid.epoch()) {
+            let last_logged_epoch = self.excused_epoch.replace(zxid.epoch());
+            if last_logged_epoch != Some(zxid.epoch()) {
                 warn!(
                     "Digests not verified from zxid {zxid}: {CHARSET_EXPLANATION}. If every server \
                      has used UTF-8, transactions may be missing: see docs/runbooks/corrupt-data.md"

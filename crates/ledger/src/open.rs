@@ -60,7 +60,7 @@ pub fn open_after_reload(
         if !is_foreign(opened)? {
             return open(&foreign);
         }
-        let before = foreign.clone();
+        let previously_skipped = foreign.clone();
         foreign.push(name);
 
         // The leader computed the digest in the log, and this member the digest in the snapshot.
@@ -68,7 +68,7 @@ pub fn open_after_reload(
         // is skipped only if an older snapshot and the log reproduce the leader's digest.
         if has_non_ascii_path {
             let proven = prove_foreign(open, foreign, zxid)?;
-            return open(&proven.unwrap_or(before));
+            return open(&proven.unwrap_or(previously_skipped));
         }
 
         match open(&foreign) {
@@ -80,7 +80,7 @@ pub fn open_after_reload(
                      it failed: {corrupt}",
                     foreign[foreign.len() - 1]
                 );
-                return open(&before);
+                return open(&previously_skipped);
             }
             Err(error) => return Err(error),
         }

@@ -23,39 +23,39 @@ struct Batch {
     records: Vec<(Zxid, usize)>,
 }
 
-/// Passes the records to `take`, in order. Another thread reads and verifies the records of a large
-/// log ahead of `take`.
+/// Passes the records to `on_record`, in order. Another thread reads and verifies the records of a
+/// large log ahead of `on_record`.
 ///
 /// # Errors
-/// When `take` fails, after which it is not called again. Or when the log cannot be read, in which
-/// case `take` has received all earlier records.
+/// When `on_record` fails, after which it is not called again. Or when the log cannot be read, in
+/// which case `on_record` has received all earlier records.
 pub(crate) fn for_each_record(
     log: &Replay,
-    take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
+    on_record: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
 ) -> Result<(), LedgerError> {
     if log.bytes() < MIN_READ_AHEAD_BYTES {
-        read(log, take)
+        read(log, on_record)
     } else {
-        read_on_two_threads(log, take)
+        read_on_two_threads(log, on_record)
     }
 }
 
 fn read_on_two_threads(
     log: &Replay,
-    mut take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
+    mut on_record: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
 ) -> Result<(), LedgerError> {
     thread::scope(|scope| {
         let (sender, batches) = sync_channel(BATCHES_AHEAD);
         let reader = thread::Builder::new().name("log-read".to_owned());
         if reader.spawn_scoped(scope, move || send_batches(log, &sender)).is_err() {
-            return read(log, take);
+            return read(log, on_record);
         }
 
         for batch in batches {
             let Batch { bytes, records } = batch?;
             let mut start = 0;
             for (zxid, end) in records {
-                take(zxid, &bytes[start..end])?;
+                on_record(zxid, &bytes[start..end])?;
                 start = end;
             }
         }
@@ -84,13 +84,13 @@ fn send_batches(log: &Replay, sender: &SyncSender<Result<Batch, LedgerError>>) {
 
 fn read(
     log: &Replay,
-    mut take: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
+    mut on_record: impl FnMut(Zxid, &[u8]) -> Result<(), LedgerError>,
 ) -> Result<(), LedgerError> {
     let mut records = log.records();
     while let Some(record) =
         records.read_next().map_err(|error| LedgerError { reason: error.to_string() })?
     {
-        take(record.zxid, record.payload)?;
+        on_record(record.zxid, record.payload)?;
     }
     Ok(())
 }

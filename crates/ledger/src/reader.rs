@@ -44,9 +44,9 @@ impl LinkReader {
         self.receiving.is_some()
     }
 
-    /// Takes received bytes, and passes whatever they complete to `arrived`. `max_length` bounds
-    /// the data and each identity of a packet, and twice that bounds a whole packet. A snapshot is
-    /// staged in `store`; a leader expects none and passes `None`.
+    /// Takes received bytes, and passes whatever they complete to `on_incoming`. `max_length`
+    /// bounds the data and each identity of a packet, and twice that bounds a whole packet. A
+    /// snapshot is staged in `store`; a leader expects none and passes `None`.
     ///
     /// # Errors
     /// When the bytes are not packets, or the snapshot cannot be written. The link must be closed.
@@ -55,11 +55,11 @@ impl LinkReader {
         mut bytes: &[u8],
         max_length: usize,
         store: Option<&Mutex<Store>>,
-        mut arrived: impl FnMut(Incoming),
+        mut on_incoming: impl FnMut(Incoming),
     ) -> io::Result<()> {
         while !bytes.is_empty() {
             let (piece, rest) = bytes.split_at(self.reserve_next_piece(bytes.len()));
-            self.feed_piece(piece, max_length, store, &mut arrived)?;
+            self.feed_piece(piece, max_length, store, &mut on_incoming)?;
             bytes = rest;
         }
         Ok(())
@@ -89,9 +89,9 @@ impl LinkReader {
         bytes: &[u8],
         max_length: usize,
         store: Option<&Mutex<Store>>,
-        mut arrived: impl FnMut(Incoming),
+        mut on_incoming: impl FnMut(Incoming),
     ) -> io::Result<()> {
-        let remaining = self.feed_snapshot(bytes, &mut arrived)?;
+        let remaining = self.feed_snapshot(bytes, &mut on_incoming)?;
         self.input.extend_from_slice(remaining);
 
         while self.receiving.is_none() {
@@ -106,15 +106,15 @@ impl LinkReader {
                 && let Some(store) = store
             {
                 let receiver = SnapshotReceiver::new(&unpoisoned(store.lock()), packet.zxid)?;
-                arrived(Incoming::Packet(packet));
+                on_incoming(Incoming::Packet(packet));
                 self.receiving = Some(receiver);
 
                 // The buffered bytes after the packet are the beginning of the snapshot.
                 let rest = self.input.split();
-                let remaining = self.feed_snapshot(&rest, &mut arrived)?;
+                let remaining = self.feed_snapshot(&rest, &mut on_incoming)?;
                 self.input.extend_from_slice(remaining);
             } else {
-                arrived(Incoming::Packet(packet));
+                on_incoming(Incoming::Packet(packet));
             }
         }
 
@@ -133,12 +133,12 @@ impl LinkReader {
     fn feed_snapshot<'a>(
         &mut self,
         bytes: &'a [u8],
-        arrived: &mut impl FnMut(Incoming),
+        on_incoming: &mut impl FnMut(Incoming),
     ) -> io::Result<&'a [u8]> {
         let Some(receiver) = &mut self.receiving else { return Ok(bytes) };
         let Some(end) = receiver.feed(bytes)? else { return Ok(&[]) };
         let receiver = self.receiving.take().expect("it was there just now");
-        arrived(Incoming::Snapshot(receiver.finish()));
+        on_incoming(Incoming::Snapshot(receiver.finish()));
         Ok(&bytes[end..])
     }
 }

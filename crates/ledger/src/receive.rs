@@ -54,18 +54,21 @@ impl SnapshotReceiver {
     /// # Errors
     /// When the bytes are not a snapshot, or cannot be written.
     pub fn feed(&mut self, piece: &[u8]) -> io::Result<Option<usize>> {
-        let at = if self.signature_bytes.is_none() { self.feed_body(piece)? } else { 0 };
+        let signature_start =
+            if self.signature_bytes.is_none() { self.feed_body(piece)? } else { 0 };
 
         let Some(signature_bytes) = &mut self.signature_bytes else { return Ok(None) };
-        let taken = (SIGNATURE.len() - *signature_bytes).min(piece.len() - at);
-        if piece[at..at + taken] != SIGNATURE[*signature_bytes..*signature_bytes + taken] {
+        let taken = (SIGNATURE.len() - *signature_bytes).min(piece.len() - signature_start);
+        if piece[signature_start..signature_start + taken]
+            != SIGNATURE[*signature_bytes..*signature_bytes + taken]
+        {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "the snapshot does not end with the leader's signature",
             ));
         }
         *signature_bytes += taken;
-        Ok((*signature_bytes == SIGNATURE.len()).then_some(at + taken))
+        Ok((*signature_bytes == SIGNATURE.len()).then_some(signature_start + taken))
     }
 
     /// Writes the part of a piece that belongs to the body, and returns its length.

@@ -21,10 +21,10 @@ pub fn load_durable_state(
     me: Sid,
     is_allowed_by_operator: bool,
 ) -> Result<DurableState, EpochError> {
-    let found = store.startup_findings();
+    let findings = store.startup_findings();
     let logged = store.log_summary();
     let epochs = store.epochs().load(
-        StartupFindings { server: Some(me.0), is_allowed_by_operator, ..found },
+        StartupFindings { server: Some(me.0), is_allowed_by_operator, ..findings },
         logged,
         |zxid| store.mark_at(zxid),
     )?;
@@ -34,11 +34,11 @@ pub fn load_durable_state(
     }
 
     let mut durable = DurableState {
-        last_zxid: found.last,
+        last_zxid: findings.last,
         accepted: epochs.accepted,
         current: epochs.current,
         standing: epochs.standing,
-        is_allowed_by_operator: is_allowed_by_operator || found.is_initialized,
+        is_allowed_by_operator: is_allowed_by_operator || findings.is_initialized,
         // A DIFF cannot fill a hole in the middle, so the member must ask for a snapshot.
         has_diverged: epochs.has_hole,
         last_mark: logged.last.mark,
@@ -53,7 +53,7 @@ pub fn load_durable_state(
 
     // A corrupt snapshot need not be recorded: every start finds the file again, until a SNAP moves
     // it aside.
-    if let Some(zxid) = found.corrupt_snapshot {
+    if let Some(zxid) = findings.corrupt_snapshot {
         warn!(
             "Cannot read snapshot {zxid}, and cannot verify that the older snapshot {} with the \
              transaction logs leads to the same state. This server cannot vote until it has \
