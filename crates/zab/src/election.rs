@@ -363,7 +363,7 @@ impl Election {
     /// (`newcomer-waits`).
     pub(crate) fn voter_summary(&self) -> VoterSummary {
         let vote = self.vote();
-        let leaders = self
+        let leader_offer = self
             .offers
             .get(&vote.leader)
             .copied()
@@ -375,7 +375,7 @@ impl Election {
         // A restored server understates its epoch, but may have the only copy of recent writes.
         let by_data = |(epoch, zxid): (i64, i64)| (epoch.max(zxid >> 32), zxid);
         let has_newer_voter = |(sid, offer): (&Sid, &(i64, i64))| {
-            let is_later = *offer > leaders || by_data(*offer) > by_data(leaders);
+            let is_later = *offer > leader_offer || by_data(*offer) > by_data(leader_offer);
             is_later && is_candidate(sid) && !self.exclusions.lacks_commits(*sid, offer.1)
         };
 
@@ -400,11 +400,11 @@ impl Election {
         }
 
         let has_gap = |sid: Sid| self.seen_voters.get(&sid) == Some(&true);
-        let votes = |sid: Sid| {
+        let can_vote = |sid: Sid| {
             sid == self.me || (self.seen_voters.get(&sid) == Some(&false) && is_connected(&sid))
         };
         let uncounted = self.voters.iter().find(|sid| has_gap(**sid) && is_connected(sid))?;
-        (!self.quorum.is_reached(votes)).then_some(Obstacle::VoteUncounted(*uncounted))
+        (!self.quorum.is_reached(can_vote)).then_some(Obstacle::VoteUncounted(*uncounted))
     }
 
     /// Ends the election, or the role that it has given. The server votes again after
@@ -449,7 +449,7 @@ impl Election {
             return;
         }
 
-        self.take(from, notification);
+        self.answer_and_queue(from, notification);
         self.drain(now_ms);
         self.join_followed();
     }
@@ -461,14 +461,14 @@ impl Election {
     /// copied. So it must have this server at its present address (`config-lists-own-address`), or
     /// not at all if the sender has a leader.
     fn consider_config(&mut self, from: Sid, config: Config, notification: &Notification) -> bool {
-        let is_led = notification.state.is_some_and(|state| state != PeerState::Looking);
-        let is_taken = match self.config.compare_address(self.me, &config) {
+        let sender_has_leader = notification.state.is_some_and(|state| state != PeerState::Looking);
+        let may_adopt = match self.config.compare_address(self.me, &config) {
             AddressMatch::Here => true,
             // This server has left the ensemble, or is about to join it. With
             // `oxkeeper.autoReconfig` it must not vote by its list meanwhile: the voters may need
             // its vote for a proposed configuration, and would never agree with it on a candidate.
             AddressMatch::Absent => {
-                is_led || (self.auto_reconfig && self.config.shares_a_member(&config))
+                sender_has_leader || (self.auto_reconfig && self.config.shares_a_member(&config))
             }
             AddressMatch::Elsewhere => {
                 let offer = Some((from, config.version));
@@ -477,11 +477,11 @@ impl Election {
                 }
                 // The sender connects to another address, so it can neither elect nor follow this
                 // server.
-                return is_led && notification.leader != self.me;
+                return sender_has_leader && notification.leader != self.me;
             }
         };
 
-        if is_taken && !matches!(self.phase, Phase::Decided { .. }) {
+        if may_adopt && !matches!(self.phase, Phase::Decided { .. }) {
             self.outputs.push_back(ElectionOutput::NewerConfig { from, config });
         }
         true
@@ -574,7 +574,7 @@ impl Election {
     }
 
     /// Answers a notification if its sender needs it, and queues one that counts.
-    fn take(&mut self, from: Sid, notification: Notification) {
+    fn answer_and_queue(&mut self, from: Sid, notification: Notification) {
         if !self.voters.contains(&from) {
             // An observer, or an unknown server, only wants to know the leader. One that has a
             // leader gets no answer: two servers that answer such messages, as Java's do, write to
@@ -678,7 +678,7 @@ impl Election {
             if matches!(self.phase, Phase::Finalizing { .. }) {
                 let vote = vote_of(&notification, 0);
                 if !self.is_better(&vote)
-                    && !self.is_later(&notification)
+                    && !self.is_from_later_round(&notification)
                     && !self.has_switched_to_avoided(from, &vote)
                 {
                     // Java restarts the final wait here, but Oxkeeper must not. While its clients
@@ -697,7 +697,7 @@ impl Election {
 
     /// Returns whether the sender votes in a later round. It then does not support the winner of
     /// this round. Java decides anyway, and its winner may wait for that voter until `initLimit`.
-    fn is_later(&self, notification: &Notification) -> bool {
+    fn is_from_later_round(&self, notification: &Notification) -> bool {
         notification.state == Some(PeerState::Looking)
             && notification.election_epoch > self.round
             && notification.zxid != -1
@@ -888,12 +888,13 @@ impl Election {
 
     /// Answers a server that looks for a leader.
     fn reply(&mut self, to: Sid, request: &Notification, election_epoch: i64) {
-        match self.original_vote.get().filter(|_| request.version == UNVERSIONED) {
-            Some(vote) => {
+        match self.original_vote.get() {
+            // ZooKeeper 3.4.5 needs the vote that elected the leader, see `original_vote.rs`.
+            Some(vote) if request.version == UNVERSIONED => {
                 let message = self.encode(vote, vote.election_epoch);
                 self.outputs.push_back(ElectionOutput::Send { to, message });
             }
-            None => self.send(to, election_epoch),
+            _ => self.send(to, election_epoch),
         }
     }
 

@@ -383,14 +383,14 @@ impl History {
             return false;
         }
 
-        let stays = self
+        let last_kept = self
             .tail
             .iter()
             .rev()
             .map(|(zxid, _)| *zxid)
             .find(|zxid| *zxid < from)
             .unwrap_or(self.last_committed);
-        self.cut(stays);
+        self.cut(last_kept);
 
         outputs.retain(|output| !matches!(output, Output::Append { zxid, .. } if *zxid >= from));
         outputs.push_back(Output::Withdrawn { zxid: from });

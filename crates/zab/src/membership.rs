@@ -167,10 +167,13 @@ impl Membership {
     /// Returns what this server waits for, as far as the cause is `oxkeeper.autoReconfig`.
     pub fn wait(&self, view: &View) -> Option<Wait> {
         if view.leader.is_some() {
-            let surplus = self.wanted_size.filter(|_| self.is_surplus(&view.config, self.me));
+            let surplus = match self.wanted_size {
+                Some(size) if self.is_surplus(&view.config, self.me) => Some(size),
+                _ => None,
+            };
             return self
                 .split_brain
-                .found()
+                .finding()
                 .or(self.blocked.clone())
                 .or(surplus.map(Wait::Surplus));
         }
@@ -197,7 +200,7 @@ impl Membership {
 
         // Version 0 means that the leader runs without `oxkeeper.autoReconfig`. Such a leader makes
         // no changes, so none is requested.
-        let change = (view.config.version != 0).then(|| self.change(view, answers)).flatten();
+        let change = if view.config.version == 0 { None } else { self.change(view, answers) };
         change.unwrap_or_else(|| self.verify(now_ms, view, answers))
     }
 

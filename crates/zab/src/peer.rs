@@ -73,7 +73,7 @@ pub struct Peer {
     state: State,
     /// The leader's epoch that was last put into this server's vote; `None` while it does not
     /// serve.
-    announced: Option<i64>,
+    announced_epoch: Option<i64>,
     /// When the search for a leader began, while it is in progress, milliseconds.
     looking_since_ms: Option<u64>,
     /// Since when this server has had no leader, milliseconds, and why.
@@ -175,7 +175,7 @@ impl Peer {
             shared,
             election,
             state,
-            announced: None,
+            announced_epoch: None,
             looking_since_ms: None,
             leaderless: None,
             is_retired: false,

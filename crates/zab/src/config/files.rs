@@ -61,7 +61,10 @@ impl DynamicConfigFiles {
         if config.version <= self.active {
             ConfigFileStep::RemoveNext
         } else {
-            ConfigFileStep::Replace { suffix: Self::NEXT.to_owned(), text: sorted(config, true) }
+            ConfigFileStep::Replace {
+                suffix: Self::NEXT.to_owned(),
+                text: sorted_text(config, true),
+            }
         }
     }
 
@@ -72,7 +75,7 @@ impl DynamicConfigFiles {
         let has_client_port =
             config.members.get(&self.me).is_some_and(|member| member.client.is_some());
         [
-            ConfigFileStep::Replace { suffix: suffix.clone(), text: sorted(config, false) },
+            ConfigFileStep::Replace { suffix: suffix.clone(), text: sorted_text(config, false) },
             ConfigFileStep::Point { suffix, has_client_port },
         ]
     }
@@ -96,7 +99,7 @@ impl DynamicConfigFiles {
 
 /// Returns the text with its lines in Java's order. The file of an active configuration has the
 /// version in its name only.
-fn sorted(config: &Config, with_version: bool) -> String {
+fn sorted_text(config: &Config, with_version: bool) -> String {
     let text = config.to_text();
     let mut lines: Vec<&str> =
         text.lines().filter(|line| with_version || !line.starts_with("version=")).collect();

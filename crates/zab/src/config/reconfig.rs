@@ -61,8 +61,8 @@ pub(crate) fn apply_change(
     }
 
     let config = match change.members {
-        Some(members) => replaced(members, rules)?,
-        None => adjusted(from, change, rules)?,
+        Some(members) => replace_members(members, rules)?,
+        None => apply_incremental_change(from, change, rules)?,
     };
 
     // A ZooKeeper 3.9 member could neither follow nor restart with such a line. If the active
@@ -84,7 +84,7 @@ pub(crate) fn apply_change(
 }
 
 /// Returns the configuration of a non-incremental `reconfig`, which lists all members.
-fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
+fn replace_members(members: &str, rules: Rules) -> Result<Config, Refusal> {
     let config = Config::parse(&members.replace(',', "\n")).or_else(to_refusal)?;
     for (sid, member) in &config.members {
         check_supported(*sid, member, rules)?;
@@ -103,7 +103,11 @@ fn replaced(members: &str, rules: Rules) -> Result<Config, Refusal> {
 }
 
 /// Returns the configuration of an incremental `reconfig`, which lists joining and leaving servers.
-fn adjusted(from: &Config, change: &Change<'_>, rules: Rules) -> Result<Config, Refusal> {
+fn apply_incremental_change(
+    from: &Config,
+    change: &Change<'_>,
+    rules: Rules,
+) -> Result<Config, Refusal> {
     if from.is_hierarchical() {
         return refuse("incremental reconfig is not supported with groups");
     }
@@ -158,8 +162,10 @@ fn to_refusal<T>(error: ConfigError) -> Result<T, Refusal> {
 /// Returns whether both would listen on one address. Loopback and wildcard addresses are ignored,
 /// since every machine has them.
 fn collides(one: &Member, other: &Member) -> bool {
-    let taken: Vec<HostPort> =
-        addresses(other).into_iter().filter(|endpoint| !is_everywhere(&endpoint.host)).collect();
+    let taken: Vec<HostPort> = addresses(other)
+        .into_iter()
+        .filter(|endpoint| !is_loopback_or_wildcard(&endpoint.host))
+        .collect();
     addresses(one).iter().any(|endpoint| taken.contains(endpoint))
 }
 
@@ -168,7 +174,7 @@ fn addresses(member: &Member) -> Vec<HostPort> {
     peers.chain(member.client.clone()).chain(member.secure_client.clone()).collect()
 }
 
-fn is_everywhere(host: &str) -> bool {
+fn is_loopback_or_wildcard(host: &str) -> bool {
     host == "localhost"
         || host
             .parse()

@@ -100,7 +100,7 @@ impl Election {
 
     /// The oracle's answer, if two servers vote.
     pub(super) fn oracle(&self) -> Option<bool> {
-        self.oracle.filter(|_| self.quorum.has_two_voters())
+        if self.quorum.has_two_voters() { self.oracle } else { None }
     }
 
     /// Returns whether the votes that agree with this one are a quorum, also by the proposed

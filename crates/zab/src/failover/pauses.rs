@@ -96,11 +96,11 @@ impl LeaderPauses {
         // if the interval is within `max_session_ms`. In that case the timeout stays raised for
         // twice the interval, which covers the next pause.
         let interval_ms = self.observed_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
-        let starving_ms = interval_ms.filter(|interval_ms| *interval_ms <= max_session_ms);
-        let is_recurring = self.is_raised(now_ms) || starving_ms.is_some();
+        let short_interval_ms = interval_ms.filter(|interval_ms| *interval_ms <= max_session_ms);
+        let is_recurring = self.is_raised(now_ms) || short_interval_ms.is_some();
         if !self.is_raised(now_ms) {
             *self = Self {
-                reset_after_ms: starving_ms.map_or(LEADER_PAUSE_TTL_MS, |ms| 2 * ms),
+                reset_after_ms: short_interval_ms.map_or(LEADER_PAUSE_TTL_MS, |ms| 2 * ms),
                 ..Self::default()
             };
         }

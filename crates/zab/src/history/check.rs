@@ -60,9 +60,10 @@ pub(crate) fn identifying_epoch_start(
     committed: Option<Milestone>,
 ) -> Option<Milestone> {
     // The same backup may be restored twice, so only what followed identifies a restore.
-    if let Some(first) = uncovered_restore(epoch_starts, committed).and(epoch_starts.list().get(1))
+    if uncovered_restore(epoch_starts, committed).is_some()
+        && let Some(first_after_restore) = epoch_starts.list().get(1)
     {
-        return Some(*first);
+        return Some(*first_after_restore);
     }
 
     match epoch_starts.start_of_epoch(committed.map_or(last, |at| at.zxid).epoch()) {

@@ -92,9 +92,11 @@ impl Grants {
         since_ms: u64,
         echo_ms: u64,
     ) -> bool {
-        let is_carried = self.learners.contains(&via)
+        let can_reports_arrive = self.learners.contains(&via)
             && (via == to || now_ms < self.granted_ms(via) + MIN_RESPONSE_WINDOW_MS);
-        if !is_carried || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to)) {
+        if !can_reports_arrive
+            || (self.holders.len() >= MAX_HOLDERS && !self.holders.contains_key(&to))
+        {
             return false;
         }
 

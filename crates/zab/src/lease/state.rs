@@ -127,9 +127,14 @@ impl Leases {
     ) -> Option<LeaseMessage> {
         // `Reported` proves that a session report has arrived only if it follows that report on the
         // quorum connection, so it is ignored here.
-        let is_fit =
+        let is_acceptable =
             heartbeat.from == from && !matches!(heartbeat.body, LeaseMessageKind::Reported { .. });
-        is_fit.then(|| self.lock().handle_heartbeat(now_ms, heartbeat, true)).flatten()
+        if !is_acceptable {
+            return None;
+        }
+
+        let is_direct = true;
+        self.lock().handle_heartbeat(now_ms, heartbeat, is_direct)
     }
 
     /// Records that a server has refused an election connection.
@@ -291,9 +296,9 @@ impl LeaseState {
     /// Ends the lease, so that all clients are disconnected and new ones refused until it is
     /// renewed. Returns whether there was a lease.
     pub(crate) fn revoke(&mut self, now_ms: u64) -> bool {
-        let had_one = self.base_ms != 0;
+        let had_lease = self.base_ms != 0;
         self.set_base(now_ms, 0);
-        had_one
+        had_lease
     }
 
     pub(crate) fn set_outage(&self, outage: Outage) {

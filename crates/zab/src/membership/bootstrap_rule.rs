@@ -27,7 +27,7 @@ pub(crate) struct BootstrapRule {
 
 impl BootstrapRule {
     /// Returns whether a leader with this last zxid needs every listed voter.
-    pub(crate) fn needs_all(&self, last: Zxid) -> bool {
+    pub(crate) fn needs_all_voters(&self, last: Zxid) -> bool {
         self.is_waiting && last == Zxid::ZERO
     }
 
@@ -36,14 +36,15 @@ impl BootstrapRule {
         if mutant!(FounderNotAwaited) {
             return true;
         }
-        if self.needs_all(last) {
+        if self.needs_all_voters(last) {
             return self.listed.iter().all(|sid| is_present(*sid));
         }
 
         let is_unknown = |sid: &&Sid| !is_present(**sid) && !self.stopped.contains(sid);
-        let may_exist = |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
+        let could_be_an_ensemble =
+            |size| 2 * self.listed[..size].iter().filter(is_unknown).count() > size;
         self.listed.first().is_none_or(|first| is_present(*first))
-            && !(1..self.listed.len()).any(may_exist)
+            && !(1..self.listed.len()).any(could_be_an_ensemble)
     }
 }
 

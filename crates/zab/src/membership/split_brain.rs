@@ -10,12 +10,12 @@ use crate::timers::SPLIT_BRAIN_INTERVAL_MS;
 pub(super) struct SplitBrainCheck {
     /// When the next poll is due.
     next_ms: u64,
-    found: Option<Wait>,
+    finding: Option<Wait>,
 }
 
 impl SplitBrainCheck {
-    pub(super) fn found(&self) -> Option<Wait> {
-        self.found.clone()
+    pub(super) fn finding(&self) -> Option<Wait> {
+        self.finding.clone()
     }
 
     pub(super) fn step(
@@ -30,11 +30,11 @@ impl SplitBrainCheck {
         let servers: Vec<Sid> = listed.voters().filter(is_absent).collect();
 
         if view.leader != Some(me) || servers.is_empty() {
-            self.found = None;
+            self.finding = None;
         } else if let Some(answers) = answers {
-            self.found = answers.other_leader(view);
+            self.finding = answers.other_leader(view);
             self.next_ms = now_ms + SPLIT_BRAIN_INTERVAL_MS;
-        } else if self.found.is_some() || now_ms >= self.next_ms {
+        } else if self.finding.is_some() || now_ms >= self.next_ms {
             // A suspected split brain is checked again at once, since the other server may only
             // have been slow to notice an election.
             return Action::Poll { servers, probes: false };

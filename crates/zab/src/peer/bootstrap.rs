@@ -21,9 +21,10 @@ impl Peer {
         let election = self.election.as_ref()?;
         let absent = rule.listed.iter().copied().filter(|sid| !election.is_present(*sid));
         let vote = election.vote();
-        let needs_all = election.is_bootstrap_vote(&vote) && rule.needs_all(Zxid(vote.zxid));
+        let needs_all_voters =
+            election.is_bootstrap_vote(&vote) && rule.needs_all_voters(Zxid(vote.zxid));
 
-        if needs_all && absent.clone().next().is_some() {
+        if needs_all_voters && absent.clone().next().is_some() {
             let timeout_ms = self.shared.options.bootstrap_timeout_ms;
             return Some(Wait::Bootstrap { absent: absent.collect(), timeout_ms });
         }
@@ -44,13 +45,13 @@ impl Peer {
         };
         let Some(bootstrap) = &mut self.shared.bootstrap else { return };
 
-        let is_blocked = matches!(wait, Wait::Bootstrap { .. });
+        let awaits_absent_voters = matches!(wait, Wait::Bootstrap { .. });
         if now_ms >= bootstrap.until_ms {
-            if is_blocked {
+            if awaits_absent_voters {
                 warn!("oxkeeper.bootstrapTimeoutMs has passed; no longer waiting for all voters");
             }
             self.end_bootstrap(now_ms);
-        } else if is_blocked && bootstrap.record_wait(now_ms, &wait) {
+        } else if awaits_absent_voters && bootstrap.record_wait(now_ms, &wait) {
             let (problem, remedy) = wait.describe();
             warn!("Not serving: {problem}. To continue, {remedy}");
         }

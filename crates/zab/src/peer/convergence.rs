@@ -21,7 +21,11 @@ impl Peer {
         was_supporter: bool,
         vote: &Notification,
     ) -> Option<RoleEnd> {
-        let election = self.election.as_ref().filter(|_| !self.is_serving())?;
+        let election = self.election.as_ref()?;
+        if self.is_serving() {
+            return None;
+        }
+
         let handshake_ms = self.shared.handshake_ms(now_ms);
 
         match &self.state {
@@ -113,7 +117,8 @@ impl Peer {
             State::Ending { .. } | State::Pausing { .. } | State::Looking => false,
         };
 
-        if let Some(leader) = self.upstream().filter(|_| is_unreachable)
+        if let Some(leader) = self.upstream()
+            && is_unreachable
             && let Some(election) = &mut self.election
         {
             election.exclusions.record_unreachable(now_ms, leader);

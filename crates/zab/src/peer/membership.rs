@@ -15,7 +15,7 @@ impl Peer {
         View {
             is_listening: true,
             takes_clients: true,
-            leader: self.leader().filter(|_| self.is_serving()),
+            leader: if self.is_serving() { self.leader() } else { None },
             epoch: self.epoch(),
             config: config.clone(),
             proposed: (last_seen.version != config.version).then(|| last_seen.clone()),

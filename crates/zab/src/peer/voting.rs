@@ -40,8 +40,8 @@ impl Peer {
         if !self.shared.is_restored() {
             election.exclusions.set_restored(None);
         }
-        let yields = election.exclusions.is_restored() && !mutant!(RestoredOutranksMembers);
-        let epoch = if yields { RESTORED_EPOCH } else { self.shared.epochs.current() };
+        let votes_lowest = election.exclusions.is_restored() && !mutant!(RestoredOutranksMembers);
+        let epoch = if votes_lowest { RESTORED_EPOCH } else { self.shared.epochs.current() };
         let candidate = Candidate { zxid: self.shared.history.last_logged().0, epoch, has_gap };
 
         election.bootstrap_rule = self.shared.bootstrap_rule();
@@ -266,12 +266,12 @@ impl Peer {
             _ => None,
         };
 
-        if self.announced != epoch
+        if self.announced_epoch != epoch
             && let Some(epoch) = epoch
         {
             election.set_established_epoch(epoch);
             self.masters.record_success();
         }
-        self.announced = epoch;
+        self.announced_epoch = epoch;
     }
 }

@@ -17,9 +17,13 @@ impl Peer {
         };
 
         let election_obstacle = || {
-            let election = self.election.as_ref().filter(|_| step == JoinStep::Electing)?;
+            let election = self.election.as_ref()?;
+            if step != JoinStep::Electing {
+                return None;
+            }
+
             let has_gap = self.shared.standing == Standing::Gap && !self.shared.is_observer();
-            has_gap.then_some(Obstacle::Gap).or_else(|| election.obstacle())
+            if has_gap { Some(Obstacle::Gap) } else { election.obstacle() }
         };
 
         // A running sync shows that earlier obstacles are gone. The exception is missing committed
@@ -44,7 +48,7 @@ impl Peer {
 
     /// Reports the unrestored member for which a restored server waits, when that changes.
     pub(super) fn report_restore(&mut self) {
-        let election = self.election.as_ref().filter(|_| matches!(self.state, State::Looking));
+        let election = if self.is_looking() { self.election.as_ref() } else { None };
         match election.and_then(|election| election.exclusions.restore_obstacle()) {
             Some(obstacle) if self.shared.diagnostics.obstacle == Some(obstacle) => {}
             Some(obstacle) => self.shared.report_obstacle(obstacle),

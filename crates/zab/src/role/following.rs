@@ -370,9 +370,9 @@ impl Following {
     }
 
     /// Calls a method of [`ObserverMaster`] if this server is an observer master.
-    fn with_observer_master(&mut self, with: impl FnOnce(&mut ObserverMaster)) {
+    fn with_observer_master(&mut self, action: impl FnOnce(&mut ObserverMaster)) {
         if let Some(observer_master) = &mut self.observer_master {
-            with(observer_master);
+            action(observer_master);
         }
     }
 

@@ -207,10 +207,14 @@ impl Leading {
             return u64::MAX;
         }
 
-        let silence = self.learners.next_timer_ms(shared);
-        let phase = if self.is_established() { u64::MAX } else { self.deadline_ms };
-        let own = self.next_heartbeat_ms(shared).min(self.transfer_deadline_ms());
-        self.ping_ms.min(phase).min(silence.unwrap_or(u64::MAX)).min(own)
+        let read_timeout_ms = self.learners.next_timer_ms(shared);
+        let phase_deadline_ms = if self.is_established() { u64::MAX } else { self.deadline_ms };
+        let heartbeat_or_transfer_ms =
+            self.next_heartbeat_ms(shared).min(self.transfer_deadline_ms());
+        self.ping_ms
+            .min(phase_deadline_ms)
+            .min(read_timeout_ms.unwrap_or(u64::MAX))
+            .min(heartbeat_or_transfer_ms)
     }
 
     pub(crate) fn links(&self) -> impl Iterator<Item = LinkId> {
@@ -253,12 +257,12 @@ impl Leading {
         input: Input,
     ) -> Result<(), RoleEnd> {
         let has_link_ended = matches!(input, Input::LinkDown { .. });
-        self.take(now_ms, shared, input)?;
+        self.dispatch(now_ms, shared, input)?;
         self.continue_transfer(now_ms, shared)?;
         if has_link_ended { self.check_links(shared) } else { Ok(()) }
     }
 
-    fn take(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), RoleEnd> {
+    fn dispatch(&mut self, now_ms: u64, shared: &mut Shared, input: Input) -> Result<(), RoleEnd> {
         match input {
             Input::Propose { zxid, payload } => return self.propose(now_ms, shared, zxid, payload),
             Input::LogSynced { through } => {

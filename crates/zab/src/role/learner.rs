@@ -419,12 +419,12 @@ impl Learners {
 
         // `one-connection-per-sid`. PINGs go out twice in a tick, so a learner that has lost its
         // link gets in again when the old link has been silent for a tick.
-        let answers = |learner: &Learner| {
+        let is_live_duplicate = |learner: &Learner| {
             learner.sid == sid
                 && learner.stage == Stage::Serving
                 && now_ms < learner.heard_ms + shared.options.tick_ms
         };
-        if self.list.iter().any(answers) { Err(DUPLICATE_ID) } else { Ok(sid) }
+        if self.list.iter().any(is_live_duplicate) { Err(DUPLICATE_ID) } else { Ok(sid) }
     }
 
     /// Sends LEADERINFO. `is_established`: this server is a leader that no longer needs promises.

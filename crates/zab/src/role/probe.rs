@@ -13,6 +13,11 @@ use bytes::Bytes;
 use oxkeeper_proto::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 
+// The first byte of a PROBE packet's data.
+const TAG_PORT: u8 = 1;
+const TAG_UNCHECKED: u8 = 2;
+const TAG_CANCEL: u8 = 3;
+
 /// The content of a [`PacketKind::PROBE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
@@ -28,18 +33,18 @@ pub(crate) enum Probe {
 impl Probe {
     pub(super) fn from_packet(packet: &Packet) -> Option<Self> {
         match packet.data.as_deref()? {
-            [1, sid @ ..] => Some(Self::Port(Sid(i64::from_be_bytes(*sid.first_chunk()?)))),
-            [2, ..] => Some(Self::Unchecked),
-            [3, ..] => Some(Self::Cancel),
+            [TAG_PORT, sid @ ..] => Some(Self::Port(Sid(i64::from_be_bytes(*sid.first_chunk()?)))),
+            [TAG_UNCHECKED, ..] => Some(Self::Unchecked),
+            [TAG_CANCEL, ..] => Some(Self::Cancel),
             _ => None,
         }
     }
 
     pub(super) fn to_packet(self) -> Packet {
         let data = match self {
-            Self::Port(sid) => [&[1][..], &sid.0.to_be_bytes()].concat(),
-            Self::Unchecked => vec![2],
-            Self::Cancel => vec![3],
+            Self::Port(sid) => [&[TAG_PORT][..], &sid.0.to_be_bytes()].concat(),
+            Self::Unchecked => vec![TAG_UNCHECKED],
+            Self::Cancel => vec![TAG_CANCEL],
         };
         Packet::with_data(PacketKind::PROBE, Zxid(-1), Bytes::from(data))
     }

@@ -24,6 +24,10 @@ const VERSION_2: i64 = -65535;
 const NOTIFICATION_VERSION: i32 = 2;
 /// The length of the fields before the configuration's text.
 const HEAD_BYTES: usize = 44;
+/// The length of the oldest notification, which ends before the peer epoch.
+const OLDEST_BYTES: usize = 28;
+/// The length of a notification that ends after the version field, whose value is ignored.
+const NO_CONFIG_BYTES: usize = 40;
 /// The notification of ZooKeeper 3.4.0 to 3.4.5, which ends before the version field.
 const UNVERSIONED_BYTES: usize = 36;
 /// Stands for the version of such a notification.
@@ -72,7 +76,7 @@ impl Notification {
         let length = message.len();
         let short = || WireError(format!("truncated notification of {length} bytes"));
         let mut rest = Reader(message);
-        if length < 28 {
+        if length < OLDEST_BYTES {
             return Err(WireError(format!("a notification of {length} bytes is too short")));
         }
 
@@ -81,20 +85,23 @@ impl Notification {
         let zxid = rest.i64().ok_or_else(short)?;
         let election_epoch = rest.i64().ok_or_else(short)?;
         // The three oldest versions are recognised by their lengths only.
-        let peer_epoch = if length == 28 { zxid >> 32 } else { rest.i64().ok_or_else(short)? };
+        let peer_epoch =
+            if length == OLDEST_BYTES { zxid >> 32 } else { rest.i64().ok_or_else(short)? };
         let version = match length {
-            28 | 40 => 0,
+            OLDEST_BYTES | NO_CONFIG_BYTES => 0,
             UNVERSIONED_BYTES => UNVERSIONED,
             _ => rest.i32().ok_or_else(short)?,
         };
 
         let config = if version > 1 {
-            let promised = rest.i32().ok_or_else(short)?;
-            let text = usize::try_from(promised).ok().and_then(|promised| rest.bytes(promised));
+            let announced_length = rest.i32().ok_or_else(short)?;
+            let text = usize::try_from(announced_length)
+                .ok()
+                .and_then(|announced_length| rest.bytes(announced_length));
             let text = text.ok_or_else(|| {
                 WireError(format!(
                     "a notification of {length} bytes has the invalid configuration length \
-                     {promised}"
+                     {announced_length}"
                 ))
             })?;
             Some(Config::parse(&java_string::decode(text)))
@@ -185,10 +192,10 @@ pub struct InitialMessage {
 }
 
 impl InitialMessage {
-    /// Writes the message, with all addresses if `several` is set (`multiAddress.enabled`) and with
-    /// the first one otherwise.
-    pub fn encode(&self, several: bool) -> Vec<u8> {
-        let addresses = if several {
+    /// Writes the message, with all addresses if `is_multi_address` is set (`multiAddress.enabled`)
+    /// and with the first one otherwise.
+    pub fn encode(&self, is_multi_address: bool) -> Vec<u8> {
+        let addresses = if is_multi_address {
             &self.addresses[..]
         } else {
             &self.addresses[..self.addresses.len().min(1)]
@@ -196,7 +203,7 @@ impl InitialMessage {
         let text = addresses.iter().map(HostPort::to_string).collect::<Vec<_>>().join("|");
 
         let mut message = Vec::with_capacity(20 + text.len());
-        message.put_i64(if several { VERSION_2 } else { VERSION_1 });
+        message.put_i64(if is_multi_address { VERSION_2 } else { VERSION_1 });
         message.put_i64(self.sid.0);
         message.put_i32(i32::try_from(text.len()).expect("addresses are short"));
         message.put_slice(text.as_bytes());
@@ -229,11 +236,11 @@ impl InitialMessage {
         }
 
         let Some(sid) = rest.i64() else { return Ok(None) };
-        let Some(promised) = rest.i32() else { return Ok(None) };
-        let length = usize::try_from(promised)
+        let Some(announced_length) = rest.i32() else { return Ok(None) };
+        let length = usize::try_from(announced_length)
             .ok()
             .filter(|length| (1..=MAX_ADDRESS_BYTES).contains(length))
-            .ok_or_else(|| WireError(format!("invalid address length {promised}")))?;
+            .ok_or_else(|| WireError(format!("invalid address length {announced_length}")))?;
         let Some(text) = rest.bytes(length) else {
             return Ok(None);
         };
@@ -256,7 +263,9 @@ fn host_port(text: &str) -> Option<HostPort> {
         Some(rest) => rest.split_once("]:")?,
         None => text.split_once(':')?,
     };
-    (!host.is_empty()).then_some(())?;
+    if host.is_empty() {
+        return None;
+    }
     Some(HostPort { host: host.to_owned(), port: port.parse().ok()? })
 }
 

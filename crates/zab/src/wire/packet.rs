@@ -438,6 +438,11 @@ impl HistorySummary {
 pub const PROTOCOL_VERSION: i32 = 0x10000;
 
 impl LearnerInfo {
+    // The bits of the byte after the history summary.
+    const LEASES: u8 = 1;
+    const PROBES: u8 = 2;
+    const CUMULATIVE_COMMITS: u8 = 4;
+
     /// Reads the data of the packet. Older servers send less of it.
     pub fn decode(data: Option<&[u8]>) -> Self {
         let data = data.unwrap_or_default();
@@ -455,9 +460,9 @@ impl LearnerInfo {
             config_version: long(12),
             is_oxkeeper: added.is_some(),
             summary: added.and_then(HistorySummary::decode),
-            supports_leases: flags & 1 != 0,
-            supports_probes: flags & 2 != 0,
-            supports_cumulative_commits: flags & 4 != 0,
+            supports_leases: flags & Self::LEASES != 0,
+            supports_probes: flags & Self::PROBES != 0,
+            supports_cumulative_commits: flags & Self::CUMULATIVE_COMMITS != 0,
         }
     }
 
@@ -473,10 +478,11 @@ impl LearnerInfo {
         }
         if let Some(summary) = &self.summary {
             summary.encode(&mut out);
+            let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
             out.push(
-                u8::from(self.supports_leases)
-                    | u8::from(self.supports_probes) << 1
-                    | u8::from(self.supports_cumulative_commits) << 2,
+                flag(self.supports_leases, Self::LEASES)
+                    | flag(self.supports_probes, Self::PROBES)
+                    | flag(self.supports_cumulative_commits, Self::CUMULATIVE_COMMITS),
             );
         }
         out.into()

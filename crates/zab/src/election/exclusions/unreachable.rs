@@ -49,8 +49,12 @@ impl UnreachableLeaders {
 
     /// When [`Self::advance`] makes more servers eligible.
     pub(super) fn next_timer_ms(&self) -> u64 {
+        if self.failed_ms.is_empty() {
+            return u64::MAX;
+        }
+
         let next_ms = [AVOID_EARLIER_MS, AVOID_MS].into_iter().find(|ms| *ms > self.elapsed_ms);
-        next_ms.filter(|_| !self.failed_ms.is_empty()).map_or(u64::MAX, |ms| self.began_ms + ms)
+        next_ms.map_or(u64::MAX, |ms| self.began_ms + ms)
     }
 
     pub(super) fn advance(&mut self, now_ms: u64) {

@@ -292,7 +292,7 @@ impl Following {
     ) -> Result<(), RoleEnd> {
         let before = self
             .last_mismatch
-            .filter(|(last_mismatch, same, _)| last_mismatch.next() == zxid && *same == by);
+            .filter(|(last_zxid, last_by, _)| last_zxid.next() == zxid && *last_by == by);
         let count = before.map_or(1, |(.., count)| count + 1);
         self.last_mismatch = Some((zxid, by, count));
 

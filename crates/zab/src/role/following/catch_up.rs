@@ -383,9 +383,8 @@ impl Following {
         self.apply_leader_flags(now_ms, shared, flags);
         shared.outputs.push_back(Output::Role(RoleChange::Serve));
 
-        if let Some(link) =
-            self.link.filter(|_| shared.options.observer_masters && !self.is_observer)
-        {
+        let is_observer_master = shared.options.observer_masters && !self.is_observer;
+        if is_observer_master && let Some(link) = self.link {
             self.observer_master = Some(ObserverMaster::begin(now_ms, shared, self.epoch, link));
             shared.outputs.push_back(Output::Peer(PeerStep::Listen {
                 on: true,

@@ -198,7 +198,7 @@ impl Following {
 
     /// Answers LEADERINFO, now that the promise is durable.
     pub(super) fn answer_leader_info(&mut self, now_ms: u64, shared: &mut Shared) {
-        let counts = shared.counts_towards_quorum(self.was_upstream_member);
+        let promise_counts = shared.counts_towards_quorum(self.was_upstream_member);
 
         // The answer cannot be taken back. After a power failure, a new server and a stale one may
         // be up a moment before the voter that has the latest writes, and would elect a leader
@@ -210,8 +210,11 @@ impl Following {
         let elects_nobody =
             self.is_observer || self.is_upstream_established || shared.standing == Standing::Gap;
 
-        if elects_nobody || (counts && is_everybody_known) {
-            self.acknowledge_epoch(shared, if counts { shared.epochs.current() } else { -1 });
+        if elects_nobody || (promise_counts && is_everybody_known) {
+            self.acknowledge_epoch(
+                shared,
+                if promise_counts { shared.epochs.current() } else { -1 },
+            );
         } else {
             self.stage = Stage::AwaitingVoters {
                 until_ms: now_ms + shared.options.tick_ms,
@@ -231,12 +234,12 @@ impl Following {
         shared: &mut Shared,
     ) -> Result<(), RoleEnd> {
         let Stage::AwaitingVoters { until_ms, had_newer_voter } = self.stage else { return Ok(()) };
-        let counts = shared.counts_towards_quorum(self.was_upstream_member);
+        let promise_counts = shared.counts_towards_quorum(self.was_upstream_member);
         if shared.voter_summary.has_newer_voter && !had_newer_voter {
             return Err(RoleEnd::LeaderBehindVoter);
         }
 
-        if counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
+        if promise_counts && (shared.voter_summary.are_all_present || now_ms >= until_ms) {
             self.acknowledge_epoch(shared, shared.epochs.current());
         } else if now_ms >= until_ms {
             shared.report_obstacle(Obstacle::Newcomer);

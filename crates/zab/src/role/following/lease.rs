@@ -109,8 +109,8 @@ impl Following {
             .map(|observer_master| observer_master.take_report_markers())
             .unwrap_or_default();
 
-        let Some(own) = shared.leases.lock().session_report_marker() else { return };
-        for heartbeat in observer_markers.into_values().chain([own]) {
+        let Some(own_marker) = shared.leases.lock().session_report_marker() else { return };
+        for heartbeat in observer_markers.into_values().chain([own_marker]) {
             self.send(shared, heartbeat.to_packet());
         }
     }

@@ -165,26 +165,27 @@ impl Leading {
         // `durable-before-acknowledged`: the leader counts itself as it counts a follower. If a
         // power failure took the proposal from its log, less than a quorum would have it.
         let history = &shared.history;
-        let own = if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
+        let own_logged =
+            if mutant!(OwnLogNotAwaited) { history.last_logged() } else { history.durable() };
         if self.is_standalone {
-            return own >= zxid;
+            return own_logged >= zxid;
         }
 
         let has_logged = |sid| {
             if sid == shared.options.me {
-                own >= zxid
+                own_logged >= zxid
             } else {
                 self.learners.iter().any(|learner| learner.sid == sid && learner.durable >= zxid)
             }
         };
 
-        let is_enough_later = self
+        let has_proposed_quorum = self
             .reconfiguration
             .as_ref()
             .is_none_or(|next| zxid < next.zxid || next.quorum.is_reached(has_logged));
-        let is_enough_now =
-            shared.quorum.is_reached(has_logged) || (self.is_granted(shared) && own >= zxid);
-        is_enough_now && is_enough_later
+        let has_active_quorum =
+            shared.quorum.is_reached(has_logged) || (self.is_granted(shared) && own_logged >= zxid);
+        has_active_quorum && has_proposed_quorum
     }
 
     /// Sends COMMIT to the followers and INFORM to the observers. If `is_covered_by_next`, a later

@@ -127,8 +127,10 @@ impl Leading {
         shared: &Shared,
         own_pauses: PauseTracker,
     ) -> bool {
-        let since_ms = self.heartbeats.leased_since_ms.filter(|_| !self.is_departing());
-        let Some(since_ms) = since_ms else { return false };
+        let Some(since_ms) = self.heartbeats.leased_since_ms else { return false };
+        if self.is_departing() {
+            return false;
+        }
 
         let timeout_ms = shared.heartbeat_timeout_ms();
         !self.is_quorum(shared, |learner| {
@@ -150,9 +152,13 @@ impl Leading {
     /// have stopped, or have elected another leader while this one was paused. With an oracle the
     /// leader may continue alone, which the next round of PINGs decides.
     pub(super) fn check_links(&self, shared: &Shared) -> Result<(), RoleEnd> {
-        let is_needed = self.is_established() && shared.oracle.is_none() && !self.is_departing();
-        let is_left = is_needed && !self.is_quorum(shared, Learner::gets_broadcasts);
-        if is_left && !mutant!(LeadsWithoutLinks) { Err(RoleEnd::TooFewFollowers) } else { Ok(()) }
+        let needs_quorum = self.is_established() && shared.oracle.is_none() && !self.is_departing();
+        let has_lost_quorum = needs_quorum && !self.is_quorum(shared, Learner::gets_broadcasts);
+        if has_lost_quorum && !mutant!(LeadsWithoutLinks) {
+            Err(RoleEnd::TooFewFollowers)
+        } else {
+            Ok(())
+        }
     }
 
     /// Answers a heartbeat that has come over a link.
