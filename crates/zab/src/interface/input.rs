@@ -133,9 +133,9 @@ pub enum Input {
     /// A long transfer has advanced, which shows that the other side is alive: a part of a snapshot
     /// or of a large packet has arrived, or a part of a [`crate::PeerStep::Synchronise`] was sent.
     ///
-    /// The caller reports this every quarter of `tickTime` during the transfer, so that the link
-    /// does not time out. It also reports it when an outgoing connection is open and begins its TLS
-    /// or SASL handshake.
+    /// The caller must report this at least once every quarter of `tickTime` during the transfer,
+    /// so that the link does not time out. It also reports it when an outgoing connection is open
+    /// and begins its TLS or SASL handshake.
     Progress {
         /// The link.
         link: LinkId,
