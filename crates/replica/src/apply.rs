@@ -5,6 +5,9 @@
 //! The caller holds the tree's write lock. A read that a client pipelined between two writes must
 //! see the first and not the second, so it runs here too. Fronts limit the size of their replies
 //! (`flow/allowance.rs`).
+//!
+//! An *origin* is the local client that waits for the reply to a commit. A *part* is one operation
+//! of a multi, or the only operation of any other transaction.
 
 mod clickhouse;
 mod watch_locks;
@@ -29,15 +32,16 @@ use std::sync::{Arc, MutexGuard};
 /// The client of this server that waits for the answer to a write.
 #[derive(Debug)]
 pub struct Origin {
-    /// Its connection.
+    /// The client's connection.
     pub connection: ConnId,
-    /// Its session.
+    /// The client's session.
     pub session: SessionId,
     /// xid of the request.
     pub xid: i32,
     /// Operation of the request.
     pub op: OpCode,
-    /// Reads that the client has submitted before it and after the previous write.
+    /// The reads that the client sent between its previous write and this one. They are answered
+    /// just before this write is applied.
     pub before: Vec<QueuedRead>,
     /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
@@ -47,14 +51,14 @@ pub struct Origin {
     pub request: Option<Box<Bytes>>,
 }
 
-/// What happens when all earlier commits are applied.
+/// The action of a [`Commit`]. It is executed once all earlier commits are applied.
 #[derive(Debug)]
 pub enum Outcome {
     /// A committed transaction is applied.
     Txn {
-        /// Its zxid.
+        /// The transaction's zxid.
         zxid: Zxid,
-        /// Its bytes.
+        /// The serialized transaction.
         payload: Bytes,
         /// Lookups and digests cached from preparing it, if this server proposed it.
         plan: Option<Plan>,
@@ -91,7 +95,7 @@ pub enum Outcome {
 /// One entry in the order of commits.
 #[derive(Debug)]
 pub struct Commit {
-    /// What happens.
+    /// The action to execute.
     pub outcome: Outcome,
     /// Client that gets the answer.
     pub origin: Option<Origin>,
@@ -108,10 +112,10 @@ pub struct ApplyResult {
     pub digest_mismatches: Vec<DigestMismatch>,
 }
 
-/// Number of watcher lists cached for reuse within a batch: a znode's and its parent's, for each of
-/// a few fronts.
+/// Number of watcher lists that [`share_watchers`] caches within a batch. A change has up to two
+/// lists per front (for the znode and for its parent), so this is enough for a few fronts.
 const RECENT_LISTS: usize = 16;
-/// A list of up to this many watchers is copied for each event, without a search in that cache.
+/// A list of up to this many watchers is copied for each event, without a search in the cache.
 const MAX_UNSHARED_WATCHERS: usize = 16;
 
 const DECODE_INVARIANT: &str = "a committed payload is a transaction";
@@ -133,7 +137,8 @@ struct Fronts<'a> {
     meter: &'a mut dyn Meter,
 }
 
-/// An answer that is being written.
+/// A reply that is being written into a front's inbox, part by part, while its transaction is
+/// applied.
 #[derive(Clone, Copy)]
 struct Answer {
     front: usize,
@@ -150,12 +155,14 @@ impl ChangeSink for Fronts<'_> {
             self.meter.ephemeral_deleted(session, path);
         }
 
-        // Watchers notified of each kind of event, over all fronts.
+        // For the metrics: up to four pairs of an event type and the number of watchers notified,
+        // over all fronts. A pair with the count 0 is unused, and its event type is a placeholder.
         let mut notified = [(EventType::NodeCreated, 0); 4];
         let Self { shared, watch_locks, inbox, touched, recent, .. } = self;
         let mut fronts = watch_locks.fronts_for(change);
         while fronts != 0 {
             let index = fronts.trailing_zeros() as usize;
+            // Clears the lowest set bit, which stands for the front `index`.
             fronts &= fronts - 1;
             watch_locks.lock(index, || *inbox = None).fire(change, &mut |fired| {
                 *touched |= 1 << index;
@@ -316,7 +323,8 @@ fn apply_txn(
         return apply_in_full(tree, fronts, result, zxid, payload, parts, origin);
     };
 
-    // The answer is written while the parts are applied. All of them succeed.
+    // Only a transaction whose parts all succeed has a plan. So the reply can begin with an OK
+    // header now, and `part_applied` appends each result.
     let answer = origin.map(|origin| {
         let front = usize::from(origin.connection.front);
         let is_multi = parts.is_multi();
@@ -339,7 +347,8 @@ fn apply_txn(
     }
 }
 
-/// Applies a transaction that comes from another server, or that the tree has to check.
+/// Applies a transaction without a usable [`Plan`], such as one from another server. The tree then
+/// does all lookups and checks itself.
 #[inline(never)]
 fn apply_in_full(
     tree: &mut Tree,
@@ -364,7 +373,8 @@ fn apply_in_full(
     }
 
     let Some(origin) = origin else { return };
-    // A failed ClickHouse Keeper write gets an ordinary ZooKeeper error reply.
+    // Only a successful ClickHouse Keeper write needs a special reply. A failed one gets an
+    // ordinary ZooKeeper error reply below.
     if origin.op.is_keepers()
         && let (Txn::Multi(txns), OpResult::Multi(results)) = (&txn.txn, &applied.result)
         && !txns.iter().any(|entry| matches!(entry, Txn::Error(_)))
@@ -426,7 +436,8 @@ impl Fronts<'_> {
     }
 }
 
-/// Returns the inbox of a front. `locked` is the one that was used last.
+/// Returns the inbox of `front`, and locks it if necessary. `locked` holds the index and the guard
+/// of the inbox that is currently locked.
 #[inline(always)]
 fn lock_inbox<'a, 'b>(
     shared: &'a [Arc<FrontShared>],
@@ -553,8 +564,11 @@ fn answer(
     });
 }
 
-/// Writes the answer to a multi. A failed one has an error for each part. `request` is empty
-/// unless a `create2` in it may have been logged as `create`.
+/// Writes the reply to a multi. A failed multi has an error for each part.
+///
+/// For an older ZooKeeper, a `create2` in a multi may have been logged as `create`. `request` is
+/// then the client's original body, which shows the parts whose replies need a Stat. Otherwise it
+/// is empty.
 fn write_multi(out: &mut Vec<u8>, parts: OpSummaries<'_>, results: &[SubResult], request: &[u8]) {
     let mut requested_ops = multi_op_codes(request);
     for (part, result) in parts.zip(results) {

@@ -22,7 +22,7 @@ const LENGTH_BYTES: usize = 4;
 /// otherwise grow with the product of names and operations.
 const MAX_REPEATED_USER_BYTES: usize = 512;
 
-/// One line. Fields that are `None` are left out.
+/// One line of the audit log. Fields that are `None` are left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditLine {
     /// Session of the client.
@@ -43,12 +43,12 @@ pub struct AuditLine {
     pub success: bool,
 }
 
-/// Keeps each write until its reply arrives, and then its lines until the server takes them. The
-/// back-pressure on connections bounds both.
+/// Stores each write until its reply arrives, and then stores its audit lines until the server
+/// takes them. The back-pressure on connections bounds both.
 #[derive(Debug, Default)]
 pub struct Auditor {
-    /// Writes of each connection in order. They outlive the connection, since their replies still
-    /// arrive.
+    /// The unanswered writes of each connection, oldest first. They stay after the connection has
+    /// closed, because their replies still arrive and must be audited.
     waiting: HashMap<ConnId, VecDeque<PendingWrite>>,
     /// Finished lines, oldest first.
     pub lines: Vec<AuditLine>,
@@ -62,7 +62,7 @@ struct PendingWrite {
     peer: IpAddr,
     op: OpCode,
     body: Vec<u8>,
-    /// The transaction of a write of the ClickHouse Keeper extensions that has succeeded.
+    /// The logged transaction, if this is a successful ClickHouse Keeper write.
     payload: Option<Bytes>,
 }
 
@@ -219,6 +219,7 @@ impl PendingWrite {
             match write {
                 WriteRequest::Create { op, request } => {
                     let path = reply.ustring().ok().flatten().map(Into::into);
+                    // Only a plain `create` has no Stat in its result. Skip it for the others.
                     if *op != CreateKind::Create {
                         let _ = Stat::read(reply);
                     }
@@ -267,8 +268,9 @@ fn truncate_users(users: &Arc<str>) -> Arc<str> {
     beginning.chain("...".chars()).collect::<String>().into()
 }
 
-/// Returns the mode of a create in a multi. Java looks it up by the requested path, which is not
-/// that of a sequential node.
+/// Returns the mode to log for a create in a multi. Like ZooKeeper, it logs none for a `createTTL`
+/// or a sequential znode. ZooKeeper stores the modes by requested path, and the created path of a
+/// sequential znode differs from that.
 fn mode_in_multi(op: CreateKind, flags: i32) -> Option<&'static str> {
     let is_looked_up = !create_flags::is_sequential(flags) && op != CreateKind::Ttl;
     if is_looked_up { create_mode(flags) } else { None }

@@ -32,7 +32,7 @@ pub(crate) const MAX_REMOVAL_BYTES: usize = 512 << 10;
 
 /// The maximum length of a multi-read, unless `jute.maxbuffer` is larger. ClickHouse sends up to
 /// 10,000 paths in one, whatever their length. Reads are never logged or sent to another server, so
-/// the reasons for `jute.maxbuffer` do not apply.
+/// a long multi-read cannot create a log record or a quorum packet that another server rejects.
 pub const MAX_MULTI_READ_BYTES: usize = 32 << 20;
 
 /// Returns the maximum size of the deletes that the removals of one request may log.
@@ -51,10 +51,10 @@ pub struct KeeperExtensions {
     leader_features: Mutex<Option<Features>>,
 }
 
-/// The flags that a client gets now.
+/// The feature flags that a client gets if it reads them now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureOffer {
-    /// The flags.
+    /// The offered flags.
     pub features: Features,
     /// Why some flags are missing.
     pub restriction: Option<Restriction>,
@@ -63,9 +63,9 @@ pub struct FeatureOffer {
 /// Why flags are not offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restriction {
-    /// The option is off, so there are none.
+    /// `oxkeeper.clickhouse.enabled` is off, so no flags are offered.
     Disabled,
-    /// The tree has a znode at [`FLAGS_PATH`], so there are none.
+    /// The tree has a znode at [`FLAGS_PATH`], so no flags are offered.
     FlagsZnodeExists,
     /// There has been no leader yet, or only reads are served. Only flags for reads are offered.
     NoLeader,
@@ -80,13 +80,13 @@ impl KeeperExtensions {
         Self { is_enabled, ..Self::default() }
     }
 
-    /// Returns whether the option is on.
+    /// Returns whether `oxkeeper.clickhouse.enabled` is on.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
-    /// Returns the flags that a client gets now. During an election those of the last leader stay
-    /// on offer.
+    /// Returns the flags that a client gets now. During an election, the flags that the last leader
+    /// supported are still offered.
     pub fn offer(&self, tree: &Tree) -> FeatureOffer {
         let (features, restriction) = if !self.is_enabled {
             (Features::NONE, Some(Restriction::Disabled))

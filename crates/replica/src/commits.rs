@@ -8,20 +8,22 @@ use std::collections::VecDeque;
 
 /// Applying this many bytes costs about as much as changing one znode.
 pub(crate) const BYTES_PER_ZNODE: usize = 2048;
-/// So does building this many bytes of a reply, at worst: a list of short names.
+/// Building this many bytes of a reply costs about as much as changing one znode. The value is for
+/// the most expensive kind of reply, a list of short child names.
 const REPLY_BYTES_PER_ZNODE: usize = 512;
 
-/// Commits in their order.
+/// The commits that wait to be applied, oldest first.
 #[derive(Debug, Default)]
 pub struct Commits(VecDeque<Commit>);
 
 impl Commits {
-    /// Returns whether none waits.
+    /// Returns whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Moves the commits out of `new`, leaving it an allocation to reuse.
+    /// Moves the commits out of `new`, to the end of the queue. `new` is left empty, with an
+    /// allocation to reuse.
     #[inline]
     pub fn append(&mut self, new: &mut Vec<Commit>) {
         if self.0.is_empty() { self.swap(new) } else { self.0.extend(new.drain(..)) }
@@ -44,6 +46,7 @@ impl Commits {
         }
     }
 
+    /// Exchanges the contents of the queue and `other` without allocating.
     #[inline]
     fn swap(&mut self, other: &mut Vec<Commit>) {
         let own = std::mem::replace(&mut self.0, std::mem::take(other).into());
@@ -68,7 +71,9 @@ fn weight(tree: &Tree, commit: &Commit) -> usize {
 
     let Outcome::Txn { payload, .. } = &commit.outcome else { return base };
 
-    // The header begins with the session and ends with the type. A multi continues with its length.
+    // The transaction header begins with the session id and ends with the type. In a multi, the
+    // next four bytes are the number of parts. A payload that ends after the header can only be a
+    // closeSession without a list of paths.
     let Some(head) = payload.first_chunk::<{ txn::HEADER_LENGTH + 4 }>() else {
         return base + payload.first_chunk().map_or(0, |id| ephemeral_count(tree, id));
     };

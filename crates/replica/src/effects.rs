@@ -26,7 +26,8 @@ pub trait Effects {
     /// See [`Output::Config`].
     fn config_step(&mut self, step: ConfigStep);
 
-    /// See [`Output::Apply`]. Takes the commits, and leaves memory for the next ones.
+    /// See [`Output::Apply`]. The implementation takes the commits out of the vector. The core
+    /// reuses whatever allocation is left in it.
     fn apply(&mut self, commits: &mut Vec<Commit>);
 
     /// See [`Output::Front`].

@@ -22,7 +22,8 @@ pub const MIN_SHARED_BYTES: usize = 8 << 10;
 /// A shared part of a frame, which is left out of a buffer: its position there, and its bytes.
 pub type SharedPart = (usize, Shared);
 
-/// Copies shared parts into the buffer that has left them out. Their positions must ascend.
+/// Copies shared parts into the buffer that has left them out. Their positions must ascend. The
+/// last part is inserted first, so that the other positions stay valid.
 pub fn inline_shared_parts(out: &mut Vec<u8>, shared_parts: &mut Vec<SharedPart>) {
     for (at, part) in shared_parts.drain(..).rev() {
         out.splice(at..at, part.iter().copied());
@@ -55,8 +56,8 @@ pub fn end(out: &mut Vec<u8>, start: usize) {
     end_with_shared_parts(out, start, 0);
 }
 
-/// Ends a reply of which `shared_part_bytes` are left out. One that is too long for a frame becomes
-/// a MarshallingError without a body, and false is returned.
+/// Ends a reply whose shared parts, `shared_part_bytes` in total, are not in `out`. If the reply is
+/// too long for a frame, replaces it with a MarshallingError without a body and returns false.
 #[inline]
 pub fn end_with_shared_parts(out: &mut Vec<u8>, start: usize, shared_part_bytes: usize) -> bool {
     let Ok(length) = i32::try_from(out.len() - start - 4 + shared_part_bytes) else {

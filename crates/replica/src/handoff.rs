@@ -34,11 +34,11 @@ pub enum Busy {
 /// reload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PauseLimit {
-    /// From the moment at which its connection is no longer read until the new process serves with
-    /// a leader, milliseconds.
+    /// The longest pause in milliseconds. It lasts from when the old process stops reading the
+    /// connection until the new process serves with a leader.
     pub pause_ms: u64,
     /// The session.
     pub session: SessionId,
-    /// Its timeout, milliseconds.
+    /// The session timeout, milliseconds.
     pub timeout_ms: i32,
 }

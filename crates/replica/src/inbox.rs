@@ -39,10 +39,11 @@ impl Service {
     }
 }
 
-/// A limit on replies. The front logs it.
+/// A limit that a reply has exceeded. The front logs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExceededLimit {
-    /// Operations of a multiRead were refused.
+    /// The reply to a multiRead reached the built-in size limit, so its remaining operations
+    /// failed.
     MultiRead,
     /// A multiRead has exceeded one of the [`MultiReadLimits`].
     MultiReadOptions,
@@ -147,7 +148,8 @@ pub struct AnsweredRequest {
     pub zxid: i64,
     /// When the request arrived, in monotonic milliseconds.
     pub received_ms: u64,
-    /// Whether the core has handled the request, not the front.
+    /// True for a request that was submitted to the core as a write, including `sync` and
+    /// closeSession. False for a read, even if the core answered it.
     pub write: bool,
 }
 
@@ -196,8 +198,8 @@ impl Inbox {
 pub struct FrontShared {
     /// Watches of the front's connections.
     watches: Mutex<Watches>,
-    /// Whether there are any. Watches are added while the tree is locked for reading, so a thread
-    /// that changes the tree misses none.
+    /// Whether `watches` is non-empty. Watches are added only while the tree is locked, so a thread
+    /// that holds the tree's write lock cannot miss a new one.
     is_watched: AtomicBool,
     /// See [`FrontShared::index_watches`].
     index: OnceLock<Arc<WatchIndex>>,

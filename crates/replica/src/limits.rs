@@ -1,6 +1,10 @@
 //! Limits that protect the server's memory from many clients: a throttle for connect requests, and
 //! byte budgets for requests in progress. All fronts share them, and each front enforces them on
 //! its connections. [`Budget`] is the budget for replies, and [`rates`] the rate limits.
+//!
+//! There are two byte budgets for writes in progress. *Large* requests are those above ZooKeeper's
+//! `largeRequestThreshold`; one that exceeds their budget closes its connection. *Heavy* requests
+//! are those from [`MIN_HEAVY_BYTES`]; exceeding their budget only pauses reading.
 
 pub(crate) mod budget;
 pub(crate) mod large_requests;
@@ -61,7 +65,9 @@ pub struct Weights {
 pub struct Throttle {
     options: ThrottleOptions,
     tokens: u64,
+    /// When the bucket was last refilled.
     filled_ms: u64,
+    /// When the drop probability was last reconsidered.
     frozen_ms: u64,
     drop_chance: f64,
     /// State of a xorshift generator, which must not be 0.
@@ -86,7 +92,8 @@ impl Throttle {
         }
     }
 
-    /// Takes the tokens for a connect request. Returns false if the request is to be rejected.
+    /// Takes the tokens for a connect request. `renewal` is whether it resumes a session. Returns
+    /// false if the request is to be rejected.
     pub fn admit(&mut self, now_ms: u64, renewal: bool) -> bool {
         let need = self
             .options
@@ -158,8 +165,9 @@ pub struct Limits {
     large_threshold: usize,
     /// Budget for large frames in progress, bytes. One that exceeds it closes its connection.
     large_limit: usize,
-    /// Bytes of the large and of the heavy requests in progress.
+    /// Bytes of the large requests in progress.
     large: AtomicUsize,
+    /// Bytes of the heavy requests in progress.
     heavy: AtomicUsize,
     pub(crate) large_requests: LargeRequestPool,
     /// The memory budget for pending output.
@@ -175,8 +183,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Creates the limits. `large` is the length above which a frame counts as large, and the
-    /// budget for those in progress.
+    /// Creates the limits. `large` is the pair (`largeRequestThreshold`, `largeRequestMaxBytes`),
+    /// or `None` for no such limit.
     pub fn new(throttle: Option<Throttle>, large: Option<(usize, usize)>) -> Self {
         let (large_threshold, large_limit) = large.unwrap_or((usize::MAX, usize::MAX));
         Self {
@@ -246,8 +254,9 @@ impl Limits {
             return;
         }
 
-        // Data that looks like the scheme counts, too, which at worst delays the connections with
-        // requests in progress.
+        // Search the raw bytes instead of decoding the ACLs. Znode data that contains these bytes
+        // is counted too. That only overestimates the load, which at worst pauses connections
+        // early. A `setData` has no ACL.
         let expansions = if op == OpCode::SET_DATA {
             0
         } else {
@@ -290,7 +299,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Returns its size if it is heavy, and otherwise 0.
+    /// Returns the bytes that the request counts in the budget for heavy requests, or 0.
     pub(crate) fn heavy_bytes(self) -> usize {
         self.heavy
     }

@@ -1,5 +1,7 @@
 //! Collects metrics from reads and commits: bytes per namespace, and a sample of paths for finding
 //! the busiest znodes. The server drains these buffers into its metrics registry.
+//!
+//! A *namespace* is the first component of a path, by which ZooKeeper groups its metrics.
 
 use oxkeeper_proto::txn::{OpSummaries, OpSummary, Txn};
 use oxkeeper_proto::{EventType, SessionId, Zxid, java_string};
@@ -53,6 +55,7 @@ pub struct PathSampler {
     skip: u32,
     /// State of the random generator.
     random: u32,
+    /// The sampled paths, concatenated.
     text: String,
     /// For each sample its end in `text`, what was done, and the number of uses that it stands for.
     entries: Vec<(u32, PathUse, u32)>,
@@ -103,7 +106,7 @@ impl PathSampler {
             random ^= random >> 17;
             random ^= random << 5;
             self.random = random;
-            // From 0 to 2 (n - 1), which is n - 1 on average.
+            // For the interval n, skip between 0 and 2(n - 1) uses, which is n - 1 on average.
             self.skip = random % (2 * self.sample_interval - 1);
         }
 
@@ -138,7 +141,7 @@ impl PathSampler {
 pub struct NamespaceBytes {
     /// The namespaces, concatenated, each with a slash in front.
     names: String,
-    /// Where the last namespace begins, which is usually the next one, too.
+    /// Offset in `names` of the most recent namespace. The next request usually has the same one.
     last: usize,
     /// Recognises paths of the last namespace with one comparison, if its name is short.
     prefix: Option<Prefix>,
@@ -149,7 +152,7 @@ pub struct NamespaceBytes {
 #[derive(Clone, Copy, Debug)]
 struct Prefix {
     bytes: u64,
-    /// The bits that count.
+    /// Selects the bytes of the prefix, which may be shorter than eight.
     mask: u64,
 }
 
@@ -224,6 +227,7 @@ impl NamespaceBytes {
             each(&self.names[start + 1..*end], *bytes, *count);
         }
         self.runs.clear();
+        // Keep only the most recent namespace, for the next request.
         if self.last > 0 {
             self.names.drain(..std::mem::take(&mut self.last));
         }

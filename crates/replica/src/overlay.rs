@@ -1,9 +1,10 @@
 //! The changes that are proposed but not yet applied, like ZooKeeper's `outstandingChanges`. The
 //! leader validates each write against the tree with this overlay on top.
 //!
-//! The changes are in a queue, in their order. The newest of a node is found by a hash table whose
-//! chains run through the queue from newer to older changes. An applied change leaves the queue at
-//! its front, which ends the chains there without further work.
+//! The changes form a queue, oldest first, and have consecutive numbers. A hash table finds the
+//! newest change of a znode. Each of its *chains* links change numbers from newer to older. An
+//! applied change leaves the queue at the front. A search stops at any number before the front, so
+//! the chains need no update.
 
 use crate::rejections::RejectionReason;
 use oxkeeper_auth::PermissionCache;
@@ -53,11 +54,11 @@ pub struct Record {
     pub stat: StatPersisted,
     /// Number of its children.
     pub child_count: i32,
-    /// Number of the next sequential child. It equals the `cversion` of the Stat, until that one
-    /// has reached its maximum: this one then continues counting within the transaction, as in
-    /// Java.
+    /// The suffix of the next sequential child. It normally equals the Stat's `cversion`. Once
+    /// `cversion` has reached its maximum it stays there, while this field keeps counting within
+    /// the current transaction, as in ZooKeeper.
     pub next_child: i32,
-    /// Its ACL, if that is pending. Otherwise the tree has it, see [`Record::acl`].
+    /// The node's ACL if a pending change sets it. Otherwise the tree has it, see [`Record::acl`].
     pub new_acl: Option<AclList>,
     /// Its share in the tree's digest.
     pub digest: NodeDigest,
@@ -125,7 +126,7 @@ pub struct PreviousState {
 pub struct Vacancy {
     /// Hash of the path.
     hash: u32,
-    /// Its key in the tree, if that has the parent.
+    /// The new node's key in the tree; `None` if the parent is not in the tree yet.
     pub key: Option<ChildKey>,
 }
 
@@ -143,10 +144,10 @@ struct Change {
     zxid: Zxid,
     key: Key,
     hash: u32,
-    /// The newest change before this one whose hash leads to the same chain.
+    /// The number of the previous head of this change's chain. A rollback restores it.
     before: u64,
-    /// The next change to look at in a search: skips the older change of the same node if that was
-    /// the newest in the chain.
+    /// The number of the next change to look at in a search. It equals `before`, unless `before` is
+    /// an older change of the same node, which is then skipped.
     next: u64,
     /// `None` if the node is deleted.
     record: Option<Record>,
@@ -176,15 +177,17 @@ pub struct Overlay {
     hasher: SeededState,
     /// Number of changes with a [`Key::Path`].
     path_key_count: usize,
-    /// Their paths, concatenated.
+    /// The paths of the changes with a [`Key::Path`], concatenated.
     names: String,
     /// Total length of the paths that were removed from the front of `names`.
     names_start: u64,
-    /// Creations of nodes with an owner, by owner, oldest first. Closing a session needs them, and
-    /// many may close at once.
+    /// For each `ephemeralOwner`, the numbers of the changes that create its nodes, oldest first.
+    /// Closing a session needs them, and a scan of the queue would be slow when many sessions close
+    /// at once.
     owned: HashMap<i64, VecDeque<u64>>,
-    /// Creations as the hash of the parent's path and the number of the change. Only a recursive
-    /// removal needs them, so they are added when it asks. Some may be applied or rolled back.
+    /// An index of pending creates: the hash of the parent's path, and the number of the change.
+    /// Only a recursive removal needs it, so [`Overlay::index_children`] fills it on demand.
+    /// Entries may refer to changes that were applied or rolled back since.
     children: BTreeSet<(u32, u64)>,
     /// The changes before this one are in [`Overlay::children`].
     indexed: u64,
@@ -193,9 +196,9 @@ pub struct Overlay {
     digest_before: u64,
     /// The current transaction.
     zxid: Zxid,
-    /// Number of its first change.
+    /// Number of the current transaction's first change.
     begin: u64,
-    /// The cached lookups and digests of its operations, for [`Tree::apply_planned`].
+    /// The cached lookups and digests of the current transaction, for [`Tree::apply_planned`].
     pub planned_ops: Vec<PlannedOp>,
     /// Counters of changes added, and of changes applied or rolled back.
     pub queued: u64,
@@ -343,6 +346,7 @@ impl Overlay {
     #[inline]
     fn record(&self, change: &Change) -> Option<Record> {
         let mut record = change.record.clone()?;
+        // `next_child` may differ from `cversion` only within one transaction.
         if change.zxid != self.zxid {
             record.next_child = record.stat.cversion;
         }
@@ -424,7 +428,7 @@ impl Overlay {
             count += 1;
         }
 
-        // All at once, which moves none of them.
+        // Drain them in one call, which drops them in place instead of moving each one out.
         self.changes.drain(..count);
         self.first += count as u64;
         self.removed += count as u64;
@@ -484,8 +488,8 @@ impl Overlay {
         self.indexed = self.end();
     }
 
-    /// Returns the names of the children of a node whose creation is pending, newest first. Some
-    /// may be deleted again, or come twice.
+    /// Returns the names of the children of `parent` whose creation is pending, newest first. A
+    /// name may appear twice, or belong to a child that a later change deletes.
     pub fn pending_children(&self, parent: &str) -> impl Iterator<Item = &str> {
         let hash = self.hash_of_path(parent);
         let numbers = self.children.range((hash, self.first)..(hash, self.end())).rev();
@@ -556,7 +560,7 @@ impl Overlay {
         for word in words {
             hasher.write_u64(u64::from_le_bytes(*word));
         }
-        // The last word may contain bytes of the one before it.
+        // The last eight bytes cover the remainder of the path, and may overlap the previous word.
         hasher.write_u64(u64::from_le_bytes(*last) ^ (path.len() as u64) << 56);
         hasher.finish() as u32
     }
@@ -617,8 +621,8 @@ impl Overlay {
         }
 
         let newest = &self.changes[(before - self.first) as usize];
-        // A node that changes often, such as the parent of many new nodes, would otherwise make its
-        // chain long.
+        // If the previous head is a change of the same node, searches skip it. Otherwise a node
+        // that changes often, such as the parent of many new nodes, would make its chain long.
         let is_same = newest.hash == hash
             && (newest.key == key
                 || self.name(key).is_some_and(|name| self.name(newest.key) == Some(name)));

@@ -1,6 +1,8 @@
 //! Validates a write against the tree and the outstanding changes, and serializes its transaction,
 //! like ZooKeeper's `PrepRequestProcessor`. The order of the checks is part of the protocol, since
 //! it decides which error a client gets.
+//!
+//! The *overlay* holds the outstanding changes. A `name` in this file is the full path of a znode.
 
 mod clickhouse;
 mod quota;
@@ -125,7 +127,9 @@ impl PrepareContext<'_> {
         self.check_create_mode(op, flags, ttl)?;
 
         let name = path.as_deref().ok_or(ErrorCode::MARSHALLING_ERROR)?;
-        // A valid name has no null character, for which Java looks first.
+        // ZooKeeper rejects a path with a null character or without a slash first, and other
+        // invalid paths only after the ACL checks. A valid path has no null character, so only an
+        // invalid one is searched.
         let is_valid = path::validate(name).is_ok();
         let slash = path::last_slash(name.as_bytes())
             .filter(|_| is_valid || !name.contains('\0'))
@@ -133,7 +137,7 @@ impl PrepareContext<'_> {
         let parent_path = &name[..slash];
         let acl = self.fix_acl(acl.as_deref(), RejectionReason::AclOfCreate)?;
 
-        // Modified in place, since it is large.
+        // The record is large, so it is modified inside the `Option` instead of being moved out.
         let mut found = self.overlay.get_parent(self.tree, parent_path);
         let Some(parent) = &mut found else { return Err(ErrorCode::NO_NODE) };
         self.check_permission(parent, perms::CREATE)?;
@@ -208,7 +212,8 @@ impl PrepareContext<'_> {
         if create_flags::is_ephemeral(flags)
             && let Some(refusal) = self.ephemeral_create_error
         {
-            // In Java, the other operations with such a flag do not upgrade a session.
+            // In ZooKeeper, `createContainer` and `createTTL` with an ephemeral flag do not upgrade
+            // a local session, and fail with SessionExpired.
             return Err(if matches!(op, CreateKind::Create | CreateKind::Create2) {
                 refusal
             } else {
@@ -249,13 +254,15 @@ impl PrepareContext<'_> {
     /// Checks that the session may own another ephemeral node, and charges it to its budget.
     #[inline]
     fn charge_ephemeral(&mut self, name: &str) -> Result<(), ErrorCode> {
-        // The id may look like the owner of a container or TTL node. The node would then outlive
-        // its session, or be unreadable for Java's servers.
+        // `ephemeralOwner` also encodes container and TTL nodes, and a session id can look like
+        // such a value. The node would then outlive its session, or be unreadable for ZooKeeper
+        // servers.
         if !matches!(self.owner_kind(self.session.0), OwnerKind::Ephemeral(_)) {
             return Err(self.refuse(RejectionReason::SessionLikeOwner));
         }
 
-        // Java has no such limit, and then cannot read the transaction that closes the session.
+        // ZooKeeper does not limit a session's ephemeral paths, and then cannot read its own
+        // closeSession transaction if that is too long.
         let left = self.ephemeral_budget.checked_sub(ephemeral_cost(name));
         *self.ephemeral_budget = left.ok_or_else(|| self.refuse(RejectionReason::Ephemerals))?;
         Ok(())
@@ -294,7 +301,8 @@ impl PrepareContext<'_> {
         parent.child_count += 1;
         parent.next_child = counter;
 
-        // The tree never decreases this counter, so it stays at its maximum.
+        // The tree never decreases `cversion`. If the counter has wrapped around, the Stat stays
+        // unchanged here too.
         if counter > parent.stat.cversion {
             parent.stat.cversion = counter;
             parent.stat.pzxid = self.zxid.0;
@@ -359,7 +367,7 @@ impl PrepareContext<'_> {
         let idle_ms = self.time_ms.saturating_sub(node.stat.mtime);
         let kind = self.owner_kind(node.stat.ephemeral_owner);
         // The node was found due in the committed tree. A write that was proposed since may have
-        // changed it, or replaced it with a new one, so ask again with the pending changes.
+        // changed it, or replaced it with a new one, so check again with the pending changes.
         let is_due = kind.is_reapable(node.stat.cversion, idle_ms, max_never_used_ms)
             || (mutant!(DueNotAskedAgain)
                 && matches!(kind, OwnerKind::Ttl(_) | OwnerKind::Container));
@@ -403,7 +411,7 @@ impl PrepareContext<'_> {
     #[inline]
     fn set_data(&mut self, request: &SetDataFields<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
-        // Modified in place, since it is large.
+        // The record is large, so it is modified inside the `Option` instead of being moved out.
         let mut found = self.overlay.get(self.tree, name);
         let Some(node) = &mut found else { return Err(ErrorCode::NO_NODE) };
         self.check_permission(node, perms::WRITE)?;
@@ -500,8 +508,8 @@ impl PrepareContext<'_> {
         Ok(())
     }
 
-    /// Copies the path and data from the request. That is safe because a valid path has only one
-    /// encoding.
+    /// Appends the path and data to the transaction by copying their bytes from the request. A
+    /// valid path has only one encoding, so the result is the same as encoding them again.
     #[inline]
     fn copy_encoded(&mut self, encoded: &[u8], name: &str, data: Option<&[u8]>) {
         let start = self.out.len();
@@ -582,24 +590,25 @@ impl PrepareContext<'_> {
     }
 
     /// Writes the transaction that closes a session and deletes its ephemeral nodes, also those
-    /// that are not applied yet. It lists as many as fit into `list_bytes`. Older servers expect no
-    /// list, for which there is `None`.
+    /// that are not applied yet. It lists as many paths as fit into `list_bytes`. With `None` it
+    /// writes no list, as older servers expect.
     pub fn close_session(&mut self, session: SessionId, list_bytes: Option<usize>) {
         let paths = self.ephemerals(session);
         for name in &paths {
             let Some((parent_path, _)) = path::split(name) else { continue };
             let node = self.overlay.get(self.tree, name);
             let parent = self.overlay.get(self.tree, parent_path);
-            // In a history of other software, ephemeral nodes may have children. The parent's
-            // deletion has removed those.
+            // In data written by other software, an ephemeral node may have children. Deleting the
+            // parent has already removed those, so they are skipped.
             let (Some(node), Some(parent)) = (node, parent) else { continue };
             self.remove(parent_path, parent, name, &node);
         }
 
         let Some(mut left_bytes) = list_bytes else { return };
-        // A session has more than fits if it got its nodes under another leader or other options.
-        // No server could read a transaction with all of them. The list matters only for a replay
-        // over a fuzzy snapshot: each server deletes the session's other nodes, too.
+        // The paths may not all fit if the session created its nodes under another leader or other
+        // options. No server could read a transaction with all of them, so the list is truncated.
+        // Every server still deletes the unlisted nodes; the list matters only for a replay over a
+        // fuzzy snapshot.
         let listed = paths.into_iter().map_while(|path| {
             left_bytes = left_bytes.checked_sub(ephemeral_cost(&path))?;
             Some(Some(Cow::Owned(path)))
@@ -614,8 +623,9 @@ impl PrepareContext<'_> {
             return committed.collect();
         }
 
-        // A create that is proposed and not applied would leave a node without a session. A node
-        // that is being deleted may belong to another session by the time this one is closed.
+        // Include pending creates, or their nodes would outlive the session. Exclude nodes with a
+        // pending delete, since another session may have created the same path by the time this
+        // transaction is applied.
         let is_still_owned = |path: &String| match self.overlay.owner(path) {
             PendingOwner::Unchanged => true,
             PendingOwner::Deleted => false,
@@ -693,7 +703,7 @@ pub fn check_acl_eagerly(
     let is_invalid =
         |acl: Option<&[Acl<'_>]>| schemes.fix_acl(acl, identities) == Err(ErrorCode::INVALID_ACL);
     let request = match WriteRequest::read(op, body).ok()? {
-        // It needs the permissions of a delete, whether or not the node exists.
+        // A recursive removal needs the permissions of a delete, whether or not the node exists.
         WriteRequest::Keeper(mut write) => match write.parts.pop()? {
             Part::RemoveRecursive(request) => {
                 WriteRequest::Delete(DeleteRequest { path: request.path, version: ANY_VERSION })

@@ -101,9 +101,9 @@ impl From<ErrorCode> for ReadError {
     }
 }
 
-/// Length of a multiRead's reply from which all further operations are refused. A request of one
-/// megabyte could otherwise read a large node so often that the reply fills the memory. By default
-/// no client accepts a reply of this size.
+/// Once the reply to a multiRead exceeds this length, its remaining operations fail. Otherwise a
+/// request of one megabyte could read a large znode so many times that the reply exhausts the
+/// memory. By default no client accepts a reply of this size anyway.
 pub(crate) const MULTI_READ_LIMIT_BYTES: usize = 64 << 20;
 /// Longest list of names that leaves room in a frame for the header, the count and a Stat.
 const MAX_LIST_BYTES: usize = frame::MAX_BYTES - 16 - 4 - 68;
@@ -148,7 +148,8 @@ impl<'a> ReadContext<'a> {
     /// Registers a part of the watches of a SetWatches, see [`split_off_watches`]. Appends the
     /// missed events, and no reply.
     pub(crate) fn set_watches_chunk(&mut self, op: ReadKind, part: &[u8], out: &mut Vec<u8>) {
-        // A part has no null and no incomplete path, so it cannot fail.
+        // `split_off_watches` only returns parts without null or truncated paths, so this cannot
+        // fail.
         let _ = self.set_watches(op, &mut Reader::with_max_length(part, i32::MAX), out);
     }
 
@@ -340,7 +341,8 @@ impl<'a> ReadContext<'a> {
             None => node.write_children(out),
         }
 
-        // Only names count, without the length of the list and of each name.
+        // The metric counts only the names, without the 4-byte count and the 4-byte length of each
+        // name.
         let bytes = out.len() - start + shared_bytes;
         self.meter.read(path, bytes.saturating_sub(4 + 4 * node.child_count()));
         Ok(())
@@ -362,8 +364,8 @@ impl<'a> ReadContext<'a> {
         let relative_zxid = Zxid(request.relative_zxid);
         let missed = self.watches.with(|w| w.set_watches(tree, &request, watcher, relative_zxid));
 
-        // As in ZooKeeper 3.9.6, an event that the client may not see uses up its watch, and a
-        // deleted node has no ACL to ask.
+        // As in ZooKeeper 3.9.6, an event that the ACL hides from the client still consumes its
+        // watch. A deleted znode has no ACL to check, so its event is always sent.
         let mut permissions = PermissionCache::default();
         for event in missed {
             if tree.get(event.path).is_none_or(|node| {
@@ -399,7 +401,7 @@ impl<'a> ReadContext<'a> {
     }
 }
 
-/// Returns the length of the parts that are left out.
+/// Returns the total length of the shared parts, which are not in the reply's buffer.
 #[inline]
 pub(crate) fn shared_part_bytes(shared_parts: &[SharedPart]) -> usize {
     if shared_parts.is_empty() { 0 } else { shared_parts.iter().map(|(_, part)| part.len()).sum() }
@@ -431,6 +433,8 @@ pub(crate) fn split_off_watches(
     part_bytes: usize,
 ) -> Option<Vec<u8>> {
     const ZXID_BYTES: usize = 8;
+    // The body is a zxid and several lists of paths: data, exist and child watches, and in
+    // SetWatches2 also persistent and persistent recursive watches.
     let lists = if op == ReadKind::SetWatches { 3 } else { 5 };
     let number_at = |body: &[u8], at: usize| {
         usize::try_from(i32::from_be_bytes(*body.get(at..)?.first_chunk()?)).ok()
@@ -460,8 +464,8 @@ pub(crate) fn split_off_watches(
     None
 }
 
-/// Cuts the lists at the first null list or path, and returns whether there was one. Java raises an
-/// exception there, when the watches before it are registered.
+/// Truncates the request at the first null list or path, and returns whether there was one.
+/// ZooKeeper registers the watches before the null and then throws an exception.
 fn truncate_at_null(request: &mut SetWatches2<'_>) -> bool {
     let lists = [
         &mut request.data_watches,

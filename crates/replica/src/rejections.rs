@@ -17,7 +17,7 @@ pub(crate) enum RejectionReason {
     Ephemerals,
     /// The ACL of a new znode would not fit into a transaction.
     AclOfCreate,
-    /// The same for `setACL`.
+    /// The ACL of a `setACL` would not fit into a transaction.
     AclOfSetAcl,
     /// The transaction would be too long.
     Transaction,
@@ -134,7 +134,8 @@ impl RejectionLog {
         }
 
         sessions.push(session);
-        // The first session begins the interval. The next few are logged although it is running.
+        // The first session starts the limiter's interval. Up to `MAX_SESSIONS` different sessions
+        // are logged within it, so the later ones bypass the limiter.
         if sessions.len() == 1 { limiter.pass(now_ms) } else { Some(limiter.take_suppressed()) }
     }
 }

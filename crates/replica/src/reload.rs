@@ -36,7 +36,7 @@ use std::sync::Arc;
 /// it. All other connections have to be closed.
 ///
 /// # Errors
-/// What the server still has to finish.
+/// The server still has work in progress; [`Busy`] says which.
 pub fn export(
     now: Now,
     tree: &Tree,
@@ -133,7 +133,8 @@ pub fn config_node_text(tree: &Tree) -> String {
     data.and_then(|data| str::from_utf8(data).ok()).unwrap_or_default().to_owned()
 }
 
-/// Fires the adopted watches on `/zookeeper/config`, which a start sets without a transaction.
+/// Fires the adopted watches on `/zookeeper/config`, which the server sets at startup without a
+/// transaction.
 pub fn fire_config_watches(tree: &mut Tree, fronts: &[Arc<FrontShared>], schemes: &Schemes) {
     let Some(stat) = tree.get(path::CONFIG).map(|node| node.stat()) else { return };
     let text = config_node_text(tree);

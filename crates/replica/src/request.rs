@@ -324,8 +324,9 @@ impl WriteRequest<'_> {
             requested.unwrap_or_default() == logged.unwrap_or_default()
         };
         match self {
-            // Any kind of create will do: in a multi, ZooKeeper chooses it by the flags of the
-            // request. The name of a sequential node continues the requested path.
+            // Any type of create transaction matches, because in a multi ZooKeeper chooses the type
+            // by the request's flags. The path is compared as a prefix, because a sequential znode
+            // has a suffix.
             WriteRequest::Create { request, .. } => txn.new_node().is_some_and(|node| {
                 node.path.starts_with(request.path.as_deref().unwrap_or_default())
                     && is_same_data(request.data, node.data)
@@ -454,7 +455,8 @@ pub(crate) fn read_multi_into<'a>(
                 | WriteKind::CreateContainer
                 | WriteKind::CreateTtl,
             )) => read_create_in_multi(op, r)?,
-            // Like the next arm, without a copy of the larger request.
+            // The next arm could decode this too, but would copy the large `WriteRequest` once
+            // more.
             Some(OpKind::Write(WriteKind::SetData)) => WriteRequest::SetData(read_set_data(r)?),
             Some(OpKind::Write(WriteKind::Delete) | OpKind::Internal(InternalKind::Check)) => {
                 WriteRequest::read_with_error::<BadMulti>(op, r)?
@@ -467,7 +469,8 @@ pub(crate) fn read_multi_into<'a>(
                 reads.push(ReadRequest::GetChildren(GetChildrenRequest::read(r)?));
                 continue;
             }
-            // A multi with Keeper's parts has a code of its own, where the extensions are enabled.
+            // Keeper's operations are invalid here too. If the extensions are enabled, the front
+            // has translated a multi that contains them to `KEEPER_MULTI`.
             Some(
                 OpKind::Write(
                     WriteKind::SetAcl
@@ -491,7 +494,7 @@ pub(crate) fn read_multi_into<'a>(
         };
 
         if writes.is_empty() {
-            // The other operations probably have the length of the first one.
+            // Preallocate on the guess that all operations are as long as the first.
             let left = r.rest().len();
             writes.reserve((length / (length - left)).min(MAX_RESERVED_OPS));
         }
@@ -523,6 +526,8 @@ pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
     #[inline(always)]
     fn skip_part(op: OpCode, bytes: &[u8]) -> Option<&[u8]> {
         let rest = skip(bytes, PART_HEADER_BYTES)?;
+        // A create has data, then ACL entries (permissions, scheme, id), then `after_acl` bytes: 4
+        // for the flags, and 8 more for a TTL.
         let skip_create = |after_acl: usize| {
             let (entries, mut rest) = skip(rest, 0)?.split_first_chunk()?;
             for _ in 0..i32::from_be_bytes(*entries) {
@@ -552,7 +557,8 @@ pub(crate) fn multi_op_codes(body: &[u8]) -> impl Iterator<Item = OpCode> {
         }
     }
 
-    /// Unlike `from_fn`, this is inlined whichever codegen unit its caller is in.
+    /// A named iterator instead of `iter::from_fn`, so that `next` is inlined whichever codegen
+    /// unit its caller is in.
     struct Ops<'a>(&'a [u8]);
 
     impl Iterator for Ops<'_> {
@@ -631,8 +637,8 @@ pub(crate) fn read_create_in_multi<'a>(
             }
             if request.flags == create_flags::CONTAINER { CreateKind::Container } else { op }
         }
-        // Without a TTL flag it is another create. An invalid flag fails later, as an error of this
-        // part.
+        // A `createTTL` without a TTL flag becomes a plain or container create. An invalid flag is
+        // rejected later, as an error of this part.
         CreateKind::Ttl => match request.flags {
             flags if create_flags::is_ttl(flags) => op,
             create_flags::CONTAINER => CreateKind::Container,

@@ -2,6 +2,9 @@
 //!
 //! As in Java, sessions expire in buckets that are one tick wide. A session expires at the earliest
 //! when its timeout has passed since it was last heard from, and at most one tick later.
+//!
+//! To *touch* a session is to record activity of its client. Deadlines are stored in *tracker
+//! time*: monotonic time minus all pauses of this process.
 
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
@@ -31,7 +34,8 @@ pub struct RecentlyClosed {
 }
 
 impl RecentlyClosed {
-    /// More sessions than can end before the link of a silent learner times out.
+    /// A delayed request can arrive until the link of a silent learner times out. This is more
+    /// sessions than can be closed in that time.
     const MAX_ENTRIES: usize = 1 << 16;
 
     /// Adds a session. Drops the oldest one if there are too many.
@@ -52,9 +56,10 @@ impl RecentlyClosed {
     }
 }
 
-/// Counts the session reports that a learner has sent to its leader. Fronts check it before they
-/// skip a redundant heartbeat: the first one after a report must reach the next report. It has its
-/// own cache line, since every request reads it.
+/// Counts the session reports that a learner has sent to its leader. A front skips a heartbeat as
+/// redundant only if the count is unchanged since the session's last one, because activity after a
+/// report must appear in the next report. The counter has its own cache line, since every request
+/// reads it.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub struct SessionReportCounter(AtomicU32);
@@ -108,6 +113,7 @@ impl Session {
 pub struct SessionTracker {
     tick_ms: u64,
     sessions: HashMap<SessionId, Session>,
+    /// The sessions that can expire, by their deadline in tracker time.
     buckets: BTreeMap<i64, BTreeSet<SessionId>>,
     /// The sum of all pauses of this server.
     paused_ms: u64,
@@ -271,8 +277,9 @@ impl SessionTracker {
         Some((id, self.sessions[&id].timeout_ms))
     }
 
-    /// Postpones all deadlines by a pause of this server, during which it heard from no client.
-    /// Rounding up to ticks would keep sessions alive forever if the server paused again and again.
+    /// Postpones all deadlines by a pause of this server, during which it heard from no client. The
+    /// pause is not rounded up to whole ticks, because that would keep sessions alive forever if
+    /// the server paused again and again.
     pub fn postpone(&mut self, ms: u64) {
         self.paused_ms +=
             if mutant!(PostponedByTicks) { ms.next_multiple_of(self.tick_ms) } else { ms };

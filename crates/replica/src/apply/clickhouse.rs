@@ -10,7 +10,8 @@ use oxkeeper_proto::txn::{OpSummaries, Txn};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record as _, Write as _, Zxid};
 use oxkeeper_tree::SubResult;
 
-/// The entries of a transaction that has succeeded, in three forms.
+/// The entries of a successful multi transaction. The three fields are parallel lists: the decoded
+/// entries, their summaries, and the results of applying them.
 pub(super) struct Entries<'a> {
     pub txns: &'a [Txn<'a>],
     pub summaries: OpSummaries<'a>,
@@ -25,12 +26,15 @@ pub(super) fn write_reply(out: &mut Vec<u8>, origin: &Origin, zxid: Zxid, entrie
         return frame::end(out, start);
     }
 
-    // A tree from other software may have a znode whose path cannot be logged. The delete of such a
-    // znode then names another path than its request.
+    // The entries do not match the request. This can happen in a tree written by other software, if
+    // a znode's path does not survive the log's string encoding. The logged delete then names a
+    // different path than the request.
     out.truncate(start);
     frame::header(out, origin.xid, zxid.0, ErrorCode::DATA_INCONSISTENCY);
 }
 
+/// Appends the body of the reply. Returns `None` if the request cannot be decoded or the entries do
+/// not match it.
 fn write_body(out: &mut Vec<u8>, origin: &Origin, entries: Entries<'_>) -> Option<()> {
     let mut body = Reader::with_max_length(origin.request.as_deref()?, i32::MAX);
     let request = KeeperWrite::read(origin.op, &mut body).ok()?;
@@ -38,6 +42,7 @@ fn write_body(out: &mut Vec<u8>, origin: &Origin, entries: Entries<'_>) -> Optio
 
     let mut applied = entries.summaries.zip(entries.results);
     for (part, count) in request.parts.iter().zip(counts) {
+        // A recursive removal has `count` entries, and any other part has one. Take the last.
         let (summary, result) = applied.nth(count - 1)?;
         let op = match part {
             Part::Plain(_) => {

@@ -9,11 +9,13 @@ use std::sync::Arc;
 /// The watch tables of all fronts. Sets of fronts are bit masks.
 pub(super) struct WatchLocks<'a> {
     shared: &'a [Arc<FrontShared>],
+    /// Maps watched paths to fronts. Without it, a change is looked up in every active front.
     index: Option<&'a WatchIndex>,
     /// The fronts that may have watches.
     active: u64,
+    /// The fronts whose watch tables are locked.
     locked: u64,
-    /// One for each locked front, in their order.
+    /// One guard for each locked front, sorted by front index.
     guards: Vec<WatchesGuard<'a>>,
 }
 
@@ -47,6 +49,7 @@ impl<'a> WatchLocks<'a> {
     /// called before a lock is taken, since watches precede inboxes in the lock order.
     pub(super) fn lock(&mut self, front: usize, release_inbox: impl FnOnce()) -> &mut Watches {
         let bit = 1 << front;
+        // The position in `guards` is the number of locked fronts with a lower index.
         let at = (self.locked & (bit - 1)).count_ones() as usize;
         if self.locked & bit == 0 {
             release_inbox();

@@ -5,8 +5,8 @@ use super::{AuditLine, create_mode, mode_in_multi};
 use crate::request::{KeeperWrite, Part, WriteRequest};
 use oxkeeper_proto::txn::{LoggedTxn, Txn};
 
-/// Returns the lines of a request. `payload` is its transaction if it has succeeded, and `line`
-/// makes a line of the operation and whether it has succeeded.
+/// Returns the audit lines of a request. `payload` is the logged transaction, or `None` if the
+/// request failed. `line(operation, success)` creates a line with the client's details.
 pub(super) fn lines(
     request: &KeeperWrite<'_>,
     payload: Option<&[u8]>,
@@ -17,7 +17,8 @@ pub(super) fn lines(
         return failure_line(request, line).into_iter().collect();
     };
 
-    // A recursive removal has one entry for each deleted znode.
+    // A recursive removal has one entry for each deleted znode. Repeat each part once per entry, so
+    // that parts and entries can be zipped.
     let counts = request.count_entries(&entries).unwrap_or_default();
     let parts = request.parts.iter().zip(counts);
     let parts = parts.flat_map(|(part, count)| std::iter::repeat_n(part, count));

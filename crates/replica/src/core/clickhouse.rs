@@ -21,8 +21,8 @@ impl Core {
         self.extensions.set_leader_features(self.leader_features());
     }
 
-    /// Publishes what the leader of a new role can execute. The fronts read it when they are told
-    /// to serve.
+    /// Publishes what the leader of a new role can execute. The fronts read these features when
+    /// they receive the new `Service`.
     pub(super) fn update_leader_features(&self, tree: &Tree) {
         self.extensions.set_leader_features(self.leader_features());
         if self.extensions.offer(tree).restriction == Some(Restriction::Leader) {
@@ -35,6 +35,7 @@ impl Core {
         }
     }
 
+    /// Returns the ClickHouse Keeper writes that the leader supports; `None` without a leader.
     fn leader_features(&self) -> Option<Features> {
         match self.role {
             Role::Leading(_) if self.extensions.is_enabled() => Some(Features::WRITES),
@@ -54,10 +55,10 @@ impl Core {
 
     /// Closes the connection of a write that the leader does not support.
     ///
-    /// The front closes it too, but may have submitted the write before it learned of this leader.
-    /// A ZooKeeper leader would drop the write without a transaction, which would block all later
-    /// writes of this learner. The session is detached so that the connection's later writes do not
-    /// run either.
+    /// The front also closes such a connection, but may have submitted the write before it learned
+    /// of this leader. A ZooKeeper leader would drop the write without a transaction, which would
+    /// block all later writes of this learner. The session is detached so that the connection's
+    /// later writes do not run either.
     #[cold]
     pub(super) fn reject_unsupported(&mut self, origin: Origin) {
         let Origin { session, connection, .. } = origin;

@@ -4,6 +4,8 @@
 //! The table survives elections. It tracks whether a client may have moved to another server, since
 //! its old connection must then not write (`newest-connection-writes`). A new leader keeps its own
 //! clients here until their first write.
+//!
+//! A *touch* records that a session was active. A *term* is the time under one leader.
 
 use crate::request::ConnId;
 use oxkeeper_proto::collections::{HashMap, HashSet};
@@ -15,10 +17,10 @@ struct Attached {
     connection: ConnId,
     /// The last logged zxid when the client connected.
     since: Zxid,
-    /// The timeout of the connection, milliseconds. That of a resumed session may differ from the
-    /// one in the tree.
+    /// The session timeout that this connection negotiated, milliseconds. For a resumed session it
+    /// may differ from the timeout in the tree.
     timeout_ms: i32,
-    /// The leader has reported that the client has resumed its session on another server since.
+    /// Whether the leader has reported that the client later resumed its session on another server.
     has_moved: bool,
 }
 
@@ -63,12 +65,12 @@ impl Clients {
         self.attached.get(&session).map(|attached| attached.connection)
     }
 
-    /// Returns the end of the log when the session's client came here.
+    /// Returns the last logged zxid at the time when the session's client connected to this server.
     pub(super) fn since(&self, session: SessionId) -> Option<Zxid> {
         self.attached.get(&session).map(|attached| attached.since)
     }
 
-    /// Returns all sessions with a connection, and its timeout in milliseconds.
+    /// Returns each session that has a connection, with that connection's timeout in milliseconds.
     pub(super) fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         self.attached.iter().map(|(session, attached)| (*session, attached.timeout_ms))
     }
@@ -84,7 +86,8 @@ impl Clients {
         self.attached.len()
     }
 
-    /// Lets only this connection write for the session. Returns the previous one.
+    /// Lets only this connection write for the session. Returns the session's previous connection.
+    /// `since` is the last logged zxid at this moment.
     pub(super) fn attach(
         &mut self,
         session: SessionId,
@@ -134,12 +137,13 @@ impl Clients {
         }
     }
 
+    /// Clears the marks that applied to the session's previous connection.
     fn reset(&mut self, session: SessionId) {
         self.unconfirmed.remove(&session);
         self.written_elsewhere.remove(&session);
     }
 
-    /// Records that a write of the session was accepted from here.
+    /// Records that the leader accepted a write of the session from this server.
     #[inline]
     pub(super) fn record_local_write(&mut self, session: SessionId) {
         if !self.written_elsewhere.is_empty() {
@@ -147,7 +151,9 @@ impl Clients {
         }
     }
 
-    /// Records that a write of the session was accepted from another server.
+    /// Records that the leader accepted a write of the session from another server. A write that
+    /// was logged before the client connected here is ignored, since it does not show that the
+    /// client has left.
     #[inline]
     pub(super) fn record_remote_write(&mut self, session: SessionId, zxid: Zxid) {
         if self.attached.get(&session).is_some_and(|attached| attached.since < zxid) {
@@ -162,7 +168,8 @@ impl Clients {
         }
     }
 
-    /// Returns whether the session has moved, or has written elsewhere since it wrote here.
+    /// Returns whether the client may have given up its connection to this server: it has resumed
+    /// the session on another server, or its latest write came through another server.
     pub(super) fn is_superseded(&self, session: SessionId) -> bool {
         self.written_elsewhere.contains(&session)
             || self.attached.get(&session).is_some_and(|attached| attached.has_moved)

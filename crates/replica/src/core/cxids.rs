@@ -17,9 +17,9 @@ const COUNTER_BITS: u32 = 23;
 
 #[derive(Default)]
 pub(super) struct Cxids {
-    /// The open connections of a member that have resumed their sessions.
+    /// The open connections that have resumed an existing session. Empty on a standalone server.
     resumed: HashSet<ConnId>,
-    /// The current request is resubmitted.
+    /// Whether the request that the core is handling now is being resubmitted to a new leader.
     is_resubmitted: bool,
     counter: u32,
 }
@@ -41,15 +41,15 @@ impl Cxids {
         self.counter
     }
 
-    /// Continues the numbers of the process before a reload.
+    /// Restores the counter after a reload, so that the new process does not repeat recent cxids.
     pub(super) fn restore_counter(&mut self, counter: u32) {
         self.counter = counter;
     }
 }
 
 impl Core {
-    /// Records that a connection has resumed its session. A standalone server has no other member
-    /// to be confused with.
+    /// Records that a connection has resumed its session. A standalone server skips this: all
+    /// transactions are its own, so it can always use the client's xids.
     pub(super) fn mark_resumed(&mut self, connection: ConnId) {
         if !self.zab.is_standalone() {
             self.cxids.resumed.insert(connection);

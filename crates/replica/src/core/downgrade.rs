@@ -13,14 +13,16 @@ use oxkeeper_proto::records::MultiHeader;
 use oxkeeper_proto::{OpCode, Reader, Record as _};
 use std::borrow::Cow;
 
-/// What becomes of a write.
+/// How a write must be changed for an older ZooKeeper version.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Downgrade<'a> {
-    /// The version understands it, or it cannot be decoded and is refused later.
+    /// The older version understands the write, or the write cannot be decoded and is rejected
+    /// later.
     Unchanged,
-    /// This request has the same effect.
+    /// The opcode and body of a request that has the same effect and that the older version
+    /// understands.
     Equivalent(OpCode, Cow<'a, [u8]>),
-    /// The version has no equivalent, and answers `Unimplemented`.
+    /// The older version has no equivalent request. The client gets `Unimplemented`.
     Unsupported,
 }
 
@@ -74,14 +76,16 @@ impl<'a> Downgrade<'a> {
     }
 }
 
-/// In a multi, the flags can turn any create into that of a container.
+/// Returns whether a part creates a container. The opcode alone does not show this, because in a
+/// multi the create flags can turn any create into a container create.
 fn is_container(part: &Part<'_>) -> bool {
     let (Part::Plain(write) | Part::CreateIfNotExists(write)) = part else { return false };
     matches!(write, WriteRequest::Create { op: CreateKind::Container, .. })
 }
 
 impl Origin {
-    /// Keeps the body of a multi that was rewritten, since it tells which replies need a Stat.
+    /// Stores the original body of a rewritten multi. Its `create2` parts are logged as `create`,
+    /// so only the original shows which results need a Stat.
     pub(super) fn keep_request(&mut self, body: &[u8]) {
         if self.op == OpCode::MULTI {
             self.request = Some(Box::new(Bytes::copy_from_slice(body)));

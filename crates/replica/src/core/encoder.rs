@@ -6,9 +6,9 @@ use oxkeeper_proto::records::TxnHeader;
 use oxkeeper_proto::txn;
 use oxkeeper_zab::BumpAllocator;
 
-/// Memory that is reused for the next transaction.
+/// Maximum capacity of the buffer that is kept for the next transaction.
 const SCRATCH_BYTES: usize = 64 << 10;
-/// A transaction of this length takes the buffer with it, instead of being copied.
+/// From this length on, the buffer itself becomes the payload, which saves a copy.
 const LARGE_BYTES: usize = 16 << 10;
 /// Room for what a transaction adds to its request, such as the header and the digest.
 const SPARE_BYTES: usize = 256;
@@ -17,6 +17,7 @@ const SPARE_BYTES: usize = 256;
 pub(super) struct Encoder {
     /// The current transaction.
     scratch: Vec<u8>,
+    /// Allocates the payloads that are copied out of `scratch`.
     blocks: BumpAllocator,
 }
 
@@ -48,7 +49,8 @@ impl Encoder {
     pub(super) fn finish(&mut self, digest: Option<u64>, max_length: usize) -> Option<Bytes> {
         txn::write_digest(&mut self.scratch, digest);
         let length = self.scratch.len();
-        // The limits of queues and caches count lengths, so a payload must not hide much capacity.
+        // Queues and caches limit their memory by payload length, not by capacity. So the buffer
+        // becomes the payload only if it has little unused capacity.
         if (LARGE_BYTES..=max_length).contains(&length)
             && self.scratch.capacity() <= length + SPARE_BYTES
         {

@@ -1,5 +1,7 @@
 //! Limits the total path length of each session's ephemeral znodes. The closeSession transaction
 //! lists these paths, and no server could read it if it grew too large (ZOOKEEPER-4306).
+//!
+//! A session's *budget* is the number of bytes that it may still add to that list.
 
 use super::CoreOptions;
 use crate::prepare::LENGTH_BYTES;
@@ -12,10 +14,10 @@ use std::collections::BTreeSet;
 const UNLIMITED_BYTES: usize = usize::MAX / 2;
 
 pub(super) struct EphemeralBudgets {
-    /// The enforced limit.
+    /// The enforced limit per session, bytes. `None` if closeSession transactions list no paths.
     limit: Option<usize>,
-    /// The limit that the health check measures against: the enforced one, or the one that will
-    /// apply without `oxkeeper.compatibleWith`. Without either, nothing is counted.
+    /// The limit that the health check compares with: `limit`, or else the limit that will apply
+    /// once `oxkeeper.compatibleWith` is removed. If it is `None`, no usage is tracked.
     reported_limit: Option<usize>,
     /// Bytes that each session may still add. Sessions without ephemeral nodes have no entry.
     remaining_bytes: HashMap<SessionId, usize>,
@@ -44,7 +46,7 @@ impl EphemeralBudgets {
         budgets
     }
 
-    /// Returns the bytes that a session may have; `None` if its close lists no paths.
+    /// Returns the enforced limit per session in bytes; `None` if closeSession lists no paths.
     pub(super) fn limit(&self) -> Option<usize> {
         self.limit
     }
@@ -93,6 +95,7 @@ impl EphemeralBudgets {
 
 /// Returns the room for paths in a closeSession transaction of this length.
 fn list_bytes(max_length: i32) -> usize {
+    // The 4 bytes are the number of paths in the list.
     let overhead = txn::HEADER_LENGTH + 4 + txn::DIGEST_LENGTH;
     (max_length as usize).saturating_sub(overhead)
 }

@@ -7,6 +7,8 @@
 //! Sessions are closed in bounded batches (*slices*), and stay alive until their closeSession is
 //! proposed. When thousands are due at once, a client that returns before its batch keeps its
 //! session.
+//!
+//! A *report* is a learner's list of the sessions that were active since its previous report.
 
 use super::scheduler::InFlightWindow;
 use super::{Core, Role};
@@ -25,7 +27,9 @@ pub(super) const EXPIRY_WORK: usize = 8;
 /// The unprocessed part of a learner's report of active sessions.
 struct Report {
     from: Sid,
+    /// When the report arrived, in monotonic milliseconds.
     at_ms: u64,
+    /// The sessions that are left to touch, each with its timeout in milliseconds.
     sessions: Vec<(SessionId, i32)>,
 }
 
@@ -35,6 +39,7 @@ pub(super) struct Expiry {
     /// Reports too long for one slice. The queue stays short: a report takes a few slices, and a
     /// learner sends two per tick.
     reports: VecDeque<Report>,
+    /// The weight of the expiries that are proposed but not yet committed.
     window: InFlightWindow,
     /// Whether the last slice left work, so that the timer must be checked after each input.
     has_more: bool,
@@ -79,8 +84,10 @@ impl Expiry {
 
         let base_ms = zab.lease_base_ms();
         let before_ms = self.confirmed_ms.unwrap_or(base_ms);
-        // A revoked lease has the base 0.
+        // A revoked lease has the base 0, so take the maximum to keep the last confirmation.
         self.confirmed_ms = Some(before_ms.max(base_ms));
+        // After a gap this long between two confirmations, servers may have stopped answering their
+        // clients.
         if base_ms >= before_ms + MIN_RESPONSE_WINDOW_MS {
             tracker.restart_after_outage(before_ms..now.mono_ms);
         }
@@ -91,7 +98,7 @@ impl Expiry {
 pub(super) struct SessionClock {
     /// See [`Core::set_input_watermark`].
     input_watermark_ms: u64,
-    /// Pauses of this process up to here have been added to the session deadlines.
+    /// Process pauses before this time have already been added to the session deadlines.
     postponed_until_ms: u64,
 }
 
@@ -102,7 +109,8 @@ impl Default for SessionClock {
 }
 
 impl SessionClock {
-    /// Returns the latest deadline that has passed.
+    /// Returns the time up to which session deadlines count as passed. It is earlier than now while
+    /// a heartbeat may still be unread.
     pub(super) fn expires_through_ms(&self, now: Now) -> u64 {
         now.mono_ms.min(self.input_watermark_ms)
     }
@@ -115,8 +123,9 @@ impl SessionClock {
 }
 
 impl Core {
-    /// Postpones the expiry of all sessions by a pause of this process. What clients have sent
-    /// meanwhile is still unread. (Java expires them.)
+    /// Postpones the expiry of all sessions by a pause of this process. The heartbeats that clients
+    /// sent during the pause are still unread, so the clients were not necessarily silent.
+    /// (ZooKeeper expires such sessions.)
     pub(super) fn postpone_expiry(&mut self, now: Now, since_ms: u64) {
         let ms = self.clock.record_pause(now, since_ms);
         let has_sessions =
@@ -179,7 +188,8 @@ impl Core {
             .min()
     }
 
-    /// Takes the sessions that a learner has heard from, with their timeouts in milliseconds.
+    /// Queues a learner's report of active sessions, and processes one slice of the queued reports.
+    /// Each session comes with its timeout in milliseconds.
     pub(super) fn receive_session_report(
         &mut self,
         now: Now,
@@ -213,6 +223,7 @@ impl Core {
                 self.role.leading().sessions.next_expired(through_ms)
         {
             work += 1;
+            // Closing a session needs a transaction, so try again in the next tick.
             if self.is_disk_full() {
                 self.role.leading().sessions.reopen(now.mono_ms, session);
                 continue;
@@ -223,8 +234,9 @@ impl Core {
                 .session(session)
                 .map_or(0, |known| self.zab.leases().earliest_expiry_ms(&known.location));
             if earliest_ms > now.mono_ms {
-                // A member may still be answering the client. Its next report may decide that
-                // before its lease has run out.
+                // The lease of a server that may hold the connection still covers the session. That
+                // server's next report may show the session as inactive before the lease runs out,
+                // so check again after at most a quarter of a tick.
                 let recheck_ms = earliest_ms.min(now.mono_ms + self.options.tick_ms.div_ceil(4));
                 self.role.leading().sessions.defer(session, recheck_ms);
                 continue;
@@ -260,8 +272,8 @@ impl Core {
         EXPIRY_WORK + znodes
     }
 
-    /// Returns the number of a session's ephemeral nodes, or more while changes of them are
-    /// pending.
+    /// Returns an upper bound for the number of a session's ephemeral znodes: those in the tree
+    /// plus pending creates. Pending deletes are not subtracted.
     pub(super) fn ephemeral_count(&self, tree: &Tree, session: SessionId) -> usize {
         let pending = self.role.leader().map(|leader| leader.preparer.pending_ephemerals(session));
         tree.ephemeral_count_and_bytes(session).0 + pending.unwrap_or(0)

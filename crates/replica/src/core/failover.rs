@@ -34,20 +34,21 @@ use std::collections::BTreeMap;
 /// Maximum size, including auth identities, of a request that is resubmitted after a leader crash.
 const MAX_RESUBMITTED_BYTES: usize = 64 << 10;
 /// How long clients wait after a reload while no leader or election quorum is reachable. It is
-/// longer than usual because the new process must first resolve names, connect to its peers and
-/// authenticate.
+/// longer than `ISOLATION_GRACE_MS` because the new process must first resolve names, connect to
+/// its peers and authenticate.
 const RELOAD_ISOLATION_TIMEOUT_MS: u64 = 5 * ISOLATION_GRACE_MS;
 
 /// A request that waits for a leader, or for its front to confirm that the client is still
 /// connected.
 enum Held {
-    /// `is_resubmitted`: it was sent to an earlier leader, which did not commit it. `is_suspect`:
-    /// that leader failed, possibly because of this request.
+    /// A write to submit. `is_resubmitted` means that it was sent to an earlier leader, which did
+    /// not commit it. `is_suspect` means that a leader failed while it had the write, so the write
+    /// may have caused the failure.
     Write { write: Write, is_resubmitted: bool, is_suspect: bool },
-    /// It was sent to an earlier leader and must not be resubmitted (`resubmitted-once`). Its
-    /// connection is closed, as ZooKeeper would do.
+    /// A write that was sent to an earlier leader and must not be resubmitted (`resubmitted-once`).
+    /// Its connection is closed, as ZooKeeper would do.
     Dropped,
-    /// Its answer is known, but must not overtake an earlier write of the connection.
+    /// A request whose reply is known, but must not overtake an earlier write of the connection.
     Answer(InFlight),
 }
 
@@ -67,15 +68,16 @@ pub(super) struct Failover {
     disconnect_deadlines: BTreeMap<u64, Vec<SessionId>>,
     /// The epoch in which the requests in flight were sent or proposed.
     epoch: i64,
-    /// Whether they went through an observer master.
+    /// Whether the requests in flight went through an observer master.
     used_observer_master: bool,
     /// The last zxid passed to the tree.
     committed: Zxid,
     /// Held requests to open or resume a session.
     session_requests: Vec<Input>,
+    /// The held requests of each connection, oldest first.
     held: BTreeMap<ConnId, Vec<Held>>,
-    /// The clients come from the process before a reload, and this one has not served yet. They
-    /// are kept whatever `limit_ms` says, and none of their requests was in flight.
+    /// Whether the clients were imported in a reload and this process has not served with a leader
+    /// yet. Such clients are kept regardless of `limit_ms`, and have no requests in flight.
     is_reloaded: bool,
     /// Why the last serving role ended.
     cause: Option<ElectionCause>,
@@ -173,8 +175,9 @@ impl Core {
     /// under the next leader.
     pub(super) fn end_role(&mut self, now: Now, tree: &Tree, reason: &str) {
         self.leave_role(now, tree, reason);
-        // The first report to the next leader names all kept sessions. It may have counted their
-        // timeouts since long before, and reports that were sent last can be lost with the link.
+        // Name all kept sessions in the first report to the next leader, even idle ones. That
+        // leader may have been counting their timeouts for a long time, and the last reports may
+        // have been lost with the old link.
         self.clients.touch_all();
     }
 
@@ -204,7 +207,8 @@ impl Core {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
             // deadlines that they have.
             Role::Looking | Role::Elected(_) | Role::Rejoining if self.failover.keeps_clients() => {
-                // The peer forgets them at UPTODATE, which comes before `Role::Rejoining`.
+                // The Zab peer clears `prefer_diff` at UPTODATE, and `Role::Rejoining` begins after
+                // UPTODATE. Set it again, because a snapshot would disconnect the kept clients.
                 if self.clients.len() > 0 || !self.local.is_empty() {
                     self.zab.prefer_diff(true);
                 }
@@ -238,10 +242,10 @@ impl Core {
 
     /// Limits how long clients are kept after a role without a lease.
     ///
-    /// A new leader restarts each session's timeout, so waiting two thirds of it is safe during an
-    /// election. But if the old leader is still active, it counts from the session's last report,
-    /// which may already be half a timeout old. That leaves little time to find out whether there
-    /// is an election.
+    /// A new leader restarts each session's timeout, so a client may wait for two thirds of its
+    /// timeout if there is an election. But the old leader may still be active. It counts from the
+    /// session's last report, which may already be half a timeout old. So if no election is in
+    /// sight, the server waits for only a twelfth of the shortest timeout.
     fn set_deadlines_without_lease(&mut self, tree: &Tree, confirmed_ms: u64) {
         for (session, connection_timeout_ms) in self.clients.sessions() {
             let Some(logged_ms) = tree.session_timeout_ms(session) else { continue };
@@ -278,14 +282,16 @@ impl Core {
             self.clients.attach(session, connection, last, timeout_ms);
         }
 
+        // Store the timeout of each uncommitted createSession as its request body, so that it can
+        // be resubmitted to the next leader.
         for entry in self.in_flight.iter_mut().filter(|entry| entry.opened_session.is_some()) {
             let time_out =
                 leader.sessions.get(entry.session).map_or(0, |session| session.timeout_ms);
             entry.body = CreateSessionTxn { time_out }.to_bytes().into();
         }
 
-        // The next leader may know these sessions. Their clients lose their connections and ask
-        // again.
+        // These clients wait for a "session expired" reply that no quorum has confirmed. The next
+        // leader may know their sessions, so close the connections and let the clients ask again.
         for reply in &leader.expired_replies {
             if let Owner::Connection(connection) = reply.requester {
                 self.close(connection);
@@ -303,8 +309,8 @@ impl Core {
             match (&entry.awaits, &entry.origin) {
                 (Awaits::EarlierWrites(_), _) => {}
                 (_, None) => {
-                    // If this upgrades a local session, it is unknown whether the session is global
-                    // now.
+                    // No local client waits for this entry. But if it upgrades a local session, it
+                    // is unknown whether that session is now global, so its connection is closed.
                     if let Some(connection) =
                         entry.opened_session.and_then(|session| self.clients.remove(session))
                     {
@@ -312,8 +318,9 @@ impl Core {
                     }
                     continue;
                 }
-                // The proposal that closes the session may be lost with the role. A client that is
-                // told "expired" gives up a session which would then still be alive.
+                // The reply would be "session expired", but the closeSession proposal may be lost
+                // with the role. The client would then give up a session that is still alive. Close
+                // the connection without a reply instead.
                 (Awaits::Predecessors(ErrorCode::SESSION_EXPIRED), Some(origin)) => {
                     let connection = origin.connection;
                     self.abandon_write(connection);
@@ -413,7 +420,7 @@ impl Core {
         }
     }
 
-    /// Returns the writes of a connection that wait for its front's answer.
+    /// Returns the held writes of a connection.
     pub(super) fn held_writes(&self, connection: ConnId) -> impl Iterator<Item = &Write> {
         self.failover.held.get(&connection).into_iter().flatten().filter_map(|held| match held {
             Held::Write { write, .. } => Some(write),
@@ -421,6 +428,8 @@ impl Core {
         })
     }
 
+    /// Asks the connection's front to reply with `Input::StillOpen` if the client is still
+    /// connected.
     fn ask_if_open(&mut self, connection: ConnId) {
         self.outputs.push_back(Output::Front {
             front: connection.front,
@@ -428,6 +437,7 @@ impl Core {
         });
     }
 
+    /// Returns whether `connection` is the one that may write for the global or local session.
     pub(super) fn is_attached(&self, session: SessionId, connection: ConnId) -> bool {
         self.clients.connection(session).or_else(|| self.local.get(session)?.connection())
             == Some(connection)
@@ -435,7 +445,8 @@ impl Core {
 
     /// Drops the requests of a connection that has closed.
     pub(super) fn drop_held(&mut self, session: SessionId, connection: ConnId) {
-        // Its client may have resumed the session elsewhere, which this request would undo.
+        // Drop the connection's request to resume the session. The client may have resumed it on
+        // another server since, and the old request would move the session back here.
         if let Role::Learning(learning) = &mut self.role {
             learning.abandon(session, connection);
         }
@@ -485,14 +496,16 @@ impl Core {
             }
         };
 
-        // The request went to the leader of one epoch. A lookalike in another epoch is a later
-        // request of a client that has moved.
+        // The request can only become a transaction of the epoch in which it was sent. An identical
+        // transaction in another epoch comes from a later request, which the client sent through
+        // another server.
         if !is_its_txn || i64::from(zxid.epoch()) != self.failover.epoch {
             return false;
         }
 
-        // The leader got each earlier `sync` before it proposed this write. So everything that
-        // these wait for precedes the write, and is committed here by now.
+        // The leader received each earlier `sync` before it proposed this write. All transactions
+        // that those syncs wait for therefore precede the write and are committed here, so the
+        // syncs can be answered.
         for sync in
             self.in_flight.range_mut(..at).filter(|entry| matches!(entry.awaits, Awaits::Sync))
         {
@@ -504,15 +517,16 @@ impl Core {
 
     /// Begins to serve as a learner.
     pub(super) fn become_learner(&mut self, now: Now, tree: &Tree) {
-        // Back at the same leader, the history does not settle the requests in flight: the leader
-        // may have read one from the old link and not proposed it yet. It reads nothing more from
-        // that link, though. So a `sync` on the new link flushes its queue: what is not committed
-        // here when the answer comes never will be.
+        // After a reconnect to the same leader, its history does not show the outcome of the
+        // requests in flight: the leader may have read one from the old link and not proposed it
+        // yet. However, it reads nothing more from the old link, so a `sync` on the new link
+        // flushes its queue. A request that is not committed here when the `sync` completes never
+        // will be.
         let is_same_leader =
             self.failover.until_ms.is_some() && self.zab.epoch() == self.failover.epoch;
 
-        // A promoted observer is the exception: the link of its former master is still read, and
-        // still owns its sessions.
+        // This does not work if the requests went through an observer master. The leader still
+        // reads that master's link, which also still owns the sessions.
         if is_same_leader
             && !self.failover.used_observer_master
             && self.zab.sync_reveals_request_outcomes()
@@ -552,8 +566,10 @@ impl Core {
     /// (`resubmit-after-uptodate`).
     fn are_outcomes_known(&self) -> bool {
         if self.failover.is_reloaded {
-            // There are no such requests (`no-requests-in-handoff`). But a new leader expects no
-            // kept clients behind an observer master, and would not wait for their report.
+            // A reload leaves no requests in flight (`no-requests-in-handoff`). Clients must still
+            // be disconnected if this server follows an observer master under a new leader. That
+            // leader expects no kept clients behind an observer master, so it could expire their
+            // sessions before this server has reported them.
             return !self.zab.uses_observer_master() || self.zab.epoch() == self.failover.epoch;
         }
         // A request that went to the leader of epoch d can only become a transaction of d. Once a
@@ -619,8 +635,8 @@ impl Core {
 
     /// Holds a request in flight that the last leader has not executed, and never will.
     fn hold_for_resubmission(&mut self, mut entry: InFlight) {
-        // Releases its share of the heavy-write window. Otherwise it could block the `StillOpen`
-        // input that it waits for.
+        // Release the request's share of the heavy-write window. The request now waits for
+        // `StillOpen`, and the scheduler could delay that input forever if the window stayed full.
         entry.reservation = None;
         if let Awaits::EarlierWrites(connection) = entry.awaits {
             let outcome = Outcome::EarlierWritesApplied { connection };
@@ -644,10 +660,13 @@ impl Core {
             return self.abandon_write(connection);
         }
 
-        // `resubmitted-once`: the request may be the reason why the last leader has failed.
-        // Resubmitted without a limit, it would bring down one leader after the other. A large one
-        // is the most likely to cause a crash. It does not cause silence, since heartbeats bypass
-        // requests.
+        // `resubmitted-once`: the request may have caused the last leader's failure. If it were
+        // resubmitted without limit, it could bring down one leader after another.
+        //
+        // A leadership transfer is no failure, so it does not count against the request. After any
+        // failure, a request is resubmitted at most once. A large request is the likeliest cause of
+        // a crash, so it is resubmitted only if the leader merely fell silent. It cannot have
+        // caused the silence, because heartbeats bypass requests.
         let was_resubmitted = entry.was_resubmitted && !mutant!(HandedOnAgain);
         let (may_resubmit, is_suspect) = match self.failover.cause {
             Some(ElectionCause::LeadershipTransfer) if !mutant!(TransferBlamesRequests) => {

@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 #[derive(Default)]
 pub(super) struct IdentityCache {
+    /// The identities that were encoded last, and their wire format.
     encoded: Option<(Identities, AuthIds)>,
-    /// A copy of the last wire format, which would otherwise keep its receive buffer in memory.
+    /// The bytes that were decoded last. They are copied, because a reference would keep the whole
+    /// receive buffer in memory.
     received: Vec<u8>,
+    /// The result of decoding `received`.
     decoded: Identities,
 }
 

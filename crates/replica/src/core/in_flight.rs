@@ -17,13 +17,14 @@ pub(super) enum Awaits {
     Forwarded,
     /// The leader's confirmation of a `sync`.
     Sync,
-    /// The entries before it; then the answer is this error, or OK.
+    /// Only the earlier entries of the queue. The reply is then this error code, which may be OK.
     Predecessors(ErrorCode),
-    /// The entries before it. The write was refused eagerly, so its answer carries no zxid.
+    /// Only the earlier entries. The eager ACL check rejected the write, so its reply has no zxid.
     Refused(ErrorCode),
-    /// The entries before it. The `sync` is confirmed.
+    /// Only the earlier entries. This is a `sync` that the leader has confirmed.
     Synced,
-    /// The entries before it, which the session has submitted on an earlier connection.
+    /// The earlier entries, which include writes from a previous connection of the session. Then
+    /// this connection, which has resumed the session, may read.
     EarlierWrites(ConnId),
 }
 
@@ -37,7 +38,8 @@ pub(super) struct InFlight {
     pub identities: Option<Identities>,
     /// The cxid in the request's transaction.
     pub cxid: i32,
-    /// An earlier leader has failed while it had the request.
+    /// Whether the request was already resubmitted after a leader failure. It must not be
+    /// resubmitted after a second failure (`resubmitted-once`).
     pub was_resubmitted: bool,
     /// Client of this server that waits for the answer.
     pub origin: Option<Origin>,
@@ -113,7 +115,8 @@ impl InFlight {
         (self.session, self.cxid)
     }
 
-    /// Returns the operation that the transaction executes.
+    /// Returns the operation of a forwarded request. The only such request without a waiting client
+    /// is the createSession that upgrades a local session.
     pub(super) fn op(&self) -> OpCode {
         self.origin.as_ref().map_or(OpCode::CREATE_SESSION, |origin| origin.op)
     }
@@ -128,7 +131,7 @@ impl InFlight {
     /// Returns the request as the client's front has submitted it.
     ///
     /// # Panics
-    /// No client of this server waits for it.
+    /// If the entry has no `origin`.
     pub(super) fn into_write(self) -> Write {
         let Origin { connection, session, xid, op, before, received_ms, .. } =
             self.origin.expect("a client waits for it");

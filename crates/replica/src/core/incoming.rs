@@ -16,6 +16,7 @@ const CHECKED_BYTES: usize = 128;
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum InvalidTxn {
     Unreadable(TxnError),
+    /// The transaction header has this zxid, which differs from the packet's.
     OtherZxid(Zxid),
     BadPath(String),
 }
@@ -40,7 +41,7 @@ impl Core {
 
         let error = transaction(&packet).and_then(|payload| check(packet.zxid, payload).err());
         let Some(error) = error else {
-            // One ACK or COMMIT can commit many transactions.
+            // One ACK or COMMIT can commit many transactions, and each counts as work.
             let before = self.zab.last_committed().counter();
             self.zab.handle(now_ms, Zab::Packet { link, packet });
             self.work += u64::from(self.zab.last_committed().counter().saturating_sub(before));
@@ -81,7 +82,8 @@ fn check(zxid: Zxid, payload: &[u8]) -> Result<(), InvalidTxn> {
     }
 }
 
-/// Refuses nodes that a snapshot could not represent: an empty name looks like its end.
+/// Rejects a create whose path is relative or has an empty component. A snapshot could not store
+/// such a znode, because an empty name looks like the end of the snapshot's znode list.
 fn check_create(txn: &Txn<'_>) -> Result<(), InvalidTxn> {
     let Some(NewNode { path, .. }) = txn.new_node() else { return Ok(()) };
     if !path.starts_with('/') || path.ends_with('/') || path.contains("//") {

@@ -91,7 +91,7 @@ pub enum Input {
     Detach {
         /// Connection that has closed.
         connection: ConnId,
-        /// Its session.
+        /// The session that the connection had.
         session: SessionId,
     },
     /// The connection is still open. The reply to [`Item::AskIfOpen`].
@@ -106,7 +106,7 @@ pub enum Input {
     },
     /// The duration of an fsync of the log. Only for a member.
     FsyncTimed {
-        /// Its duration.
+        /// How long the fsync took, milliseconds.
         duration_ms: u64,
     },
     /// The log has no space: nothing from this zxid on was written, and nothing will be before
@@ -129,8 +129,8 @@ pub enum Input {
         /// The tree's digest minus the announced one.
         by: u64,
     },
-    /// [`Core::next_timer_ms`](super::Core::next_timer_ms) is due. Harmless at any other time. It
-    /// does one slice of the work that waits, so the next one may be due at once.
+    /// [`Core::next_timer_ms`](super::Core::next_timer_ms) is due. A tick is harmless at any other
+    /// time. It does only one slice of the pending work, so the next tick may be due at once.
     Tick,
     /// A container or TTL node may be due for deletion.
     Reap {
@@ -154,9 +154,9 @@ pub enum Input {
     },
     /// An election connection was established, or has ended.
     ElectionLink {
-        /// Member at its other end.
+        /// The member at the other end of the connection.
         peer: Sid,
-        /// Whether it is established.
+        /// True if the connection was established, false if it was closed.
         is_up: bool,
     },
     /// A link between learner and leader is established.
@@ -218,7 +218,7 @@ pub enum Input {
     Stopping(bool),
     /// The oracle of an ensemble of two was read.
     Oracle {
-        /// Its verdict; `None` if it could not be read.
+        /// The oracle's answer; `None` if it could not be read.
         answer: Option<bool>,
     },
 }
@@ -244,9 +244,9 @@ impl Input {
 pub enum Output {
     /// Append a transaction to the log; answered by [`Input::LogSynced`] or [`Input::LogRefused`].
     Append {
-        /// Its zxid.
+        /// The transaction's zxid.
         zxid: Zxid,
-        /// Its bytes.
+        /// The serialized transaction.
         payload: Bytes,
     },
     /// A storage operation, ordered with [`Output::Append`].
@@ -267,8 +267,8 @@ pub enum Output {
     /// Serve these clients from now on. With [`Service::None`] each front closes all its
     /// connections.
     Serve(Service),
-    /// Send [`Input::Applied`] as soon as everything committed is applied: the new leader waits for
-    /// it to serve clients.
+    /// Send [`Input::Applied`] as soon as everything committed is applied: a new leader serves no
+    /// clients until its tree is up to date.
     CatchUp,
 }
 

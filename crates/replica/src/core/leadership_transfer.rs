@@ -3,6 +3,8 @@
 //! The leader stops proposing so that its outstanding proposals can commit. Its own clients'
 //! requests wait here and are then handled like new requests in the next role. Learners resubmit
 //! theirs to the new leader. If the transfer is aborted, this leader handles both kinds.
+//!
+//! The Zab peer is *draining* while this leader is about to name its successor or has done so.
 
 use super::leading::LearnerRequest;
 use super::{Core, Input, Role};
@@ -10,20 +12,22 @@ use crate::request::Now;
 use oxkeeper_proto::mutant;
 use oxkeeper_tree::Tree;
 
-/// A request that waits.
+/// A request that waits for the end of the transfer.
 pub(super) enum Held {
+    /// A request of one of this server's clients.
     Own(Input),
-    /// Dropped if the transfer succeeds, since the learner resubmits it.
+    /// A request from a learner. It is dropped if the transfer succeeds, since the learner
+    /// resubmits it.
     Learner(LearnerRequest),
 }
 
 impl Core {
-    /// Queues a request that needs a transaction during a leadership transfer. Returns other
-    /// inputs.
+    /// Queues a request that needs a transaction during a leadership transfer. Returns the input if
+    /// the caller should handle it now, and `None` if it was queued or dropped.
     pub(super) fn defer_during_transfer(&mut self, input: Input) -> Option<Input> {
         let is_held = match input {
             Input::Write(_) | Input::OpenSession { .. } | Input::ReopenSession { .. } => true,
-            // It releases the writes of a kept client.
+            // `StillOpen` would propose the held writes of a kept client, so it must wait too.
             Input::StillOpen { .. } => !mutant!(ProposedDuringTransfer),
             _ => false,
         };

@@ -1,6 +1,9 @@
 //! Request processing on the leader: validates writes from its own clients and from learners,
 //! proposes them as transactions, and answers them on commit. Only the leader creates, moves and
 //! expires global sessions. A standalone server is a leader without learners.
+//!
+//! A *term* is the time for which this server leads. The *owner* of a session is the connection or
+//! learner from which its writes are accepted.
 
 use super::downgrade::Downgrade;
 use super::expiry::Expiry;
@@ -24,9 +27,10 @@ use oxkeeper_zab::packet::AuthIds;
 use oxkeeper_zab::{LinkId, Sid, SyncOrigin};
 use std::collections::VecDeque;
 
-/// Tickets of [`SyncOrigin::Local`]: for the `sync` of a client, and for the confirmation that a
-/// denied session needs. The syncs of each ticket are answered in order.
+/// The ticket of a [`SyncOrigin::Local`] sync that a client requested. Zab returns the ticket when
+/// a quorum has confirmed this leader, and completes the syncs of each ticket in order.
 const CLIENT_SYNC: u64 = 0;
+/// The ticket of a sync that must complete before a "session expired" reply is sent.
 pub(super) const EXPIRED_REPLY_SYNC: u64 = 1;
 
 /// What a learner sends to its leader on behalf of clients.
@@ -54,15 +58,15 @@ pub(super) struct Forwarded {
 pub(super) struct PendingExpiredReply {
     session: SessionId,
     pub requester: Owner,
-    /// The session is alive. The answer only keeps its place behind an earlier "session expired"
-    /// reply.
+    /// True if the reply is "valid" instead. Such a reply is queued only so that it does not
+    /// overtake an earlier "session expired" reply to the same learner.
     is_alive: bool,
 }
 
 /// The beginning and the end of a term.
 impl Core {
-    /// Starts to serve clients once the tree is up to date, first those requests that learners have
-    /// sent meanwhile.
+    /// Starts to serve clients, now that the tree is up to date. `waiting` holds the requests that
+    /// learners have sent since the election.
     pub(super) fn begin_leading(&mut self, now: Now, tree: &Tree, waiting: Vec<LearnerRequest>) {
         self.resolve_in_flight();
         self.lead(now, tree);
@@ -116,9 +120,9 @@ impl Core {
 
 /// Requests of learners.
 impl Core {
-    /// Handles what a learner asks for. Each forwarded write becomes a transaction, if only one
-    /// with an error, and these keep the order of the requests: a Java learner waits for them in
-    /// that order.
+    /// Handles a request from a learner. Every forwarded write becomes a transaction, and a
+    /// rejected write becomes an error transaction. They keep the order of the requests, because a
+    /// ZooKeeper learner waits for them in that order.
     pub(super) fn learner_request(&mut self, now: Now, tree: &Tree, request: LearnerRequest) {
         if let Role::Elected(waiting) = &mut self.role {
             // The back-pressure on the learners' connections bounds this queue.
@@ -153,8 +157,8 @@ impl Core {
             self.transfer_session(session, self.owner_of(link));
         }
 
-        // A Java follower with observers of its own expects the answers in the order of its
-        // questions.
+        // A ZooKeeper follower that is an observer master expects the replies in the order of its
+        // requests. So "valid" is sent at once only if no earlier reply to this link is pending.
         let requester = Owner::Link(link);
         let pending = &self.role.leading().expired_replies;
         if is_alive && !pending.iter().any(|reply| reply.requester == requester) {
@@ -234,11 +238,15 @@ impl Core {
         Ok(())
     }
 
-    /// Returns the learner as the owner of sessions, which it remains after its link has broken.
+    /// Returns the `Owner` that stands for the learner on `link`. It names the learner's first link
+    /// in this term, so that the learner still owns its sessions after a reconnect.
     fn owner_of(&self, link: LinkId) -> Owner {
         Owner::Link(self.zab.first_link(link))
     }
 
+    /// Returns whether a session that the leader does not know can be a learner's local session:
+    /// local sessions are enabled, another server created the id, and it is not a recently closed
+    /// global session.
     fn may_be_local_to_learner(&self, session: SessionId) -> bool {
         self.options.local_sessions != LocalSessions::Off
             && session.server_id() != self.options.sid
@@ -315,8 +323,8 @@ impl Core {
         }
     }
 
-    /// Makes this the owner of the session, and closes the connection of this server that it had
-    /// before.
+    /// Makes `owner` the owner of the session, and closes the session's previous connection to this
+    /// server, if any.
     fn transfer_session(&mut self, session: SessionId, owner: Owner) {
         let link = if let Owner::Link(link) = owner { Some(link) } else { None };
         self.zab.announce_session_move(session, link);
@@ -331,8 +339,8 @@ impl Core {
     }
 
     /// Tells a client that its session is unknown, as soon as a quorum has confirmed this leader. A
-    /// leader that has been deposed without noticing must not deny a session that its successor has
-    /// opened. (Java's leader does not wait.)
+    /// leader may have been replaced without noticing, and must not report a session as expired
+    /// that its successor has created. (Java's leader does not wait.)
     fn reply_expired_when_confirmed(
         &mut self,
         now: Now,
@@ -359,7 +367,7 @@ impl Core {
         let Some(reply) = leader.expired_replies.pop_front() else { return };
         match reply.requester {
             Owner::Link(link) => {
-                // The session may have ended since.
+                // The session may have been closed while the reply was queued.
                 let is_alive = reply.is_alive
                     && self.role.session(reply.session).is_some_and(|session| !session.closing);
                 self.zab.answer_revalidate(link, reply.session, is_alive);
@@ -483,8 +491,9 @@ impl Core {
         if let Some(version) = self.options.compatible_with {
             match Downgrade::of(version, write.op, write.body) {
                 Downgrade::Unchanged => {}
-                // A `create2` that is forwarded as such may come from a newer ZooKeeper, which
-                // cannot make its reply from a `create` transaction.
+                // A forwarded `create2` is not turned into `create`. It may come from a newer
+                // ZooKeeper learner, which cannot build its reply from a `create` transaction. So
+                // the opcode may change only for a client of this server.
                 Downgrade::Equivalent(op, body) if origin.is_some() || op == write.op => {
                     if let Some(origin) = &mut origin {
                         origin.keep_request(write.body);
@@ -583,8 +592,8 @@ impl Core {
         self.propose(now, zxid, payload, entry);
     }
 
-    /// Proposes the refusal of a request that a learner has forwarded: the learner waits for a
-    /// transaction.
+    /// Proposes an error transaction for a rejected request. A learner that forwarded the request
+    /// needs a transaction to answer its client.
     fn propose_error(
         &mut self,
         now: Now,
@@ -653,8 +662,8 @@ impl Core {
             return;
         };
 
-        // The timeout of a new session begins now, however long the commit has taken: its client
-        // could send nothing before.
+        // Restart the timeout of a new session, however long the commit took. Its client could not
+        // send heartbeats while it waited for the connect response.
         if let Some(session) = opened_session
             && !mutant!(OpeningCounts)
         {
@@ -683,8 +692,8 @@ impl Core {
     }
 
     /// Withdraws all proposals from this zxid on, for which the log has no space, and answers them
-    /// with an error. Sessions that they would have opened are closed; sessions that they would
-    /// have closed stay valid.
+    /// with an error. A withdrawn createSession closes its connection, and the session of a
+    /// withdrawn closeSession stays valid.
     pub(super) fn withdraw(&mut self, now: Now, tree: &Tree, from: Zxid) {
         self.role.leading().is_disk_full = true;
         self.zab.handle(now.mono_ms, Zab::LogRefused { from });

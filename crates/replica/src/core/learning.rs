@@ -20,10 +20,10 @@ use oxkeeper_proto::{
 use oxkeeper_tree::Tree;
 use std::collections::VecDeque;
 
-/// What a learner waits for.
+/// The state of a follower or observer in one term.
 #[derive(Default)]
 pub(super) struct Learning {
-    /// Clients that resume a session and wait for the leader's answer, oldest question first.
+    /// For each session, the requests to resume it that the leader has not answered, oldest first.
     pub revalidations: HashMap<SessionId, VecDeque<Revalidation>>,
 }
 
@@ -31,7 +31,8 @@ pub(super) struct Learning {
 pub(super) struct Revalidation {
     pub connection: ConnId,
     pub timeout_ms: i32,
-    /// The connection has closed. The entry stays, since answers are matched by their order.
+    /// Whether the connection has closed. The entry stays in the queue, because the leader's
+    /// replies are matched to the entries by their order.
     pub is_abandoned: bool,
 }
 
@@ -92,7 +93,7 @@ impl Core {
         self.zab.revalidate(session, timeout_ms);
     }
 
-    /// Returns the number of sessions about which the leader has been asked, and has not answered.
+    /// Returns the number of sessions with a revalidation request that the leader has not answered.
     pub fn pending_revalidations(&self) -> usize {
         if let Role::Learning(learning) = &self.role { learning.revalidations.len() } else { 0 }
     }
@@ -131,20 +132,22 @@ impl Core {
         self.resume_session(tree, connection, session, timeout_ms);
     }
 
-    /// Closes the session's connection here: its client has gone to an observer that this follower
-    /// feeds.
+    /// Closes the session's connection to this server, because its client has moved to an observer
+    /// that uses this follower as its observer master.
     pub(super) fn session_moved(&mut self, session: SessionId) {
         if let Some(old) = self.clients.remove(session) {
             self.close(old);
         }
     }
 
-    /// Reports to the leader which sessions were heard from. The leader counts their timeouts from
-    /// this answer, so the fronts have to touch each session again when they next hear from it.
+    /// Reports the active sessions to the leader: as the reply to its PING if `ping_zxid` is set,
+    /// and otherwise unasked. The leader counts their timeouts from this report, so the fronts must
+    /// touch each session again on its next activity.
     pub(super) fn report_sessions(&mut self, ping_zxid: Option<Zxid>) {
         self.options.reports.begin();
         // `disconnect-before-expiry`: the leader's answer to a revalidation may be queued behind a
-        // long backlog. The session must not expire before its client is told that it is valid.
+        // long backlog. Report these sessions as active meanwhile, so that none expires before its
+        // client is told that it is valid.
         if let Role::Learning(learning) = &self.role {
             for (session, requests) in &learning.revalidations {
                 for request in requests.iter().filter(|request| !request.is_abandoned) {
@@ -266,6 +269,8 @@ impl Core {
             self.abandon_write(connection);
         }
 
+        // Track whether the session's latest write came through this server. The cxid 0 marks
+        // transactions that a server made itself, such as createSession or an expiry.
         if !is_moved && header.cxid != 0 {
             match origin {
                 Some(_) => self.clients.record_local_write(session),
@@ -314,7 +319,7 @@ fn can_be_decoded(op: OpCode, body: &[u8], max_length: i32) -> bool {
 }
 
 /// Returns whether a transaction refuses a write because its session has moved to another server.
-/// For a multi, a Java leader says so in the first part.
+/// For a multi, a ZooKeeper leader puts that error in the first part.
 fn is_session_moved(op: OpCode, payload: &[u8]) -> bool {
     let mut r = Reader::new(payload.get(txn::HEADER_LENGTH..).unwrap_or_default());
     let error = if op == OpCode::ERROR {

@@ -59,9 +59,11 @@ impl Core {
         self.resume_session(tree, connection, session, timeout_ms);
     }
 
-    /// Does what a write requires if its session is local: closes, upgrades or refuses. Returns the
-    /// origin if the write continues as that of a global session would, and `None` if it was
-    /// answered.
+    /// Handles a write if its session is local. A closeSession closes the session. A write that
+    /// creates an ephemeral znode upgrades the session, or is rejected if upgrading is disabled.
+    ///
+    /// Returns the origin if the caller should continue with the write, and `None` if the write has
+    /// been answered.
     pub(super) fn handle_local_session(
         &mut self,
         now: Now,
@@ -96,7 +98,9 @@ impl Core {
             return Some(origin);
         }
 
-        // A leader refuses it with a transaction, and a multi has an answer for each part.
+        // The session may not own ephemerals. On a leader, the normal checks reject the create with
+        // an error transaction. A multi also goes through those checks, because its reply needs a
+        // result for each part. A learner rejects a single create here.
         if matches!(self.role, Role::Leading(_)) || op == OpCode::MULTI {
             return Some(origin);
         }
@@ -104,7 +108,8 @@ impl Core {
         None
     }
 
-    /// Proposes the session to the ensemble, ahead of the write that needs it.
+    /// Makes a local session global with a createSession, which is ordered before the write that
+    /// needs it.
     fn upgrade(
         &mut self,
         now: Now,
@@ -163,8 +168,9 @@ impl Core {
         }
     }
 
-    /// Returns the error for ephemeral nodes of this session, if it may have none. Only the
-    /// transaction that closes a global session deletes its nodes everywhere.
+    /// Returns the error for creating an ephemeral znode, or `None` if the session may create one.
+    /// Only a global session may, because only its closeSession transaction deletes the znodes on
+    /// all servers.
     #[inline]
     pub(super) fn ephemeral_create_error(&self, session: SessionId) -> Option<ErrorCode> {
         if self.options.local_sessions == LocalSessions::Off

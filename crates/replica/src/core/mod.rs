@@ -29,6 +29,10 @@
 //! | `zab_outputs` | commits, role changes and client events that the Zab peer reports |
 //!
 //! [`oxkeeper_zab::Peer`] decides who leads and what is committed.
+//!
+//! Three terms recur in these modules. A *member* is a server of an ensemble, as opposed to a
+//! standalone one. A *term* is the time under one leader. A *slice* is the bounded amount of work
+//! that is done in one hold of the core's lock.
 
 mod clickhouse;
 mod clients;
@@ -95,11 +99,11 @@ pub struct Core {
     extensions: Arc<crate::clickhouse::KeeperExtensions>,
     /// Sessions of this server's clients that no other server knows.
     local: SessionTracker,
-    /// When reads are served if no leader is found before, in monotonic milliseconds.
+    /// When read-only mode begins unless a leader is found first, in monotonic milliseconds.
     read_only_at_ms: Option<u64>,
     next_session: SessionId,
-    /// Requests without an answer, in order. The back-pressure on connections bounds it, also for
-    /// those of learners.
+    /// Unanswered requests, oldest first. The back-pressure on client connections bounds this
+    /// queue, also for requests that learners have forwarded.
     in_flight: VecDeque<InFlight>,
     /// Requests that wait for the end of a leadership transfer. The back-pressure on connections
     /// bounds them, too.
@@ -109,7 +113,8 @@ pub struct Core {
     clock: SessionClock,
     /// [`Core::work`], without the part that the current leader's preparer counts.
     work: u64,
-    /// Writes that have exceeded a quota. Like the counters, they outlast a term.
+    /// Writes that have exceeded a quota. They are stored here so that they survive the end of a
+    /// term.
     over_quota: Vec<OverQuota>,
     outputs: Outputs,
     /// See [`Core::check_acls_eagerly`].
@@ -232,15 +237,15 @@ impl Core {
         self.in_flight.len() + self.scheduler.count()
     }
 
-    /// Returns when the first of those requests arrived, if a client of this server waits for it,
-    /// in monotonic milliseconds.
+    /// Returns when the oldest request in flight arrived, in monotonic milliseconds. `None` if
+    /// there is none, or if no client of this server waits for it.
     pub fn oldest_in_flight_ms(&self) -> Option<u64> {
         Some(self.in_flight.front()?.origin.as_ref()?.received_ms)
     }
 
-    /// Returns the sessions whose ephemeral nodes have taken 80 % of what a session may have, each
-    /// with the bytes that their paths take now, and the limit. Only a leader counts them.
-    /// The bytes can exceed a limit that is [deferred](CoreOptions::deferred_close_session_length).
+    /// Returns the sessions whose ephemeral paths have reached 80 % of the limit at some time, as
+    /// (session, bytes used now, limit in bytes). Only a leader tracks them. The usage can exceed a
+    /// limit that is [deferred](CoreOptions::deferred_close_session_length).
     pub fn sessions_near_ephemeral_limit(&self) -> impl Iterator<Item = (SessionId, usize, usize)> {
         self.role.leader().into_iter().flat_map(|leader| leader.preparer.budgets().near_limit())
     }
@@ -285,7 +290,7 @@ impl Core {
         self.next_expiry_ms().into_iter().chain(self.next_scheduled_ms()).min()
     }
 
-    /// Returns whether a tick has to continue with work that was begun.
+    /// Returns whether queued writes or due expiries are left for the next [`Input::Tick`].
     #[inline]
     pub fn has_work_left(&self, now_ms: u64) -> bool {
         self.next_scheduled_ms().is_some() || self.has_due_expiries(now_ms)
@@ -418,7 +423,8 @@ impl Core {
         self.poll_zab(now, tree);
         self.disconnect_overdue(now);
 
-        // Requests queued during a leadership transfer are older than those in the scheduler.
+        // Release the requests that were queued during a leadership transfer first, because they
+        // are older than those in the scheduler.
         self.finish_input(now, tree);
         self.run_scheduled(now, tree);
     }
@@ -487,7 +493,7 @@ impl Core {
             Role::Leading(leader) => {
                 leader.sessions.touch(now.mono_ms, session, timeout_ms);
             }
-            // Without a leader, for the first report to the next one.
+            // Without a leader, the touch is stored for the first report to the next leader.
             Role::Learning(_) | Role::Looking | Role::Elected(_) | Role::Rejoining => {
                 self.clients.touch(session, timeout_ms)
             }

@@ -28,7 +28,8 @@ impl Outputs {
         self.queue.pop_front()
     }
 
-    /// Returns the list for the next commit: that of the last output, or a new one.
+    /// Returns the list to which the next commit is appended. A new [`Output::Apply`] is queued
+    /// unless the last output is one.
     #[inline]
     pub(super) fn commits(&mut self) -> &mut Vec<Commit> {
         if !matches!(self.queue.back(), Some(Output::Apply(_))) {
@@ -40,7 +41,7 @@ impl Outputs {
         }
     }
 
-    /// Announces a service in place of those that are still queued.
+    /// Queues an [`Output::Serve`], and removes all earlier ones that are still queued.
     pub(super) fn replace_service(&mut self, service: Service) {
         self.queue.retain(|output| !matches!(output, Output::Serve(_)));
         self.queue.push_back(Output::Serve(service));

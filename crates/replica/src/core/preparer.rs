@@ -52,11 +52,12 @@ pub(super) struct ClientWrite<'a> {
     pub identities: &'a [Identity],
 }
 
-/// The body of a write cannot be decoded. The variants tell at which stage Java notices that.
+/// The body of a write cannot be decoded. The variants are the stages at which ZooKeeper notices
+/// this, which decide whether the error uses a zxid.
 enum Undecodable {
     /// Before the write has a zxid: a client of this server gets the error without a transaction.
     Early,
-    /// After that: the error is a transaction.
+    /// After the write has a zxid: the error is logged as a transaction.
     Late,
 }
 
@@ -66,6 +67,7 @@ impl From<JuteError> for Undecodable {
     }
 }
 
+/// A leader's state for turning requests into transactions. It lasts for one term.
 pub(super) struct Preparer {
     overlay: Overlay,
     budgets: EphemeralBudgets,
@@ -121,7 +123,8 @@ impl Preparer {
     /// Returns this term's part of [`Core::work`](super::Core::work).
     #[inline]
     pub(super) fn work(&self) -> u64 {
-        // A create or delete changes the parent, too.
+        // A create or delete queues two changes, for the znode and its parent, but counts as one
+        // unit of work.
         self.visited_nodes + self.overlay.queued / 2
     }
 
@@ -186,6 +189,8 @@ impl Preparer {
         Some((payload, self.overlay.take_plan(tree, write.op == OpCode::MULTI)))
     }
 
+    /// Validates a write, adds its changes to the overlay, and returns its transaction. After an
+    /// error the caller must roll the overlay back.
     #[inline(always)]
     fn check(
         &mut self,
@@ -233,7 +238,8 @@ impl Preparer {
         self.finish(next, usize::MAX).expect("without a limit")
     }
 
-    /// Returns `None` if the container or TTL node is no longer due.
+    /// Returns the transaction that deletes a container or TTL znode, or `None` if the znode is no
+    /// longer due for deletion.
     pub(super) fn reap(
         &mut self,
         next: &NextTxn<'_>,
@@ -241,7 +247,8 @@ impl Preparer {
         path: &str,
         max_never_used_ms: i64,
     ) -> Option<Bytes> {
-        // A `delete` has the same record and the same effect.
+        // A ZooKeeper version without `deleteContainer` gets a `delete`, which has the same record
+        // and the same effect.
         let op = OpCode::DELETE_CONTAINER;
         let is_known = next.options.compatible_with.is_none_or(|version| version.has_txn(op));
         self.begin(next, if is_known { op } else { OpCode::DELETE });

@@ -16,7 +16,8 @@ impl Core {
     pub(super) fn update_read_only(&mut self, now: Now, tree: &Tree) {
         let Some(after_ms) = self.options.read_only_after_ms else { return };
 
-        // Read-only mode disconnects the kept clients, which a short outage must not do.
+        // Entering read-only mode disconnects the kept clients. So do not enter it during a silent
+        // outage, which may end at any moment.
         let keeps_clients = self.clients.len() > 0 && self.zab.is_in_silent_outage(now.mono_ms);
         if !self.zab.is_looking() || keeps_clients {
             self.read_only_at_ms = None;
@@ -42,8 +43,9 @@ impl Core {
         }
     }
 
-    /// Resumes a session that is not global, as the front has checked. Without local sessions any
-    /// such session is accepted if its password is right, as in Java.
+    /// Resumes a session in read-only mode. The front has checked the password, and that the
+    /// session is not global. If local sessions are disabled, an unknown session is accepted too,
+    /// as in ZooKeeper.
     pub(super) fn reopen_read_only(
         &mut self,
         now: Now,

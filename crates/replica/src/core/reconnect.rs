@@ -10,8 +10,8 @@ use oxkeeper_tree::Tree;
 
 impl Core {
     /// Tells a client that its session is alive. Its reads wait until all earlier writes of the
-    /// session are applied: a lock recipe looks for its znode after the reply to the create was
-    /// lost.
+    /// session are applied. For example, a lock recipe that lost the reply to its create lists the
+    /// znodes after reconnecting, and must see its own.
     pub(super) fn resume_session(
         &mut self,
         tree: &Tree,

@@ -26,15 +26,17 @@ impl Core {
         connection_timeout_ms: i32,
     ) -> PauseLimit {
         let timeout_ms = shorter_timeout_ms(tree, session, connection_timeout_ms);
-        // An idle client pings after a third of its timeout, and gives up after two.
+        // An idle client pings after a third of its timeout, and disconnects after two thirds
+        // without a reply. That leaves one third for the pause.
         let mut pause_ms = u64::from(timeout_ms.unsigned_abs()) / 3;
 
         if !self.zab.is_standalone() && !self.is_read_only() {
             pause_ms = pause_ms.min(self.zab.sync_limit_ms());
             if !self.zab.has_lease() && self.local.get(session).is_none() {
-                // Without leases the leader keeps counting the timeout during the pause, from a
-                // ping that may be a third of the timeout old. It collects reports twice per tick,
-                // so half a tick may be lost before the pause and half a tick after it.
+                // Without leases, the leader keeps counting the timeout during the pause. The last
+                // ping may be a third of the timeout old, which leaves two thirds. The leader
+                // collects reports twice per tick, so half a tick may be lost before the pause and
+                // half a tick after it. Subtract one tick for both.
                 let left_ms = u64::from(timeout_ms.unsigned_abs()) * 2 / 3;
                 pause_ms = pause_ms.min(left_ms.saturating_sub(self.options.tick_ms));
             }
@@ -74,6 +76,7 @@ impl Core {
         })
     }
 
+    /// Returns the serving mode to export, or why the server cannot be reloaded now.
     fn serving(&self, now: Now) -> Result<Serving, Busy> {
         match self.role {
             _ if self.zab.is_standalone() => Ok(Serving::Standalone),
@@ -83,8 +86,8 @@ impl Core {
             }
             Role::Leading(_) | Role::Learning(_) if !self.zab.is_transferring_leadership() => {
                 let serving_state = self.zab.serving_state(now.mono_ms).ok_or(Busy::Election)?;
-                // With a fresh lease no output is withheld, and no front has an expired lease left
-                // to act on.
+                // Require a fresh lease. With a stale one, a front may be withholding output or may
+                // still have to close connections.
                 let is_fresh = serving_state.is_fresh(now.mono_ms);
                 is_fresh.then_some(Serving::Member(serving_state)).ok_or(Busy::NoQuorumContact)
             }
@@ -96,9 +99,12 @@ impl Core {
         }
     }
 
+    /// Checks that no request, commit or reconfiguration is pending that the new process would
+    /// lose.
     fn check_stopped(&self, tree: &Tree, serving: Serving) -> Result<(), Busy> {
         // A leader's proposals for other servers can stay uncommitted in its log, since the next
-        // leader decides them. A standalone server has no next leader.
+        // leader commits or drops them. A standalone server has no next leader, so it must finish
+        // all proposals.
         let may_have_tail = serving != Serving::Standalone && matches!(self.role, Role::Leading(_));
         let is_in_flight =
             self.in_flight.iter().any(|entry| entry.origin.is_some() || !may_have_tail);
@@ -109,7 +115,8 @@ impl Core {
         if !self.outputs.is_empty() || tree.last_zxid() != self.zab.last_committed() {
             return Err(Busy::Work);
         }
-        // Startup reads the last proposed configuration from the tree, which would lack this one.
+        // The new process reads the last proposed configuration from the tree. The tree does not
+        // contain an uncommitted reconfiguration, so it would be lost.
         if self.zab.is_reconfiguring() { Err(Busy::Reconfiguration) } else { Ok(()) }
     }
 
@@ -149,13 +156,15 @@ impl Core {
         state: &State,
         tail: Option<Tail>,
     ) -> Option<Service> {
-        // The wall clock, with which ids begin, may have been set back.
+        // Session ids are derived from the wall clock at startup, which may have been set back.
+        // Continue after the old process's ids so that none is reused.
         if state.next_session.server_id() == self.next_session.server_id() {
             self.next_session = self.next_session.max(state.next_session);
         }
         self.cxids.restore_counter(state.cxid_counter);
 
-        // Files with a gap or a digest mismatch yield a different tree at the same zxid.
+        // Clients may stay only if the recovered tree equals the old one. The same zxid is not
+        // enough, because files with a gap or a digest mismatch yield a different tree.
         let is_exact = tail.is_some()
             && tree.last_zxid() == state.last.zxid
             && self.zab.standing() != Standing::Gap;
@@ -193,7 +202,9 @@ impl Core {
         Some(service)
     }
 
-    /// Returns how the clients of a state are served at first; `None` if there were none.
+    /// Returns the initial service for the imported clients, `None` if the old process served none,
+    /// or the reason why they must be disconnected. `is_exact` is whether the recovered tree equals
+    /// the old one.
     fn service_after(
         &self,
         state: &State,
@@ -278,8 +289,8 @@ impl Core {
     }
 }
 
-/// A client may have resumed its session with a longer timeout, but a new leader knows only the one
-/// in the log.
+/// Returns the shorter of the connection's timeout and the logged one. A client may have resumed
+/// its session with a longer timeout, but a new leader knows only the logged one.
 fn shorter_timeout_ms(tree: &Tree, session: SessionId, connection_timeout_ms: i32) -> i32 {
     tree.session_timeout_ms(session)
         .map_or(connection_timeout_ms, |logged_ms| logged_ms.min(connection_timeout_ms))
@@ -289,8 +300,9 @@ fn shorter_timeout_ms(tree: &Tree, session: SessionId, connection_timeout_ms: i3
 fn deadline_ms(serving_state: ServingState, stopped_ms: u64, timeout_ms: i32) -> u64 {
     let timeout_ms = u64::from(timeout_ms.unsigned_abs());
     match serving_state.base_ms {
-        // Without a lease the leader keeps counting the timeout, so the client needs the remaining
-        // time to fail over.
+        // Without a lease the leader keeps counting the timeout. Close a third of the timeout after
+        // the stop, or two thirds after the leader was last confirmed if that is earlier, so that
+        // the client has time left to fail over.
         UNLIMITED => {
             (stopped_ms + timeout_ms / 3).min(serving_state.confirmed_ms + timeout_ms * 2 / 3)
         }
@@ -298,6 +310,7 @@ fn deadline_ms(serving_state: ServingState, stopped_ms: u64, timeout_ms: i32) ->
     }
 }
 
+/// Returns the tracker's sessions for export, each with the time that it has left.
 fn tracked(
     now: Now,
     tracker: &SessionTracker,

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 /// What the server does for its clients.
 pub(super) enum Role {
-    /// Looking for a leader: no clients are served.
+    /// Looking for a leader. Only clients kept from an earlier role can read, and writes wait.
     Looking,
     /// Read-only mode, after a long time without a leader.
     ReadOnly,
@@ -39,7 +39,8 @@ pub(super) struct Leader {
     pub expired_replies: VecDeque<PendingExpiredReply>,
     /// Reusable buffer for the commits of one sync of the log.
     pub committed: VecDeque<(Zxid, Bytes)>,
-    /// Only on a standalone server. A member cannot withdraw proposals, so it waits for space.
+    /// Whether writes are rejected because the log has no space. Only a standalone server sets
+    /// this. An ensemble member cannot withdraw proposals, so it waits for space instead.
     pub is_disk_full: bool,
 }
 

@@ -30,9 +30,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Batch sizes, in znodes. A znode takes about a microsecond in each stage of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SliceLimits {
-    /// A write of this weight is heavy.
+    /// The weight from which a write is heavy. A write's weight is its estimated work in znodes.
     pub heavy: usize,
-    /// The work of one hold of the core or the tree. The last transaction may exceed it.
+    /// The maximum work in one hold of the core's or the tree's lock. The last transaction may
+    /// exceed it.
     pub slice: usize,
     /// The weight of unanswered heavy writes at which further ones wait. Expiries have a window of
     /// their own, of the same size.
@@ -44,7 +45,8 @@ impl SliceLimits {
     pub const DEFAULT: Self = Self { heavy: 16, slice: 2048, window: 16_384 };
 }
 
-/// Length of the shortest part of a `multi`, bytes.
+/// Length of the shortest part of a `multi` in bytes, which gives an upper bound for the number of
+/// parts in a body.
 const PART_BYTES: usize = 19;
 
 /// The weight of the transactions in flight that count against a limit.
@@ -177,14 +179,16 @@ impl Core {
         }
     }
 
-    /// Returns a time in the past if an input that waits can be handled.
+    /// Returns when the queue became non-empty, if a queued input can be handled now. That time is
+    /// in the past, so a tick is due at once.
     #[inline]
     pub(super) fn next_scheduled_ms(&self) -> Option<u64> {
         (self.scheduler.count > 0 && self.has_room()).then_some(self.scheduler.since_ms)
     }
 
-    /// Flushes all queued inputs if the role has ended. This discards a queued `StillOpen`, which
-    /// must not count under another leader.
+    /// Handles all queued inputs at once if the role has ended. Without a leader, a queued
+    /// `StillOpen` has no effect. That is intended: the connection must be confirmed again under
+    /// the next leader.
     pub(super) fn flush_scheduled(&mut self, now: Now, tree: &Tree) {
         while !self.accepts_writes()
             && let Some(input) = self.scheduler.next()
@@ -229,7 +233,8 @@ impl Core {
             match WriteCost::of(write.op) {
                 WriteCost::Fixed => 1 + length_weight,
                 WriteCost::Parts => 1 + multi_op_codes(&write.body).count() + length_weight,
-                // The request is tiny, so a front can submit many of them at once.
+                // A closeSession is weighted by the ephemerals that it deletes. The request itself
+                // is tiny, so a front can submit many of them at once.
                 WriteCost::Ephemerals => 1 + 2 * self.ephemeral_count(tree, write.session),
                 WriteCost::KeeperParts => {
                     clickhouse::weight(tree, write.op, &write.body) + length_weight

@@ -22,10 +22,11 @@ impl Core {
 
     fn execute_zab_outputs(&mut self, now: Now, tree: &Tree) {
         use oxkeeper_zab::Output as Zab;
-        // First, since read-only service ends before anything that a new leader asks for.
+        // Do this first: read-only mode must end before any step of a new leader is executed.
         self.update_read_only(now, tree);
         loop {
-            // Writes can be checked once the new leader's tree contains everything committed.
+            // An elected leader starts serving once its tree contains everything committed, because
+            // writes are validated against that tree.
             if let Role::Elected(waiting) = &mut self.role
                 && tree.last_zxid() >= self.zab.last_committed()
                 && !self.zab.is_draining()

@@ -1,6 +1,9 @@
 //! Limits the memory for replies to reads between writes. The core builds these replies whether or
-//! not their client takes them, so each read reserves its size first. A read that gets no
-//! reservation makes its pipeline drain.
+//! not their client takes them, so each read reserves its size first. If a read gets no
+//! reservation, its pipeline *drains*: the connection is not read until its earlier writes are
+//! committed and the read is answered.
+//!
+//! The *budget* is the server-wide memory limit for unsent output (`oxkeeper.maxUnsentBytes`).
 
 use crate::limits::Budget;
 use std::collections::VecDeque;
@@ -8,14 +11,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Limit on the reservations of a connection.
 const MAX_CONNECTION_BYTES: usize = 2 << 20;
-/// Limit on those of a front, whose inbox holds the replies at once.
+/// Limit on the reservations of a front, whose inbox may hold all these replies at once.
 const MAX_FRONT_BYTES: usize = 4 * MAX_CONNECTION_BYTES;
-/// Large reservations end when all fronts together hold this fraction of the budget. None is
-/// granted above the budget, so the replies stay below the usage at which lagging clients are
-/// closed.
+/// All fronts together may reserve the budget divided by this. No large reservation is granted
+/// while the budget is exceeded, so these replies cannot raise the usage to twice the budget, where
+/// lagging clients are closed.
 const SERVER_FRACTION: usize = 2;
-/// A front reports changes of this fraction of the server's limit. Each report writes to a cache
-/// line that all reactors read.
+/// A front updates the shared counter only when its reservations have changed by more than the
+/// server's limit divided by this. Each update writes to a cache line that all reactors read.
 const REPORT_FRACTION: usize = 512;
 
 /// The reservations of one front.
@@ -38,8 +41,9 @@ impl Allowance {
 
     /// Returns whether a connection that holds `held_bytes` may reserve `bytes` more.
     ///
-    /// A connection may hold only as much as it leaves free. So each further connection with large
-    /// replies gets a smaller share, and those with smaller replies still find room.
+    /// The connection's total is counted twice against the front's and the server's limits, so it
+    /// may hold only as much as it leaves free. Each further connection with large replies
+    /// therefore gets a smaller share, and connections with smaller replies still find room.
     #[inline]
     pub(super) fn has_room(&self, budget: &Budget, held_bytes: usize, bytes: usize) -> bool {
         let connection_bytes = held_bytes + bytes;
@@ -76,9 +80,10 @@ impl Allowance {
 #[derive(Default)]
 pub(super) struct Reservations {
     total_bytes: usize,
-    /// Those of the reads behind the last write.
+    /// Bytes reserved for the reads that are queued behind the last write.
     queued_bytes: usize,
-    /// Those of the reads that went to the core, by the number of the write that they went with.
+    /// The reservations of reads that were submitted to the core with a write, oldest first: the
+    /// number of that write, and the reserved bytes.
     submitted: VecDeque<(u64, usize)>,
 }
 

@@ -11,21 +11,23 @@ use oxkeeper_tree::Tree;
 
 /// The assumed size of a reply that is too expensive to estimate.
 const UNKNOWN_BYTES: usize = 1 << 30;
-/// A longer multiRead is not decoded for a forecast.
+/// A longer multiRead is not decoded for an estimate, and counts as `UNKNOWN_BYTES`.
 const MAX_DECODED_BYTES: usize = 256 << 10;
-/// A longer SetWatches must be registered in parts, which only a front can do.
+/// A longer SetWatches must be registered in parts, which only a front can do. It counts as
+/// `UNKNOWN_BYTES`, so that it gets no reservation and is not passed to the core.
 const MAX_WATCHES_BYTES: usize = 64 << 10;
 /// Upper bound for what a reply, or a part of one, has besides its payload: a header and a Stat.
 const REPLY_OVERHEAD_BYTES: usize = 96;
 
 /// Calls `each` with the operations of a request and their paths: those of a multi, or else the
-/// request itself. What has no path, or cannot be decoded, is one operation with an empty path.
+/// request itself. A request that has no path, or cannot be decoded, counts as one operation with
+/// an empty path.
 pub(crate) fn for_each_operation(op: OpCode, body: &[u8], mut each: impl FnMut(OpCode, &str)) {
     for_each_weighted_operation(None, op, body, |op, path, _| each(op, path));
 }
 
-/// Like [`for_each_operation`], with the number of znodes of each. That is 1 for all but a
-/// recursive removal in the given tree.
+/// Like [`for_each_operation`], but also passes the number of znodes that each operation affects.
+/// That is 1, except for a recursive removal if `tree` is given.
 pub(super) fn for_each_weighted_operation(
     tree: Option<&Tree>,
     op: OpCode,
@@ -77,8 +79,8 @@ fn for_each_standard_operation(op: OpCode, mut r: Reader<'_>, mut each: impl FnM
     }
 }
 
-/// What can make a reply long. A read that does not say so here evades the budget for unsent bytes,
-/// and the rate limits for bytes.
+/// The kind of content that can make the reply to a read long. A new kind of read must be
+/// classified here, or it bypasses the budget for unsent bytes and the byte rate limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReplyPayload {
     /// The reply is always short.
@@ -180,11 +182,12 @@ pub(super) fn reply_bytes(tree: &Tree, session: SessionId, op: OpCode, body: &[u
     match ReplyPayload::of(op) {
         ReplyPayload::None => 0,
         ReplyPayload::Ephemerals => {
-            // All of them are looked at, whatever the prefix selects.
+            // Count all ephemerals of the session, because the server visits all of them whatever
+            // the requested prefix.
             let (count, path_bytes) = tree.ephemeral_count_and_bytes(session);
             4 * count + path_bytes
         }
-        // Each short path may bring an event.
+        // Each path may cause an event, which is several times as long as a short path.
         ReplyPayload::Events => 4 * body.len(),
         ReplyPayload::Data | ReplyPayload::Children | ReplyPayload::Acl | ReplyPayload::Parts => {
             let mut bytes = 0;

@@ -12,6 +12,10 @@
 //!
 //! The heaviest connections go first, but a front sees only its own. So each front starts with a
 //! high threshold, and lowers it for as long as the pressure stays urgent.
+//!
+//! A connection's *share* is the memory that its output retains, with each shared buffer divided
+//! among its holders. Its *rank* is that share, reduced if the client keeps up. The threshold
+//! applies to the rank. A *review* is the periodic check in `review.rs`.
 
 use super::output::Retained;
 use crate::limits::{Budget, Pressure};
@@ -23,11 +27,13 @@ const EXEMPT_BYTES: usize = 32 << 10;
 pub(super) const URGENT_INTERVAL_MS: u64 = 10;
 /// A client keeps up if it has read within this time, and its backlog has not grown.
 const READING_MS: u64 = 1500;
-/// Such a client ranks as if it retained this many times less.
+/// The share of a client that keeps up is divided by this, so that it is closed later.
 const READING_DISCOUNT: usize = 16;
-/// Above this size only events add to a backlog, since the connection is not read.
+/// A connection with this much unsent output is not read, so only watch events can make its backlog
+/// grow further.
 const BACKLOG_BYTES: usize = 1 << 20;
-/// For this long, output that the socket has not refused is the server's own backlog.
+/// If the socket has not refused any output, the server itself causes the backlog. Such a
+/// connection is not closed for this long.
 const SERVER_BACKLOG_MS: u64 = 2000;
 
 /// Why flow control closes a connection. Its session continues.
@@ -41,14 +47,16 @@ pub enum Eviction {
     Ceiling,
     /// The ceiling for steady readers is exceeded, and the connection is among the heaviest.
     ReaderCeiling,
-    /// That ceiling is far exceeded, and a very long reply cannot wait any longer.
+    /// The ceiling for steady readers is far exceeded, and a very long reply cannot wait any
+    /// longer.
     NoMemory,
-    /// Requests that wait for a rate limit hide whether the client is alive.
+    /// The client's pings are stuck behind rate-limited requests, so the server cannot tell whether
+    /// it is alive.
     Unverifiable,
 }
 
 impl Eviction {
-    /// Returns whether enough memory is in use for it.
+    /// Returns whether memory usage is still high enough to close a connection for this reason.
     pub(super) fn is_justified(self, budget: &Budget) -> bool {
         let pressure = budget.pressure();
         match self {
@@ -64,18 +72,23 @@ impl Eviction {
     }
 }
 
-/// Returns how long a client may show no progress.
+/// Returns how long a client may read nothing before it counts as stalled. After two thirds of its
+/// session timeout without a byte from the server, a client disconnects anyway.
 fn grace_ms(timeout_ms: u64) -> u64 {
     timeout_ms * 2 / 3
 }
 
 /// The progress of a connection whose output waits.
 pub(super) struct Stall {
+    /// When the output began to wait.
     since_ms: u64,
-    /// When the socket last accepted bytes, and when it was last offered some.
+    /// When the socket last accepted bytes.
     accepted_ms: u64,
+    /// When the server last tried to send.
     attempted_ms: u64,
+    /// When the backlog last grew although it was already at least `BACKLOG_BYTES`.
     grown_ms: Option<u64>,
+    /// Whether the socket refused output at the last attempt.
     is_blocked: bool,
     was_blocked: bool,
     pending_bytes: usize,
@@ -116,7 +129,8 @@ impl Stall {
         self.was_blocked
     }
 
-    /// Forgets the time so far, in which the server was not allowed to send.
+    /// Restarts the stall timers. The time in which the server withheld the output must not count
+    /// against the client.
     pub(super) fn restart(&mut self, now_ms: u64) {
         self.since_ms = now_ms;
         self.accepted_ms = now_ms;
@@ -130,13 +144,16 @@ impl Stall {
         }
     }
 
-    /// Returns whether the socket still accepted bytes after the kernel's buffers had filled.
+    /// Returns whether the client has provably read: the socket still accepted bytes `READING_MS`
+    /// after the stall began, when the kernel's buffers had long been full.
     fn has_read(&self) -> bool {
         self.accepted_ms >= self.since_ms + READING_MS
     }
 
+    /// Returns whether the socket is full and no send was attempted after `before_ms`.
+    ///
     /// A writable event comes only when much of the socket's buffer is free, which can take a slow
-    /// client longer than its timeout. An attempt to send shows any progress.
+    /// client longer than its session timeout. Only an attempt to send reveals smaller progress.
     pub(super) fn needs_retry(&self, before_ms: u64) -> bool {
         self.is_blocked && self.attempted_ms <= before_ms
     }
@@ -146,7 +163,8 @@ impl Stall {
 pub(super) struct EvictionPolicy<'a> {
     now_ms: u64,
     exempt_bytes: usize,
-    /// Half the mean share. The shares add up to the usage, so some connection always has more.
+    /// A connection with a smaller share is not closed. This is half the mean share of the stalled
+    /// connections, so at least one of them is always above it.
     min_share_bytes: usize,
     /// The rank from which connections are closed. `Some` only from twice the budget on.
     min_rank: Option<usize>,
@@ -176,11 +194,12 @@ impl<'a> EvictionPolicy<'a> {
         event_bytes: usize,
         retained: impl FnOnce() -> Retained,
     ) -> Option<(usize, Eviction)> {
-        // Counted up to the last attempt, since a reactor that was paused has offered nothing.
+        // The idle time ends at the last send attempt, not now. If the reactor was paused since,
+        // the client had nothing to read and is not to blame.
         let idle_ms = stall.attempted_ms.saturating_sub(stall.accepted_ms);
         let is_growing = stall.grown_ms.is_some_and(|ms| self.now_ms < ms + READING_MS);
         let keeps_up = idle_ms < READING_MS && !is_growing;
-        // A shorter pause may be a garbage collection, which is normal.
+        // A shorter pause may be a normal garbage collection in the client, so it is not lagging.
         let max_pause_ms = (timeout_ms / 3).max(READING_MS);
         let lags = is_growing || idle_ms >= max_pause_ms;
 

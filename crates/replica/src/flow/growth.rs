@@ -4,6 +4,10 @@
 //! Most writes are only counted, as if each changed every znode by its whole size. That costs
 //! almost nothing, but would make a pipeline drain needlessly where the writes are large or many.
 //! Such writes are *tracked*: decoded, and recorded by path.
+//!
+//! Writes are numbered per connection, from 1. A *list* is the child names of a znode, or the
+//! ephemeral paths of a session. A pipeline *drains* when a read gets no memory reservation
+//! (`pipeline.rs`).
 
 use super::cost::{ReplyPayload, acl_entry_bytes};
 use crate::request::{MultiRequest, Part, WriteRequest, read_multi};
@@ -16,7 +20,8 @@ use std::hash::BuildHasher as _;
 const MAX_UNTRACKED_BYTES: usize = 4 << 10;
 /// Tracking all writes ends after this many writes without a read between them.
 const TRACKED_WRITES: u64 = 4096;
-/// What a list has for a znode besides its name: the length, and a sequence number.
+/// Bytes that a list entry has besides the requested name: a 4-byte length, and the 10 digits that
+/// a sequential create appends.
 const NAME_OVERHEAD_BYTES: usize = 4 + 10;
 /// The key of the session's ephemerals. No znode has this path.
 const EPHEMERALS: &str = "";
@@ -24,21 +29,23 @@ const EPHEMERALS: &str = "";
 /// A write that goes to the core.
 #[derive(Clone, Copy)]
 pub(super) struct SubmittedWrite<'a> {
-    /// Its position among the writes of its connection.
+    /// The write's position among the writes of its connection.
     pub number: u64,
     pub op: OpCode,
     pub body: &'a [u8],
-    /// Its size with the identities that may replace `auth` in its ACLs, if it is heavy.
+    /// The write's size, including the identities that may replace `auth` in its ACLs. 0 unless
+    /// that size reaches `MIN_HEAVY_BYTES`.
     pub heavy_bytes: usize,
 }
 
 /// What the unanswered writes of one connection may add to the tree.
 #[derive(Default)]
 pub(super) struct Growth {
-    /// Number of the last untracked write, and the size of the largest that may be unanswered.
+    /// Number of the last untracked write.
     last_untracked: u64,
+    /// Size of the largest untracked write that may still be unanswered.
     max_untracked_bytes: usize,
-    /// The most that one of these adds to a list.
+    /// The most bytes that one such untracked write adds to a list.
     max_name_bytes: usize,
     /// All writes up to this number are tracked.
     tracked_until: u64,
@@ -49,8 +56,8 @@ pub(super) struct Growth {
 impl Growth {
     #[inline(always)]
     pub(super) fn add(&mut self, write: SubmittedWrite<'_>, last_answered: u64) {
-        // Tracking a multi takes time and memory for each of its operations, which a connection
-        // that never reads should not pay.
+        // A large write is tracked at once, unless it is a multi. Tracking a multi takes time and
+        // memory for each operation, which is wasted on a connection that never reads.
         let is_multi = matches!(write.op, OpCode::MULTI | OpCode::KEEPER_MULTI);
         let is_large = write.heavy_bytes > 0 && !is_multi;
         if is_large || write.number <= self.tracked_until {
@@ -112,7 +119,7 @@ pub(super) struct Forecast<'a> {
     growth: &'a Growth,
     last_answered: u64,
     untracked_writes: usize,
-    /// What has been added for untracked writes.
+    /// The part of the estimate so far that is due to untracked writes.
     pub untracked_bytes: usize,
 }
 
@@ -133,7 +140,8 @@ impl Forecast<'_> {
         let write_bytes = self.growth.max_untracked_bytes;
         let name_bytes = self.growth.max_name_bytes;
 
-        // Data and ACLs are replaced, and lists are extended.
+        // Writes replace data and ACLs, but extend lists. Both closures return the size known from
+        // the tree and the tracked writes, and the bytes that untracked writes may add to it.
         let replace = |new_bytes: usize| {
             let known_bytes = bytes.max(new_bytes);
             let other_bytes = if self.untracked_writes > 0 { write_bytes } else { 0 };
@@ -156,18 +164,19 @@ impl Forecast<'_> {
 /// What tracked writes do to one znode.
 #[derive(Clone, Copy, Default)]
 struct ZnodeGrowth {
-    /// The sizes hold until this write is answered, so they may include answered ones.
+    /// The last write that affects the znode. The sizes below stay until it is answered, so they
+    /// may include earlier writes that are already answered.
     last_write: u64,
     data_bytes: usize,
     acl_bytes: usize,
-    /// The names of new children.
+    /// Bytes that new children add to the znode's list.
     list_bytes: usize,
 }
 
 #[derive(Default)]
 struct TrackedWrites {
     hasher: SeededState,
-    /// By the hash of the path. A collision only makes an estimate too large.
+    /// Keyed by the hash of the path. A collision only makes an estimate too large.
     znodes: HashMap<u64, ZnodeGrowth>,
     last_answered: u64,
 }
@@ -182,12 +191,13 @@ impl TrackedWrites {
 
         if self.znodes.len() >= self.znodes.capacity() / 4 * 3 && !self.znodes.is_empty() {
             self.znodes.retain(|_, znode| znode.last_write > last_answered);
-            // Room for as many again, so that sweeping takes constant time per write.
+            // Reserve room for as many entries again, so that the next sweep is far enough away to
+            // take amortised constant time per write.
             self.znodes.reserve(self.znodes.len());
         }
     }
 
-    /// A write that cannot be decoded changes nothing.
+    /// Records the effects of a write. One that cannot be decoded is ignored, since it will fail.
     fn add(&mut self, write: SubmittedWrite<'_>) {
         let mut reader = Reader::with_max_length(write.body, i32::MAX);
         if write.op == OpCode::MULTI {
@@ -229,7 +239,7 @@ impl TrackedWrites {
                     }
                 }
             }
-            // A configuration has one line per server.
+            // Deletes and checks enlarge nothing. A reconfig writes only one line per server.
             WriteRequest::Delete(_) | WriteRequest::Check(_) | WriteRequest::Reconfig(_) => {}
         }
     }

@@ -1,23 +1,31 @@
 //! Tracks when a throttled client was last known to be alive.
 //!
-//! Each delayed request keeps its session alive when it runs, since its reply keeps the client
-//! connected (`disconnect-before-expiry`). That can last for hours, also for a frozen client.
-//! Silence does not tell the two apart: the C client sends no pings while it waits for replies. Nor
-//! do bytes from a full socket: the kernel of a frozen client keeps sending its buffer as the
-//! server makes room.
+//! A request that a rate limit has delayed keeps its session alive when it runs, because its reply
+//! keeps the client connected (`disconnect-before-expiry`). A long backlog could thus keep the
+//! session of a frozen client alive for hours, so the server needs proof that the client still
+//! runs.
+//!
+//! Silence does not prove that a client is frozen: the C client sends no pings while it waits for
+//! replies. Arriving bytes do not always prove that it runs: if the socket was full, the kernel of
+//! a frozen client keeps sending its buffer as the server makes room. Such bytes are called *old*
+//! here.
 
-/// A queue that has had room for this long has taken all that the sockets had buffered.
+/// Once the queue of delayed requests has had room for this long, the server has read everything
+/// that the sockets had buffered. Later bytes are not old.
 const CATCH_UP_MS: u64 = 500;
-/// More than two sockets buffer by default. Only a running client delivers this much.
+/// This many bytes prove that the client runs, even if they may be old. It is more than the
+/// client's and the server's socket buffers hold by default.
 const PROOF_BYTES: usize = 16 << 20;
 
 #[derive(Default)]
 pub(super) struct Liveness {
+    /// When the client was last known to be running.
     confirmed_ms: u64,
+    /// When bytes last arrived, old or not.
     received_ms: u64,
-    /// Until then, arriving bytes may be old.
+    /// Set while arriving bytes may be old: the time at which the server will have caught up.
     behind_until_ms: Option<u64>,
-    /// Size of such bytes since the last proof.
+    /// Bytes received since the client was last confirmed alive.
     old_bytes: usize,
     /// When a rate limit last delayed a request.
     throttled_ms: u64,
@@ -46,12 +54,16 @@ impl Liveness {
         if is_full {
             self.behind_until_ms = Some(now_ms + CATCH_UP_MS);
         } else if self.behind_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_some() {
-            // Not `now_ms`: other clients fill and empty the pool, which proves nothing.
+            // The server has caught up, so the last bytes count as proof. Use their arrival time,
+            // not `now_ms`: the queue may have room only because other clients freed the shared
+            // pool, which says nothing about this client.
             self.confirm_alive(self.confirmed_ms.max(self.received_ms));
         }
     }
 
-    /// Returns whether a rate limit still sets the pace. It delays no request for this long.
+    /// Returns whether a rate limit has delayed a request within the last third of the session
+    /// timeout. One delay lasts at most a quarter of the timeout, so this stays true while the
+    /// limit keeps delaying requests.
     pub(super) fn is_throttled(&self, now_ms: u64, timeout_ms: u64) -> bool {
         now_ms < self.throttled_ms + timeout_ms / 3
     }

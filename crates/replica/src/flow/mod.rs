@@ -14,6 +14,10 @@
 //! | `eviction` | which of them are closed when the server's [`Budget`](crate::limits::Budget) for output is exceeded |
 //! | `time_slice` | time slices |
 //! | `cost` | the cost of a request before it runs |
+//!
+//! A *slot* is a connection's index in its front. The *budget* is the server-wide memory limit for
+//! unsent output, and the *pressure* is how much of it is used. A *barrier* makes later reads wait
+//! as an unanswered write would.
 
 mod allowance;
 pub(crate) mod cost;
@@ -48,8 +52,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use throttle::{DelayQueue, Throttle};
 
-/// A read below this size, together with its reply, always gets its reservation. The number of a
-/// connection's reads bounds these.
+/// A read always gets its reservation if request and reply together are below this size. The limit
+/// on the number of queued reads bounds the memory of such reads.
 const SMALL_READ_BYTES: usize = 1 << 10;
 /// How often a read that waits for memory is retried.
 const MEMORY_RETRY_MS: u64 = 50;
@@ -82,28 +86,36 @@ struct ConnectionFlow {
     pipeline: Pipeline,
     /// Boxed, because it exists only under rate limits.
     delayed: Option<Box<DelayQueue>>,
-    /// Whether it is in [`FlowControl::paused`].
+    /// Whether the connection is listed in [`FlowControl::paused`].
     is_paused: bool,
+    /// Whether a SASL step of the connection is running on another thread.
     is_authenticating: bool,
+    /// Whether the output is withheld because the server's lease is too old.
     is_held: bool,
-    /// The length of a very long reply that waits. Estimating it again takes milliseconds.
+    /// The estimated length of a very long reply that waits for memory. It is cached because
+    /// estimating it again takes milliseconds.
     huge_reply_bytes: Option<usize>,
-    /// Whether that reply can neither wait nor be built. The next review closes it.
+    /// Whether that reply has waited as long as it may and still has no memory. The next review
+    /// closes the connection.
     is_out_of_memory: bool,
+    /// The memory charged for a ClickHouse multi-read that is being received or is queued.
     large_request: Option<Box<LargeRequest>>,
-    /// From the first time that output has to wait, until all is sent.
+    /// The sending progress. It exists from the first time that output has to wait until all is
+    /// sent.
     stall: Option<Box<Stall>>,
     /// How much of the pending output is watch events. Replies count as if they were sent first.
     event_bytes: usize,
-    /// Whether the slot is in [`ReviewSchedule`]. That outlives a connection.
+    /// Whether the slot is in [`ReviewSchedule`]. A closed connection's slot stays there until the
+    /// next review, so the next connection in the slot inherits this flag.
     is_reviewed: bool,
 }
 
 /// Flow control for the connections of one front, which it knows by their slots.
 pub struct FlowControl {
     limits: Arc<Limits>,
-    /// Unanswered writes on the whole server, and `globalOutstandingLimit`.
+    /// Number of unanswered writes on the whole server.
     in_flight: Arc<AtomicUsize>,
+    /// `globalOutstandingLimit`.
     max_in_flight: usize,
     connections: Vec<ConnectionFlow>,
     /// Connections whose pipelines are full. Some may be closed.
@@ -115,13 +127,14 @@ pub struct FlowControl {
     /// The sum of [`Pipeline::reserved_bytes`].
     allowance: Allowance,
     pressure: Pressure,
+    /// A connection with more unsent bytes than this is not read. It depends on `pressure`.
     pause_threshold_bytes: usize,
     pacer: ReplyPacer,
     throttle: Throttle,
     reviews: ReviewSchedule,
-    /// Before a reload, no deferred request is started.
+    /// Whether a reload is being prepared, so that no deferred request may start.
     is_quiescing: bool,
-    /// Calls that [`Self::assert_invariants`] skips.
+    /// Number of further calls that [`Self::assert_invariants`] skips.
     skipped_checks: usize,
 }
 
@@ -361,6 +374,7 @@ impl FlowControl {
 
     #[inline(never)]
     fn resume_ready(&mut self, mut resume: impl FnMut(u32)) {
+        // With a limit of 0, only connections without unanswered requests resume.
         let limit = if self.is_overloaded() { 0 } else { self.max_in_flight };
         self.paused.retain(|&slot| {
             let flow = &mut self.connections[slot as usize];
@@ -372,7 +386,8 @@ impl FlowControl {
         });
     }
 
-    /// Counts a write for the core. Returns the queued reads, which go with it.
+    /// Counts a write that is submitted to the core. Returns the reads queued before it, which the
+    /// caller must submit with it.
     #[inline(always)]
     pub(crate) fn submit(
         &mut self,
@@ -451,7 +466,8 @@ impl FlowControl {
     ) {
         let pipeline = &mut self.connections[slot as usize].pipeline;
         if !pipeline.has_writes() {
-            // With no write before it, a read is queued only because it is costly.
+            // With no write before it, the read is queued only because it is costly. The front
+            // answers it itself, so it gets no reservation.
             return pipeline.queue_read(read, None, waited);
         }
 
@@ -473,7 +489,8 @@ impl FlowControl {
     pub(crate) fn record_partial_request(&mut self, now_ms: u64, slot: u32, bytes: usize) {
         let flow = &mut self.connections[slot as usize];
         if bytes <= large_requests::EXEMPT_BYTES {
-            // A queued read holds a copy of the request.
+            // No large request is arriving any more. If reads are queued, one of them may hold a
+            // copy of the request, so its memory stays charged until they are answered.
             if flow.pipeline.queued_reads().is_empty() {
                 flow.large_request = None;
             } else if let Some(request) = &mut flow.large_request {
@@ -507,7 +524,8 @@ impl FlowControl {
     ) -> Option<usize> {
         let op = OpCode::from(op);
         let max_bytes = self.limits.unsent.max_reply_bytes(self.pressure)?;
-        // Data is shared with the tree, and a client needs its watches back at once.
+        // These reads never wait for memory. A `getData` reply shares its data with the tree, so it
+        // needs little memory. A client that has reconnected needs its watches back at once.
         if matches!(op, OpCode::GET_DATA | OpCode::SET_WATCHES | OpCode::SET_WATCHES2) {
             return None;
         }
@@ -525,7 +543,8 @@ impl FlowControl {
         let read = flow.pipeline.queued_reads().front()?;
         let budget = &self.limits.unsent;
 
-        // The wait is bounded at any pressure: the client's pings lie unread behind the request.
+        // A read waits for at most `max_wait_ms`, whatever the pressure. The client's pings are
+        // unread behind it, so a longer wait would make the client disconnect.
         let started_ms = flow.large_request.as_ref().map_or(u64::MAX, |it| it.started_ms());
         let may_wait = now_ms < read.received_ms.min(started_ms) + client.max_wait_ms();
         let is_limited = self.pressure >= Pressure::Over && (may_wait || budget.is_exhausted());
@@ -685,7 +704,8 @@ impl FlowControl {
         (pipeline.queued_reads().iter(), delayed.map(|request| &*request.frame))
     }
 
-    /// Queues the reads of the previous process. A timer has them answered in the first turn.
+    /// Queues the reads that were imported in a reload. A timer that is due at once makes the first
+    /// event loop iteration answer them.
     pub(crate) fn adopt(&mut self, now_ms: u64, slot: u32, reads: Vec<QueuedRead>) {
         if !reads.is_empty() {
             for read in reads {

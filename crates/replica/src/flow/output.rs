@@ -1,6 +1,9 @@
 //! The send buffer of a client connection. Large payloads are shared with other connections by
 //! reference, between the connection's own bytes. An [`OutputAccount`] charges the memory of many
 //! such buffers to the server-wide budget.
+//!
+//! A buffer is a queue of immutable *pieces*, followed by a *tail* to which new frames are
+//! appended. A piece is either owned by the connection or shared.
 
 use crate::frame::SharedPart;
 use crate::limits::Budget;
@@ -9,19 +12,21 @@ use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Write};
 use std::sync::Arc;
 
-/// A larger tail is freed when it is empty.
+/// An empty tail keeps at most this much capacity for reuse.
 const KEPT_CAPACITY: usize = 4096;
 /// A tail of this length that has to wait becomes a piece. A long backlog is then freed bit by bit,
 /// and never copied to grow.
 const PIECE_BYTES: usize = 64 << 10;
-/// Pieces in one system call.
+/// Maximum number of pieces in one system call.
 const MAX_SLICES: usize = 64;
 
-/// The unshared memory of one reactor's outputs. Shared parts count in the budget by themselves.
+/// The unshared memory of one reactor's outputs. Shared parts are charged to the budget separately,
+/// once each.
 #[derive(Debug)]
 pub struct OutputAccount {
     account: Arc<MemoryAccount>,
     bytes: usize,
+    /// The value of `bytes`, rounded down, that was last reported to `account`.
     reported_bytes: usize,
     /// Rounds reports to about a thousandth of the budget, since each one writes to a cache line
     /// that all reactors read.
@@ -47,9 +52,10 @@ impl OutputAccount {
 /// The memory that one send buffer retains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retained {
-    /// What is freed if it is dropped together with all that share its parts.
+    /// The bytes that would be freed if this buffer and all others that share its parts were
+    /// dropped.
     pub total_bytes: usize,
-    /// The same with each part divided among its holders.
+    /// Like `total_bytes`, but each shared part is divided by the number of its holders.
     pub share_bytes: usize,
 }
 
@@ -67,7 +73,7 @@ impl Piece {
         }
     }
 
-    /// Returns what it counts in the account until all of it is sent.
+    /// Returns the bytes that the piece is charged in the reactor's account until it is fully sent.
     fn own_bytes(&self) -> usize {
         size_of::<Self>() + if let Self::Own(bytes) = self { bytes.len() } else { 0 }
     }
@@ -77,29 +83,31 @@ impl Piece {
 /// [`Self::clear`] when the connection ends.
 #[derive(Debug, Default)]
 pub struct Output {
-    /// What comes before the tail.
+    /// The pieces, which are sent before the tail.
     pieces: VecDeque<Piece>,
-    /// How much of the first piece is sent, and how much of all pieces is not.
+    /// Bytes of the first piece that are already sent.
     offset: usize,
+    /// Unsent bytes in all pieces.
     piece_bytes: usize,
     tail: Vec<u8>,
-    /// What it has charged to the account besides its pieces.
+    /// Bytes charged to the account for the tail and the stream's own buffer, by the last `settle`.
     charged_bytes: usize,
 }
 
 /// What remains after [`Output::send`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sent {
-    /// Nothing.
+    /// All bytes are sent.
     All,
-    /// Bytes that the socket may take at once. They cause no event.
+    /// The byte limit of the call was reached. The socket is not full, so no writable event will
+    /// come, and the caller must send again itself.
     Part,
-    /// Bytes that have to wait for a writable event.
+    /// The socket is full. The rest must wait for a writable event.
     WouldBlock,
 }
 
 impl Output {
-    /// Returns the last bytes, none of which is sent yet.
+    /// Returns the buffer to which new frames are appended. None of its bytes has been sent.
     #[inline]
     pub fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.tail
@@ -111,7 +119,8 @@ impl Output {
         self.piece_bytes + self.tail.len()
     }
 
-    /// Returns a copy of its own unsent bytes, and the shared parts as [`Self::splice`] takes them.
+    /// Returns a copy of the unshared unsent bytes, and the shared parts with their positions in
+    /// that copy, as [`Self::splice`] takes them.
     pub fn export(&self) -> (Vec<u8>, Vec<SharedPart>) {
         let mut own = Vec::new();
         let mut shared_parts = Vec::new();
@@ -133,7 +142,7 @@ impl Output {
         pieces.chain([&self.tail[..]])
     }
 
-    /// Returns what it counts in the budget, as of the last [`Self::settle`].
+    /// Returns the memory that this buffer retains, as of the last [`Self::settle`].
     pub fn retained(&self) -> Retained {
         let own_bytes =
             self.charged_bytes + self.pieces.iter().map(Piece::own_bytes).sum::<usize>();
@@ -263,7 +272,8 @@ impl Output {
     }
 
     fn push_own(&mut self, bytes: Vec<u8>, account: &mut OutputAccount) {
-        // A long piece goes to the budget directly, which caps what a single reply counts.
+        // A long piece is stored as a shared one, even with a single holder. The budget caps what
+        // one shared block counts, so a single huge reply cannot exceed the budget by itself.
         let is_long = bytes.len() >= PIECE_BYTES;
         let piece =
             if is_long { Piece::Shared(Shared::new(bytes)) } else { Piece::Own(bytes.into()) };

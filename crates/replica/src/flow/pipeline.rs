@@ -4,6 +4,9 @@
 //! reads between the two under the tree's write lock, whether or not the client takes the replies.
 //! Such reads therefore need a reservation (`allowance.rs`). After a read without one, the pipeline
 //! has to *drain*: the connection is paused, and the front answers the read in a slice of its own.
+//!
+//! Writes are numbered from 1, in the order of submission. A *barrier* makes later reads wait like
+//! an unanswered write, but has no number.
 
 use super::allowance::Reservations;
 use super::growth::{Growth, SubmittedWrite};
@@ -24,17 +27,19 @@ pub(crate) struct Pipeline {
     writes: usize,
     /// Reads behind the last write.
     queued_reads: VecDeque<QueuedRead>,
-    /// Their size. It is reset when none is left.
+    /// Total size of the queued reads. It is not reduced per read, but reset when none is left.
     queued_read_bytes: usize,
     /// Unanswered reads that went to the core with a write.
     submitted_reads: usize,
     /// Numbers of the last submitted and the last answered write.
     last_submitted: u64,
     last_answered: u64,
-    /// What unanswered writes count in the server's limits, with their numbers.
+    /// For each unanswered large or heavy write: its number, and what it counts in the server's
+    /// limits.
     loads: VecDeque<(u64, Load)>,
     growth: Growth,
     reservations: Reservations,
+    /// Whether a queued read has no reservation, so that no further write may be submitted yet.
     must_drain: bool,
     /// Whether the first queued read waits for memory, with a timer.
     is_sleeping: bool,
@@ -90,7 +95,8 @@ impl Pipeline {
             || self.must_drain
     }
 
-    /// Requires half of each limit, so that a connection is not paused again by its next frame.
+    /// Returns whether a paused connection may be read again. Usage must have fallen to half of
+    /// each limit, so that the next frame does not pause the connection again.
     pub(super) fn may_resume(&self, max_requests: usize) -> bool {
         self.len() == 0
             || (self.writes > 0
@@ -100,6 +106,7 @@ impl Pipeline {
                 && self.queued_read_bytes <= MAX_QUEUED_READ_BYTES / 2)
     }
 
+    /// Records a write that goes to the core, and returns the queued reads, which go with it.
     #[inline(always)]
     pub(super) fn submit(&mut self, op: OpCode, body: &[u8], load: Load) -> Vec<QueuedRead> {
         self.writes += 1;
@@ -124,7 +131,8 @@ impl Pipeline {
         std::mem::take(&mut self.queued_reads).into()
     }
 
-    /// Returns the load of the write, if it has one.
+    /// Records the reply to the oldest write. Returns its load, if it has one, for the caller to
+    /// release.
     #[inline]
     pub(super) fn write_answered(&mut self) -> Option<Load> {
         self.writes -= 1;
@@ -134,8 +142,9 @@ impl Pipeline {
         Some(load)
     }
 
-    /// Returns the reserved bytes that are released. The core answers all reads before a write at
-    /// once, and their replies now count as output.
+    /// Records the core's reply to a submitted read, and returns the reserved bytes to release. The
+    /// core answers all reads before a write at once, and their replies now count as output. So the
+    /// first reply releases the reservation of all of them.
     pub(super) fn read_answered(&mut self) -> usize {
         self.submitted_reads -= 1;
         self.reservations.take_submitted(self.last_answered + 1)
@@ -199,7 +208,7 @@ impl Pipeline {
         self.queued_reads.push_front(read);
     }
 
-    /// Returns whether no read is queued.
+    /// Resets the accounting of queued reads if none is left, and returns whether that is so.
     pub(super) fn finish_queued_reads(&mut self) -> bool {
         let is_finished = self.queued_reads.is_empty();
         if is_finished {
@@ -209,7 +218,8 @@ impl Pipeline {
         is_finished
     }
 
-    /// Makes the first read wait for memory. Returns whether it did already.
+    /// Makes the first read wait for memory. Returns whether it was already waiting, in which case
+    /// a timer is already set.
     pub(super) fn sleep(&mut self) -> bool {
         self.waited = Wait::Memory;
         std::mem::replace(&mut self.is_sleeping, true)

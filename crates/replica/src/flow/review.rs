@@ -1,9 +1,9 @@
 //! Periodically checks the connections that are paused or have unsent output, and decides whether
 //! to keep their sessions alive, retry sending or close them.
 //!
-//! Their pings are not read, and raise no event once the socket buffer is full. So the server keeps
-//! such a session alive as long as the server itself causes the delay, or the client keeps reading
-//! its output.
+//! The server does not read the pings of such a connection, and once the socket's receive buffer is
+//! full they do not even raise an event. So the server keeps the session alive as long as the
+//! server itself causes the delay, or the client keeps reading its output.
 
 use super::eviction::{Eviction, EvictionPolicy, Stall, URGENT_INTERVAL_MS};
 use super::liveness::Liveness;
@@ -12,10 +12,11 @@ use super::{ConnectionFlow, FlowControl};
 use crate::limits::{Budget, Pressure};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The interval is this fraction of the minimum session timeout, up to this maximum.
+/// The review interval is the minimum session timeout divided by this, but at most
+/// `MAX_INTERVAL_MS`.
 const REVIEWS_PER_TIMEOUT: u64 = 8;
 const MAX_INTERVAL_MS: u64 = 250;
-/// Connections that one review closes.
+/// Maximum number of connections that one review closes.
 const MAX_EVICTIONS: usize = 256;
 
 /// What a reactor has to do for a connection after a review.
@@ -31,14 +32,16 @@ pub enum Action {
 
 #[derive(Default)]
 pub(super) struct ReviewSchedule {
-    /// Each slot once. Some may be closed, or served again.
+    /// The slots to review, each listed once. Some may have closed or stopped waiting.
     slots: Vec<u32>,
     interval_ms: u64,
     last_ms: u64,
+    /// Since when the pressure has been *urgent*: more than twice the budget is used, and this
+    /// front has stalled connections. It is reset whenever the pressure level changes.
     urgent_since_ms: Option<u64>,
     /// This front's part of [`Budget::stalled`].
     stalled: usize,
-    /// The result of the last review, with the next action at the end.
+    /// The slots and actions that the last review produced. They are taken from the end.
     actions: Vec<(u32, Action)>,
 }
 
@@ -112,7 +115,8 @@ impl FlowControl {
             *stall = None;
         }
 
-        // The kernel of a frozen client accepts output, too, but only until it is full.
+        // The kernel of a frozen client also accepts output, but only until its buffer is full. So
+        // progress proves that the client is alive only if the socket was full before.
         if let Some(liveness) = self.liveness(slot).filter(|_| has_progressed && was_blocked) {
             liveness.confirm_alive(now_ms);
         }
@@ -140,7 +144,8 @@ impl FlowControl {
     pub fn next_review_ms(&self) -> u64 {
         match self.pressure {
             _ if self.reviews.slots.is_empty() => u64::MAX,
-            // Events can add hundreds of megabytes in a second.
+            // Review often under this pressure, because watch events can add hundreds of megabytes
+            // in a second.
             Pressure::FarOver | Pressure::Ceiling => self.reviews.last_ms + URGENT_INTERVAL_MS,
             _ => self.reviews.last_ms + self.reviews.interval_ms,
         }
@@ -196,19 +201,22 @@ impl FlowControl {
 
         if let Some(queue) = flow.delayed.as_mut().filter(|_| has_delayed) {
             queue.liveness.observe(now_ms, self.throttle.is_full(queue));
-            // A backlog that no limit slows down runs before anything more is read.
+            // If no rate limit is delaying the backlog any more, it runs before anything else is
+            // read. The client's pings then stay unread because of the server.
             is_unread |= !queue.liveness.is_throttled(now_ms, timeout_ms);
             if queue.liveness.is_unverifiable(now_ms, timeout_ms) {
                 eviction = Some((usize::MAX, Eviction::Unverifiable));
             }
         }
 
-        // Under urgent pressure each socket gets one more chance at once.
+        // Retry a full socket once per review interval. When the pressure has become urgent, also
+        // retry at once each socket that has not been tried since then.
         let retry_before_ms = now_ms
             .saturating_sub(self.reviews.interval_ms)
             .max(self.reviews.urgent_since_ms.unwrap_or(0));
         match &mut flow.stall {
-            // The lease is the reason, and closes the connection if it has to.
+            // The server withholds this output because of its lease, so the client is not stalling.
+            // The lease check closes the connection if necessary.
             Some(stall) if flow.is_held => stall.restart(now_ms),
             Some(stall) => {
                 eviction = eviction
@@ -221,7 +229,7 @@ impl FlowControl {
         }
 
         if flow.is_out_of_memory {
-            // The lowest rank, since closing others may make room.
+            // Rank 0 closes this connection last, since closing the others may free enough memory.
             eviction.get_or_insert((0, Eviction::NoMemory));
         }
         if is_unread && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
@@ -232,7 +240,8 @@ impl FlowControl {
         eviction
     }
 
-    /// Reports to the budget, and returns the policy if that is exceeded.
+    /// Reports the number of stalled connections to the budget. Returns the eviction policy if the
+    /// budget is exceeded.
     fn begin_review<'a>(&mut self, budget: &'a Budget, now_ms: u64) -> Option<EvictionPolicy<'a>> {
         let reviews = &mut self.reviews;
         reviews.last_ms = now_ms;
@@ -277,7 +286,7 @@ impl FlowControl {
 /// An attempt to send the output of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct SendAttempt {
-    /// Size of the output before.
+    /// Size of the pending output before the attempt.
     pub offered_bytes: usize,
     /// How much of it was sent.
     pub sent_bytes: usize,

@@ -1,7 +1,8 @@
 //! Delays the requests that exceed a rate limit ([`crate::limits::rates`]).
 //!
-//! A delayed request waits here with those behind it, and the connection is read ahead, so that its
-//! pings arrive. They show that the client is alive.
+//! A delayed request waits in its connection's queue, together with all later requests. The server
+//! keeps reading the connection (*read-ahead*), so that it still sees the pings that show that the
+//! client is alive. All queues of the server share one memory *pool*.
 
 use super::cost;
 use super::liveness::Liveness;
@@ -18,7 +19,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The pool for the delayed requests of all connections is half as large as the budget for output,
 /// with this minimum.
 const MIN_POOL_BYTES: usize = 8 << 20;
-/// Every connection is read ahead this far.
+/// Every connection may queue this much, even if the pool is used up.
 const MIN_READ_AHEAD_BYTES: usize = 4 << 10;
 /// Memory of a delayed frame besides its bytes.
 const ENTRY_BYTES: usize = 48;
@@ -37,7 +38,8 @@ pub(crate) struct Client<'a> {
 
 impl Client<'_> {
     /// Returns how long a request may be withheld. A client that has been idle for a third of its
-    /// timeout disconnects after another third without a byte from the server.
+    /// timeout disconnects after another third without a byte from the server. A quarter of the
+    /// timeout stays below that.
     pub(super) fn max_wait_ms(&self) -> u64 {
         self.timeout_ms / 4
     }
@@ -58,7 +60,7 @@ impl DelayedRequest {
 /// The delayed requests of one connection.
 #[derive(Default)]
 pub(super) struct DelayQueue {
-    /// Positions of the rules for its address and identities.
+    /// Indices of the rules that match the connection's address or identities.
     client_rules: Vec<usize>,
     /// The version of the rules and the number of identities for which `client_rules` was found.
     client_rules_key: (u64, usize),
@@ -106,9 +108,9 @@ pub(super) struct Throttle {
     is_active: bool,
     version: u64,
     rules: RuleSet,
-    /// Positions of the rules for paths.
+    /// Indices of the rules that apply to paths.
     path_rules: Vec<usize>,
-    /// What the current request uses of the rules, by their positions.
+    /// For each rule that the current request matches: its index, and what the request uses of it.
     usages: Vec<(usize, Usage)>,
     delayed_bytes: usize,
 }
@@ -129,7 +131,8 @@ impl Throttle {
     }
 
     pub(super) fn reload_rules(&mut self) {
-        // The version first: a change in between is then adopted again in the next turn.
+        // Read the version before the rules. If the rules change in between, the stored version is
+        // outdated, and the next event loop iteration reloads them.
         self.version = self.limits.rates.version();
         self.rules = self.limits.rates.rules();
         let is_path_rule = |at: &usize| matches!(self.rules[*at].rule.subject, Subject::Path(_));
@@ -145,8 +148,9 @@ impl Throttle {
         }
 
         let pool_bytes = (budget.max_bytes() / 2).max(budget.scaled(MIN_POOL_BYTES));
-        // A few connections can use up the pool. The others may then overdraw it by a fair share,
-        // which shrinks quickly, so that the sum stays bounded.
+        // While the pool has room, no queue is full, so a few connections can use it up. After
+        // that, each connection may still queue an equal share of the pool's size. The share is
+        // divided by 8 for each further pool size in use, so that the total stays bounded.
         let share_bytes = pool_bytes / budget.delay_queues.load(Relaxed).max(1);
         let overdrafts = (budget.delayed_bytes.load(Relaxed) / pool_bytes).checked_sub(1);
         overdrafts.is_some_and(|count| queue.bytes >= share_bytes >> (3 * count).min(31))
@@ -288,6 +292,7 @@ impl Throttle {
             }
         });
 
+        // Charge each rule for the request's own bytes, in proportion to the operations it matches.
         for (_, usage) in usages {
             usage.bytes += body.len() as u64 * (usage.reads + usage.writes) / count;
         }

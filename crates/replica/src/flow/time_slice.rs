@@ -1,9 +1,9 @@
 //! Time slicing: limits how long an I/O thread serves one connection before the next, so that a
 //! pipelining client cannot starve the others.
 //!
-//! A clock reading costs as much as a part of a cheap request. So requests add up an estimate of
-//! their cost, and the clock is read after some dozens of cheap ones, or after a costly one. The
-//! same readings give the latencies of reads.
+//! Reading the clock after every request would add noticeably to the cost of cheap ones. So each
+//! request adds an estimate of its cost, and the clock is read after some dozens of cheap requests
+//! or after one costly request. The same readings measure read latency.
 
 /// The time that a connection gets before the next one, microseconds.
 pub const SLICE_US: u64 = 1000;

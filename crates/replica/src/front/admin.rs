@@ -3,6 +3,8 @@
 //! The front passes admin requests ([`oxkeeper_proto::admin_rpc`]) to the thread that answers them,
 //! and closes selected connections. While an operator closes a session, the front bans its client
 //! from reconnecting to it.
+//!
+//! An admin request is a `whoAmI` whose body starts with a magic prefix, followed by JSON.
 
 use super::{Context, Flow, Front, Stage};
 use crate::frame;
@@ -91,8 +93,9 @@ impl Front {
         self.admin.handler = Some(handler);
     }
 
-    /// Returns whether a `whoAmI` with this body is answered as an admin request. Behind unanswered
-    /// requests it is an ordinary one, whose reply keeps its place.
+    /// Returns whether a `whoAmI` with this body is answered as an admin request. If the connection
+    /// has unanswered requests, it is treated as an ordinary `whoAmI`, so that the replies stay in
+    /// order.
     #[cold]
     pub(super) fn is_admin_request(&self, slot: u32, body: &[u8]) -> bool {
         let is_first = self.flow.pipeline(slot).len() == 0;
@@ -126,7 +129,8 @@ impl Front {
         } else if !self.admin.handler.as_ref().is_some_and(|handler| handler(request())) {
             ErrorCode::THROTTLED_OP
         } else {
-            // Later reads are queued as behind a write, so pings still keep the session alive.
+            // The barrier queues later reads until the admin reply arrives. The connection is still
+            // read meanwhile, so its pings keep the session alive.
             self.flow.add_barrier(slot, 1);
             return Flow::Continue;
         };
@@ -160,8 +164,9 @@ impl Front {
         self.admin.bans.iter().map(|(session, ban)| (*session, ban.until_ms))
     }
 
-    /// Returns whether the connection may not resume this session. Once the session has ended, its
-    /// client is let through to learn that.
+    /// Returns whether the connection is banned from resuming this session, and records the attempt
+    /// if so. The ban does not apply to the operator identity. It also ends when the session is
+    /// closed, so that the client can learn that its session has expired.
     pub(super) fn is_banned(&mut self, context: &Context<'_>, session: SessionId) -> bool {
         let Some(ban) = self.admin.bans.get_mut(&session) else { return false };
         let connection = &self.connections[context.slot as usize];

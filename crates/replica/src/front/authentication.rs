@@ -22,10 +22,12 @@ use std::sync::Arc;
 pub(super) struct SaslExchanges {
     /// Connections that have sent a SASL request.
     by_slot: BTreeMap<u32, SaslExchange>,
+    /// Steps that the reactor has yet to pass to another thread.
     blocking: Vec<SaslStep>,
 }
 
 enum SaslExchange {
+    /// The exchange waits for the client's next token.
     Open(Box<dyn Mechanism>),
     /// A step is running on another thread.
     Offloaded,
@@ -98,8 +100,9 @@ impl Front {
         info!("got auth packet {}", JavaAddress(connection.peer));
         let scheme = packet.scheme.as_deref().unwrap_or_default();
 
-        // Queued reads keep the identities that they came with, so the list is copied, and the copy
-        // counts as theirs.
+        // Queued reads must keep the identities that they arrived with. If they share the list,
+        // `Arc::make_mut` below copies it, and the old list stays in memory only for them. So its
+        // size is charged to the queued reads.
         let is_copied = !self.flow.pipeline(context.slot).queued_reads().is_empty()
             && Arc::strong_count(&connection.identities) > 1;
         if is_copied {
@@ -190,7 +193,8 @@ impl Front {
             self.schemes.sasl().map(|sasl| sasl.mechanism_factory.clone())
         else {
             self.stats.unconfigured_sasl.push(self.connections[slot as usize].peer);
-            // As a Java server without a JAAS section, which adds no identity either.
+            // Reply with a null token and add no identity, like a ZooKeeper server without a JAAS
+            // section.
             return self.send_sasl_token(context.out, slot, xid, None);
         };
 
@@ -292,7 +296,7 @@ impl Front {
         } else {
             ErrorCode::AUTH_FAILED
         };
-        // Java's client reads a token whatever the error is.
+        // The Java client decodes a token even from an error reply, so the reply needs a body.
         frame::frame(out, |out| {
             ReplyHeader { xid, zxid: 0, err: error.0 }.write(out);
             SetSaslResponse { token: None }.write(out);

@@ -1,5 +1,7 @@
 //! Runs the requests that [flow control](crate::flow) has deferred: queued reads, and requests that
 //! a rate limit has delayed.
+//!
+//! These deferred requests are a connection's *backlog*.
 
 use super::{ConnectionOutputs, Context, Flow, Front, Stage};
 use crate::flow::time_slice::BYTES_PER_COST_UNIT;
@@ -35,6 +37,7 @@ impl Front {
             self.run_delayed(now, tree, slot, outputs);
         }
 
+        // The call makes the reactor look at the connection again, for output or more backlog.
         outputs.out(slot);
         self.flow.assert_invariants();
     }
@@ -42,7 +45,7 @@ impl Front {
     /// Leaves the queued reads to [`Front::run_backlog`]. No new request may overtake them.
     pub(super) fn defer_queued_reads(&mut self, slot: u32, outputs: &mut impl ConnectionOutputs) {
         self.flow.pause(slot);
-        // The caller looks for a backlog on the connections with output.
+        // The reactor checks for a backlog only on connections for which `out` was called.
         outputs.out(slot);
     }
 

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// The body of the `getData` by which ClickHouse asks for the flags: their path, and no watch.
 const FLAGS_REQUEST: &[u8; 26] = b"\0\0\0\x15/keeper/feature_flags\0";
-/// The versions of Keeper's handshake, each with the setting by which ClickHouse asks for it.
+/// ClickHouse Keeper's protocol versions, each with the ClickHouse setting that requests it.
 const VERSIONS: [(i32, &str); 3] =
     [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry_tracing_context")];
 /// From this version on, ClickHouse does not fall back after a ZooKeeper response.
@@ -28,7 +28,7 @@ const FIRST_WITHOUT_FALLBACK: i32 = 11;
 #[derive(Default)]
 pub(super) struct KeeperState {
     extensions: Arc<KeeperExtensions>,
-    /// One for each of [`VERSIONS`], and one for all others.
+    /// One limiter for each of [`VERSIONS`], and a last one for all other versions.
     log_limiters: [LogLimiter; VERSIONS.len() + 1],
 }
 
@@ -44,8 +44,8 @@ impl Front {
         self.connections[slot as usize].keeper
     }
 
-    /// Returns the maximum length of a connection's multi-reads, given `jute.maxbuffer`. No other
-    /// request may be longer.
+    /// Returns the maximum length of a connection's multi-reads, given `jute.maxbuffer`. All other
+    /// requests are limited to `jute.maxbuffer`.
     #[inline]
     pub fn max_multi_read_bytes(&self, slot: u32, max_buffer_bytes: usize) -> usize {
         if self.keeper_features(slot).contains(Features::MULTI_READ) {
@@ -62,8 +62,9 @@ impl Front {
             && header.is_ok_and(|header| header.kind == OpCode::MULTI_READ.0)
     }
 
-    /// Counts the bytes that a ClickHouse connection has left after its complete frames. A large
-    /// multi-read may have to wait, see [`Front::may_read`].
+    /// Records `input`, the incomplete frame that a ClickHouse connection has buffered. If it
+    /// begins a large multi-read, the connection may have to wait for memory; see
+    /// [`Front::may_read`].
     #[inline(never)]
     pub fn record_buffered_input(&mut self, now: Now, slot: u32, input: &[u8]) {
         let started = input.get(LENGTH_BYTES..).unwrap_or_default();
@@ -122,12 +123,13 @@ impl Front {
         let has = |needed: Features| !needed.is_empty() && features.contains(needed);
         match op {
             OpCode::MULTI_READ if has(Features::MULTI_READ) => Some(OpCode::KEEPER_MULTI_READ),
-            // Any other multi stays ZooKeeper's. If it has a part of Keeper's, it cannot be decoded
-            // as such.
+            // A multi is translated only if it has Keeper parts and the connection has their flags.
+            // Otherwise it stays a ZooKeeper multi, in which a Keeper part fails to decode.
             OpCode::MULTI if !features.is_empty() && has(KeeperWrite::features(op, body)) => {
                 Some(OpCode::KEEPER_MULTI)
             }
             OpCode::FILTERED_LIST => has(Features::FILTERED_LIST).then_some(op),
+            // These opcodes are internal, so a client must not send them.
             OpCode::KEEPER_FLAGS | OpCode::KEEPER_MULTI_READ | OpCode::KEEPER_MULTI => None,
             _ if op.is_keepers() => has(KeeperWrite::features(op, body)).then_some(op),
             _ => Some(op),
@@ -193,7 +195,7 @@ impl Front {
         let connection = &self.connections[context.slot as usize];
         let limiter = &mut self.keeper.log_limiters[known.unwrap_or(VERSIONS.len())];
 
-        // One that has waited for a leader was logged when it arrived.
+        // A request that waited for a leader passes here twice, and was logged the first time.
         if !connection.is_admitted
             && let Some(suppressed) = limiter.pass(context.now.mono_ms)
         {

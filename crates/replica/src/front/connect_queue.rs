@@ -20,9 +20,9 @@ const THROTTLED_MS: u64 = 10;
 pub(super) struct ConnectQueue {
     /// Oldest first. Some may be closed.
     waiting: VecDeque<ConnId>,
-    /// Whether they are admitted: the history of the current leader is applied.
+    /// Whether waiting clients may be admitted, because the current leader's history is applied.
     is_open: bool,
-    /// When the connection throttle may have tokens for them.
+    /// When to retry admitting them, after the connection throttle ran out of tokens.
     throttled_until_ms: Option<u64>,
 }
 
@@ -142,15 +142,16 @@ impl Front {
         }
     }
 
-    /// Returns whether the connection waits for a leader. It then ends when the client closes its
-    /// side.
+    /// Returns whether the connection waits for a leader. The reactor should close such a
+    /// connection as soon as the client closes its side.
     pub fn is_waiting(&self, slot: u32) -> bool {
         let stage = self.connections[slot as usize].stage;
         stage == Stage::Waiting || (stage == Stage::Opening && self.service == Service::Kept)
     }
 
-    /// Closes the connections whose clients gave up while the last leader was asked for their
-    /// sessions. Asking the next one would take the sessions from their new connections.
+    /// Closes the connections whose clients disconnected while their connect request was with the
+    /// previous leader. Such a client may have resumed its session elsewhere, and resubmitting the
+    /// old request would move the session away from its new connection.
     pub(super) fn close_abandoned(&mut self, outputs: &mut impl ConnectionOutputs) {
         for (connection, slot) in self.connections.iter_mut().zip(0..) {
             if connection.stage == Stage::Opening && connection.has_peer_closed {

@@ -35,27 +35,29 @@ pub(super) enum Stage {
 }
 
 pub(super) struct Connection {
+    /// Distinguishes successive connections in one slot.
     pub generation: u32,
     pub stage: Stage,
     pub peer: SocketAddr,
     pub identities: Identities,
     pub session: SessionId,
     pub timeout_ms: i32,
-    /// Whether the client's protocol has the flag for read-only servers.
+    /// Whether the connect request had a `readOnly` field, so that the response must have one too.
     pub supports_read_only: bool,
-    /// Whether it only waits for the peer to close it, see [`super::Front::hide`].
+    /// Whether the connection is left out of listings, see [`super::Front::hide`].
     pub is_hidden: bool,
     pub uses_secure_port: bool,
-    /// Whether the server has closed it. Nothing more is sent.
+    /// Whether the server has decided to close the connection. Nothing more is sent.
     pub is_closed_by_server: bool,
     /// Whether the client has closed its side. What it has sent before may be unread.
     pub has_peer_closed: bool,
-    /// The flags of the ClickHouse Keeper extensions that it has read.
+    /// The ClickHouse Keeper feature flags that the client has read on this connection.
     pub keeper: oxkeeper_proto::clickhouse::Features,
     pub last_touch: LastTouch,
     /// The connect request while it waits for a leader.
     pub request: Option<Box<[u8]>>,
-    /// The throttle has admitted it already.
+    /// Whether the connection throttle has admitted the connect request, so that it is not charged
+    /// twice.
     pub is_admitted: bool,
     /// The bodies of its submitted requests, if slow requests are logged.
     pub bodies: VecDeque<Bytes>,
@@ -64,7 +66,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Stops serving it. The caller tells the reactor to close it.
+    /// Stops serving the connection. The caller tells the reactor to close it.
     pub(super) fn mark_closed_by_server(&mut self) {
         self.stage = Stage::Closing;
         self.is_closed_by_server = true;
@@ -150,7 +152,8 @@ impl Connections {
     /// Frees closed slots, and removes their watches for one slice. The inbox has just been
     /// drained.
     pub(super) fn recycle(&mut self, shared: &FrontShared, time_slice: &mut TimeSlice) {
-        // First, since the next inbox may still have events for the slots below.
+        // Free these slots before more are added below. A slot whose last watch is removed below
+        // may still have events in the inbox, so it must wait for the next drain.
         self.free.append(&mut self.awaiting_drain);
         if self.removing_watches.is_empty() {
             return;

@@ -6,8 +6,9 @@
 //! frames in order.
 //!
 //! Slow watchers of the same znodes have the same backlog, even on different reactors. To store it
-//! once, it is cut into chunks behind certain events, which their hash selects (content-defined
-//! chunking). The chunks then do not depend on how the events were batched, and are interned.
+//! once, it is cut into chunks, and the hash of an event decides whether a chunk ends after it
+//! (content-defined chunking). The boundaries then do not depend on how the events were batched, so
+//! all watchers get equal chunks, which are interned.
 
 use super::statistics::Sizes;
 use super::{ConnectionOutputs, Front, LENGTH_BYTES, Stage};
@@ -18,14 +19,17 @@ use oxkeeper_proto::{AclList, EventType, perms};
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
-/// Batches that are open at a time. A change has events for the node and for its parent.
+/// Maximum number of open batches. One change can need two: for the watchers of the znode, and for
+/// those of its parent.
 const MAX_OPEN: usize = 4;
-/// A batch ends at this length, so that a slow client holds little that it has received already.
+/// A batch ends at this length. Its buffer is freed only as a whole, so a longer batch would make a
+/// slow client retain many bytes that it has already received.
 const MAX_BATCH_BYTES: usize = 256 << 10;
 /// The mean and the minimum length of a chunk.
 const CHUNK_BYTES: usize = 8 << 10;
 const MIN_CHUNK_BYTES: usize = 1 << 10;
-/// The batches of more watchers have longer chunks, since each watcher holds a reference to each.
+/// A batch with more watchers than this uses longer chunks, because every watcher holds a reference
+/// to every chunk.
 const MANY_WATCHERS: usize = 64;
 const MANY_WATCHERS_CHUNK_BYTES: usize = 128 << 10;
 
@@ -46,7 +50,8 @@ pub(super) struct EventBatches {
     open: Vec<EventBatch>,
     /// Reusable buffer for the frames of the next batch.
     spare: Vec<u8>,
-    /// By slot. One multi can cause thousands of events of a node with a long ACL.
+    /// Cached ACL checks, by slot. One multi can cause thousands of events for a znode with a long
+    /// ACL.
     permissions: HashMap<u32, PermissionCache>,
     /// Whether the current drain has had an event.
     pub has_events: bool,
@@ -165,7 +170,8 @@ impl Front {
                     permissions.permits(&self.schemes, &acl, perms::READ, ids)
                 }
             };
-            // Events for an ended connection may come from an older tree that is catching up.
+            // A closed connection gets no events, because after a role change they may come from an
+            // older tree that is catching up.
             if connection.stage == Stage::Free || connection.is_closed_by_server || !may_read() {
                 continue;
             }

@@ -15,7 +15,7 @@ use log::{debug, info, warn};
 use oxkeeper_proto::records::{ConnectRequest, ConnectResponse};
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId, Write as _, Zxid, mutant};
 
-/// Bound on the refusals that wait for the server to take them.
+/// Maximum number of [`ClientAhead`] records that are stored until the server collects them.
 const MAX_RECORDED_REFUSALS: usize = 256;
 /// Length of a session's password.
 const PASSWORD_BYTES: usize = 16;
@@ -164,7 +164,8 @@ impl Front {
         true
     }
 
-    /// Refuses a session that a server without a leader can neither create nor resume.
+    /// Refuses a connect request in read-only mode if it needs a global session. Returns `None` if
+    /// the handshake may continue.
     fn refuse_global_session(
         &mut self,
         context: &mut Context<'_>,
@@ -201,8 +202,8 @@ impl Front {
         let connection = &mut self.connections[context.slot as usize];
         let timeout_ms = connection.timeout_ms;
 
-        // Java closes the session's other connection before it checks the password, so that anyone
-        // could disconnect a client.
+        // Check the password before anything else happens to the session. ZooKeeper closes the
+        // session's other connection first, which lets anyone disconnect a client.
         if password != Some(&self.schemes.session_password(session)[..]) {
             let peer = JavaAddress(connection.peer);
             warn!("Incorrect password from {peer} for session {session}");
@@ -269,8 +270,8 @@ impl Front {
             connection.stage = Stage::Open;
             connection.session = session;
             connection.timeout_ms = timeout_ms;
-            // The session's first deadline counts from an earlier time, so the first request has to
-            // touch it.
+            // The core set the session's deadline before this response was sent. So the first
+            // request must touch the session, and must not be skipped as redundant.
             connection.last_touch.valid_until_ms =
                 if mutant!(OpeningCounts) { now.mono_ms + tick_ms } else { 0 };
             outputs.resume(id.slot);

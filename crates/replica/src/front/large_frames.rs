@@ -10,19 +10,19 @@ use log::warn;
 use oxkeeper_proto::records::RequestHeader;
 use oxkeeper_proto::{OpCode, Reader, Record, SessionId};
 
-/// Bound on the frames that wait for the server to take them.
+/// Maximum number of [`LargeFrame`] records that are stored until the server collects them.
 const MAX_RECORDED: usize = 16;
 
 /// A request or a reply that is nearly too long.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LargeFrame {
-    /// Whether the client has sent it.
+    /// True for a request, false for a reply.
     pub is_request: bool,
     /// The operation.
     pub op: OpCode,
     /// The node whose data or children a reply contains, if it is known.
     pub path: Option<String>,
-    /// Its length without the length field.
+    /// The frame's length without its length field.
     pub bytes: usize,
     /// Address of the client.
     pub peer: SocketAddr,
@@ -31,8 +31,8 @@ pub struct LargeFrame {
 }
 
 impl Front {
-    /// Records a request that is nearly as long as `jute.maxbuffer` allows. Writes of one node's
-    /// data are left out: the tree reports those for as long as it holds them.
+    /// Records a request that is nearly as long as `jute.maxbuffer` allows. Creates and `setData`
+    /// are skipped, because large znodes are reported from the tree for as long as they exist.
     #[cold]
     pub fn record_large_request(&mut self, slot: u32, frame: &[u8]) {
         const SINGLE_NODE_WRITES: [OpCode; 6] = [
@@ -64,7 +64,7 @@ impl Front {
         bytes: usize,
     ) {
         let path = match op {
-            // These bytes are many events, each in a frame of its own.
+            // The output of a SetWatches is many small event frames, not one large reply.
             OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => return,
             OpCode::GET_DATA | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => {
                 Reader::new(request).ustring().ok().flatten().map(String::from)

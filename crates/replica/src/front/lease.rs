@@ -7,6 +7,10 @@
 //!
 //! A fresh lease costs one comparison per event loop iteration. With a stale one, all connections
 //! are checked every few milliseconds.
+//!
+//! The *base* of a lease is the time from which its age is counted. A lease is *stale* from the age
+//! of `MIN_RESPONSE_WINDOW_MS`, the earliest at which any client's output is withheld, and *fresh*
+//! before that. T is the session timeout.
 
 use super::{ConnectionOutputs, Front, Stage};
 use crate::inbox::Service;
@@ -21,8 +25,9 @@ use std::sync::Arc;
 
 /// Polling interval for a stale lease.
 const STALE_INTERVAL_MS: u64 = 10;
-/// Maximum polling interval otherwise. A lease that is enabled in between is still fresh at the
-/// next poll.
+/// Maximum polling interval while the lease is fresh or not in use. It is shorter than
+/// `MIN_RESPONSE_WINDOW_MS`, so a lease that is enabled between two polls is still fresh at the
+/// second.
 const FRESH_INTERVAL_MS: u64 = 1000;
 /// How long new clients wait for the first lease of a role, or after a shared outage or a pause,
 /// milliseconds.
@@ -35,12 +40,13 @@ pub(super) struct LeaseView {
     /// `None` on a standalone server.
     lease: Option<Arc<Lease>>,
     base_ms: u64,
-    /// When it is read again.
+    /// When the lease is to be read again.
     due_ms: u64,
-    /// It was not fresh, so connections may be held.
+    /// Whether the lease was stale at the last reading, so that some connections may be held.
     was_stale: bool,
     outage: Outage,
-    /// Until then a client that the lease does not cover waits for it. Later it is refused.
+    /// Until this time, a new client that the lease does not cover waits for a renewal. Later it is
+    /// refused.
     first_until_ms: u64,
 }
 
@@ -79,8 +85,9 @@ impl LeaseView {
         self.outage =
             self.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
 
-        // The renewal follows a round trip after the leader is heard again, or after a pause of
-        // this process, during which clients may have queued up on its port.
+        // In two cases a renewal may be only one round trip away, so new clients should wait for
+        // it: in an outage that a quorum shares, once the leader is heard again, and after a pause
+        // of this process, during which clients may have queued up on its port.
         if self.outage == Outage::Shared || self.was_paused(now) {
             self.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
         }
@@ -122,15 +129,16 @@ impl LeaseView {
         self.age_ms(now) < lease::response_window_ms(timeout_ms.unsigned_abs().into())
     }
 
-    /// Returns whether a client that the outage has disconnected is best off waiting here.
+    /// Returns whether a client that the outage has disconnected should wait here instead of being
+    /// refused. That is so while the lease is between about T and 5T/3 old.
     ///
-    /// The time for a failover is over, so it has probably found no server with a quorum. Curator
-    /// gives up one timeout after the disconnect, and a refused client sleeps for up to two
-    /// seconds, in which it would miss the end of the outage.
+    /// By then the time for a failover is over, so the client has probably found no server with a
+    /// quorum. Curator gives up its session T after the disconnect, which was at 2T/3. A refused
+    /// client sleeps for up to two seconds, and could miss the end of the outage.
     fn is_last_resort(&self, now: Now, timeout_ms: i32) -> bool {
         let timeout_ms = timeout_ms.unsigned_abs().into();
         let ages_ms = lease::expiry_ms(timeout_ms)..lease::close_after_ms(timeout_ms) + timeout_ms;
-        // A revoked lease has the base 0.
+        // A revoked lease has the base 0, so its age says nothing about the outage.
         self.base_ms != 0 && ages_ms.contains(&self.age_ms(now))
     }
 
@@ -200,7 +208,7 @@ impl Front {
             return;
         };
 
-        // Without these services there are no connections of global sessions.
+        // Only these two services have connections with global sessions, which need the lease.
         let needs_lease = matches!(self.service, Service::Full { .. } | Service::Kept);
         let was_stale_before = self.lease.was_stale;
         self.lease.update(now, if needs_lease { base_ms } else { UNLIMITED });
@@ -210,7 +218,8 @@ impl Front {
 
         let closed = self.apply_lease(now, tree, lapse_ms, outputs);
         if closed > 0 {
-            // They stay held until the reactor has closed them.
+            // `is_held` is false unless `was_stale` is set. Set it, so that the output of these
+            // connections stays withheld until the reactor has closed them.
             self.lease.was_stale = true;
             if let Some(suppressed) = self.log_limiters.lease.pass(now.mono_ms) {
                 warn!(
@@ -262,8 +271,9 @@ impl Front {
             // Output stops earlier, since the close may never reach the client. The client then
             // gives up by its own timer, 2T/3 after the last byte, before the session can expire.
             let must_stop_sending = age_ms >= lease::response_window_ms(timeout_ms);
-            // `silence-keeps-clients`. A client that is still connecting loses nothing by trying
-            // another server at once.
+            // `silence-keeps-clients`: an isolated server keeps an open connection until the client
+            // needs its remaining time to fail over. A client that is still connecting is closed at
+            // once, since it loses nothing by trying another server.
             let must_fail_over = is_isolated
                 && (connection.stage != Stage::Open
                     || age_ms >= lease::failover_after_ms(timeout_ms))

@@ -2,8 +2,9 @@
 //! request.
 //!
 //! Sessions expire in buckets of one tick, so the core needs one [`Input::Touch`] for each bucket.
-//! The leader of a learner has buckets that begin at other times, and needs every session that was
-//! active since the learner's last report.
+//! On a learner, the front also sends one after each report to the leader. The leader's buckets are
+//! not aligned with the learner's, so each report must name every session that was active since the
+//! previous one.
 
 use super::Front;
 use crate::core::Input;

@@ -18,6 +18,10 @@
 //! 8. [`Front::closed`] for a connection that is gone.
 //!
 //! [`crate::flow`] decides what has to wait.
+//!
+//! A *slot* is a connection's index in its front. A *slice* is the CPU time that one connection
+//! gets before the next is served. A *shared part* is a large piece of a reply that is sent by
+//! reference instead of being copied.
 
 mod admin;
 mod authentication;
@@ -122,7 +126,7 @@ pub trait ConnectionOutputs {
         self.out(slot).len()
     }
 
-    /// Returns what that output counts in the memory budget.
+    /// Returns the memory that the connection's output retains, for the budget of unsent bytes.
     fn retained(&mut self, slot: u32) -> Retained {
         let bytes = self.pending_bytes(slot);
         Retained { total_bytes: bytes, share_bytes: bytes }
@@ -176,9 +180,9 @@ struct Logs {
 /// Memory that is reused between requests.
 #[derive(Default)]
 struct Scratch {
-    /// For the bodies of writes.
+    /// Allocates the copies of write bodies that go to the core.
     bodies: BumpAllocator,
-    /// An empty inbox.
+    /// An empty inbox, which `drain` swaps with the shared one.
     spare: Inbox,
     /// The shared parts of the current reply.
     shared_parts: Vec<SharedPart>,
@@ -206,7 +210,7 @@ struct Context<'a> {
     out: &'a mut Vec<u8>,
     /// When the request arrived, in monotonic milliseconds.
     arrived_ms: u64,
-    /// What it has waited for since then.
+    /// What the request has waited for since it arrived.
     wait: Wait,
 }
 
@@ -470,7 +474,7 @@ impl Front {
         self.options.limits.drop_chance()
     }
 
-    /// Passes the shared parts of the last reply on.
+    /// Passes the shared parts of the last reply to the connection's send buffer.
     #[inline]
     fn splice_shared_parts(&mut self, slot: u32, outputs: &mut impl ConnectionOutputs) {
         if !self.scratch.shared_parts.is_empty() {

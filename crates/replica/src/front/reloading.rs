@@ -24,8 +24,8 @@ impl Front {
         open.map(|open| core.pause_limit(tree, open.session, open.timeout_ms)).min()
     }
 
-    /// Stops starting deferred requests: rate-limited ones, and connect requests that wait for a
-    /// leader. The caller stops reading. `false` resumes them.
+    /// With `is_on`, stops starting deferred requests: rate-limited ones, and connect requests that
+    /// wait for a leader. The caller must also stop reading. Without `is_on`, resumes them.
     pub fn quiesce(&mut self, is_on: bool, outputs: &mut impl ConnectionOutputs) {
         self.flow.quiesce(is_on);
         if is_on {
@@ -68,7 +68,8 @@ impl Front {
             return Err(Busy::Requests);
         }
 
-        // A heartbeat or the end of a connection may be lost, as with a crash.
+        // A pending heartbeat or disconnect notice need not reach the core, since a crash could
+        // lose it too.
         let is_harmless =
             |input: &Input| matches!(input, Input::Touch { .. } | Input::Detach { .. });
         let has_session = |connection: &Connection| connection.stage == Stage::Open;
@@ -110,8 +111,8 @@ impl Front {
             "no-requests-in-handoff: an exported connection has a request in flight"
         );
 
-        // No `..`, so that the compiler flags a new field. The ignored ones start afresh, or rule
-        // out a transfer.
+        // No `..`, so that the compiler flags a new field. The ignored fields either start with
+        // their defaults in the new process, or are never set on an exported connection.
         let Connection {
             stage,
             peer,
@@ -267,7 +268,8 @@ impl Front {
 /// Stands for no operation in the statistics.
 const NO_OP: u64 = u64::MAX;
 
-/// The order is part of the format. New numbers go to the end, where older releases ignore them.
+/// Encodes the statistics for the reload state. The order is part of the format: new numbers go to
+/// the end, where older releases ignore them.
 fn encode_stats(stats: &ConnectionStats) -> Vec<u64> {
     vec![
         stats.received,

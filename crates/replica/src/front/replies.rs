@@ -32,8 +32,8 @@ impl Front {
         }
         self.enforce_lease(now, tree, outputs);
 
-        // Reads come last, because the tree may be ahead of events in the inbox. Ended connections
-        // get none: after a change of role the tree may be an older one.
+        // Answer reads only after all events are delivered. The tree already shows the changes of
+        // those events, and a client must get an event before a reply that shows its change.
         if let Some(slots) = self.flow.take_runnable() {
             self.answer_runnable(now, tree, &slots, outputs);
         }
@@ -65,12 +65,15 @@ impl Front {
         self.time_slice.restart();
         for &slot in slots {
             let pipeline = self.flow.pipeline(slot);
+            // A closed connection gets no replies, because after a role change the tree may be
+            // older than what its client has seen.
             if pipeline.has_writes() || self.connections[slot as usize].is_closed_by_server {
                 continue;
             }
 
-            // A long reply is made in the connection's own slice. This thread may even be the
-            // transaction writer, which stands in for the reactor.
+            // A read without a reservation may have a long reply, so leave it to the connection's
+            // own slice. This thread may be the transaction writer sending replies on behalf of the
+            // reactor, which must not be delayed.
             if pipeline.must_drain() && self.time_slice.has_clock() {
                 self.defer_queued_reads(slot, outputs);
             } else {
@@ -195,8 +198,8 @@ impl Front {
             }
         }
 
-        // An ended connection gets no replies: its watches are gone, and their events would have to
-        // come first.
+        // A closed connection gets no replies. Its watches are gone, so a reply could show a change
+        // without the watch event that must precede it.
         if self.connection(id).is_none_or(|connection| connection.is_closed_by_server) {
             self.stats.stale_replies += 1;
             self.scratch.shared_parts.clear();
@@ -220,8 +223,8 @@ impl Front {
         self.count_reply(id.slot, now, answered, request, length, Some(Wait::Commit));
         let connection = &mut self.connections[id.slot as usize];
         if answered.write && frame::is_error_reply(bytes) {
-            // Java records the operation when it applies the transaction, so not for refused
-            // requests.
+            // ZooKeeper records the last operation when it applies the transaction, so it records
+            // none for a rejected request.
             connection.stats.last_op = None;
         }
 
@@ -232,10 +235,12 @@ impl Front {
         self.flow.answered(id.slot, answered.write);
     }
 
-    /// Changes which clients are served. Without a leader that ends the connections which have or
-    /// request a session, unless they are kept; later ones are rejected by their connect request.
+    /// Changes which clients are served. `Service::None` and `Service::Waiting` close every
+    /// connection that has or is opening a session. `Service::None` also closes those that wait for
+    /// a leader.
     fn serve(&mut self, service: Service, outputs: &mut impl ConnectionOutputs) {
-        // Those who wait are admitted when the new leader's history is applied.
+        // Waiting clients are admitted later, by `Item::AdmitWaiting`, once the new leader's
+        // history is applied.
         self.service = service;
         self.connect_queue.set_open(false);
         let closes_waiting = match service {

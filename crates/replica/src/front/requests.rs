@@ -26,8 +26,8 @@ use oxkeeper_tree::Tree;
 const REQUEST_HEADER_BYTES: usize = 8;
 /// A longer SetWatches is registered in parts of this size, which take about a slice each.
 const WATCHES_PART_BYTES: usize = 32 << 10;
-/// A very long SetWatches is split into larger parts, at least this fraction of the remainder,
-/// since each split moves the rest.
+/// Each part of a SetWatches is at least the remaining bytes divided by this. Every split moves the
+/// remainder in memory, so many small parts of a very long request would be slow.
 const MAX_WATCHES_PARTS: usize = 32;
 
 /// A read with its body.
@@ -70,7 +70,8 @@ impl Front {
             };
             op = translated;
             if op == OpCode::KEEPER_FLAGS {
-                // The answer is decided now, although the read may be queued.
+                // Replace the body with the flags. The reply then has the flags that were recorded
+                // on the connection just now, even if the read is queued and answered later.
                 flags = [self.keeper_features(slot).0];
                 body = &flags;
             }
@@ -176,7 +177,8 @@ impl Front {
             && self.time_slice.has_clock()
     }
 
-    /// `identities` are those of a queued request; `None` uses the connection's current ones.
+    /// Returns the context for one read. `identities` are those of a queued request; `None` uses
+    /// the connection's current ones.
     #[inline(always)]
     fn read_context<'a>(
         &'a mut self,
@@ -218,7 +220,8 @@ impl Front {
         }
         let bytes = out.len() - start + shared_part_bytes(&self.scratch.shared_parts);
 
-        // These cost time in proportion to their replies.
+        // The cost of these reads is proportional to the size of their replies. Any other read may
+        // be costly even with a short reply, so the clock is checked after it.
         let is_plain = matches!(
             op,
             ReadKind::GetData

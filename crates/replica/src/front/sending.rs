@@ -51,8 +51,8 @@ impl Front {
         if let Action::Close(reason) = action {
             self.log_eviction(now, slot, reason);
             if reason == Eviction::Unverifiable {
-                // `disconnect-before-expiry`: the client may be alive, and gets a full timeout from
-                // now.
+                // `disconnect-before-expiry`: the client may be alive, so its session gets a full
+                // timeout from now in which to reconnect.
                 self.presume_alive(now, slot);
             }
         }

@@ -10,13 +10,13 @@ use oxkeeper_proto::SessionId;
 /// A lifecycle event of a connection with a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionEvent {
-    /// It has opened or resumed the session.
+    /// The connection has opened or resumed the session.
     Connected,
-    /// It has authenticated with another identity.
+    /// The connection has authenticated with another identity.
     Identified,
-    /// It has asked to close the session.
+    /// The client has asked to close the session.
     Closed,
-    /// It has disconnected without closing the session.
+    /// The client has disconnected without closing the session.
     Disconnected,
 }
 

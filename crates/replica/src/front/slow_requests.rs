@@ -15,15 +15,15 @@ const MAX_PATH_CHARS: usize = 256;
 pub struct SlowRequest {
     /// The operation.
     pub op: OpCode,
-    /// Its path, or the first one of a multi. Empty if it has none.
+    /// The request's path, or the first path of a multi. Empty if there is none.
     pub path: String,
     /// Session of the client.
     pub session: SessionId,
     /// Address of the client.
     pub peer: SocketAddr,
-    /// From its arrival to its reply, milliseconds.
+    /// Time from the arrival of the request to its reply, milliseconds.
     pub latency_ms: u64,
-    /// What it has waited for; `None` if answering it took most of the time.
+    /// What the request waited for; `None` if building the reply took most of the time.
     pub wait: Option<Wait>,
     /// Number of other slow requests.
     pub others: u64,
@@ -35,7 +35,8 @@ impl Front {
         self.logs.slow_threshold_ms = latency_ms;
     }
 
-    /// Returns whether the bodies of submitted requests are kept, for the sake of their paths.
+    /// Returns whether slow requests are logged. The front then keeps the bodies of submitted
+    /// requests, so that it can log their paths.
     #[inline]
     pub(super) fn logs_slow_requests(&self) -> bool {
         self.logs.slow_threshold_ms != u64::MAX

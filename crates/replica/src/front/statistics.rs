@@ -28,8 +28,8 @@ pub struct ConnectionStats {
     pub last_latency_ms: u64,
     /// Latencies of all requests.
     pub latency: Latency,
-    /// Time that its reactor has worked for it, nanoseconds: reading, answering, checking its
-    /// writes, and sending.
+    /// Time that the reactor has spent on this connection, nanoseconds: reading, answering,
+    /// validating its writes, and sending.
     pub cpu_ns: u64,
     /// Size of the received frames with their length fields.
     pub received_bytes: u64,
@@ -175,7 +175,7 @@ impl FrontStats {
 /// A connection as `cons`, `stat` and `dump` show it.
 #[derive(Clone, Debug)]
 pub struct ConnectionInfo {
-    /// Distinguishes it from earlier and later connections in its slot.
+    /// Distinguishes the connection from earlier and later ones in its slot.
     pub id: ConnId,
     /// Its slot in the front, which identifies its watches.
     pub slot: u32,
@@ -246,7 +246,8 @@ impl Front {
         wait: Option<Wait>,
     ) {
         let bytes = bytes.saturating_sub(LENGTH_BYTES);
-        // ClickHouse does not have the limit of Java's client.
+        // Warn only for ordinary clients: ClickHouse does not have the Java client's limit on
+        // replies.
         if bytes >= LONG_REPLY_BYTES && self.keeper_features(slot).is_empty() {
             self.record_large_reply(slot, answered.op, request, bytes);
         }

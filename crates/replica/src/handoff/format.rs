@@ -64,7 +64,7 @@ impl State {
     /// Reads what [`State::encode`] has written, in this release or an earlier one.
     ///
     /// # Errors
-    /// The bytes are something else, or of another version.
+    /// The bytes are not a reload state, are truncated or invalid, or have an unsupported version.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let mut input = Decoder(bytes.strip_prefix(MAGIC).ok_or(FormatError::BadMagic)?);
         let version = input.u32()?;
@@ -129,7 +129,9 @@ impl<W: FnMut(&[u8])> Encoder<W> {
         self.shared_parts(&state.connections);
     }
 
-    /// Shared parts are numbered in order, and only their first mention has the bytes.
+    /// Writes the shared parts of each connection's unsent output. Each has its position in that
+    /// output, the number of its bytes that are already sent, and the number of its buffer. Buffers
+    /// are numbered in order of first use, and only the first use is followed by the bytes.
     fn shared_parts(&mut self, connections: &[Connection]) {
         let mut numbers = HashMap::default();
         for Connection { shared_parts, .. } in connections {
@@ -241,7 +243,7 @@ impl<W: FnMut(&[u8])> Encoder<W> {
     }
 }
 
-/// The bytes that are left.
+/// Decodes a state. The field holds the bytes that are not read yet.
 struct Decoder<'a>(&'a [u8]);
 
 type Decoded<T> = Result<T, FormatError>;
@@ -290,7 +292,7 @@ impl<'a> Decoder<'a> {
 
     fn connections(&mut self, version: u32, paths: &mut Paths) -> Decoded<Vec<Connection>> {
         if version == 1 {
-            // Each watch has its own copy of the path.
+            // Version 1 has no table of paths: each watch has its own copy of its path.
             let mut known = HashMap::default();
             let mut intern = |path| *known.entry(path).or_insert_with(|| paths.push(path));
             return self.list(|input| input.connection(|input| input.text().map(&mut intern)));
@@ -392,7 +394,8 @@ impl<'a> Decoder<'a> {
         Ok(address)
     }
 
-    /// Reserves nothing for the count, so that memory grows only with the bytes that are there.
+    /// Reads a count and that many items. It does not preallocate, so a corrupt count cannot use
+    /// more memory than the input justifies.
     fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Decoded<T>) -> Decoded<Vec<T>> {
         let mut items = Vec::new();
         for _ in 0..self.u64()? {

@@ -17,17 +17,17 @@ pub struct State {
     pub stopped_ms: u64,
     /// The server id.
     pub server: i64,
-    /// Its serving mode.
+    /// How the server was serving clients.
     pub serving: Serving,
     /// The last transaction of its tree.
     pub last: Milestone,
     /// The id for its next session.
     pub next_session: SessionId,
-    /// The counter in the cxids that it chooses itself.
+    /// The counter for server-assigned cxids.
     pub cxid_counter: u32,
     /// The sessions that expire on this server: local ones, and all of a standalone server.
     pub sessions: Vec<TrackedSession>,
-    /// Sessions that it has heard from and not reported to the leader, with their timeouts.
+    /// Sessions that were active since the last report to the leader, each with its timeout.
     pub touched_sessions: Vec<(SessionId, i32)>,
     /// Sessions that an operator is closing, each with the time until which reconnects are banned.
     pub bans: Vec<(SessionId, u64)>,
@@ -35,7 +35,7 @@ pub struct State {
     pub paths: Paths,
     /// The connections.
     pub connections: Vec<Connection>,
-    /// Whatever the caller adds about the server as a whole.
+    /// Opaque bytes that the caller adds about the server as a whole.
     pub extra: Vec<u8>,
 }
 
@@ -63,6 +63,7 @@ impl State {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Paths {
     text: String,
+    /// For each path, the offset in `text` at which it ends.
     ends: Vec<usize>,
 }
 
@@ -121,7 +122,7 @@ pub struct ExportedRead {
     pub op: OpCode,
     /// Bytes after the request header.
     pub body: Vec<u8>,
-    /// When it has arrived.
+    /// When the request arrived.
     pub received_ms: u64,
 }
 
@@ -143,7 +144,7 @@ pub struct Connection {
     pub established_ms: i64,
     /// Whether it has connected to the secure client port.
     pub uses_secure_port: bool,
-    /// Whether the client's protocol has the flag for read-only servers.
+    /// Whether the connect request had a `readOnly` field, so that the response must have one too.
     pub supports_read_only: bool,
     /// Whether the client has closed its side.
     pub has_peer_closed: bool,
@@ -159,18 +160,18 @@ pub struct Connection {
     pub identities: Vec<Identity>,
     /// Its watches, by their index in [`State::paths`].
     pub watches: Vec<(u32, WatchKinds)>,
-    /// Its statistics, in an order that only the front knows.
+    /// The connection's statistics, as `encode_stats` in `front/reloading.rs` orders them.
     pub statistics: Vec<u64>,
     /// Reads that are answered before anything else is read.
     pub queued_reads: Vec<ExportedRead>,
-    /// Bytes that come before those in the socket: whole frames that the front has received and
-    /// not handled, and behind them what the caller has buffered.
+    /// Input to process before reading the socket: complete frames that the front received but did
+    /// not handle, followed by the bytes that the caller had buffered.
     pub unread: Vec<u8>,
     /// Bytes that the socket has not taken. The caller fills them in.
     pub unsent: Vec<u8>,
     /// The shared parts that `unsent` leaves out.
     pub shared_parts: Vec<SharedPart>,
-    /// Whatever the caller adds, such as the descriptor.
+    /// Opaque bytes that the caller adds, such as the socket's file descriptor.
     pub extra: Vec<u8>,
 }
 

@@ -1,5 +1,8 @@
 //! The server's memory budget for pending output (`oxkeeper.maxUnsentBytes`), which all fronts
 //! share. It counts the memory that would be freed if all output were sent.
+//!
+//! The *pressure* is how much of the budget is used. A *steady reader* is a client that keeps
+//! reading a backlog of replies; `flow/eviction.rs` closes it only above the *reader ceiling*.
 
 use oxkeeper_base::unpoisoned;
 use oxkeeper_proto::collections::{HashMap, SeededState};
@@ -9,14 +12,15 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 const DEFAULT_BYTES: usize = 64 << 20;
-/// In a container the default is at most this fraction of the memory, with this minimum.
+/// In a container, the default is at most the memory limit divided by this, but at least
+/// `MIN_DEFAULT_BYTES`.
 const CONTAINER_FRACTION: u64 = 8;
 const MIN_DEFAULT_BYTES: usize = 4 << 20;
 /// Usage hovers around the budget under pressure, so a shorter dip does not end an overrun.
 const MAX_DIP_MS: u64 = 2000;
 /// A longer reply exceeds the default `jute.maxbuffer`.
 pub(crate) const ORDINARY_REPLY_BYTES: usize = 1 << 20;
-/// The rate at which a front builds long replies far over the budget.
+/// The rate at which a front builds long replies while usage is above twice the budget.
 const PACED_BYTES_PER_MS: usize = 2 << 10;
 
 /// How much of the budget is used.
@@ -42,17 +46,19 @@ pub enum Pressure {
 #[derive(Debug)]
 pub struct Budget {
     max_bytes: usize,
-    /// The memory that the tree leaves; 0 if the budget is explicit.
+    /// The memory limit minus the size of the tree; 0 if the operator has set the budget.
     free_bytes: AtomicUsize,
     /// See [`Self::scaled_down`].
     shift: u32,
     pub(crate) account: Arc<MemoryAccount>,
-    /// Pending runs of events, by the hash of their content.
+    /// Chunks of unsent watch events, by the hash of their content, so that equal chunks are stored
+    /// once.
     interned: Mutex<HashMap<u64, SharedCache>>,
     /// Number of connections whose output waits, as of each front's last review.
     pub(crate) stalled: AtomicUsize,
-    /// Size of all requests that rate limits delay, and the number of their connections.
+    /// Total size of the requests that rate limits are delaying.
     pub(crate) delayed_bytes: AtomicUsize,
+    /// Number of connections with such delayed requests.
     pub(crate) delay_queues: AtomicUsize,
     /// What reads between writes have reserved, as of each front's last report.
     pub(crate) reserved_bytes: AtomicUsize,
@@ -119,8 +125,9 @@ impl Budget {
         self.free_bytes.load(Relaxed) > 0
     }
 
-    /// Returns whether another very long reply risks the memory limit. Replies whose waits end
-    /// together are built faster than reviews close their readers.
+    /// Returns whether usage is a quarter above the reader ceiling, so that another very long reply
+    /// risks the memory limit. Usage can get there because many waiting replies may become due
+    /// together, and are then built faster than reviews close their connections.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_derived() && self.used_bytes() > self.reader_ceiling_bytes() / 4 * 5
     }
@@ -194,7 +201,8 @@ impl Budget {
         let mut interned = unpoisoned(self.interned.lock());
         if interned.len() == interned.capacity() {
             interned.retain(|_, cache| !cache.is_empty());
-            // Room for as many again, so that sweeping takes constant time per call.
+            // Leave room for as many entries again, so that the next sweep is far enough away to
+            // take amortised constant time per call.
             let count = interned.len();
             interned.shrink_to(2 * count);
             interned.reserve(count.max(16));

@@ -1,8 +1,8 @@
 //! Bounds the memory of ClickHouse multi-read requests, which may far exceed `jute.maxbuffer`.
 //!
-//! A request counts with the bytes that have arrived, until it is answered. Above the total, the
-//! requests form a queue, of which only the first is read. Without that exception, incomplete
-//! requests could fill the total and wait for each other.
+//! A request is charged for the bytes received so far, until it is answered. When the sum exceeds
+//! the limit, further growing requests join a queue, and only the first of them is still read. If
+//! none were read, incomplete requests could fill the limit and wait for each other forever.
 
 use oxkeeper_base::unpoisoned;
 use std::collections::VecDeque;
@@ -21,7 +21,8 @@ pub(crate) struct LargeRequestPool(Arc<Mutex<Usage>>);
 struct Usage {
     bytes: usize,
     last_ticket: u64,
-    /// The tickets of the requests that have met the total; at most one per connection.
+    /// The tickets of the requests that found the pool over its limit, oldest first. A connection
+    /// has at most one.
     queue: VecDeque<u64>,
 }
 
@@ -37,6 +38,7 @@ pub(crate) struct LargeRequest {
     pool: LargeRequestPool,
     max_total_bytes: usize,
     bytes: usize,
+    /// Identifies the request in the pool's queue, once it has joined it.
     ticket: Option<u64>,
     started_ms: u64,
     stage: Stage,
@@ -63,7 +65,8 @@ impl LargeRequest {
         self.stage = Stage::Complete;
     }
 
-    /// Counts the bytes so far. If the rest has to wait, returns when to call [`Self::retry`].
+    /// Sets the number of bytes received so far. If the connection must wait before it is read
+    /// again, returns when to call [`Self::retry`].
     pub(crate) fn resize(&mut self, now_ms: u64, bytes: usize) -> Option<u64> {
         let usage = &mut *unpoisoned(self.pool.0.lock());
         usage.bytes = usage.bytes - self.bytes + bytes;

@@ -3,6 +3,9 @@
 //!
 //! Each rate is a token bucket in the form of the generic cell rate algorithm. Its whole state is
 //! the time at which the requests so far are paid for, so all fronts share it without a lock.
+//!
+//! Each request moves that time forward by its cost at the configured rate. The *debt* is how far
+//! the time is ahead of now, beyond the allowed burst. A request waits for as long as the debt.
 
 use core::net::IpAddr;
 use oxkeeper_auth::{Identity, user_name};
@@ -17,8 +20,9 @@ const NS_PER_MS: u64 = 1_000_000;
 const NS_PER_S: u64 = 1000 * NS_PER_MS;
 /// The burst size, as time at the configured rate.
 const BURST_NS: u64 = NS_PER_S;
-/// The maximum debt of a bucket. Requests that pass early to keep their sessions alive would
-/// otherwise delay the rule's clients long after the load has ended.
+/// The maximum debt of a bucket. A request waits for at most a quarter of its session timeout and
+/// then runs although it is not paid for. Without this cap, such requests would pile up a debt that
+/// delays the rule's clients long after the load has ended.
 const MAX_DEBT_NS: u64 = 10 * NS_PER_S;
 
 /// Whom or what a rule covers.
@@ -152,8 +156,9 @@ impl Limit {
             let _ = paid_ns.fetch_update(Relaxed, Relaxed, |paid_ns| {
                 let ahead_ns = paid_ns.saturating_sub(now_ns).saturating_add(cost_ns);
                 debt_ns = ahead_ns.saturating_sub(BURST_NS);
-                // A rule that only counts keeps no debt, since nothing would pay it off. Its count
-                // is then that of the requests above the rate.
+                // A count-only rule does not charge a request that exceeds the rate. No request is
+                // delayed, so the debt would never be paid off, and all later requests would count
+                // as exceeding too.
                 (!is_count_only || debt_ns < NS_PER_MS)
                     .then(|| now_ns + ahead_ns.min(BURST_NS + MAX_DEBT_NS))
             });

@@ -1,5 +1,8 @@
 //! Validates ClickHouse Keeper writes and turns them into ordinary multi transactions that any
 //! ZooKeeper can read. Each create and delete goes through the standard checks.
+//!
+//! A *part* is an operation of the client's request, and an *entry* is an operation of the logged
+//! multi. A recursive removal is one part with many entries.
 
 use super::subtree::RemovalBudget;
 use super::{ANY_VERSION, PrepareContext, deletable_parent, valid_path};
@@ -23,14 +26,16 @@ impl PrepareContext<'_> {
         self.overlay.permissions = Some(PermissionCache::default());
         let prepared = self.keeper_parts(&request.parts);
         self.overlay.permissions = None;
-        // Without a plan the transaction is applied in full, where its reply is made.
+        // Drop the plan, so that the transaction goes through `apply_in_full`, which builds the
+        // reply to a Keeper write.
         self.overlay.planned_ops.clear();
 
         let Err((failed, error)) = prepared else { return Ok(()) };
         self.overlay.roll_back();
         *self.ephemeral_budget = budget_before;
 
-        // A failed multi becomes a transaction with an error for each part.
+        // If one part of a multi failed, log a transaction with an error entry for each part. Any
+        // other failure is an error of the whole request.
         let Some(failed) = failed.filter(|_| request.is_multi) else { return Err(error) };
         self.out.truncate(start);
         self.out.int(request.parts.len() as i32);
@@ -48,8 +53,9 @@ impl PrepareContext<'_> {
         Ok(())
     }
 
-    /// Writes the number of entries, and the entries of all parts. An error comes with the position
-    /// of its part, unless it fails the request as a whole, as it would in a plain multi.
+    /// Writes the number of entries, and the entries of all parts. An error comes with the index of
+    /// the failed part. The index is `None` for the errors that also fail a plain multi as a whole:
+    /// a marshalling error, or a transaction that is too long.
     fn keeper_parts(&mut self, parts: &[Part<'_>]) -> Result<(), (Option<usize>, ErrorCode)> {
         let start = self.out.len();
         let max_length_bytes = self.schemes.max_length_bytes();
@@ -81,7 +87,8 @@ impl PrepareContext<'_> {
     fn check_not_exists(&mut self, request: &CheckVersionRequest<'_>) -> Result<(), ErrorCode> {
         let name = valid_path(request.path.as_deref())?;
         if let Some(node) = self.overlay.get(self.tree, name) {
-            // `exists` tells anybody that a znode is there, but not its version.
+            // Without READ permission a client may learn that a znode exists, but not its version.
+            // So only a check of a specific version needs the permission.
             if request.version != ANY_VERSION {
                 self.check_permission(&node, perms::READ)?;
             }
@@ -101,10 +108,12 @@ impl PrepareContext<'_> {
 
         let path = create.path().unwrap_or_default();
         match self.plain_entry(create) {
-            // A create detects this before it changes anything or checks a quota.
+            // The create returns NodeExists before it changes anything or checks a quota, so there
+            // is nothing to undo.
             Err(ErrorCode::NODE_EXISTS) => self.no_effect(path),
-            // ClickHouse names all ancestors of its znodes, also those whose parents it may not
-            // change. Without the extensions it leaves out the existing ones.
+            // ClickHouse sends this operation for all ancestors of its znodes, even where it has no
+            // CREATE permission. Without the extensions it skips existing ancestors, so an existing
+            // znode must succeed here too.
             Err(ErrorCode::NO_AUTH)
                 if valid_path(Some(path)).is_ok()
                     && self.overlay.get(self.tree, path).is_some() =>
@@ -115,8 +124,9 @@ impl PrepareContext<'_> {
         }
     }
 
-    /// Returns the number of entries. As for a delete, the parent's ACL decides even if the znode
-    /// is missing, so that nobody else learns whether it exists.
+    /// Writes a delete for each znode of the subtree, and returns the number of entries. As for a
+    /// delete, the parent's ACL is checked even if the znode is missing, so that a client without
+    /// permission cannot learn whether it exists.
     fn remove_recursive(
         &mut self,
         request: &RemoveRecursiveRequest<'_>,

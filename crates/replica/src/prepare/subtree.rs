@@ -1,9 +1,10 @@
 //! Collects the znodes for ClickHouse Keeper's `removeRecursive`, with bounded work.
 //!
 //! A request of a few bytes becomes a transaction with every path of the subtree. A learner that
-//! cannot take a transaction leaves the ensemble, and again at each catch-up. So the removals of
-//! one request share a [`RemovalBudget`] of bytes. Beyond it they fail with NotEmpty, like one
-//! beyond the limit of its request, and ClickHouse then deletes the subtree piece by piece.
+//! receives a transaction above its size limit disconnects from the leader, and does so again at
+//! each attempt to catch up. So the removals of one request share a [`RemovalBudget`] of bytes. A
+//! removal that exceeds it fails with NotEmpty, just like one that exceeds the znode limit in its
+//! request. ClickHouse then deletes the subtree piece by piece.
 
 use super::PrepareContext;
 use crate::clickhouse::{MAX_REMOVAL_BYTES, max_removal_bytes};
@@ -21,7 +22,7 @@ const MAX_ZNODES: usize = MAX_REMOVAL_BYTES / (ENTRY_BYTES + 2);
 /// if its deletion is pending, or if it is both pending and in the tree.
 const SEARCHED_FACTOR: usize = 8;
 
-/// What the removals of one request may still use.
+/// The bytes that the removals of one request may still delete and search.
 pub(super) struct RemovalBudget {
     removed_bytes: usize,
     searched_bytes: usize,
@@ -97,10 +98,13 @@ impl PrepareContext<'_> {
         self.overlay.index_children();
         let tree = self.tree;
         let overlay = &*self.overlay;
-        // Either may name a child that is deleted since, and both may name the same one: the
-        // overlay learns late what the tree has applied.
+        // The children come from the overlay and from the tree. Either may list a child with a
+        // pending delete. Both may list the same child, because the overlay drops a change some
+        // time after the tree has applied it.
         let committed = tree.get(parent).into_iter().flat_map(|node| node.children());
         let mut visited_nodes = 0;
+        // The search ends with `Some(true)` once all children are found, and with `Some(false)` if
+        // a budget runs out.
         let is_complete = overlay.pending_children(parent).chain(committed).find_map(|name| {
             visited_nodes += 1;
             let path_bytes = parent.len() + 1 + name.len();

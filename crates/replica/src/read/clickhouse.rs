@@ -1,5 +1,7 @@
 //! Executes ClickHouse Keeper's reads: the feature flags, child lists filtered by znode type, and a
 //! multiRead that also allows `exists` and watches.
+//!
+//! A *part* is one operation of such a multiRead.
 
 use super::{ExceededLimit, MULTI_READ_LIMIT_BYTES, ReadContext, ReadError, shared_part_bytes};
 use crate::frame;
@@ -69,7 +71,8 @@ pub fn decode_multi_read<'a>(r: &mut Reader<'a>) -> Result<Vec<ReadPart<'a>>, Ju
 #[derive(Default)]
 struct MultiReadState {
     permissions: PermissionCache,
-    /// What counts in [`MULTI_READ_LIMIT_BYTES`] and is not in the buffer of the reply.
+    /// Bytes that count towards [`MULTI_READ_LIMIT_BYTES`] but are not in the reply's buffer:
+    /// shared child lists, and the work of filtering lists.
     other_bytes: usize,
 }
 
@@ -94,9 +97,9 @@ impl<'a> ReadContext<'a> {
         )
     }
 
-    /// Answers each part by itself, and all from one state of the tree. A part that has failed has
-    /// its own operation in its header and no body. In ZooKeeper's form it has the type -1 and a
-    /// body, on which ClickHouse throws an exception.
+    /// Answers each part independently, all from the same state of the tree. A failed part has its
+    /// own opcode in its header and no body. ZooKeeper would send the type -1 and a body, which
+    /// makes ClickHouse throw an exception.
     #[inline(never)]
     pub(crate) fn keeper_multi_read(
         &mut self,
@@ -124,7 +127,8 @@ impl<'a> ReadContext<'a> {
                 header(code).write(out);
             }
 
-            // The tree holds shared data anyway. A shared list may be built for this reply.
+            // Shared znode data does not count towards the limit, because the tree holds it anyway.
+            // A shared child list counts, because it may have been built for this reply.
             if part.op != OpCode::GET_DATA {
                 state.other_bytes += shared_part_bytes(&self.shared_parts[earlier_parts..]);
             }
@@ -221,6 +225,7 @@ impl<'a> ReadContext<'a> {
 
         out[start..start + 4].copy_from_slice(&count.to_be_bytes());
         let names_bytes = out.len() - start - 4;
+        // The names in the reply now count through the buffer, so do not count them twice.
         state.other_bytes = state.other_bytes.saturating_sub(names_bytes);
         self.meter.read(path, names_bytes - 4 * count as usize);
         Ok(())

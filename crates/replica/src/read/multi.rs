@@ -10,9 +10,9 @@ use oxkeeper_proto::records::{ErrorResponse, MultiHeader};
 use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, perms};
 
 impl ReadContext<'_> {
-    /// Answers each operation by itself, without setting watches. Writes, null paths and
-    /// `multiRead.maxResponseBytes`, which raise an exception in Java, end the list: the reply then
-    /// has an error and the results so far.
+    /// Answers each operation independently, without setting watches. A write, a null path or
+    /// exceeding `multiRead.maxResponseBytes` stops the request, because ZooKeeper throws an
+    /// exception there. The reply then has an error and the results so far.
     pub(super) fn multi_read(
         &mut self,
         r: &mut Reader<'_>,

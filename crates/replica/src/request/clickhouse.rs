@@ -20,8 +20,8 @@ use oxkeeper_proto::records::{CheckVersionRequest, MultiHeader};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_proto::{JuteError, OpCode, Reader, Record, java_string};
 
-/// The version in the check that stands for a part without effect. No check of ZooKeeper's is
-/// logged with it.
+/// The version of the `check` entry that is logged for a part that changes nothing. An ordinary
+/// `check` is never logged with this version, so the two cannot be confused.
 pub(crate) const NO_EFFECT: i32 = -1;
 
 /// One of Keeper's writes, or a multi that contains one.
@@ -36,7 +36,7 @@ pub struct KeeperWrite<'a> {
 /// An operation of a [`KeeperWrite`].
 #[derive(Debug)]
 pub enum Part<'a> {
-    /// One of ZooKeeper's.
+    /// An ordinary ZooKeeper operation.
     Plain(WriteRequest<'a>),
     /// Fails if the znode exists with this version, or with any for -1.
     CheckNotExists(CheckVersionRequest<'a>),
@@ -115,7 +115,8 @@ impl<'a> KeeperWrite<'a> {
 
 impl<'a> Part<'a> {
     pub(crate) fn read(op: OpCode, r: &mut Reader<'a>) -> Result<Self, JuteError> {
-        // The error of a part that is not allowed, as the decoder of replies has it.
+        // `JuteError` has no variant for an opcode that is not allowed. Use the same error as the
+        // decoder of replies.
         let not_allowed = JuteError::UnreasonableLength(op.0);
         Ok(match op {
             OpCode::CHECK_NOT_EXISTS => Self::CheckNotExists(CheckVersionRequest::read(r)?),
@@ -148,7 +149,8 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// Returns how many of the first entries are those of this part. `None` if none is.
+    /// Returns how many entries at the start of `entries` belong to this part; `None` if they do
+    /// not match it.
     fn count_entries(&self, entries: &[Txn<'_>]) -> Option<usize> {
         // A removal may name a path that no znode can have. Java's encoding does not preserve the
         // characters beyond U+FFFF in it, so the path is compared as it comes back from the log.
