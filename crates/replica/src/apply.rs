@@ -166,11 +166,12 @@ impl ChangeSink for Fronts<'_> {
             fronts &= fronts - 1;
             watch_locks.lock(index, || *inbox = None).fire(change, &mut |fired| {
                 *touched |= 1 << index;
-                let counter = notified
+                let (kind, count) = notified
                     .iter_mut()
                     .find(|(kind, count)| *count == 0 || *kind == fired.kind)
                     .expect("there are four kinds");
-                *counter = (fired.kind, counter.1 + fired.watchers.len());
+                *kind = fired.kind;
+                *count += fired.watchers.len();
                 lock_inbox(shared, inbox, index).items.push(Item::Event {
                     kind: fired.kind,
                     path: fired.path.into(),

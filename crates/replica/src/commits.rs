@@ -87,5 +87,7 @@ fn weight(tree: &Tree, commit: &Commit) -> usize {
 }
 
 fn ephemeral_count(tree: &Tree, session: &[u8; 8]) -> usize {
-    tree.ephemeral_count_and_bytes(SessionId(i64::from_be_bytes(*session))).0
+    let session = SessionId(i64::from_be_bytes(*session));
+    let (count, _path_bytes) = tree.ephemeral_count_and_bytes(session);
+    count
 }

@@ -211,7 +211,7 @@ pub struct Overlay {
     pub(crate) refusal: Option<RejectionReason>,
     /// Ephemeral nodes of other sessions that the current transaction deletes: the session, and the
     /// bytes that its budget regains.
-    pub freed_ephemeral_bytes: Vec<(SessionId, usize)>,
+    pub ephemeral_refunds: Vec<(SessionId, usize)>,
     /// Speeds up successive lookups below the same parent.
     parent_cache: RefCell<ParentCache>,
 }
@@ -250,7 +250,7 @@ impl Overlay {
             visited_nodes: 0,
             over_quota: Vec::new(),
             refusal: None,
-            freed_ephemeral_bytes: Vec::new(),
+            ephemeral_refunds: Vec::new(),
             parent_cache: RefCell::default(),
         }
     }
@@ -273,7 +273,7 @@ impl Overlay {
 
     /// Begins a transaction. [`Overlay::roll_back`] can undo it until the next one begins.
     pub fn begin(&mut self, zxid: Zxid) {
-        self.freed_ephemeral_bytes.clear();
+        self.ephemeral_refunds.clear();
         self.planned_ops.clear();
         self.digest_before = self.digest;
         self.zxid = zxid;
@@ -282,7 +282,7 @@ impl Overlay {
 
     /// Undoes all changes since [`Overlay::begin`].
     pub fn roll_back(&mut self) {
-        self.freed_ephemeral_bytes.clear();
+        self.ephemeral_refunds.clear();
         self.planned_ops.clear();
 
         while self.end() > self.begin.max(self.first) {

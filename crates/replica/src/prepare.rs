@@ -131,9 +131,10 @@ impl PrepareContext<'_> {
         // invalid paths only after the ACL checks. A valid path has no null character, so only an
         // invalid one is searched.
         let is_valid = path::validate(name).is_ok();
-        let slash = path::last_slash(name.as_bytes())
-            .filter(|_| is_valid || !name.contains('\0'))
-            .ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let slash = path::last_slash(name.as_bytes()).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        if !is_valid && name.contains('\0') {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
         let parent_path = &name[..slash];
         let acl = self.fix_acl(acl.as_deref(), RejectionReason::AclOfCreate)?;
 
@@ -403,7 +404,7 @@ impl PrepareContext<'_> {
         if node.stat.ephemeral_owner == self.session.0 {
             *self.ephemeral_budget = self.ephemeral_budget.saturating_add(ephemeral_cost(name));
         } else if let OwnerKind::Ephemeral(owner) = self.owner_kind(node.stat.ephemeral_owner) {
-            self.overlay.freed_ephemeral_bytes.push((owner, ephemeral_cost(name)));
+            self.overlay.ephemeral_refunds.push((owner, ephemeral_cost(name)));
         }
         digest
     }
@@ -749,9 +750,10 @@ fn valid_path(path: Option<&str>) -> Result<&str, ErrorCode> {
 /// Returns the parent of a path. The root and the system nodes cannot be deleted.
 fn deletable_parent(name: &str) -> Result<&str, ErrorCode> {
     let special = matches!(name, "/" | path::SYSTEM | path::QUOTA | path::CONFIG);
-    let (parent, _) = path::split(name)
-        .filter(|_| !special && !name.contains('\0'))
-        .ok_or(ErrorCode::BAD_ARGUMENTS)?;
+    let (parent, _) = path::split(name).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+    if special || name.contains('\0') {
+        return Err(ErrorCode::BAD_ARGUMENTS);
+    }
     Ok(parent)
 }
 

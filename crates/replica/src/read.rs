@@ -41,7 +41,7 @@ pub enum WatchesAccess<'a> {
 }
 
 impl WatchesAccess<'_> {
-    fn with<T>(&mut self, f: impl FnOnce(&mut Watches) -> T) -> T {
+    fn with_locked<T>(&mut self, f: impl FnOnce(&mut Watches) -> T) -> T {
         match self {
             WatchesAccess::Shared(front) => f(&mut front.watches_mut()),
             WatchesAccess::Held(watches) => f(watches),
@@ -271,7 +271,7 @@ impl<'a> ReadContext<'a> {
         let watcher = self.watcher;
         // Java accepts a null path, for which no event ever comes.
         if let Some(path) = request.path.as_deref() {
-            self.watches.with(|w| w.add_persistent(path, watcher, is_recursive));
+            self.watches.with_locked(|w| w.add_persistent(path, watcher, is_recursive));
         }
         ErrorResponse { err: 0 }.write(out);
         Ok(())
@@ -285,7 +285,7 @@ impl<'a> ReadContext<'a> {
         let path = request.path.as_deref().ok_or(ErrorCode::NO_WATCHER)?;
 
         let watcher = self.watcher;
-        let found = self.watches.with(|w| {
+        let found = self.watches.with_locked(|w| {
             if op == ReadKind::CheckWatches {
                 w.contains(path, watcher, kind)
             } else {
@@ -362,7 +362,8 @@ impl<'a> ReadContext<'a> {
         let tree = self.tree;
         let watcher = self.watcher;
         let relative_zxid = Zxid(request.relative_zxid);
-        let missed = self.watches.with(|w| w.set_watches(tree, &request, watcher, relative_zxid));
+        let missed =
+            self.watches.with_locked(|w| w.set_watches(tree, &request, watcher, relative_zxid));
 
         // As in ZooKeeper 3.9.6, an event that the ACL hides from the client still consumes its
         // watch. A deleted znode has no ACL to check, so its event is always sent.
@@ -380,7 +381,7 @@ impl<'a> ReadContext<'a> {
 
     pub(crate) fn watch(&mut self, path: &str, mode: Mode, table: Table) {
         let watcher = self.watcher;
-        self.watches.with(|w| w.add(path, watcher, mode, table));
+        self.watches.with_locked(|w| w.add(path, watcher, mode, table));
     }
 
     #[inline(always)]

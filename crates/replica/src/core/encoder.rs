@@ -7,7 +7,7 @@ use oxkeeper_proto::txn;
 use oxkeeper_zab::BumpAllocator;
 
 /// Maximum capacity of the buffer that is kept for the next transaction.
-const SCRATCH_BYTES: usize = 64 << 10;
+const MAX_SCRATCH_BYTES: usize = 64 << 10;
 /// From this length on, the buffer itself becomes the payload, which saves a copy.
 const LARGE_BYTES: usize = 16 << 10;
 /// Room for what a transaction adds to its request, such as the header and the digest.
@@ -58,7 +58,7 @@ impl Encoder {
         }
 
         let payload = (length <= max_length).then(|| self.blocks.copy(&self.scratch));
-        if self.scratch.capacity() > SCRATCH_BYTES {
+        if self.scratch.capacity() > MAX_SCRATCH_BYTES {
             self.scratch = Vec::new();
         }
         payload

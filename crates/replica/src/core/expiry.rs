@@ -174,12 +174,13 @@ impl Core {
     pub(super) fn next_expiry_ms(&self) -> Option<u64> {
         let leader = self.role.leader();
         let may_expire = !self.zab.is_draining() && !self.is_expiry_waiting();
-        let global = leader.filter(|_| may_expire).and_then(|leader| {
-            leader
+        let global = match leader {
+            Some(leader) if may_expire => leader
                 .sessions
                 .next_expiry_ms()
-                .filter(|at_ms| *at_ms <= leader.expiry.max_deadline_ms())
-        });
+                .filter(|at_ms| *at_ms <= leader.expiry.max_deadline_ms()),
+            _ => None,
+        };
 
         let deadlines = global.into_iter().chain(self.local.next_expiry_ms());
         deadlines
@@ -276,6 +277,7 @@ impl Core {
     /// plus pending creates. Pending deletes are not subtracted.
     pub(super) fn ephemeral_count(&self, tree: &Tree, session: SessionId) -> usize {
         let pending = self.role.leader().map(|leader| leader.preparer.pending_ephemerals(session));
-        tree.ephemeral_count_and_bytes(session).0 + pending.unwrap_or(0)
+        let (committed, _path_bytes) = tree.ephemeral_count_and_bytes(session);
+        committed + pending.unwrap_or(0)
     }
 }

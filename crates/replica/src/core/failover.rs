@@ -201,7 +201,7 @@ impl Core {
             self.failover.limit_ms
         };
         let until_ms = confirmed_ms + limit_ms;
-        let is_in_time = limit_ms > 0 && until_ms > now.mono_ms;
+        let may_keep_clients = limit_ms > 0 && until_ms > now.mono_ms;
 
         match role {
             // This role has ended before it served. Clients kept from an earlier one stay, with the
@@ -214,8 +214,8 @@ impl Core {
                 }
                 return;
             }
-            Role::Learning(learning) if is_in_time => self.hold_revalidations(learning),
-            Role::Leading(leader) if is_in_time => self.keep_own_clients(&leader),
+            Role::Learning(learning) if may_keep_clients => self.hold_revalidations(learning),
+            Role::Leading(leader) if may_keep_clients => self.keep_own_clients(&leader),
             Role::Looking
             | Role::ReadOnly
             | Role::Elected(_)
@@ -485,7 +485,7 @@ impl Core {
         let Some(at) = self.in_flight.iter().position(is_undecided) else { return false };
         let entry = &self.in_flight[at];
 
-        let is_its_txn = match entry.awaits {
+        let is_same_request = match entry.awaits {
             Awaits::Txn(proposed) => proposed == zxid,
             _ if mutant!(HandedOnThoughCommitted) => false,
             // `txn-matches-request`: session and cxid alone do not identify a request, since a
@@ -499,7 +499,7 @@ impl Core {
         // The request can only become a transaction of the epoch in which it was sent. An identical
         // transaction in another epoch comes from a later request, which the client sent through
         // another server.
-        if !is_its_txn || i64::from(zxid.epoch()) != self.failover.epoch {
+        if !is_same_request || i64::from(zxid.epoch()) != self.failover.epoch {
             return false;
         }
 

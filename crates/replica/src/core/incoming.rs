@@ -10,7 +10,7 @@ use oxkeeper_zab::{LinkId, Packet, PacketKind, PeerStep};
 use std::fmt;
 
 /// Validating this many bytes of a packet is one unit of [`Core::work`].
-const CHECKED_BYTES: usize = 128;
+const BYTES_PER_WORK_UNIT: usize = 128;
 
 /// Why a transaction is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,8 @@ impl Core {
     /// Passes a packet to the peer. If it contains an invalid transaction, the link is closed
     /// instead.
     pub(super) fn packet(&mut self, now_ms: u64, link: LinkId, packet: Packet) {
-        self.work += (packet.data.as_ref().map_or(0, |data| data.len()) / CHECKED_BYTES) as u64;
+        self.work +=
+            (packet.data.as_ref().map_or(0, |data| data.len()) / BYTES_PER_WORK_UNIT) as u64;
 
         let error = transaction(&packet).and_then(|payload| check(packet.zxid, payload).err());
         let Some(error) = error else {

@@ -264,7 +264,9 @@ impl Core {
 
         let mut origin = entry.and_then(|entry| entry.origin);
         // As in ZooKeeper, a connection whose session has moved is closed without an answer.
-        let mut close = origin.take_if(|_| is_moved || is_mismatch).map(|origin| origin.connection);
+        let must_close = is_moved || is_mismatch;
+        let mut close =
+            if must_close { origin.take().map(|origin| origin.connection) } else { None };
         if let Some(connection) = close {
             self.abandon_write(connection);
         }

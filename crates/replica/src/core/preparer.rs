@@ -219,7 +219,7 @@ impl Preparer {
         if budget != budget_before {
             self.budgets.set(next.session, budget);
         }
-        for (owner, cost) in self.overlay.freed_ephemeral_bytes.drain(..) {
+        for (owner, cost) in self.overlay.ephemeral_refunds.drain(..) {
             self.budgets.refund(owner, cost);
         }
         Ok(payload)

@@ -105,9 +105,10 @@ impl Core {
         // A leader's proposals for other servers can stay uncommitted in its log, since the next
         // leader commits or drops them. A standalone server has no next leader, so it must finish
         // all proposals.
-        let may_have_tail = serving != Serving::Standalone && matches!(self.role, Role::Leading(_));
+        let may_leave_proposals =
+            serving != Serving::Standalone && matches!(self.role, Role::Leading(_));
         let is_in_flight =
-            self.in_flight.iter().any(|entry| entry.origin.is_some() || !may_have_tail);
+            self.in_flight.iter().any(|entry| entry.origin.is_some() || !may_leave_proposals);
         if is_in_flight && !mutant!(ReloadedInFlight) {
             return Err(Busy::Requests);
         }
@@ -172,10 +173,13 @@ impl Core {
             self.zab.restore_tail(state.last, tail);
         }
 
-        let service = self
-            .service_after(state, is_exact)
-            .inspect_err(|reason| warn!("Closing client connections after the reload: {reason}"))
-            .ok()??;
+        let service = match self.service_after(state, is_exact) {
+            Ok(service) => service?,
+            Err(reason) => {
+                warn!("Closing client connections after the reload: {reason}");
+                return None;
+            }
+        };
 
         match state.serving {
             Serving::Member(mut serving_state) => {

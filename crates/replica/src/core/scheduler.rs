@@ -47,7 +47,7 @@ impl SliceLimits {
 
 /// Length of the shortest part of a `multi` in bytes, which gives an upper bound for the number of
 /// parts in a body.
-const PART_BYTES: usize = 19;
+const MIN_PART_BYTES: usize = 19;
 
 /// The weight of the transactions in flight that count against a limit.
 #[derive(Default)]
@@ -126,7 +126,7 @@ impl Core {
                 self.scheduler.count > 0
                     || match WriteCost::of(write.op) {
                         WriteCost::Fixed => write.body.len() >= self.slices.heavy * BYTES_PER_ZNODE,
-                        WriteCost::Parts => write.body.len() >= self.slices.heavy * PART_BYTES,
+                        WriteCost::Parts => write.body.len() >= self.slices.heavy * MIN_PART_BYTES,
                         WriteCost::Ephemerals | WriteCost::KeeperParts => true,
                     }
             }

@@ -255,7 +255,7 @@ impl FlowControl {
 
     #[inline]
     pub(crate) fn next_timer_ms(&self) -> u64 {
-        self.timers.peek().map_or(u64::MAX, |timer| timer.0.0)
+        self.timers.peek().map_or(u64::MAX, |&Reverse((at_ms, _slot, _generation))| at_ms)
     }
 
     /// Returns a connection whose timer has fired, so that it may have a backlog again.

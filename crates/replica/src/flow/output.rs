@@ -137,8 +137,11 @@ impl Output {
 
     fn slices(&self) -> impl Iterator<Item = &[u8]> {
         let mut offset = self.offset;
-        let pieces =
-            self.pieces.iter().map(move |piece| &piece.bytes()[std::mem::take(&mut offset)..]);
+        let pieces = self.pieces.iter().map(move |piece| {
+            // Only the first piece can be partly sent.
+            let sent_bytes = std::mem::take(&mut offset);
+            &piece.bytes()[sent_bytes..]
+        });
         pieces.chain([&self.tail[..]])
     }
 

@@ -104,7 +104,7 @@ impl FlowControl {
     #[inline(never)]
     fn record_progress(&mut self, now_ms: u64, slot: u32, attempt: SendAttempt) -> bool {
         let SendAttempt { offered_bytes, sent_bytes, has_progressed } = attempt;
-        let is_unread = self.read_wait_reason(slot, offered_bytes).is_some();
+        let is_reading_paused = self.read_wait_reason(slot, offered_bytes).is_some();
 
         let stall = &mut self.connections[slot as usize].stall;
         let was_blocked = stall.as_ref().is_some_and(|stall| stall.was_blocked());
@@ -117,10 +117,13 @@ impl FlowControl {
 
         // The kernel of a frozen client also accepts output, but only until its buffer is full. So
         // progress proves that the client is alive only if the socket was full before.
-        if let Some(liveness) = self.liveness(slot).filter(|_| has_progressed && was_blocked) {
+        if has_progressed
+            && was_blocked
+            && let Some(liveness) = self.liveness(slot)
+        {
             liveness.confirm_alive(now_ms);
         }
-        has_progressed && is_unread
+        has_progressed && is_reading_paused
     }
 
     /// Returns the size of a connection's output after the last attempt to send it.
@@ -194,16 +197,16 @@ impl FlowControl {
         policy: Option<&EvictionPolicy<'_>>,
         retained: impl FnOnce() -> Retained,
     ) -> Option<(usize, Eviction)> {
-        let mut is_unread = self.read_wait_reason(slot, self.unsent_bytes(slot)).is_some();
+        let mut is_reading_paused = self.read_wait_reason(slot, self.unsent_bytes(slot)).is_some();
         let has_delayed = self.has_delayed(slot);
         let flow = &mut self.connections[slot as usize];
         let mut eviction = None;
 
-        if let Some(queue) = flow.delayed.as_mut().filter(|_| has_delayed) {
+        if has_delayed && let Some(queue) = flow.delayed.as_mut() {
             queue.liveness.observe(now_ms, self.throttle.is_full(queue));
             // If no rate limit is delaying the backlog any more, it runs before anything else is
             // read. The client's pings then stay unread because of the server.
-            is_unread |= !queue.liveness.is_throttled(now_ms, timeout_ms);
+            is_reading_paused |= !queue.liveness.is_throttled(now_ms, timeout_ms);
             if queue.liveness.is_unverifiable(now_ms, timeout_ms) {
                 eviction = Some((usize::MAX, Eviction::Unverifiable));
             }
@@ -232,11 +235,11 @@ impl FlowControl {
             // Rank 0 closes this connection last, since closing the others may free enough memory.
             eviction.get_or_insert((0, Eviction::NoMemory));
         }
-        if is_unread && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
+        if is_reading_paused && flow.stall.as_ref().is_none_or(|stall| !stall.is_blocked()) {
             self.reviews.actions.push((slot, Action::KeepAlive));
         }
 
-        flow.is_reviewed = is_unread || has_delayed || flow.stall.is_some();
+        flow.is_reviewed = is_reading_paused || has_delayed || flow.stall.is_some();
         eviction
     }
 

@@ -270,13 +270,12 @@ impl Throttle {
             let matching =
                 path_rules.iter().filter(|at| rules[**at].rule.subject.covers_path(path));
             for &at in client_rules.iter().chain(matching) {
-                let found =
-                    usages.iter().position(|(other, _)| *other == at).unwrap_or_else(|| {
-                        usages.push((at, Usage::default()));
-                        usages.len() - 1
-                    });
+                let index = usages.iter().position(|(rule, _)| *rule == at).unwrap_or_else(|| {
+                    usages.push((at, Usage::default()));
+                    usages.len() - 1
+                });
 
-                let usage = &mut usages[found].1;
+                let (_, usage) = &mut usages[index];
                 if op.is_read() {
                     usage.reads += znodes as u64;
                 } else {

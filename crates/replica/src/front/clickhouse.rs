@@ -199,7 +199,8 @@ impl Front {
         if !connection.is_admitted
             && let Some(suppressed) = limiter.pass(context.now.mono_ms)
         {
-            let advice = version_advice(known.map(|at| VERSIONS[at].1), lacks_fallback);
+            let setting = known.map(|at| VERSIONS[at]).map(|(_version, setting)| setting);
+            let advice = version_advice(setting, lacks_fallback);
             warn!(
                 "Client {} requested protocol version {version}, but only version 0 is supported. \
                  {advice}{suppressed}",

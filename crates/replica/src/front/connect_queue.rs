@@ -61,11 +61,10 @@ impl Front {
             return Some(0);
         }
 
-        let throttled_ms = self
-            .connect_queue
-            .throttled_until_ms
-            .filter(|_| self.connect_queue.is_open)
-            .unwrap_or(u64::MAX);
+        let throttled_ms = match self.connect_queue.throttled_until_ms {
+            Some(until_ms) if self.connect_queue.is_open => until_ms,
+            _ => u64::MAX,
+        };
         let lease_ms = self.lease.next_timer_ms().unwrap_or(u64::MAX);
         let timer_ms = self.flow.next_timer_ms().min(self.flow.next_review_ms());
         Some(throttled_ms.min(lease_ms).min(timer_ms)).filter(|at_ms| *at_ms != u64::MAX)

@@ -160,7 +160,9 @@ impl Connections {
         }
 
         time_slice.restart();
-        while let Some(&slot) = self.removing_watches.front().filter(|_| !time_slice.is_over()) {
+        while let Some(&slot) = self.removing_watches.front()
+            && !time_slice.is_over()
+        {
             if shared.watches_mut().remove_batch(slot, WATCH_REMOVAL_BATCH) {
                 self.removing_watches.pop_front();
                 self.awaiting_drain.push(slot);

@@ -49,7 +49,8 @@ impl Front {
             && has_session
             && !SINGLE_NODE_WRITES.contains(&OpCode(kind))
         {
-            self.record_large_frame(slot, true, OpCode(kind), None, frame.len());
+            let is_request = true;
+            self.record_large_frame(slot, is_request, OpCode(kind), None, frame.len());
         }
     }
 
@@ -71,7 +72,8 @@ impl Front {
             }
             _ => None,
         };
-        self.record_large_frame(slot, false, op, path, bytes);
+        let is_request = false;
+        self.record_large_frame(slot, is_request, op, path, bytes);
     }
 
     #[cold]

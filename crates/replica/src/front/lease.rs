@@ -47,7 +47,7 @@ pub(super) struct LeaseView {
     outage: Outage,
     /// Until this time, a new client that the lease does not cover waits for a renewal. Later it is
     /// refused.
-    first_until_ms: u64,
+    wait_for_lease_until_ms: u64,
 }
 
 impl Default for LeaseView {
@@ -58,7 +58,7 @@ impl Default for LeaseView {
             due_ms: u64::MAX,
             was_stale: false,
             outage: Outage::Unknown,
-            first_until_ms: 0,
+            wait_for_lease_until_ms: 0,
         }
     }
 }
@@ -72,7 +72,7 @@ impl LeaseView {
     pub(super) fn begin_service(&mut self, now: Now) {
         if self.lease.is_some() {
             self.due_ms = 0;
-            self.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
+            self.wait_for_lease_until_ms = now.mono_ms + FIRST_LEASE_MS;
         }
     }
 
@@ -82,14 +82,16 @@ impl LeaseView {
         let age_ms = self.age_ms(now);
         let is_stale = age_ms >= MIN_RESPONSE_WINDOW_MS;
         self.was_stale = is_stale;
-        self.outage =
-            self.lease.as_deref().filter(|_| is_stale).map(Lease::outage).unwrap_or_default();
+        self.outage = match self.lease.as_deref() {
+            Some(lease) if is_stale => lease.outage(),
+            _ => Outage::Unknown,
+        };
 
         // In two cases a renewal may be only one round trip away, so new clients should wait for
         // it: in an outage that a quorum shares, once the leader is heard again, and after a pause
         // of this process, during which clients may have queued up on its port.
         if self.outage == Outage::Shared || self.was_paused(now) {
-            self.first_until_ms = now.mono_ms + FIRST_LEASE_MS;
+            self.wait_for_lease_until_ms = now.mono_ms + FIRST_LEASE_MS;
         }
 
         let interval_ms = if is_stale {
@@ -113,7 +115,7 @@ impl LeaseView {
             Admission::Refused
         } else if !service.is_full() || self.covers(now, timeout_ms) {
             Admission::Admitted
-        } else if now.mono_ms < self.first_until_ms || self.was_paused(now) {
+        } else if now.mono_ms < self.wait_for_lease_until_ms || self.was_paused(now) {
             Admission::Waits
         } else {
             Admission::Refused

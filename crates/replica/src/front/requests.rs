@@ -138,7 +138,7 @@ impl Front {
         let may_be_costly =
             self.flow.pressure() >= Pressure::Over || body.len() > WATCHES_PART_BYTES;
         let is_costly = || {
-            self.has_parts(op, body)
+            self.is_answered_in_parts(op, body)
                 || self.flow.long_reply_bytes(context.tree, self.session(slot), op, body).is_some()
         };
 
@@ -171,7 +171,7 @@ impl Front {
     }
 
     /// Returns whether a read is answered in parts.
-    fn has_parts(&self, op: ReadKind, body: &[u8]) -> bool {
+    fn is_answered_in_parts(&self, op: ReadKind, body: &[u8]) -> bool {
         matches!(op, ReadKind::SetWatches | ReadKind::SetWatches2)
             && body.len() > WATCHES_PART_BYTES
             && self.time_slice.has_clock()
@@ -361,7 +361,7 @@ impl Front {
             let arrived_ms = read.received_ms;
 
             let part_bytes = WATCHES_PART_BYTES.max(read.body.len() / MAX_WATCHES_PARTS);
-            if self.has_parts(read.op, &read.body)
+            if self.is_answered_in_parts(read.op, &read.body)
                 && let Some(part) = split_off_watches(read.op, &mut read.body, part_bytes)
             {
                 self.read_context(tree, slot, Some(&read.identities))

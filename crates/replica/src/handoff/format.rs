@@ -377,8 +377,10 @@ impl<'a> Decoder<'a> {
                 let is_in_order = (last..=unsent.len() as u64).contains(&at);
                 last = at;
                 let rest = parts.get(number).and_then(|part| part.skip(sent.try_into().ok()?));
-                let rest = rest.filter(|_| is_in_order).ok_or(FormatError::Invalid("output"))?;
-                Ok((at as usize, rest))
+                match rest {
+                    Some(rest) if is_in_order => Ok((at as usize, rest)),
+                    _ => Err(FormatError::Invalid("output")),
+                }
             })?;
         }
         Ok(())

@@ -36,7 +36,10 @@ impl PrepareContext<'_> {
 
         // If one part of a multi failed, log a transaction with an error entry for each part. Any
         // other failure is an error of the whole request.
-        let Some(failed) = failed.filter(|_| request.is_multi) else { return Err(error) };
+        let failed = match failed {
+            Some(index) if request.is_multi => index,
+            _ => return Err(error),
+        };
         self.out.truncate(start);
         self.out.int(request.parts.len() as i32);
         for at in 0..request.parts.len() {

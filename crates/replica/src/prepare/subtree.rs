@@ -24,14 +24,14 @@ const SEARCHED_FACTOR: usize = 8;
 
 /// The bytes that the removals of one request may still delete and search.
 pub(super) struct RemovalBudget {
-    removed_bytes: usize,
-    searched_bytes: usize,
+    removable_bytes: usize,
+    searchable_bytes: usize,
 }
 
 impl RemovalBudget {
     pub(super) fn new(max_length_bytes: usize) -> Self {
-        let removed_bytes = max_removal_bytes(max_length_bytes);
-        Self { removed_bytes, searched_bytes: SEARCHED_FACTOR * MAX_REMOVAL_BYTES }
+        let removable_bytes = max_removal_bytes(max_length_bytes);
+        Self { removable_bytes, searchable_bytes: SEARCHED_FACTOR * MAX_REMOVAL_BYTES }
     }
 }
 
@@ -70,8 +70,9 @@ impl PrepareContext<'_> {
                 return Err(ErrorCode::NOT_EMPTY);
             }
 
-            let is_allowed = next > 0 || take(&mut budget.removed_bytes, path.len()).is_some();
-            let children = is_allowed.then(|| self.children(path, count, budget)).flatten();
+            // Only the root is charged here. `children` charges each znode that it finds.
+            let is_allowed = next > 0 || take(&mut budget.removable_bytes, path.len()).is_some();
+            let children = if is_allowed { self.children(path, count, budget) } else { None };
             paths.extend(children.ok_or_else(|| self.refuse(RejectionReason::Removal))?);
             next += 1;
         }
@@ -91,7 +92,7 @@ impl PrepareContext<'_> {
         if count == 0 {
             return Some(found);
         }
-        if count.saturating_mul(ENTRY_BYTES + parent.len() + 2) > budget.removed_bytes {
+        if count.saturating_mul(ENTRY_BYTES + parent.len() + 2) > budget.removable_bytes {
             return None;
         }
 
@@ -108,13 +109,13 @@ impl PrepareContext<'_> {
         let is_complete = overlay.pending_children(parent).chain(committed).find_map(|name| {
             visited_nodes += 1;
             let path_bytes = parent.len() + 1 + name.len();
-            if take(&mut budget.searched_bytes, path_bytes).is_none() {
+            if take(&mut budget.searchable_bytes, path_bytes).is_none() {
                 return Some(false);
             }
 
             let path = format!("{parent}/{name}");
             let is_new = overlay.get(tree, &path).is_some() && found.insert(path);
-            if is_new && take(&mut budget.removed_bytes, path_bytes).is_none() {
+            if is_new && take(&mut budget.removable_bytes, path_bytes).is_none() {
                 return Some(false);
             }
             (found.len() == count).then_some(true)
