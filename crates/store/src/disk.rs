@@ -1,8 +1,11 @@
 //! The file system abstraction [`Disk`], and the data directories on it. Storage code uses the
 //! trait so that tests can inject faults and power failures.
 //!
-//! [`RealDisk`] implements it, and so does `sim::SimDisk` with the feature `sim`. Errors are
-//! returned as they are, and the caller decides what they mean.
+//! [`RealDisk`] implements it, and so does `sim::SimDisk` with the feature `sim`. Implementations
+//! return I/O errors unchanged, and the caller decides what they mean.
+//!
+//! A transaction log is *padded*: the file is longer than its records, and the rest reads as zeros.
+//! Padding is often a *hole*, a range of a sparse file that has no blocks on the disk.
 
 pub mod atomic_file;
 pub(crate) mod chunk;
@@ -90,7 +93,9 @@ impl Lock {
         Self { _held: Box::new(held), warning: None }
     }
 
-    /// ZooKeeper takes no lock, so a volume on which it runs must do without one.
+    /// Returns a lock that excludes nobody and carries a warning. A failure to lock is not an
+    /// error, because Oxkeeper must run on every volume that ZooKeeper runs on, and ZooKeeper takes
+    /// no lock.
     fn unavailable(path: &Path, error: &io::Error) -> Self {
         let warning = format!(
             "Cannot lock {} ({error}): nothing prevents a second server or a restore from using \
@@ -101,8 +106,8 @@ impl Lock {
     }
 }
 
-/// A file system. Paths are absolute, and no operation implies another, so the callers show every
-/// durable step.
+/// A file system. Paths are absolute. No operation fsyncs implicitly, so every step that durability
+/// depends on is visible in the caller's code.
 pub trait Disk: Send + Sync {
     /// The plain files of a directory, sorted by name.
     fn list(&self, directory: &Path) -> io::Result<Vec<Entry>>;
@@ -122,12 +127,14 @@ pub trait Disk: Send + Sync {
     /// Where locks do not work, the result has a [`Lock::warning`] and excludes nobody.
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>>;
 
-    /// Whether the paths are those of the machine, whose directories can be held open.
+    /// Whether paths refer to the machine's real file system. Only then can [`DataDirectories`]
+    /// hold the directories open.
     fn is_real(&self) -> bool {
         false
     }
 
-    /// Identifies a file or directory. By default all of them look alike.
+    /// Identifies a file or directory. The default implementation returns the same identity for
+    /// every path that exists.
     fn identity(&self, path: &Path) -> io::Result<Identity> {
         self.exists(path)?.then(Identity::default).ok_or(io::ErrorKind::NotFound.into())
     }
@@ -180,7 +187,8 @@ pub trait DiskFile: Send + Sync {
     fn is_unlinked(&self) -> bool {
         false
     }
-    /// `None` if the file system has no birth times.
+    /// Returns an id that stays valid across restarts; `None` if the file system has no birth
+    /// times.
     fn id(&self) -> Option<FileId> {
         None
     }

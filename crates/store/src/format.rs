@@ -1,4 +1,4 @@
-//! The file formats, as functions of bytes.
+//! The formats of the data files: encoding, parsing and checksums.
 
 pub(crate) mod clean_marker;
 pub mod epoch_record;
@@ -16,7 +16,7 @@ pub struct Corrupt {
     pub remedy: String,
 }
 
-/// Returns the last line of a checksummed text file.
+/// Returns the Adler-32 of `text` in hexadecimal, as Oxkeeper's text files store it.
 pub(crate) fn checksum(text: &str) -> String {
     format!("{:08x}", simd_adler32::adler32(&text.as_bytes()))
 }

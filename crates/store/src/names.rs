@@ -19,7 +19,7 @@ pub const MEMBERS: &str = "oxkeeper.members";
 pub const OXKEEPER_PREFIX: &str = "oxkeeper.";
 /// The lock of a running server.
 pub const LOCK: &str = "oxkeeper.lock";
-/// The reserve, which is removed when the disk is full.
+/// A file that reserves disk space, and is removed to free that space when the disk is full.
 pub const RESERVE: &str = "oxkeeper.reserve";
 /// Says that the last log was closed, or fsynced up to some offset.
 pub const CLEAN_MARKER: &str = "oxkeeper.clean";
@@ -131,7 +131,8 @@ pub fn is_standard_snapshot_name(name: &str) -> bool {
 
 /// Returns the index of the first log, in order, that can hold a zxid after `base`.
 pub(crate) fn first_needed_log_index(logs: impl Iterator<Item = Zxid>, base: Zxid) -> usize {
-    // A log that begins right after the snapshot makes the previous one unnecessary.
+    // The first needed log is the last one that begins at or before the zxid after `base`. A log
+    // that begins exactly at that zxid makes the previous log unnecessary.
     logs.take_while(|log| *log <= base.next()).count().saturating_sub(1)
 }
 

@@ -166,7 +166,8 @@ pub(crate) struct DataLocation<'a> {
     pub(crate) disk: &'a DiskRef,
     pub(crate) snapshots: &'a Path,
     pub(crate) logs: &'a Path,
-    /// The disk must see its operations in a repeatable order.
+    /// Whether the disk is simulated. Logs are then opened on one thread, so that the disk sees its
+    /// operations in a repeatable order.
     pub(crate) is_simulated: bool,
 }
 
@@ -174,13 +175,14 @@ pub(crate) struct DataLocation<'a> {
 struct Snapshots<T> {
     /// The newest one that can be loaded.
     loaded: Option<Loaded<T>>,
-    /// Those above it that cannot be read.
+    /// The zxids of newer snapshots that cannot be loaded.
     failed: Vec<Zxid>,
-    /// Those among `failed` that were never finished.
+    /// The zxids in `failed` whose files were never completely written.
     unfinished: Vec<Zxid>,
 }
 
-/// Loads the newest snapshot that can be read.
+/// Loads the newest snapshot that can be read. The names in `foreign` belong to another history,
+/// and count as corrupt.
 fn load_newest<T, E: fmt::Display>(
     location: &DataLocation<'_>,
     foreign: &[String],
@@ -205,7 +207,7 @@ fn load_newest<T, E: fmt::Display>(
         };
         match attempt {
             Ok((state, SnapshotEnd { digest, last_zxid })) => {
-                // Another compression of the same snapshot makes up for a corrupt one.
+                // A corrupt file with the same zxid, in another compression, no longer matters.
                 snapshots.failed.retain(|failed| *failed != zxid);
                 snapshots.loaded = Some(Loaded { state, zxid, name, digest, last_zxid });
                 break;
@@ -215,7 +217,8 @@ fn load_newest<T, E: fmt::Display>(
             }
         }
 
-        // Only the names of finished snapshots prove that there was one.
+        // Only a standard name proves that the server reached this zxid, so files like
+        // `snapshot.5.tmp` do not count. A zxid with files in several compressions is listed once.
         if names::is_standard_snapshot_name(&name) && snapshots.failed.last() != Some(&zxid) {
             snapshots.failed.push(zxid);
             if matches!(looks_complete(location.disk, &path), Ok(false)) {
@@ -389,6 +392,7 @@ pub(crate) fn recover_in<T, E: fmt::Display>(
         } else if options.is_member
             && !foreign.iter().any(|name| names::snapshot_zxid(name) == Some(zxid))
         {
+            // A member can start nevertheless, because its next leader will send a snapshot.
             history.corrupt_snapshot.get_or_insert(zxid);
         } else {
             return Err(uncovered_snapshot_error(zxid, base, history.last).into());

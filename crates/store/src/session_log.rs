@@ -32,7 +32,7 @@ use std::net::SocketAddr;
 
 /// Fields are truncated to this length, since clients choose them.
 const MAX_FIELD_BYTES: usize = 256;
-/// The length of the checksum, with the space after it.
+/// The length of a line's checksum in hexadecimal digits, with the space after it.
 const SUM_BYTES: usize = 9;
 /// The length of the session id, which follows the checksum.
 const SESSION_BYTES: usize = 16;
@@ -61,7 +61,7 @@ pub enum SessionActivity {
     Disconnected(SocketAddr),
     /// An operator has ended the session.
     Ended {
-        /// Who that was; may be empty.
+        /// The name of the operator; may be empty.
         by: String,
     },
 }

@@ -34,12 +34,14 @@ use std::sync::Arc;
 pub struct Store {
     disk: DiskRef,
     directories: Directories,
-    /// The snapshots that were read back, by name and length, and whether they are intact. That is
-    /// unknown after a permission error.
+    /// The results of verifying snapshots, by file name and length: whether the snapshot is intact,
+    /// or `None` if a temporary error, such as a missing permission, has prevented the check.
     read_back: BTreeMap<(String, u64), Option<bool>>,
     /// The snapshots that this process has written or started with, by name and length.
     own: BTreeSet<(String, u64)>,
+    /// What recovery has found in the snapshots and logs at startup.
     found: StartupFindings,
+    /// The logs as they were at startup.
     logged: LogSummary,
     epochs: EpochFiles,
     inventory: Inventory,
@@ -48,7 +50,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Returns the log, to be continued. Only one may be open.
+    /// Returns a writer that continues the transaction log. Only one writer may exist at a time.
     pub fn txn_log(&self, options: LogOptions) -> io::Result<TxnLog> {
         let logs = self.directories.logs();
         let earlier_bytes = self
@@ -110,7 +112,7 @@ impl Store {
         self.open_snapshot(self.newest_own_file()?)
     }
 
-    /// The zxid of that snapshot.
+    /// Returns the zxid of [`Store::newest_own_snapshot`].
     pub fn newest_own_zxid(&self) -> io::Result<Option<Zxid>> {
         Ok(self.newest_own_file()?.map(|(zxid, _)| zxid))
     }

@@ -28,7 +28,7 @@ pub(crate) fn replace(
     replace_with(disk, directory, temporary, name, |file| file.write_all_at(bytes, 0))
 }
 
-/// Does the same with content that `fill` writes.
+/// Works like [`replace`], but `fill` writes the content into the temporary file.
 pub(crate) fn replace_with(
     disk: &DiskRef,
     directory: &Path,
@@ -56,7 +56,8 @@ pub(crate) fn write_durably(
     write().inspect_err(|_| drop(disk.remove(path)))
 }
 
-/// Gives a durable file its name, which may be that of an older one, and fsyncs the directory.
+/// Renames the fsynced file `temporary` to `name`, replacing any existing file, and fsyncs the
+/// directory.
 pub(crate) fn rename_into_place(
     disk: &DiskRef,
     directory: &Path,
@@ -73,6 +74,7 @@ pub(crate) fn rename_into_place(
 pub(crate) fn set_aside_corrupt(disk: &DiskRef, path: &Path) -> io::Result<()> {
     let name = path.file_name().unwrap_or_default().display();
     let mut copies = 0;
+    // Try one number after another. The loop ends when a rename has moved `path` away.
     while disk.exists(path)? {
         copies += 1;
         let aside = path.with_file_name(format!("{}{name}.corrupt-{copies}", names::ASIDE_PREFIX));

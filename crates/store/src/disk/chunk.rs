@@ -12,7 +12,7 @@ const ALIGNMENT: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Chunk {
     buffer: Vec<u8>,
-    /// Where the bytes begin in the buffer.
+    /// The content is `buffer[begin..end]`. `begin` is the first aligned offset.
     begin: usize,
     end: usize,
 }

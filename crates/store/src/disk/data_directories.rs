@@ -16,18 +16,20 @@ use std::sync::{Mutex, MutexGuard};
 /// The [`Disk`] through which a server reaches its files. It takes the configured paths, but
 /// resolves them in the directories that were opened at startup, wherever those are now.
 ///
-/// It also remembers the last content of each state file, such as `acceptedEpoch`, which is
-/// written by a rename. So no writer can forget to tell the repair.
+/// It also remembers the content of each state file, such as `acceptedEpoch`, so that a repair can
+/// write a lost file again. Every state file is replaced by a rename, and `rename` records the new
+/// content. The code that writes a state file therefore cannot forget to do so.
 pub struct DataDirectories {
     disk: DiskRef,
     pub(crate) paths: Directories,
-    /// Empty on a simulated disk, whose directories never move.
+    /// The open `version-2` directories. Empty on a simulated disk, whose directories never move.
     held: Vec<HeldDirectory>,
-    /// Locked while one of these files is changed or compared.
+    /// The remembered content of each state file. Locked while a state file is changed or compared.
     state_files: Mutex<BTreeMap<StateFile, Vec<u8>>>,
 }
 
 impl DataDirectories {
+    /// Opens the `version-2` directories, and keeps them open.
     pub(crate) fn hold(disk: &DiskRef, paths: &Directories) -> io::Result<Self> {
         let mut held = Vec::new();
         if disk.is_real() {
@@ -122,14 +124,17 @@ impl DataDirectories {
             }
         }
 
-        // The file's usual writer may be filling the usual temporary file right now.
+        // Use a separate temporary name, because the regular writer of this state file may be
+        // writing its own temporary file right now.
         let temporary = directory.join(format!("{TEMPORARY_PREFIX}state"));
         replace(&disk, directory, &temporary, file.name(), content)?;
         log::warn!("Restored the file {}", path.display());
         Ok(())
     }
 
-    /// After a move, `myid` belongs wherever the operator wants the next start to look.
+    /// Returns whether a state file is checked and repaired. `myid` is not once the data directory
+    /// has moved: it lies outside `version-2`, and the operator decides where the next start finds
+    /// it.
     fn is_needed(&self, file: StateFile) -> bool {
         file != StateFile::MyId
             || self.find(&self.paths.snapshots()).is_none_or(HeldDirectory::is_at_configured_path)
@@ -144,6 +149,7 @@ impl DataDirectories {
         disk.read(path)
     }
 
+    /// Returns the state file that has this configured path, if there is one.
     fn state_file(&self, path: &Path) -> Option<StateFile> {
         let name = path.file_name()?;
         StateFile::ALL.into_iter().find(|it| name == it.name() && it.path(&self.paths) == path)
@@ -157,6 +163,8 @@ impl DataDirectories {
         self.held.iter().find(|held| held.path == directory)
     }
 
+    /// Translates a configured path into an open directory and a path within it. A path outside the
+    /// open directories is returned unchanged, with the underlying disk.
     fn resolve<'a>(&self, path: &'a Path) -> (DiskRef, &'a Path) {
         let held = self.held.iter().find_map(|held| held.resolve(path));
         held.unwrap_or_else(|| (self.disk.clone(), path))
@@ -189,7 +197,8 @@ impl Disk for DataDirectories {
         disk.open(path, mode)
     }
 
-    /// A lost state file reads as its remembered content, so that an update forgets nothing.
+    /// Returns the remembered content if a state file is missing, unreadable or corrupt. A caller
+    /// that reads, changes and writes the file then keeps the fields that it does not change.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let Some(file) = self.state_file(path) else { return self.read_stored(path) };
         let remembered = self.state_files();
@@ -232,7 +241,8 @@ impl Disk for DataDirectories {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Lock>> {
-        // The server's own disk passes its locks on in a reload, which needs the configured path.
+        // The underlying disk passes its locks to the next process in a reload, and needs the
+        // configured path for that. So use it while that path still leads to the directory.
         let held = path.parent().and_then(|parent| self.find(parent));
         if held.is_some_and(HeldDirectory::is_at_configured_path) {
             return self.disk.lock(path);

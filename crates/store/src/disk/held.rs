@@ -12,10 +12,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::{fmt, fs, io};
 
-/// Why a start with the same configuration might not reach data that is not known to be lost.
+/// A problem with a data directory that has lost no data as far as is known, but that could keep
+/// the next start from finding or reading the data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectoryWarning {
-    /// The configured path no longer leads to the directory, which has the second path if known.
+    /// The directory is no longer at its configured path (the first field). The second field is its
+    /// current path, if that is known.
     Moved(PathBuf, Option<PathBuf>),
     /// A file or directory cannot be accessed, for this reason.
     Inaccessible(PathBuf, String),
@@ -35,6 +37,7 @@ impl fmt::Display for DirectoryWarning {
     }
 }
 
+/// An open `version-2` directory and its open parent.
 pub(super) struct HeldDirectory {
     /// The configured path.
     pub path: PathBuf,
@@ -42,6 +45,7 @@ pub(super) struct HeldDirectory {
     open: Mutex<Arc<OpenDirectory>>,
     /// `None` if the parent is not readable.
     parent: Option<OpenDirectory>,
+    /// The device number of the file system that held the directory when it was opened.
     device: u64,
 }
 
@@ -105,7 +109,8 @@ impl HeldDirectory {
     pub(super) fn check_permissions(&self) -> io::Result<()> {
         let wanted = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
         let access = |flags| accessat(&self.directory().file, ".", wanted, flags);
-        // The plain call ignores capabilities, and old sandboxes reject the other.
+        // Without `AT_EACCESS` the check ignores the process's capabilities, but old sandboxes
+        // reject that flag. So the flag is used only if the check fails without it.
         match access(AtFlags::empty()).or_else(|_| access(AtFlags::EACCESS)) {
             Err(error) if is_permission_denied(&error.into()) => Err(error.into()),
             _ => Ok(()),
@@ -120,6 +125,8 @@ impl HeldDirectory {
         let name = Path::new(VERSION_DIRECTORY);
 
         let parent = self.parent.as_ref().ok_or_else(|| refusal("deleted"))?;
+        // A directory that was deleted outside its original parent, or under another name, had been
+        // moved by an operator.
         if let Some((deleted_at, _)) = path_of(&self.directory().file)
             && path_of(&parent.file).is_some_and(|(parent, _)| parent.join(name) != deleted_at)
         {

@@ -1,5 +1,6 @@
-//! What a server keeps of a data file: a fingerprint to recognise it, and a descriptor from which
-//! it can be copied back after it was deleted.
+//! Lets a running server detect and undo the loss of a log or snapshot. A [`Fingerprint`]
+//! recognises the file without reading all of it. A [`KeptFile`] is an open descriptor from which
+//! the file can be copied back after it was deleted.
 
 use super::atomic_file::replace_with;
 use super::{DiskFile, DiskRef, FileRef, OpenMode, end_of_data, read_full};
@@ -8,9 +9,11 @@ use std::path::Path;
 use std::{fmt, io};
 
 const PIECE_BYTES: usize = 1 << 20;
-/// Covers a log up to the end of its first transaction header, or the seals of a snapshot.
+/// The length of a fingerprint's sample. The first 60 bytes of a log include the checksum and the
+/// transaction header of its first record. The last 60 bytes of a snapshot include its checksums.
 const SAMPLE_BYTES: usize = 60;
 
+/// The length of a file and a sample of its bytes: the start of a log, or the end of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fingerprint {
     pub size: u64,
@@ -49,7 +52,8 @@ impl KeptFile {
         disk.open(path, OpenMode::Read).ok().map(Self)
     }
 
-    /// Writes a durable copy, in which everything after `end` is padding.
+    /// Writes a durable copy of the same length to `path`. Only the bytes before `end` are copied,
+    /// and the rest is a hole. Without `end`, the copy extends to the end of the file's data.
     pub(crate) fn copy_to(&self, disk: &DiskRef, path: &Path, end: Option<u64>) -> io::Result<()> {
         let directory = path.parent().unwrap_or(path);
         let name = path.file_name().unwrap_or_default().to_string_lossy();

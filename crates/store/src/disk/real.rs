@@ -23,7 +23,7 @@ use std::{fs, io};
 pub struct RealDisk;
 
 impl RealDisk {
-    /// Returns a shared reference to it.
+    /// Returns the machine's disk as a [`DiskRef`].
     pub fn shared() -> DiskRef {
         Arc::new(Self)
     }
@@ -139,7 +139,8 @@ impl<T: Root> Disk for T {
     fn create_directories(&self, directory: &Path) -> io::Result<()> {
         match self.directory() {
             None => fs::create_dir_all(directory),
-            // Unlike above, an existing directory is an error: it is somebody else's.
+            // Unlike `create_dir_all`, this fails if the directory exists. The caller is recreating
+            // a deleted directory, so an existing one was put there by somebody else.
             Some(parent) => {
                 Ok(rustix::fs::mkdirat(&parent.file, directory, Mode::from_raw_mode(0o777))?)
             }
@@ -172,8 +173,9 @@ impl<T: Root> Disk for T {
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
         let opened = self.open_file(directory, OFlags::RDONLY);
         if let Some(held) = self.directory().filter(|_| directory == Path::new(".")) {
-            // The held descriptor needs no permission. It is only a fallback, because it reports
-            // an I/O error to just one of the threads that share it.
+            // If the directory cannot be opened again, fsync the held descriptor, which needs no
+            // permission. A new descriptor is preferred: a descriptor reports an I/O error only
+            // once, so only one of the threads that share the held one would see it.
             let synced = opened.as_ref().unwrap_or(&held.file).sync_all();
             return check_directory_fsync(Path::new("the data directory"), synced);
         }
@@ -198,7 +200,8 @@ impl<T: Root> Disk for T {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Lock::new(file))),
             Err(Errno::WOULDBLOCK) => Ok(None),
-            // NFS gives a read-only file no exclusive lock, but still reveals that of a server.
+            // NFS refuses an exclusive lock on a read-only descriptor with EBADF. A shared lock is
+            // allowed, and shows whether a running server holds the exclusive one.
             Err(Errno::BADF) if try_shared() == Err(Errno::WOULDBLOCK) => Ok(None),
             // NFS without its lock service, for instance.
             Err(error) => Ok(Some(Lock::unavailable(path, &error.into()))),
@@ -206,8 +209,9 @@ impl<T: Root> Disk for T {
     }
 }
 
-/// A start as root leaves a lock file that the service user can only read, which is enough for
-/// `flock`. A directory that is not writable remains an error.
+/// Opens or creates a lock file. A server that once ran as root leaves a lock file that the service
+/// user can only read. `flock` needs no write access, so such a file is opened read-only. If the
+/// directory itself is not writable, the error is returned.
 fn open_lock_file(root: &impl Root, path: &Path) -> io::Result<fs::File> {
     let is_directory_writable = || {
         let directory = path.with_file_name(".");
@@ -221,8 +225,8 @@ fn open_lock_file(root: &impl Root, path: &Path) -> io::Result<fs::File> {
     }
 }
 
-/// Returns whether a file system or a sandbox does not offer a call at all. Each has its own way to
-/// say so. An error of the device is not among them.
+/// Returns whether an error means that the file system or a sandbox does not support the system
+/// call. They use different error codes for that. I/O errors of the device never count.
 fn is_unsupported(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),
@@ -230,8 +234,9 @@ fn is_unsupported(error: &io::Error) -> bool {
     )
 }
 
-/// Checks the result of a directory's fsync, which some file systems lack (shared folders of
-/// virtual machines, FUSE). There a name is as durable as that system makes it, also for Java.
+/// Checks the result of a directory's fsync. Some file systems do not support it (shared folders of
+/// virtual machines, FUSE). That only causes a warning: no program, including ZooKeeper, can make
+/// directory entries more durable there.
 fn check_directory_fsync(directory: &Path, outcome: io::Result<()>) -> io::Result<()> {
     match outcome {
         Err(error) if is_unsupported(&error) => {
@@ -253,6 +258,7 @@ fn warn_of_unsupported_directory_fsync(directory: &Path, error: &io::Error) {
     });
 }
 
+/// Returns whether a file name is that of a transaction log or a snapshot.
 fn is_history(name: &str) -> bool {
     names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some()
 }
@@ -277,7 +283,8 @@ impl DiskFile for RealFile {
 
     fn set_size(&self, size: u64) -> io::Result<()> {
         match self.file.set_len(size) {
-            // Java extends a log by writing its last byte.
+            // The file system cannot extend a file with `ftruncate`. Write the last byte instead,
+            // as ZooKeeper does.
             Err(error) if is_unsupported(&error) && size > self.size()? => {
                 self.file.write_all_at(&[0], size - 1)
             }
@@ -288,7 +295,8 @@ impl DiskFile for RealFile {
     fn sync_data(&self) -> io::Result<()> {
         static HAS_WARNED: Once = Once::new();
         match self.file.sync_data() {
-            // Some file systems sync only what is open for writing. Java syncs nothing else.
+            // Some file systems can fsync only descriptors that are open for writing. ZooKeeper
+            // runs on them because it fsyncs no others, so this must not be an error.
             Err(error) if self.mode == OpenMode::Read && is_unsupported(&error) => {
                 HAS_WARNED.call_once(|| {
                     log::warn!(
@@ -342,9 +350,9 @@ impl DiskFile for RealFile {
     }
 
     fn evict_range(&self, range: Range<u64>) -> io::Result<()> {
-        // No length means the whole file.
+        // Skip an empty range: without a length, `evict` would not be limited to the range.
         let Some(length) = NonZeroU64::new(range.end - range.start) else { return Ok(()) };
-        // Advice that is refused costs only speed.
+        // Eviction is only advice to the kernel, so a failure costs only speed.
         let _ = oxkeeper_kernel::files::evict(&self.file, range.start, Some(length));
         Ok(())
     }

@@ -29,16 +29,19 @@ static QUEUE: LazyLock<SyncSender<File>> = LazyLock::new(|| {
     queue
 });
 
-/// Returns whether the next large file that is removed might be freed at once. A caller with many
-/// files can wait until this is false.
+/// Returns whether the queue of the background thread may be full. A large file that is removed
+/// then is freed at once instead of in steps. A caller that removes many files can wait until this
+/// is false.
 pub fn is_release_queue_full() -> bool {
     PENDING.load(Ordering::Relaxed) >= MAX_QUEUED_FILES
 }
 
-/// Closes a file whose name was removed.
+/// Closes a file whose name was removed. A large file goes to the background thread, which frees it
+/// in steps.
 pub(super) fn release(file: File) {
     let is_unlinked = file.metadata().is_ok_and(|metadata| metadata.nlink() == 0);
-    // A backup or a catch-up may still read the file.
+    // Freeing in steps truncates the file. That is allowed only if it has no other name, and if
+    // nobody else, such as a backup or a learner's synchronisation, still has it open.
     if is_unlinked
         && allocated_bytes(&file) >= LARGE_FILE_BYTES
         && oxkeeper_kernel::is_only_open_handle(&file)
@@ -50,7 +53,8 @@ pub(super) fn release(file: File) {
     }
 }
 
-/// The length would not do: most of a padded log is a hole.
+/// Returns the disk space that a file uses. That can be far less than its length, because most of a
+/// padded log is a hole.
 fn allocated_bytes(file: &File) -> u64 {
     file.metadata().map_or(0, |metadata| (metadata.blocks() * STAT_BLOCK_BYTES).min(metadata.len()))
 }

@@ -41,7 +41,7 @@ struct State {
     next_inode: u64,
     /// The inode of each path, as a running process sees it.
     visible: BTreeMap<PathBuf, u64>,
-    /// The same after a power cut.
+    /// The inode of each path, as far as a directory fsync has made it durable.
     durable: BTreeMap<PathBuf, u64>,
     /// The changes of names that no fsync of their directory has covered yet.
     pending_names: Vec<NameChange>,
@@ -56,7 +56,7 @@ struct State {
     /// The power fails before a rename to this name, or to a name with this beginning if it ends
     /// with a dot.
     power_cut_at_rename: Option<String>,
-    /// The power has failed, right before this operation.
+    /// The operation before which the power has failed; `None` while the power is on.
     interrupted_operation: Option<String>,
 }
 
@@ -75,6 +75,8 @@ pub struct Counts {
     pub evicted_before: u64,
 }
 
+/// A change of a directory entry. The last field is the inode number, and the paths of a rename are
+/// the old and the new one.
 #[derive(Clone)]
 enum NameChange {
     Link(PathBuf, u64),
@@ -114,7 +116,8 @@ impl NameChange {
 struct Inode {
     visible: Content,
     durable: Content,
-    /// The sectors that differ, with the number of their last write.
+    /// The sectors that were written since the last fsync: their index, and the sequence number of
+    /// their last write.
     dirty: BTreeMap<u64, u64>,
     size_is_dirty: bool,
     /// The number of failed fsyncs. Each open file reports each of them once.
@@ -248,7 +251,8 @@ impl Inode {
         }
         self.size_is_dirty = false;
 
-        // Either all writes before some moment, or any part of them.
+        // In order, all writes with a sequence number below `moment` survive. Otherwise each sector
+        // survives with a probability of `share` quarters.
         let in_order = random.below(2) == 0;
         let first = dirty.values().min().copied().unwrap_or(0);
         let last = dirty.values().max().copied().unwrap_or(0);
@@ -388,13 +392,14 @@ impl SimDisk {
     }
 
     /// Cuts the power right before the `nth` next operation that changes something (0 is the next).
-    /// That one and all later ones fail, and [`SimDisk::power_cut`] finds the state from before.
+    /// That operation and all later ones fail without changing the disk. Call
+    /// [`SimDisk::power_cut`] afterwards to discard unsynced data.
     pub fn cut_power_before(&self, nth: u64) {
         self.state().operations_until_power_cut = Some(nth);
     }
 
-    /// Does the same before the next rename to this name, or to any name with this beginning if it
-    /// ends with a dot.
+    /// Works like [`SimDisk::cut_power_before`], but cuts the power before the next rename to
+    /// `name`. If `name` ends with a dot, it is a prefix of the names that match.
     pub fn cut_power_before_rename(&self, name: &str) {
         self.state().power_cut_at_rename = Some(name.to_owned());
     }
@@ -703,7 +708,7 @@ struct SimFile {
     inode: u64,
     generation: u64,
     writable: bool,
-    /// The failures that this open file has reported.
+    /// The inode's number of failed fsyncs when this file was opened or last fsynced.
     reported_failures: AtomicU64,
 }
 
@@ -841,7 +846,8 @@ impl DiskFile for SimFile {
             state.counts.evicted_before = range.end;
             let file = state.files.get_mut(&self.inode).expect("checked");
 
-            // Only a failed fsync leaves clean sectors that the disk lacks.
+            // Evicted sectors are read from the disk again. That changes their content only after a
+            // failed fsync, which marks sectors as clean without writing them.
             if file.failures > 0 {
                 for (index, sector) in
                     file.visible.sectors.range_mut(range.start.div_ceil(SECTOR_BYTES)..)

@@ -1,4 +1,5 @@
-//! The small files that a start needs besides a snapshot and its logs.
+//! The *state files*: the small files that a server needs at startup besides a snapshot and its
+//! logs. A running server remembers their content, so that it can restore them if they are lost.
 
 use super::Directories;
 use crate::names;
@@ -18,7 +19,9 @@ pub(crate) enum StateFile {
 /// How a state file compares with what the server remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
+    /// The file is unchanged, or differs in a way that needs no repair.
     Usable,
+    /// The file is empty, truncated or unparsable. A repair replaces it.
     Corrupt,
     /// Somebody has written something else, perhaps on purpose. It is never overwritten.
     Foreign,
@@ -62,6 +65,8 @@ impl StateFile {
         matches!(self, Self::AcceptedEpoch | Self::CurrentEpoch)
     }
 
+    /// Compares the content `found` on the disk with the `remembered` one, ignoring a final
+    /// newline.
     pub(crate) fn compare(self, remembered: &[u8], found: &[u8]) -> Content {
         let found = found.strip_suffix(b"\n").unwrap_or(found);
         if found == remembered.strip_suffix(b"\n").unwrap_or(remembered) {
@@ -76,9 +81,11 @@ impl StateFile {
                 Content::Foreign
             }
             Self::AcceptedEpoch | Self::CurrentEpoch => Content::Corrupt,
+            // The file was truncated.
             _ if remembered.starts_with(found) => Content::Corrupt,
             Self::Members => Content::Foreign,
-            // A start verifies their checksums, and can do without them.
+            // Startup verifies the checksums of these two files, and treats a corrupt one as
+            // missing.
             Self::LogDirectory | Self::EpochRecord => Content::Usable,
         }
     }

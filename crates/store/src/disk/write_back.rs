@@ -24,7 +24,8 @@ pub enum Pace {
 }
 
 impl Pace {
-    /// Bounds the dirty pages where write-back has no effect, as on macOS.
+    /// Returns the number of bytes between two fsyncs. The fsyncs bound the dirty pages on systems
+    /// where write-back has no effect, such as macOS.
     fn fsync_interval_bytes(self) -> u64 {
         match self {
             Self::Background => 8 << 20,
@@ -69,6 +70,7 @@ impl WriteBack {
                 self.completed = end;
             }
             Pace::FullSpeed if end - self.started >= FULL_SPEED_PIECE_BYTES => {
+                // Start the new piece without waiting, and then wait for the previous piece.
                 file.write_back(self.started..end, false)?;
                 file.write_back(self.completed..self.started, true)?;
                 self.completed = self.started;
@@ -79,8 +81,10 @@ impl WriteBack {
         Ok(())
     }
 
-    /// The transfer of a piece takes about as long as the disk's latency. It then at most doubles
-    /// an fsync of the log, and a slow disk does not spend all its time on latency.
+    /// Returns the size of a background piece, which is chosen so that its transfer takes about as
+    /// long as the disk's latency. An fsync of the log that waits behind one piece then takes at
+    /// most twice as long. With smaller pieces, a slow disk would spend most of its time on
+    /// latency.
     fn piece_bytes(&self) -> u64 {
         let micros = self.latency.unwrap_or_default().as_micros() as u64;
         (micros * BYTES_PER_MICROSECOND).clamp(MIN_PIECE_BYTES, MAX_PIECE_BYTES)

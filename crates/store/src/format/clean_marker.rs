@@ -1,7 +1,7 @@
 //! `oxkeeper.clean`, which says how much of the newest transaction log was fsynced.
 //!
 //! It holds a [`CleanMarker`] after the log was closed, and a [`SyncProof`] while it is open.
-//! Releases up to 0.3.0 cannot parse the latter, and correctly take the log for not closed.
+//! Releases up to 0.3.0 cannot parse a proof, and so correctly treat the log as not closed.
 
 use super::checksum;
 use crate::disk::{DiskRef, FileId};
@@ -15,8 +15,10 @@ const PROOF_HEADER: &str = "oxkeeper.synced 1\n";
 /// when another server has written since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CleanMarker {
+    /// The file name of the log.
     pub(crate) log: String,
     pub(crate) end: u64,
+    /// The zxid of the last record, which ends at the offset `end`.
     pub(crate) last: Zxid,
 }
 
@@ -51,7 +53,8 @@ impl ContentHash {
     }
 }
 
-/// Says that this very file was fsynced with these records before `end`.
+/// States that the log `file` was fsynced up to the offset `end`, and that the records before that
+/// offset have this `hash`. A copied or changed log does not match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SyncProof {
     /// The zxid in the log's name.
@@ -86,8 +89,9 @@ impl SyncProof {
     }
 }
 
-/// Removes the file, so that the next start copies the log. The removal needs no fsync: a power cut
-/// that undoes it also empties the page cache.
+/// Removes `oxkeeper.clean`, so that the next start copies the log instead of trusting it. The
+/// removal needs no fsync. The copy protects against records that exist only in the page cache, and
+/// a power cut that undoes the removal also empties the page cache.
 pub(crate) fn discard(disk: &DiskRef, directory: &Path) {
     let _ = disk.remove(&directory.join(names::CLEAN_MARKER));
 }

@@ -5,20 +5,21 @@ use oxkeeper_proto::lineage::{EpochStarts, Mark, Milestone};
 use oxkeeper_proto::zxid::Zxid;
 use std::fmt::Write;
 
-/// What a member has written down about its own history: the content of `oxkeeper.epochs`.
+/// The content of `oxkeeper.epochs`: a server's epochs, and what its data files should contain.
+/// Startup compares the files with it to detect lost or replaced data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EpochRecord {
     /// The member's server id; `None` if it was not known.
     pub server: Option<i64>,
-    /// The highest promised epoch.
+    /// The accepted epoch, as in `acceptedEpoch`.
     pub accepted: i64,
-    /// The epoch of its history.
+    /// The current epoch, as in `currentEpoch`.
     pub current: i64,
     /// The epoch that may be written to `currentEpoch` next, usually the promised one; otherwise
     /// the same as `current`.
     pub next: i64,
-    /// These files have neither caught up with a leader nor led, or a standalone server has used
-    /// them since.
+    /// Whether the standing is `new`: with these files the server has neither synchronised with a
+    /// leader nor led, or it has run standalone since.
     pub is_new: bool,
     /// The last transaction that is known to be committed and is durable here. Its key in the file
     /// is `held`.

@@ -75,14 +75,14 @@ pub enum LogEnd {
         /// The end of the record.
         end: usize,
     },
-    /// Like an interrupted write: the data stop within a record, or whole sectors of it are
-    /// missing.
+    /// With what an interrupted write leaves: the data stop within a record, or whole sectors of
+    /// the record are missing.
     Torn {
         /// Whether valid records follow, as they do when a sector in the middle of a long write is
         /// missing.
         records_follow: bool,
     },
-    /// Unlike any interrupted write.
+    /// With bytes that no interrupted write can explain. The text describes them.
     Corrupt(String),
 }
 
@@ -170,7 +170,7 @@ pub fn scan<'a>(bytes: &'a [u8], mut visit: impl FnMut(&Record<'a>)) -> Scan {
     scanned.expect("memory can be read")
 }
 
-/// As [`scan`], wherever the bytes are. Holds one record at a time.
+/// Works like [`scan`] for any source of bytes, such as a file. Holds one record at a time.
 pub fn scan_bytes(
     bytes: &mut impl LogBytes,
     mut visit: impl FnMut(&Record<'_>),
@@ -289,6 +289,8 @@ fn head_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<(u64, i32)> {
     Ok((sum, i32::from_be_bytes(head[8..].try_into().expect("four bytes"))))
 }
 
+/// Reads and verifies the record at `offset`. The outer error is a failed read, and the inner one
+/// says why no valid record begins there.
 fn record_at(bytes: &mut impl LogBytes, offset: usize) -> io::Result<Result<Record<'_>, Problem>> {
     let rest = bytes.length().saturating_sub(offset);
     if rest < RECORD_OVERHEAD_BYTES {

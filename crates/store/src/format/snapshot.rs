@@ -7,8 +7,9 @@
 //! [ last processed zxid i64 ]                                 SEAL     if that is on
 //! SEAL = Adler-32 of every byte so far as i64, the string "/"
 //! ```
-//! The sections have no marks, and their number follows from what is left of the file. The reader
-//! of the body knows where it ends; [`decode_snapshot_framing`] finds that from the back.
+//! The sections after the body (the *tail*) have no type tags, so only the number of remaining
+//! bytes shows which of them are present. A caller that parses the body knows where the tail
+//! begins. [`decode_snapshot_framing`] does not, and searches for it from the end of the file.
 
 use oxkeeper_proto::zxid::Zxid;
 use simd_adler32::Adler32;
@@ -123,13 +124,13 @@ pub fn decode_snapshot_framing(bytes: &[u8]) -> Result<SnapshotFraming, FramingE
 /// The longest end of a snapshot: a digest in binary form, and the terminator before it.
 pub(crate) const END_BYTES: usize = TERMINATOR.len() + SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES;
 
-/// Finds the sections at the end of `last_bytes`, with which a snapshot ends. `sum` covers the
-/// bytes before them.
+/// Finds the tail in `last_bytes`, the final bytes of a snapshot. `sum` is the checksum of all
+/// earlier bytes. Returns the length of the tail and its content.
 pub(crate) fn find_tail(
     sum: &Adler32,
     last_bytes: &[u8],
 ) -> Result<(usize, SnapshotEnd), FramingError> {
-    // The sections have no marks, so each possible layout is tried, the longest first.
+    // The sections have no type tags, so each possible layout is tried, the longest first.
     for tail in [
         SEAL_BYTES + DIGEST_BYTES + LAST_ZXID_BYTES,
         SEAL_BYTES + DIGEST_BYTES,

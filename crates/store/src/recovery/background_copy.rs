@@ -20,9 +20,12 @@ const MIN_LOG_BYTES: u64 = 4 << 20;
 /// The copy of a log, and the thread that makes it.
 pub(crate) struct BackgroundCopy {
     disk: DiskRef,
+    /// The directory of the logs.
     logs: PathBuf,
+    /// The name of the log that is copied.
     name: String,
     temporary: PathBuf,
+    /// Tells the thread to stop copying.
     is_unwanted: Arc<AtomicBool>,
     /// Returns the end of the last valid record. `None` once the thread was joined.
     thread: Option<JoinHandle<io::Result<usize>>>,
@@ -77,8 +80,9 @@ impl BackgroundCopy {
         })
     }
 
-    /// Puts the copy in the place of this log. Returns false if it is of another one, or does not
-    /// have exactly the records before `end`.
+    /// Waits for the copy, and renames it over the log `name`. Returns false without renaming if
+    /// another log was copied, if copying has failed, or if the copy does not end at the offset
+    /// `end`.
     ///
     /// # Errors
     /// The file cannot be renamed.
@@ -103,7 +107,7 @@ impl Drop for BackgroundCopy {
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
-        // It is missing if the copy has taken the log's place, or has failed.
+        // The temporary file no longer exists if the copy has replaced the log, or has failed.
         let _ = self.disk.remove(&self.temporary);
     }
 }

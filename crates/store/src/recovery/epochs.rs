@@ -7,6 +7,10 @@
 //!
 //! Each file is replaced atomically, but no two are replaced together. The writes here are ordered
 //! so that after a crash between any two of them the member claims no more than it may.
+//!
+//! In this file, *the record* is `oxkeeper.epochs`, a *promise* is an accepted epoch, and a
+//! *catch-up* is the synchronisation with a leader. An *announcement* is the file
+//! `currentEpoch.tmp`; see [`EpochFiles::announce_current`].
 
 use crate::disk::atomic_file::{replace, write_atomically};
 use crate::disk::{DiskRef, is_no_space};
@@ -32,7 +36,8 @@ const CURRENT_TEMPORARY: &str = "currentEpoch.tmp";
 pub struct Epochs {
     /// The highest promised epoch.
     pub accepted: i64,
-    /// The epoch of its history.
+    /// The current epoch: that of the last leader with which the member has synchronised, or which
+    /// it has been.
     pub current: i64,
     /// Whether the history is complete, which decides what the member's vote is worth.
     pub standing: Standing,
@@ -137,8 +142,9 @@ pub struct EpochFiles {
     directory: PathBuf,
     /// The operator's file `initialize`, if a start has found one.
     initialize: Option<PathBuf>,
-    /// The record of the logs, which a start renews together with its classification.
+    /// `oxkeeper.logdir`, which startup updates together with the epoch files.
     log_directory: Option<LogDirectory>,
+    /// Locked while the record is read, changed and written back.
     changing: Arc<Mutex<()>>,
 }
 
@@ -153,7 +159,7 @@ impl EpochFiles {
         }
     }
 
-    /// Lets a start renew this record, too.
+    /// Makes startup update `oxkeeper.logdir` together with the epoch files.
     pub(crate) fn with_log_directory(self, log_directory: LogDirectory) -> Self {
         Self { log_directory: Some(log_directory), ..self }
     }
@@ -214,6 +220,8 @@ impl EpochFiles {
             utf8_epoch,
         };
         note_restore(&mut new, logged);
+        // The operator's override lets a restored server vote with its full epoch, so no restore
+        // point is recorded.
         if new.is_restored() && (found.is_initialized || found.is_allowed_by_operator) {
             new.epoch_starts = EpochStarts::default();
         }
@@ -230,9 +238,11 @@ impl EpochFiles {
             current,
             standing,
             evidence,
-            // The first log of a DIFF would replace the evidence of missing logs, and after a crash
-            // in the middle the member would count as whole. A snapshot arrives as a whole.
-            // A DIFF would also keep a tail that an unfinished snapshot was to replace.
+            // In these cases the member needs SNAP instead of DIFF. If logs are missing, the first
+            // log that a DIFF writes would replace the evidence of that, and after a crash during
+            // the DIFF the member would count as whole. A snapshot is installed all at once. If a
+            // snapshot is unfinished, a DIFF would keep the log tail that this snapshot was to
+            // replace.
             has_hole: found.missing.is_some()
                 || (standing == Standing::Gap && found.missing_log.or(found.unfinished).is_some()),
             last_committed,
@@ -333,8 +343,9 @@ impl EpochFiles {
         // lose the operator's confirmation, and the next start would refuse again.
         match self.update_record(&new) {
             Ok(()) => {}
-            // A server must start on a full disk, to serve reads. The old record will do: it only
-            // lists fewer epochs.
+            // A server must start on a full disk, to serve reads. The old record may stay, because
+            // it already says `new` and has the same last committed transaction. It only lists
+            // fewer epochs.
             Err(error) if is_no_space(&error) && is_update_optional => {}
             Err(error) => return Err(self.write_failed(names::EPOCH_RECORD, &error)),
         }
@@ -393,7 +404,8 @@ impl EpochFiles {
         // record, which looks like a restored backup, and the member would count as new.
         self.write_accepted(epoch)?;
 
-        // Only the record needs the lock. A periodic update that holds it has run meanwhile.
+        // Only the record needs the lock. It is taken after `acceptedEpoch` is written, so that a
+        // periodic update of the record, which holds the lock, can run during that write.
         let _changing = self.lock();
 
         // The promised epoch usually becomes the current one. Listing it now saves `set_current`
@@ -519,11 +531,13 @@ impl EpochFiles {
     /// When the disk fails. The earlier record stays.
     pub fn record_utf8_epoch(&self, epoch: u32) -> io::Result<()> {
         let _changing = self.lock();
-        // A record made from the epoch files would not know that the member is new.
+        // Without a record, write nothing. One that is derived from the epoch files would not say
+        // that the member is new.
         let Some(record) = self.read_record() else { return Ok(()) };
 
-        // A tree that lacks a log matches only up to the gap. Lowering the epoch to that point
-        // would hide the gap from the next start.
+        // Never lower the epoch. If a log is missing, digests match only up to the gap, so `epoch`
+        // may be older than the recorded one. With that older epoch, the next start could blame the
+        // digest mismatch after the gap on a JVM's charset, and overlook the gap.
         let utf8_epoch = record.utf8_epoch.max(Some(epoch));
         self.update_record(&EpochRecord { utf8_epoch, ..record })
     }

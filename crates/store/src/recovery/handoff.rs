@@ -1,5 +1,11 @@
-//! What the process before a reload knows of its logs, so that the next one need not read the
-//! records that its snapshot covers. It is never stored: any other start validates whole files.
+//! [`LogHandoff`]: the information about the transaction logs that a server passes to its successor
+//! in a reload.
+//!
+//! Recovery normally validates each log from its first record, including the records that the
+//! snapshot already contains (the *covered* records). The old process has just verified and closed
+//! the logs, so the new process can skip the covered records. For that it needs their offsets.
+//!
+//! The handoff is never stored in the data directory, so every other start validates whole files.
 
 use crate::format::clean_marker::CleanMarker;
 use crate::format::log::known_record_at;
@@ -7,16 +13,20 @@ use crate::txn_log::index::IndexEntry;
 use crate::txn_log::reader::LogFile;
 use oxkeeper_proto::Zxid;
 
-/// The state of closed and verified logs. The default knows nothing.
+/// Describes logs that the previous process has verified and closed. The default value is empty,
+/// and is used for a start that is not a reload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogHandoff {
-    /// Repeats `oxkeeper.clean`, for which a full disk may have had no space.
+    /// States that the last log was fsynced and closed. `oxkeeper.clean` says the same, but the
+    /// previous process may have been unable to write that file on a full disk.
     pub(crate) closed: Option<CleanMarker>,
+    /// The offsets of some log records, in the order of their zxids.
     pub(crate) index: Vec<IndexEntry>,
 }
 
 impl LogHandoff {
-    /// Encodes it as lines that begin with a key. Later releases may only add keys.
+    /// Encodes the handoff as lines that each begin with a key, `closed` or `record`. Another
+    /// release may parse the text, so later releases may add keys but must not change these.
     pub fn to_text(&self) -> String {
         let closed = self.closed.iter().map(|marker| format!("closed {}", marker.text()));
         let records = self
@@ -44,8 +54,12 @@ impl LogHandoff {
         }
     }
 
-    /// Lets the first log begin at the last known record that the snapshot at `base` covers.
-    /// Returns the index up to there, or nothing if the file does not match it.
+    /// Makes recovery skip the records that the snapshot at `base` covers: `files[0]` is then read
+    /// from the last indexed record at or before `base`, if that record is in this file.
+    ///
+    /// Returns the index entries up to `base`, which recovery cannot collect from records that it
+    /// skips. If the file does not have the expected record at the indexed offset, nothing is
+    /// skipped and no entries are returned.
     pub(super) fn skip_covered(&self, files: &mut [LogFile], base: Zxid) -> Vec<IndexEntry> {
         let covered: Vec<_> = self.index.iter().copied().filter(|it| it.zxid <= base).collect();
         if let (Some(file), Some(entry)) = (files.first_mut(), covered.last())

@@ -52,12 +52,13 @@ pub struct History {
     pub tail: Option<Tail>,
     /// A newer snapshot that cannot be read, and whose state the logs do not prove.
     pub corrupt_snapshot: Option<Zxid>,
-    /// An unfinished snapshot beyond the end of the log, which shows that there was more or was to
-    /// be. A Java member leaves one behind when it is killed while it receives its leader's.
+    /// An incomplete snapshot with a zxid that the logs do not reach. It shows that this server had
+    /// later transactions, or was about to get them: a ZooKeeper member leaves such a file when it
+    /// is killed while it receives its leader's snapshot.
     pub unfinished: Option<Zxid>,
     /// The indexes of the files after `tail`, which have no record and are to be removed.
     pub empty_logs: Vec<usize>,
-    /// Remarks for the log.
+    /// Messages for the server's log.
     pub notes: Vec<String>,
 }
 
@@ -68,10 +69,11 @@ pub struct Tail {
     pub file: usize,
     /// The end of its last valid record.
     pub end: usize,
-    /// The end of its data. Those after `end` do not count.
+    /// The end of the file's last non-zero byte. Any bytes between `end` and here are a torn write.
     pub data_end: usize,
     /// Whether the last record lacks its end marker.
     pub is_end_marker_missing: bool,
+    /// The hash of the file's records, and how many of them are proven to be fsynced.
     pub(crate) content: LogContent,
 }
 
@@ -108,8 +110,8 @@ const REMEDY_LOG: &str = "If the other servers have a quorum: move the version-2
                           follows a shutdown on a full disk, see \"Gap in the log\" in the \
                           runbook corrupt-data.md first.";
 
-/// Examines the logs that follow a snapshot at `base`, in order: the newest with an earlier or
-/// equal name, and all later ones. Reads each log once, through a window.
+/// Validates the logs that follow a snapshot at `base`. `logs` must be in order: the last log that
+/// begins at or before the snapshot, and all later ones. Reads each log once, in bounded memory.
 pub fn validate_logs(base: Zxid, logs: &[LogFile]) -> Result<History, OpenError> {
     validate_logs_with_progress(base, logs, &|| {})
 }
@@ -184,7 +186,7 @@ struct ValidRange {
     content: LogContent,
 }
 
-/// Adds the records of one log to a chain, until one does not fit.
+/// Adds the records of `logs[index]` to a chain, until one of them is rejected.
 struct RecordValidator<'a> {
     chain: &'a mut Chain,
     logs: &'a [LogFile],
@@ -268,11 +270,14 @@ fn validate_log(
 
 /// What recovery does with the bytes after the last valid record of a log.
 enum EndVerdict {
+    /// There are no such bytes, or they can be ignored silently.
     Accept,
-    /// They are ignored, and the operator gets this message.
+    /// The bytes are ignored, and the operator gets this message.
     AcceptWithNote(String),
-    /// They are a record that lacks only its end marker. It counts, and ends at this offset.
+    /// The bytes are a record that lacks only its end marker. The record is part of the history,
+    /// and ends at this offset.
     KeepUnmarkedRecord(usize),
+    /// The log is corrupt, for this reason.
     Reject(String),
 }
 
@@ -281,8 +286,9 @@ enum EndVerdict {
 fn judge_end(name: &str, scan: &Scan, last: Zxid, next_log: Option<Zxid>) -> EndVerdict {
     match &scan.end {
         LogEnd::Clean => EndVerdict::Accept,
-        // Java ignores such a record. If Java has run since, the next log tells whether the record
-        // counts.
+        // ZooKeeper ignores a record without an end marker, and Oxkeeper keeps it. If a server has
+        // run since, the name of the next log shows what it did: the next log begins after the
+        // record if the record was kept, and with the record's zxid if it was ignored.
         &LogEnd::EndMarkerMissing { zxid, end } => {
             if next_log.is_none_or(|next| next == zxid.next()) && zxid > last {
                 EndVerdict::KeepUnmarkedRecord(end)
@@ -343,9 +349,11 @@ pub(super) fn uncovered_snapshot_error(zxid: Zxid, base: Zxid, last: Zxid) -> Co
     corrupt(reason, remedy)
 }
 
-/// The zxids seen so far.
+/// The state of the validation: the sequence of consecutive zxids that was accepted so far.
 struct Chain {
+    /// The zxid of the snapshot.
     base: Zxid,
+    /// The last accepted zxid; `base` until a record is accepted.
     last: Zxid,
     /// The highest zxid of a record, which may be below `base`.
     highest: Zxid,
@@ -423,6 +431,8 @@ impl Chain {
         self.index(logs[index].zxid, record);
 
         if zxid <= last {
+            // An old zxid is harmless if the snapshot covers it, if it is ZooKeeper's error record
+            // for the last zxid, or if an identical record came earlier.
             let is_known = zxid <= self.base
                 || (zxid == last && record.kind == ERROR_TYPE)
                 || self.is_repeated(logs, index, record)?;

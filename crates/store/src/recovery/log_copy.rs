@@ -12,7 +12,8 @@ use std::ops::Range;
 /// disk, too.
 const SYNC_INTERVAL_BYTES: usize = 8 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
-/// The largest unit of the page cache, which drops only whole ones.
+/// The size of the largest folio, the unit of the Linux page cache. Eviction drops only whole
+/// folios.
 const FOLIO_BYTES: usize = 2 << 20;
 
 /// Writes a file from front to back.
@@ -86,11 +87,14 @@ pub(super) fn overwrite_records(
         pending.extend_from_slice(bytes.get(offset..end - 1)?);
         pending.push(END_OF_RECORD);
 
+        // Write only up to a folio boundary, except at the end of the range. The eviction below
+        // drops whole folios, so all records of a folio must have been read by then.
         let until = if end < range.end { end - end % FOLIO_BYTES } else { end };
         if until > written {
-            // Pages whose write failed may have a stale block mapping: ext4 can write them into an
-            // extent that stays marked as unwritten, and reads as zeros. New pages are mapped
-            // again. Their records must be in `pending` first, since the disk may lack them.
+            // Evict the pages before writing them again. After a failed write they may have a stale
+            // block mapping: ext4 can write them into an extent that stays marked as unwritten, and
+            // later reads as zeros. New pages get a new mapping. The disk may lack the evicted
+            // records, so they must be in `pending` by now.
             let first_folio = written - written % FOLIO_BYTES;
             to.evict_range(first_folio as u64..until.next_multiple_of(FOLIO_BYTES) as u64)?;
             to.write_all_at(&pending[..until - written], written as u64)?;

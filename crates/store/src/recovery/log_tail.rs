@@ -14,8 +14,8 @@ use oxkeeper_proto::mutant;
 use std::io;
 use std::path::Path;
 
-/// Makes the end of the last log trustworthy, and removes later logs that have no records.
-/// Returns the records of that log if they are known to be durable.
+/// Makes the last log durable, removes its torn tail, and removes later logs that have no records.
+/// Returns how far that log is known to be durable, or `None` if that is unknown.
 pub(crate) fn repair<T>(
     disk: &DiskRef,
     logs: &Path,
@@ -83,8 +83,9 @@ fn remove_empty_logs(
     disk.sync_directory(logs)
 }
 
-/// Rewrites the records that are not proven durable. Without a proof, replaces the log by a copy of
-/// its valid records: the background copy, if that has exactly these.
+/// Rewrites the records that are not proven durable. With a proof, the later records are
+/// overwritten in place. Without one, the log is replaced by a copy of its valid records;
+/// `background_copy` is used if it has exactly these records.
 fn rewrite_log(
     disk: &DiskRef,
     logs: &Path,
@@ -108,7 +109,8 @@ fn rewrite_log(
         return overwrite_records(file, proven_end..end, &*to)
             .and_then(|()| to.set_size(tail.end as u64))
             .and_then(|()| to.sync_data())
-            // These blocks may be bad, so the next start copies the log to others.
+            // The disk blocks may be bad. Without the proof, the next start copies the log to new
+            // blocks.
             .inspect_err(|_| clean_marker::discard(disk, logs));
     }
 

@@ -11,10 +11,12 @@ use std::path::PathBuf;
 /// from the files.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
+    /// The zxid after which the records begin.
     base: Zxid,
     last: Zxid,
     files: Vec<LogFile>,
     segments: Vec<LogSegment>,
+    /// The first and last zxid of each epoch.
     epochs: Vec<(Zxid, Zxid)>,
 }
 
@@ -64,6 +66,7 @@ impl Replay {
 /// Reads the records of a [`Replay`] one by one, through a window.
 pub struct Records<'a> {
     replay: &'a Replay,
+    /// The file of the current segment; `None` until it is first read.
     bytes: Option<LogWindow>,
     /// The index of the current segment.
     segment: usize,

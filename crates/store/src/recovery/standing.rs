@@ -56,11 +56,11 @@ pub struct EpochNumbers {
 pub struct Classification {
     /// Whether the history is complete, which decides what the member's vote is worth.
     pub standing: Standing,
-    /// The reason if it is not; `None` for a directory that is simply new.
+    /// Why the history is not complete; `None` if it is, or if the directory is simply new.
     pub evidence: Option<Evidence>,
     /// The highest promised epoch.
     pub accepted: i64,
-    /// The epoch of its history.
+    /// The current epoch with which the member may vote.
     pub current: i64,
     /// The last transaction that it still knows to be committed.
     pub last_committed: Option<Milestone>,
@@ -155,7 +155,8 @@ fn classify_standing(
     Verdict { standing: Standing::Whole, evidence: None, last_committed }
 }
 
-/// Returns the number in `currentEpoch` if something explains it, and otherwise the record's.
+/// Returns the number in `currentEpoch` if Oxkeeper or ZooKeeper can have written it after the
+/// record. Otherwise the file may be corrupt, and the record's current epoch is returned.
 fn explained_epoch(files: EpochNumbers, record: Option<&EpochRecord>) -> i64 {
     // Only Java has run here, and there is nothing to compare the file with.
     let Some(record) = record else { return files.current.unwrap_or(0) };

@@ -25,8 +25,9 @@ impl SessionLogIndex {
     /// # Errors
     /// When one of them cannot be read.
     pub fn add_directory(&mut self, disk: &DiskRef, directory: &Path) -> io::Result<()> {
-        // The server may rename the newer file to the older one meanwhile. In this order that file
-        // is read twice, and in the other one not at all.
+        // Read the newer file first, because the server may rotate between the two reads. In this
+        // order the rotated file is then read twice. In the other order it would not be read at
+        // all.
         let [newer, older] = [names::SESSIONS, names::OLD_SESSION_LOG].map(|name| {
             match disk.read(&directory.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -57,7 +58,8 @@ impl SessionLogIndex {
         self.entries_with_files(session).into_iter().map(|(entry, _)| entry).collect()
     }
 
-    /// Returns the same, each with the index of the first file that has it.
+    /// Returns the entries of a session, oldest first, each with the index of the first file that
+    /// has it.
     pub fn entries_with_files(&self, session: SessionId) -> Vec<(SessionLogEntry, usize)> {
         let from = self.index.partition_point(|entry| entry.0 < session);
         let to = self.index.partition_point(|entry| entry.0 <= session);

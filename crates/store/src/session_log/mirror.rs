@@ -10,15 +10,15 @@ use std::path::Path;
 const MAX_HEADER_BYTES: usize = 64;
 const COPY_BYTES: u64 = 1 << 20;
 
-/// Copies what is new in the session log of one `version-2` directory to another one, which then
-/// has the two newest files that it has seen. A file is recognised by its first line, under either
-/// name.
+/// Copies the new session log entries from the `version-2` directory `from` to `to`. Like the
+/// source, `to` keeps two files. A rotation changes a file's name, so a file and its copy are
+/// matched by their first line, which is unique.
 ///
 /// # Errors
 /// When a file cannot be read or written. The next call continues.
 pub fn mirror(disk: &DiskRef, from: &Path, to: &Path) -> io::Result<()> {
-    // As in `SessionLogIndex::add_directory`, the newer one is opened first so that a rename hides
-    // none.
+    // As in `SessionLogIndex::add_directory`, the newer file is opened first, so that a concurrent
+    // rotation cannot make us miss a file.
     let newer = open_with_header(disk, &from.join(SESSIONS), OpenMode::Read)?;
     let older = open_with_header(disk, &from.join(OLD_SESSION_LOG), OpenMode::Read)?;
 

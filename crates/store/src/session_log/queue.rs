@@ -48,14 +48,15 @@ impl Queue {
         Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
     }
 
-    /// Lets entries accumulate for this long, unless the queue is closed or a flush is requested.
-    /// They wake nobody meanwhile.
+    /// Makes the writer wait for `time`, so that entries accumulate. New entries do not end the
+    /// wait, but closing the queue or requesting a flush does.
     pub fn pause(&self, time: std::time::Duration) {
         let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_flush_requested;
         drop(self.filled.wait_timeout_while(self.lock(), time, has_time));
     }
 
-    /// Returns whether the writer has handled all entries. If not, it does not pause until it has.
+    /// Returns whether the writer has handled all entries. If it has not, this requests a flush:
+    /// [`Queue::pause`] returns at once until the queue is empty.
     pub fn is_written(&self) -> bool {
         let mut waiting = self.lock();
         waiting.is_flush_requested = !waiting.is_writer_idle;

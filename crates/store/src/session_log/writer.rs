@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// The length at which a file is full. There are two.
+/// The length at which the session log is rotated. The current file and the previous one are kept.
 pub const FILE_BYTES: u64 = 8 << 20;
 const HEADER_LINE: &str = "oxkeeper.sessions 1";
 
@@ -25,7 +25,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Touches no file. A server passes [`FILE_BYTES`].
+    /// Returns a writer that rotates at `file_bytes`, for which a server passes [`FILE_BYTES`]. No
+    /// file is opened until the first append.
     pub fn new(disk: &DiskRef, directory: &Path, file_bytes: u64) -> Self {
         Self { disk: disk.clone(), directory: directory.to_owned(), file_bytes, open: None }
     }
@@ -55,13 +56,15 @@ impl Writer {
         Ok(())
     }
 
+    /// Opens or creates `oxkeeper.sessions` for appending. Returns the file and its length.
     fn open_newer(&self) -> io::Result<(FileRef, u64)> {
         let path = self.directory.join(SESSIONS);
         let file = match self.disk.open(&path, OpenMode::ReadWrite) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.disk.open(&path, OpenMode::Create)?
             }
-            // A start as root has left the file. A copy belongs to this user.
+            // A server that ran as root has left a file that we cannot write. Replace it with a
+            // copy, which belongs to this user.
             Err(error) if is_permission_denied(&error) => {
                 write_atomically(&self.disk, &self.directory, SESSIONS, &self.disk.read(&path)?)?;
                 self.disk.open(&path, OpenMode::ReadWrite)?
@@ -84,13 +87,15 @@ impl Writer {
         Ok((file, length + prefix.len() as u64))
     }
 
-    /// Returns the lines of the older file that must outlive it, up to three quarters of a file.
+    /// Returns the lines to copy into the new file at a rotation, which deletes the older file.
+    /// They fill at most about three quarters of a file.
     ///
-    /// A service may keep its session for months, while short ones fill both files in a day. A
-    /// session's connections are therefore carried over while it is open, or while the newer file
-    /// has its end. A connection's disconnect entry goes with it, or it would seem to be open.
-    /// Carried entries are no reason to carry them over again, so every session is forgotten
-    /// eventually.
+    /// A service may keep its session for months, while short sessions fill both files in a day. So
+    /// the connection entries of the older file are copied if their session is still open, or if
+    /// the newer file has the session's end but none of its connection entries. The disconnect
+    /// entry of a copied connection is copied too, or the connection would seem to be open. A
+    /// copied disconnect entry is in the same file as its connection entry, so it does not cause
+    /// another copy, and every closed session is eventually forgotten.
     fn still_needed(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
         let older = self.read(OLD_SESSION_LOG);
         let newer = self.read(SESSIONS);
@@ -131,8 +136,9 @@ impl Writer {
         kept
     }
 
-    /// Returns disconnect entries for the connections that the files show as open, dated `end_ms`
-    /// or like their last entry. A process that is killed writes none.
+    /// Returns disconnect entries for the connections that the files show as open, because a killed
+    /// process has written none. Each has the time `end_ms`, or that of the connection's last entry
+    /// if that is later.
     pub fn missing_disconnects(&self, end_ms: i64) -> Vec<u8> {
         let older = self.read(OLD_SESSION_LOG);
         let newer = self.read(SESSIONS);

@@ -1,4 +1,7 @@
 //! Reads and verifies snapshot files. Threads read and decode a large one ahead.
+//!
+//! A *chunk* is a buffer of uncompressed bytes from the file. A *piece* is a part of the body that
+//! the caller of [`SnapshotReader::decode_in_chunks`] has decoded.
 
 use super::snappy::SnappyReader;
 use super::{
@@ -25,7 +28,8 @@ const PIECES_AHEAD: usize = 4;
 const READ_AHEAD_FROM_BYTES: u64 = 2 << 20;
 /// The buffer between a compressed file and its decoder.
 const COMPRESSED_BUFFER_BYTES: usize = 64 << 10;
-/// Verification reads small chunks, because a disk serves reads before the log's fsyncs.
+/// The chunk size for verification without read-ahead. It is small because a disk serves reads
+/// before writes, so a long read would delay the log's fsyncs.
 const READ_BACK_BYTES: usize = 128 << 10;
 
 /// Verifies a whole snapshot: header, checksums and end. The body remains opaque.
@@ -53,8 +57,8 @@ fn verify_all(
     mut reader: SnapshotReader,
     throttle: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<SnapshotEnd> {
-    // Where the body ends is known only at the end of the file. So the last `END_BYTES` are always
-    // kept out of the sum.
+    // Where the body ends is known only at the end of the file. So the last `END_BYTES` that were
+    // read stay in `last_bytes` and out of `sum`, for `find_tail` to examine.
     let mut sum = Adler32::from_checksum(reader.sum());
     let mut last_bytes: Vec<u8> = Vec::with_capacity(2 * END_BYTES);
 
@@ -91,6 +95,7 @@ pub struct SnapshotReader {
     /// The size of a chunk if no thread reads ahead.
     chunk_bytes: usize,
     chunk: Chunk,
+    /// The number of consumed bytes in `chunk`.
     position: usize,
     /// The Adler-32 of all bytes before the chunk.
     sum_before: u32,
@@ -98,10 +103,13 @@ pub struct SnapshotReader {
     version_and_db_id: [u8; 12],
 }
 
+/// Where a reader gets its chunks.
 enum Feed {
+    /// The calling thread reads them.
     Inline(Box<dyn Read + Send>),
     /// A thread reads, decompresses and sums chunks ahead, and gets the empty ones back.
     Ahead {
+        /// Each chunk comes with the Adler-32 of all bytes before it.
         full: Receiver<io::Result<(Chunk, u32)>>,
         empty: SyncSender<Chunk>,
     },

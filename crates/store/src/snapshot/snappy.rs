@@ -1,10 +1,12 @@
-//! The stream format of snappy-java: a header, and then blocks that each follow their length.
+//! The stream format of snappy-java: a header, and then compressed blocks, each preceded by its
+//! length in four bytes.
 
 use super::{SNAPPY_HEADER, SNAPPY_MAGIC, corrupt, truncated};
 use std::io::{self, BufRead, Read, Write};
 
 const SNAPPY_BLOCK_BYTES: usize = 32 << 10;
-/// The longest block of any writer. Java's are 32 KiB.
+/// The longest block that is accepted, which bounds the memory that a corrupt length can cost.
+/// snappy-java writes blocks of 32 KiB.
 const MAX_SNAPPY_BLOCK_BYTES: usize = 64 << 20;
 
 pub(super) struct SnappyWriter<W> {

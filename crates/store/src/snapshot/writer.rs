@@ -74,7 +74,8 @@ impl SnapshotWriter {
         self.encoder.as_mut().expect("taken only by finish").get_mut().pace = pace;
     }
 
-    /// Fails the following writes if they would leave the file system of `log` less than `bytes`.
+    /// Makes the following writes fail if they would leave fewer than `bytes` free on the file
+    /// system of `log`. Without `log`, the snapshot's own file system counts.
     pub(crate) fn reserve_log_space(&mut self, log: Option<FileRef>, bytes: u64) {
         let writer = self.encoder.as_mut().expect("taken only by finish").get_mut();
         writer.log_space = Some((log.unwrap_or_else(|| writer.file.clone()), bytes));
@@ -96,7 +97,8 @@ impl SnapshotWriter {
     ) -> io::Result<SnapshotFile> {
         let size_bytes = self.sync(end)?;
 
-        // The purge may remove the older snapshots that could replace this one
+        // Verify the file on the disk before it gets its name. Afterwards the purge may remove the
+        // older snapshots, which are the fallback if this one is corrupt
         // (`read-back-before-purge`).
         if read_back(&self.disk, &self.temporary, throttle)? != end {
             return Err(corrupt(
@@ -188,8 +190,9 @@ impl FileWriter {
         if let Some((log, reserved_bytes)) = &self.log_space {
             let needed = reserved_bytes + bytes.len() as u64;
             let is_short = |file: &FileRef| file.free_bytes().is_some_and(|free| free < needed);
-            // If only one is short, they share no space. Device numbers would not tell, since the
-            // volumes of a pool have different ones.
+            // The snapshot takes space from the log only if both share a file system or pool. If
+            // only one of them is short of space, they do not. Device numbers cannot tell that,
+            // because the volumes of one pool have different numbers.
             if is_short(log) && is_short(&self.file) {
                 let reason = "it would leave too little disk space for the transaction log";
                 return Err(io::Error::new(io::ErrorKind::StorageFull, reason));

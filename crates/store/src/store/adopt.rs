@@ -12,6 +12,9 @@
 //!
 //! Old files become `oxkeeper.aside.<name>.<label>`, with one label for each history. The purge
 //! removes them only if the new history reaches at least as far (`replaced-data-is-kept`).
+//!
+//! To *adopt* a history is to install it in this way. Its files are *staged* while they have
+//! temporary names, and *visible* once ZooKeeper would read them.
 
 use crate::disk::DiskRef;
 use crate::disk::atomic_file::write_atomically;
@@ -56,8 +59,8 @@ impl Store {
     /// # Errors
     /// When the disk fails.
     pub fn adopt_restored(&mut self, last: Zxid) -> io::Result<Vec<String>> {
-        // The record comes first. After a crash in the other order it would name a last committed
-        // transaction that the restored history lacks, and the start would report a gap.
+        // Reset `oxkeeper.epochs` first. After a crash in the other order it would name a last
+        // committed transaction that the restored history lacks, and startup would report a gap.
         self.epochs().reset()?;
         self.adopt(last, GIVEN_UP)
     }
@@ -127,14 +130,15 @@ pub fn replace_history(
     disk.rename(snapshot, &directories.snapshots().join(staged))?;
     disk.sync_directory(&directories.snapshots())?;
 
-    // The record comes before the plan. After a crash in the other order it would name a last
-    // committed transaction that the restored history lacks, and the start would report a gap.
+    // `oxkeeper.epochs` is reset before the plan is written. After a crash in the other order it
+    // would name a last committed transaction that the restored history lacks, and the start would
+    // report a gap.
     mark_as_new_member(disk, &directories.snapshots())?;
     adopt(disk, directories, zxid, GIVEN_UP)?;
     Ok(())
 }
 
-/// Returns the names under which the old files were set aside.
+/// Writes the plan and executes it. Returns the names under which the old files were set aside.
 fn adopt(
     disk: &DiskRef,
     directories: &Directories,
@@ -188,8 +192,9 @@ struct Plan {
     /// The files of the old history. `None` for a plan in the earlier format, which is only the
     /// digit `1` or `2`.
     old: Option<BTreeSet<String>>,
-    /// The plan is a `2`: all old files are set aside. That format renamed the new logs before the
-    /// snapshot, so the logs that are visible belong to the new history.
+    /// Whether the plan is the earlier format's `2`, which means that all old files are already set
+    /// aside. That format renamed the new logs before the snapshot, so the visible logs belong to
+    /// the new history.
     is_set_aside: bool,
 }
 
@@ -422,8 +427,9 @@ fn rename_into_place(
     disk.sync_directory(&snapshots)
 }
 
-/// Gives up a plan that Java has overtaken. Removes what is still staged, and leaves the new
-/// snapshot if it was visible, since Java's logs may build on it.
+/// Abandons a plan because ZooKeeper has written to the directories since. Removes the files that
+/// are still staged. Keeps the new snapshot if it was already visible, since ZooKeeper's logs may
+/// build on it.
 fn discard_staged(files: &Files<'_>) -> io::Result<()> {
     for log in &files.logs {
         files.disk.remove(&log.path())?;

@@ -46,6 +46,7 @@ impl Corruption {
     }
 }
 
+/// The role of a file that startup needs. A snapshot or log has the zxid in its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Directory,
@@ -66,7 +67,9 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// Interprets the outcome of comparing a file with what we know of it.
+    /// Interprets the outcome of comparing a file with what we know of it. Returns `None` if the
+    /// file is intact, or if a permission error leaves that unknown. Fails if the process is out of
+    /// descriptors or memory.
     fn of(is_intact: io::Result<bool>) -> io::Result<Option<Self>> {
         match is_intact {
             Ok(is_intact) => Ok((!is_intact).then_some(Self::Changed)),

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 /// # Errors
 /// [`OpenError::LogInUse`] if the newest log is known to be open for writing.
 pub fn check_no_log_writer(directories: &Directories) -> Result<(), OpenError> {
-    // The other server may have no dataLogDir.
+    // The other server may have no dataLogDir, and then keeps its logs beside the snapshots.
     for directory in [directories.logs(), directories.snapshots()] {
         if let Some(log) = newest_log(&directory).filter(|log| has_writer(log)) {
             return Err(OpenError::LogInUse(log));

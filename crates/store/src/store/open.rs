@@ -33,7 +33,7 @@ pub const INITIALIZE: &str = "initialize";
 
 /// An opened directory.
 pub struct Opened<T> {
-    /// The directory, which is locked until this is dropped.
+    /// The directories, which are locked until the store is dropped.
     pub store: Store,
     /// The snapshot to load; without one the tree is empty.
     pub snapshot: Option<Loaded<T>>,
@@ -49,7 +49,7 @@ pub struct Opened<T> {
     /// snapshot's digest is of an earlier zxid. Then the snapshot may belong to another history, or
     /// a start has changed the tree without a transaction.
     pub is_snapshot_suspect: bool,
-    /// Remarks for the log.
+    /// Messages for the server's log.
     pub notes: Vec<String>,
 }
 
@@ -116,6 +116,8 @@ impl Store {
         let held = Arc::new(DataDirectories::hold(disk, directories).map_err(snapshot_error)?);
         let disk = &(held.clone() as DiskRef);
         let locks = DirectoryLocks::acquire(disk, directories)?;
+        // It is not yet known whether the server is a member, so remember only the state files that
+        // every server needs.
         held.remember_state_files(false);
         clean_up_after_crash(disk, directories)?;
 
@@ -258,8 +260,8 @@ fn check_mismatch(
     is_initialized: bool,
 ) -> Result<Option<Zxid>, OpenError> {
     match mismatch {
-        // A member must not continue either: with the old logs it would win the election, and undo
-        // the restore on the others.
+        // The logs predate a restore. This stops even a member: with the old logs it would win the
+        // election, and undo the restore on the other servers.
         Some(old @ Mismatch::Old { .. }) if !is_initialized => Err(old.to_startup_error().into()),
         Some(Mismatch::Missing { log, .. }) => Ok(Some(*log)),
         _ => Ok(None),

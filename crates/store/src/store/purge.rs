@@ -15,6 +15,7 @@ pub const MIN_RETAINED: usize = 3;
 pub struct UnverifiedSnapshot {
     /// Where it is.
     pub path: PathBuf,
+    /// Its file name and length, under which the store records the result.
     key: (String, u64),
 }
 
@@ -73,7 +74,8 @@ impl Store {
         Ok(found)
     }
 
-    /// Returns the oldest snapshot that stays, or one that must be verified first.
+    /// Returns the zxid of the oldest snapshot that the purge retains. `found` lists the snapshots,
+    /// the newest first. The error is a snapshot that must be verified before that can be decided.
     fn oldest_retained(
         &self,
         found: &[(Zxid, Entry)],

@@ -101,8 +101,9 @@ impl Store {
         }))
     }
 
-    /// Returns the log after a zxid if it has the last transaction of every snapshot on the way,
-    /// except Java's with counter 0, which have none.
+    /// Returns the transactions after a zxid, unless a snapshot shows a hole in them: the zxid of
+    /// each snapshot in their range must be in the log. Snapshots with counter 0 are exempt,
+    /// because ZooKeeper names them after the start of an epoch, which is no transaction.
     fn read_log_without_hole(&self, after: Zxid) -> Result<Option<(Zxid, Replay)>, OpenError> {
         let replay = self.read_log(after)?;
         let directory = self.directories.snapshots();

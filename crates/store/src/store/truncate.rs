@@ -21,7 +21,7 @@ struct Truncation {
     later_snapshots: Vec<(Zxid, String)>,
     /// The logs that begin after it, oldest first.
     later_logs: Vec<(Zxid, String)>,
-    /// Its record; `None` if only a snapshot has it.
+    /// The record of the transaction; `None` if only a snapshot has it.
     last_record: Option<LastRecord>,
 }
 
@@ -83,6 +83,7 @@ impl Store {
             file.set_size(end).map_err(log_error)?;
             file.sync_data().map_err(log_error)?;
 
+            // The shortened log is still known to be durable if it was durable at least that far.
             if let Some(prefix) = durable.filter(|it| Some(it.log) == newest && end <= it.end) {
                 self.durable_end.advance(LogPrefix {
                     last: to.zxid,

@@ -212,7 +212,7 @@ pub struct LogDirectory {
 }
 
 impl LogDirectory {
-    /// Touches no file.
+    /// Creates the value without reading or writing any file.
     pub fn new(disk: &DiskRef, directories: &Directories) -> Self {
         Self { disk: disk.clone(), directories: directories.clone() }
     }
@@ -237,8 +237,9 @@ impl LogDirectory {
         let is_changing = entries.iter().any(|entry| entry.name == names::ADOPTION_PLAN)
             || record != self.record();
 
-        // A missing disk takes no snapshots with it. Without any, the history was removed on
-        // purpose, and the rules for empty directories apply.
+        // An unmounted log disk leaves the snapshots in place. So if there is no snapshot, the
+        // history was removed on purpose, and the rules for empty directories apply. There is also
+        // no result while the files are changing.
         let Some(snapshot) = snapshot.filter(|_| !is_changing) else { return Ok(None) };
 
         let directory = self.directories.logs();
@@ -246,12 +247,16 @@ impl LogDirectory {
         let epochs =
             read(names::EPOCH_RECORD).and_then(|bytes| epoch_record::EpochRecord::parse(&bytes));
         let Some(record) = record else {
+            // Without a record, only the last committed zxid in `oxkeeper.epochs` can show that
+            // logs are missing.
             let committed = epochs.and_then(|epochs| Some(epochs.last_committed?.zxid));
             let reached = committed.filter(|zxid| logs.is_empty() && *zxid > snapshot);
             return Ok(reached.map(|reached| Mismatch::Empty { directory, reached }));
         };
 
-        // Java does not keep the record up to date, and its leader may have truncated the logs.
+        // If `acceptedEpoch` is ahead of `oxkeeper.epochs`, ZooKeeper has run here since. It does
+        // not update the record, and its leader may have truncated the recorded log. So any
+        // existing logs are accepted.
         let accepted = read(names::ACCEPTED_EPOCH).and_then(|bytes| parse_epoch(&bytes));
         if !logs.is_empty() && epochs.is_some_and(|epochs| accepted > Some(epochs.accepted)) {
             return Ok(None);
@@ -273,7 +278,8 @@ impl LogDirectory {
         })
     }
 
-    /// Returns the record if it has a `dataLogDir`, none was named, and `dataDir` has no log.
+    /// Detects a caller that has not specified the server's `dataLogDir`. Returns the record if it
+    /// names a separate `dataLogDir`, while only `dataDir` was given and has no log.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -313,8 +319,9 @@ impl LogDirectory {
         self.directories.snapshots() != self.directories.logs()
     }
 
-    /// Records logs that include all that the record names so far. A failure only warns: the old
-    /// record claims less, and a full `dataDir` must not stop a log on another disk.
+    /// Updates the record after logs were added, and returns whether that has succeeded. A failure
+    /// only causes a warning: the old record is still true, and a full `dataDir` must not stop a
+    /// log on another disk.
     pub(crate) fn record_added_logs(&self, logs: LogState) -> bool {
         let outcome = self.store(logs);
         if let Err(error) = &outcome {
@@ -326,8 +333,8 @@ impl LogDirectory {
         outcome.is_ok()
     }
 
-    /// Records logs that may lack what the record names so far. On a full disk the record is
-    /// removed, since the old one would stop the next start.
+    /// Updates the record when the log that it names may be removed. On a full disk the record is
+    /// removed instead, because the old one would stop the next start.
     pub(crate) fn record_removed_logs(&self, logs: LogState) -> io::Result<()> {
         match self.store(logs) {
             Err(error) if crate::disk::is_no_space(&error) => self.remove(),

@@ -2,6 +2,9 @@
 //!
 //! The log writer only updates memory after an fsync. Other threads write the file, so it lags,
 //! which is safe: a start rewrites whatever it does not cover.
+//!
+//! The file holds a *proof* while the log is open, and a *clean marker* once it is closed.
+//! `format/clean_marker.rs` defines both.
 
 use crate::disk::atomic_file::{write_atomically, write_durably};
 use crate::disk::{DiskRef, FileId};
@@ -18,9 +21,11 @@ use std::sync::{Arc, Mutex};
 pub(crate) struct LogPrefix {
     /// The zxid in the log's name.
     pub log: Zxid,
+    /// The zxid of the last record, which ends at the offset `end`.
     pub last: Zxid,
     pub end: u64,
-    /// Absent if the file or its content cannot be identified.
+    /// The file's id and the hash of these records, which a proof needs. `None` if either is
+    /// unknown.
     pub identity: Option<(FileId, ContentHash)>,
 }
 
@@ -28,8 +33,10 @@ pub(crate) struct LogPrefix {
 pub struct DurableEnd {
     disk: DiskRef,
     directory: PathBuf,
-    /// Never locked during I/O.
+    /// The durable part of the newest log. Never locked during I/O, so the log writer does not wait
+    /// for other threads' writes.
     prefix: Mutex<Option<LogPrefix>>,
+    /// How far the durable part has grown since the last attempt to write `oxkeeper.clean`.
     unrecorded_bytes: AtomicU64,
     /// Locked while the file changes, so that a late proof cannot replace the clean marker.
     file: Mutex<()>,
@@ -46,7 +53,7 @@ impl DurableEnd {
         })
     }
 
-    /// Notes records that are durable, with the name of their file.
+    /// Notes that these records, and the directory entry of their file, are durable.
     pub(crate) fn advance(&self, prefix: LogPrefix) {
         let previous = unpoisoned(self.prefix.lock()).replace(prefix);
         let previous_end = previous.filter(|it| it.log == prefix.log).map_or(0, |it| it.end);
@@ -90,7 +97,8 @@ impl DurableEnd {
         self.unrecorded_bytes.store(0, Ordering::Relaxed);
         let Some(marker) = self.clean_marker() else { return };
 
-        // Nothing may vouch for a file that an operator puts in the place of a deleted log.
+        // The log was deleted. Leave no marker, because it would declare durable any file that an
+        // operator later puts in the log's place.
         if matches!(self.disk.exists(&self.directory.join(&marker.log)), Ok(false)) {
             clean_marker::discard(&self.disk, &self.directory);
             return;
@@ -112,8 +120,9 @@ impl DurableEnd {
         Some(CleanMarker { log: names::log_name(log), end, last })
     }
 
-    /// Withdraws the claim, and returns it. To be called before logs are truncated or replaced,
-    /// since a later log may get the same name and records.
+    /// Removes `oxkeeper.clean`, and forgets and returns the durable prefix. Call this before logs
+    /// are truncated or replaced: a later log may get the same name and records, and the old file
+    /// would then wrongly declare it durable.
     pub(crate) fn withdraw(&self) -> Option<LogPrefix> {
         let _file = unpoisoned(self.file.lock());
         clean_marker::discard(&self.disk, &self.directory);

@@ -84,6 +84,8 @@ impl LogIndex {
     pub(crate) fn count_after(&self, base: Zxid) -> u64 {
         let state = self.lock();
         let ends = state.epoch_ends.iter().chain(&state.last).filter(|end| **end > base);
+        // Zxids are consecutive within an epoch. So each epoch contributes the distance to its last
+        // zxid from `base` or from the epoch's start, whichever is later.
         ends.map(|end| end.0.abs_diff(base.max(Zxid::new(end.epoch(), 0)).0)).sum()
     }
 

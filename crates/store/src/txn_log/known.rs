@@ -1,4 +1,5 @@
-//! What this process knows of a log that it has written or loaded.
+//! Describes a log that this process has written or loaded, so that the integrity check can detect
+//! that the file was deleted, truncated or replaced.
 
 use crate::disk::kept_file::{Fingerprint, KeptFile};
 use crate::disk::{
@@ -19,10 +20,12 @@ pub(crate) struct KnownLog {
     pub last: Option<Zxid>,
     /// The offset after that transaction.
     pub end: Option<u64>,
+    /// The identity of the file, if this process has created it.
     pub identity: Option<Identity>,
     pub fingerprint: Option<Fingerprint>,
     /// The log writer's descriptor, which is alive while the log is open for appending.
     pub writer: Option<Weak<dyn DiskFile>>,
+    /// A descriptor from which the log can be copied back if it is deleted.
     pub kept_file: Option<KeptFile>,
 }
 
@@ -81,7 +84,8 @@ impl KnownLog {
 
     /// Returns whether a file, which may be a copy, reaches the last synced record.
     pub(crate) fn is_complete(&self, file: &dyn DiskFile) -> io::Result<bool> {
-        // Padding gives an outdated copy the right length, but it has zeros here.
+        // The length proves little, because an outdated copy is padded to the same length. But such
+        // a copy has a zero in place of the end marker of the last synced record.
         let mut last_byte = [0];
         read_full(file, &mut last_byte, self.end.map_or(0, |end| end - 1))?;
 

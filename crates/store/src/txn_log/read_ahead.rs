@@ -1,5 +1,9 @@
 //! Read-ahead for one sequential pass over a large transaction log. A thread reads the file while
 //! the caller verifies and decodes the records.
+//!
+//! The thread delivers fixed-size *chunks*. A requested range that spans chunks is *joined*: copied
+//! into one buffer. A range that lies elsewhere in the file is read through the *window*, an
+//! ordinary [`LogWindow`].
 
 use crate::disk::chunk::Chunk;
 use crate::disk::{FileReader, FileRef};
@@ -73,6 +77,8 @@ impl LogReadAhead {
             return Ok(false);
         }
 
+        // The range continues the pass if it starts in the current chunk, or in the bytes that were
+        // joined last, provided that those reach the current chunk.
         let in_chunk = self.chunk_start..=self.chunk_end();
         let joined = self.joined_start..self.joined_start + self.joined.len();
         if in_chunk.contains(&range.start) {

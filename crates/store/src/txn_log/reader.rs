@@ -137,7 +137,8 @@ impl LogWindow {
         let mut kept_bytes = 0;
         self.start = range.start;
         if (buffered.start..=buffered.end).contains(&range.start) {
-            // Callers return to the checksum and length in front of a payload.
+            // Keep the bytes just before the range. After reading a payload, callers often read the
+            // checksum and length in front of it again.
             self.start = range.start.saturating_sub(PAYLOAD_OFFSET).max(buffered.start);
             self.window.copy_within(self.start - buffered.start.., 0);
             kept_bytes = buffered.end - self.start;

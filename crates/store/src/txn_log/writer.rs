@@ -5,6 +5,10 @@
 //! more is written.
 //!
 //! A helper thread prepares the space that the log writes into ([`ZeroAhead`]).
+//!
+//! The log is *in doubt* after such an error: it is unknown which records are on the disk. A
+//! *staged* log follows a leader's snapshot, and has temporary file names until that history is
+//! adopted.
 
 mod batch;
 mod closing;
@@ -162,10 +166,12 @@ pub struct TxnLog {
     buffer: Vec<u8>,
     /// Why the log is in doubt. The helper thread sets it, too.
     failed: Arc<OnceLock<String>>,
+    /// Whether the reserve file, `oxkeeper.reserve`, is known to exist.
     has_reserve: bool,
     index: LogIndex,
     /// The prefix of its file names, which only a staged history has.
     prefix: &'static str,
+    /// The state of the file that the helper thread prepares for the next roll.
     next: Arc<Mutex<NextFile>>,
     load: WriteLoad,
     /// `oxkeeper.logdir`, if the logs have a directory of their own.
@@ -175,6 +181,7 @@ pub struct TxnLog {
     durable_end: Arc<DurableEnd>,
 }
 
+/// The log file to which records are currently appended.
 struct OpenLog {
     file: FileRef,
     path: PathBuf,
@@ -208,6 +215,7 @@ struct OpenLog {
     is_to_be_recorded: bool,
     /// Whether the next append tries to begin another file.
     is_due_to_roll: bool,
+    /// Whether a roll has failed and was logged.
     has_failed_to_roll: bool,
 }
 
@@ -395,12 +403,13 @@ impl TxnLog {
             Err(error) => error,
         };
 
+        // The new file could not be created. Continue in the open one, unless it was deleted.
         let Some(current) = self.current.as_mut().filter(|it| !it.file.is_unlinked()) else {
             self.leave_file();
             return Err(error);
         };
         current.is_due_to_roll = false;
-        // Above the size limit, every batch tries again.
+        // Warn only once per file, because above the size limit every batch tries to roll again.
         if !std::mem::replace(&mut current.has_failed_to_roll, true) {
             log::warn!("Log roll failed: {error}. Continuing in {}", current.path.display());
         }
@@ -551,7 +560,8 @@ impl TxnLog {
             return Err(self.handle_write_error(&error));
         }
 
-        // An error record that repeats a zxid must not hide that transaction.
+        // Do not index an error record that repeats the last zxid. A search for that zxid would
+        // start at the error record, and miss the real transaction before it.
         if LogIndex::is_due(current.indexed_offset, current.position) && Some(first) != self.last {
             let entry = IndexEntry { log: current.first, zxid: first, offset: current.position };
             self.index.add_entry(entry);
@@ -684,6 +694,7 @@ impl TxnLog {
         self.last_durable == self.last
     }
 
+    /// Fails if an earlier error has left the log in doubt.
     fn check(&self) -> Result<(), SyncError> {
         match self.failed.get() {
             Some(reason) => Err(SyncError(reason.clone())),
@@ -691,6 +702,7 @@ impl TxnLog {
         }
     }
 
+    /// Marks the log as in doubt, so that all further writes fail. Returns the first such reason.
     fn fail(&mut self, reason: String) -> AppendError {
         AppendError::Fatal(self.failed.get_or_init(|| reason).clone())
     }

@@ -21,6 +21,7 @@ pub(super) fn classify_header(bytes: &mut impl LogBytes, data_end: usize) -> io:
         return Ok(LogEnd::Torn { records_follow: false });
     }
 
+    // A power cut during the first batch can lose the first sector, which has the header.
     if data_end <= MAX_BATCH_BYTES
         && bytes.length() >= SECTOR_BYTES
         && is_zero(bytes.get(0..SECTOR_BYTES)?)
@@ -44,6 +45,7 @@ pub(super) fn classify_bad_record(
     data_end: usize,
     problem: Problem,
 ) -> io::Result<LogEnd> {
+    // The offset at which the bad record ends, as far as its length field can be trusted.
     let extent = match problem {
         Problem::Length => offset + PAYLOAD_OFFSET,
         Problem::Short => bytes.length().max(offset + PAYLOAD_OFFSET),
@@ -83,8 +85,10 @@ pub(super) fn classify_bad_record(
         }
     }
 
+    // A record whose data contain many zeros can look as if it had lost a sector. If one changed
+    // byte explains the bad checksum, the record counts as corrupt instead.
     let is_explained_by_one_byte = match problem {
-        // A missing end marker would be a second corrupt byte.
+        // The end marker must be intact, because a wrong one would be a second corrupt byte.
         Problem::Checksum { length } => {
             bytes.byte(offset + PAYLOAD_OFFSET + length)? == END_OF_RECORD
                 && one_byte_explains(bytes, offset, length)?
@@ -113,7 +117,8 @@ fn possibly_unsynced_from(offset: usize, next_start: usize, data_end: usize) -> 
     if data_end - offset <= MAX_BATCH_BYTES {
         return Some(offset);
     }
-    // A record longer than a batch: all but its last piece was fsynced before.
+    // The writer fsyncs a record that is longer than a batch after each piece. So if the record
+    // reaches into the last piece of the data, only that piece can be torn.
     (next_start + PIECE_BYTES > data_end)
         .then(|| (data_end - PIECE_BYTES).next_multiple_of(SECTOR_BYTES))
 }
@@ -126,7 +131,8 @@ fn lacks_a_sector(bytes: &mut impl LogBytes, offset: usize, extent: usize) -> io
     for sector in offset / SECTOR_BYTES..extent.div_ceil(SECTOR_BYTES) {
         let start = (sector * SECTOR_BYTES).max(offset);
         let end = ((sector + 1) * SECTOR_BYTES).min(length);
-        // The first four bytes of a record are always zero, and prove nothing.
+        // The first four bytes of a record are always zero, as the upper half of its checksum
+        // field. So a sector counts only if it has at least two further bytes of the record.
         if start < end && end >= offset + 6 && is_zero(bytes.get(start..end)?) {
             return Ok(true);
         }
@@ -153,7 +159,9 @@ fn one_byte_explains(bytes: &mut impl LogBytes, offset: usize, length: usize) ->
     }
 
     // Adler-32 consists of two sums: of the bytes, and of the bytes each times its distance from
-    // the end.
+    // the end. Changing one byte changes the first sum by `byte_change`, and the second by
+    // `byte_change` times that distance. The loop searches for a byte for which both hold, and
+    // whose original value fits into a byte.
     let difference = |shift: u32| {
         ((stored >> shift & 0xffff) as i64 - (actual >> shift & 0xffff) as i64).rem_euclid(MODULUS)
     };
@@ -195,7 +203,9 @@ fn is_valid_except_length(
 /// The result of [`find_record`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Found {
+    /// No valid record begins in the range.
     None,
+    /// A valid record begins at this offset.
     At(usize),
     /// The search has used up [`SEARCH_BUDGET_BYTES`].
     Unclear,

@@ -10,7 +10,8 @@ impl Store {
     /// Copies back removed files, up to the first corruption that a copy cannot repair. The log
     /// must have been rolled.
     pub(super) fn copy_back(&mut self) -> io::Result<()> {
-        // The oldest log comes first and the snapshot last, so a crash hides no loss from a start.
+        // `check` lists the logs from the oldest on, and the snapshot after them. Copying in this
+        // order ensures that startup still detects the remaining loss after a crash.
         for Corruption { path, defect, part } in self.check()? {
             match (defect, part) {
                 (Defect::Missing, Part::Log(first)) => {

@@ -1,5 +1,8 @@
-//! Recognises a backup that somebody is copying into the directories. A repair would undo the
-//! restore.
+//! Detects *foreign* files: logs and snapshots that somebody else has put into the directories of a
+//! running server, as when an operator copies in a backup. The server does not repair such a
+//! directory, because that would undo the restore.
+//!
+//! The *base* snapshot is the last one that this server has written or loaded.
 
 use crate::disk::OpenMode;
 use crate::format::log::{LogEnd, scan_bytes};
@@ -12,11 +15,13 @@ use std::io;
 use std::path::PathBuf;
 
 impl Store {
-    /// Returns whether another history has taken the place of ours, so that our record of what is
-    /// committed does not belong there.
+    /// Returns whether foreign files have replaced this server's history. The caller must then not
+    /// write its last committed zxid into `oxkeeper.epochs`, which would make the restored data
+    /// look incomplete.
     pub fn has_foreign_history(&self, is_member: bool) -> bool {
         let record = self.directories.snapshots().join(names::EPOCH_RECORD);
-        // A member must not forget what it has acknowledged while its own record is still there.
+        // A member must not forget what it has acknowledged, so it keeps updating `oxkeeper.epochs`
+        // as long as that file exists.
         !(is_member && self.disk.exists(&record).unwrap_or(true))
             && self.check().is_ok_and(|corruption| !corruption.is_empty())
             && self.foreign_file().is_ok_and(|file| file.is_some())
@@ -56,7 +61,8 @@ impl Store {
         Ok(None)
     }
 
-    /// Unlike corruption, an older copy of a log is valid up to its early end.
+    /// Returns whether a log was replaced by an older copy of itself. Such a copy lacks the last
+    /// synced record, but ends cleanly after a valid one. A corrupt log does not end cleanly.
     fn is_outdated_copy(&self, log: &KnownLog) -> io::Result<bool> {
         let file = self.disk.open(&self.log_path(log.first), OpenMode::Read)?;
         if log.is_complete(&*file)? {
@@ -68,8 +74,9 @@ impl Store {
         Ok(scanned.last.is_some() && matches!(scanned.end, LogEnd::Clean))
     }
 
-    /// Returns the snapshot that a start would load, if it was copied in. A backup has names that
-    /// we have used, so only the birth time tells.
+    /// Returns the snapshot that a start would load, if it was copied in. The snapshots of a backup
+    /// have names that this server has used too, so only the birth time can tell a copy from our
+    /// own file.
     fn copied_snapshot(&self) -> Option<PathBuf> {
         let base = self.inventory.base.as_ref()?;
         let (zxid, newest) = self.newest_snapshot_file(|_| true).ok()??;

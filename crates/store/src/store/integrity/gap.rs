@@ -1,4 +1,5 @@
-//! The trace that a repair leaves of a lost transaction log.
+//! The marker file that a repair leaves in place of a lost transaction log:
+//! `oxkeeper.aside.<log>.lost-<zxid>`.
 
 use crate::names;
 use oxkeeper_proto::Zxid;
@@ -6,8 +7,9 @@ use oxkeeper_proto::Zxid;
 /// The label of a log that was given up. The zxid of the snapshot that covers it follows.
 const LOST: &str = ".lost-";
 
-/// A log that is no longer in the history. Any epoch may follow any zxid, so the remaining logs
-/// need not show that. The name of the log that was set aside does, also after a restart.
+/// A lost log that a repair has replaced with a snapshot. The remaining logs need not reveal the
+/// loss: a new epoch may follow any zxid, so the end of an epoch can be missing without a visible
+/// jump. The name of the marker file records the loss, also across a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Gap {
     /// The snapshot that has replaced the log.

@@ -3,6 +3,9 @@
 //! A closed file is recognised by its length and a few bytes that include a checksum. Its inode
 //! would not do: some file systems renumber closed files, and an exact copy is as good as the
 //! original. Only the open log must be the same inode, because appends go there.
+//!
+//! The *base* is the snapshot that startup would load: the last one that this process has written
+//! or loaded.
 
 use super::gap::Gap;
 use super::{Corruption, Part};
@@ -43,7 +46,8 @@ pub(crate) struct Inventory {
     /// Shared with the log writer, which keeps it up to date.
     pub logs: LogIndex,
     pub(super) base: Option<BaseSnapshot>,
-    /// Changes with the base, and so whenever the history is truncated or replaced.
+    /// Incremented whenever the base is set, which includes each truncation or replacement of the
+    /// history. Verification uses it to detect that the needed files changed while it read them.
     pub(super) generation: u64,
     /// The birth time of each snapshot that was found or written, where the file system has one.
     pub snapshots: BTreeMap<PathBuf, Option<SystemTime>>,
@@ -51,6 +55,7 @@ pub(crate) struct Inventory {
     pub(super) corrupt: Vec<Corruption>,
     /// The result of the last quick check.
     pub(super) last_found: Mutex<Vec<Corruption>>,
+    /// The latest lost log that a repair has replaced with a snapshot.
     pub(super) gap: Option<Gap>,
     /// The snapshots after the base that we have begun, or that the start could not load.
     later_snapshots: Mutex<BTreeSet<Zxid>>,

@@ -53,19 +53,25 @@ pub fn repair(store: &Mutex<Store>, server: &mut impl RepairHooks) -> io::Result
 
     let has_lost_history = corruption.iter().any(Corruption::affects_history);
     let reclaimed = lock().reclaim_directories();
+    // If the directories cannot be repaired, writes continue only if no history is lost, or if the
+    // open log is intact.
     let must_hold = reclaimed.is_err() && has_lost_history && !lock().can_log();
     server.hold_writes(must_hold);
     reclaimed?;
 
     if has_lost_history {
-        // After a crash during the snapshot, a start must know its ensemble, and that a log is
-        // lost. A failure must not prevent the snapshot, and is reported by the second attempt.
+        // Restore the state files before the snapshot, so that after a crash during the snapshot
+        // the server knows its ensemble, and that a log is lost. An error is ignored, because it
+        // must not prevent the snapshot. The second attempt, at the end of this function, reports
+        // it.
         let _ = lock().restore_state_files(|file| !file.declares_data_complete());
         server.record_committed();
 
         let state = server.wait_for_tree()?;
         let replaced = replace_history(store, server, state);
-        // Without a committed tree, our descriptors are the only way to get the files back.
+        // On a full disk, free space and try again. That closes the descriptors of deleted files,
+        // so it is allowed only if a snapshot of the tree can replace those files. Otherwise the
+        // descriptors are the only way to get them back.
         if replaced.as_ref().is_err_and(is_no_space) && lock().snapshot_zxid(state).is_some() {
             lock().release_space();
             replace_history(store, server, state)?;
@@ -167,14 +173,14 @@ impl Store {
         logs.iter().filter_map(|log| log.last).max()
     }
 
-    /// Prepares for a snapshot of a tree that has reached `applied`.
+    /// Stops using the corrupt snapshots, before a new snapshot at `applied` replaces them.
     fn distrust_snapshot(&mut self, corruption: &[Corruption], applied: Zxid) -> io::Result<()> {
         for Corruption { path, part, .. } in corruption {
             let Part::Snapshot(zxid) = *part else { continue };
             // Neither a purge nor a learner may rely on it.
             self.read_back.retain(|(name, _), _| !path.ends_with(name));
             self.own.retain(|(name, _)| !path.ends_with(name));
-            // The new snapshot could get its name.
+            // The new snapshot could get the same name, and would overwrite the corrupt file.
             if zxid == applied {
                 set_aside_corrupt(&self.disk, path)?;
             }
@@ -209,8 +215,9 @@ impl Store {
             self.inventory.logs.forget_through(log);
         }
 
-        // The recorded log may be among the lost files. One that the snapshot covers must not take
-        // its place: its removal would go unnoticed, and stop a start after a crash.
+        // The log that `oxkeeper.logdir` names may be among the lost files, so record a log that
+        // startup needs. It must not be a log that the snapshot covers: such a log is no longer
+        // checked, so its removal would go unnoticed, and then stop the next start after a crash.
         let logs = self.inventory.logs.needed_after(covered_by);
         let recorded = logs.iter().find(|log| log.last.is_some()).map(|log| log.first);
         self.log_directory()

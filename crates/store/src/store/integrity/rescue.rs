@@ -19,7 +19,8 @@ impl Store {
         zxid: Zxid,
         write: impl FnOnce(SnapshotWriter) -> io::Result<SnapshotFile>,
     ) -> io::Result<PathBuf> {
-        // The exit would close the descriptors anyway.
+        // Make room for the snapshot. Deleted files cannot be copied back afterwards, but the exit
+        // would close their descriptors anyway.
         self.release_space();
 
         let plain = Compression::None;

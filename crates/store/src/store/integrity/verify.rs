@@ -48,7 +48,9 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Corruption>> {
         let newest = index.newest().unwrap_or_default();
         corrupt.extend(verify_logs(&disk, &directories, base.zxid, &index, &known, &newest)?);
 
-        // A purge or a leader may have removed files that are no longer needed.
+        // If the base snapshot has changed meanwhile, a purge or a leader may have removed files
+        // that are no longer needed. Any corruption that was found may then be false, so verify
+        // again.
         let mut locked = lock();
         if corrupt.is_empty() || locked.inventory.generation == generation {
             locked.inventory.corrupt = corrupt;
@@ -76,7 +78,8 @@ fn verify_logs(
         history = read_logs(disk, directories, base, &logs, end);
     }
 
-    // Recovery takes a corrupt last record for an interrupted write, but we have synced it.
+    // Recovery accepts a corrupt last record as an interrupted write. This process knows which
+    // records it has fsynced, so check that the last one of each log was read.
     let is_complete = history.map(|history| {
         let has =
             |zxid| history.epochs.iter().any(|(first, last)| (*first..=*last).contains(&zxid));
@@ -148,7 +151,8 @@ fn needed_logs(disk: &DiskRef, directories: &Directories, base: Zxid) -> io::Res
     Ok(logs.split_off(names::first_needed_log_index(logs.iter().copied(), base)))
 }
 
-/// Examines logs, and one of them only up to the offset in `end`.
+/// Validates the logs after `base`. `end` names one log by its first zxid, with the offset at which
+/// to stop reading it.
 fn read_logs(
     disk: &DiskRef,
     directories: &Directories,
@@ -164,7 +168,8 @@ fn read_logs(
     validate_logs(base, &files).map_err(without_remedy)
 }
 
-/// The remedies are for a server that cannot start.
+/// Converts an error and drops its remedy, which is advice for a server that cannot start and would
+/// mislead the operator of a running one.
 fn without_remedy(error: OpenError) -> io::Error {
     match error {
         OpenError::Corrupt(corrupt) => io::Error::other(corrupt.reason),

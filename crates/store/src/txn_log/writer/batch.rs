@@ -1,4 +1,7 @@
 //! Encodes a batch of records and splits it into writes.
+//!
+//! The *window* is the part of the batch that is not yet fsynced. It must not exceed
+//! [`MAX_BATCH_BYTES`], because recovery accepts lost sectors only that close to the end of a log.
 
 use crate::disk::DiskFile;
 use crate::format::clean_marker::ContentHash;
@@ -29,6 +32,8 @@ pub(super) struct BatchWriter<'a> {
 }
 
 impl BatchWriter<'_> {
+    /// Adds a record to the batch. First writes the buffered records if the buffer would get too
+    /// large, and also fsyncs them if the window would.
     pub(super) fn record(&mut self, payload: &[u8]) -> io::Result<()> {
         let length = self.buffer.len() + payload.len() + RECORD_OVERHEAD_BYTES;
         let exceeds_window = self.exceeds_window(length);
@@ -56,7 +61,9 @@ impl BatchWriter<'_> {
         self.buffer.extend_from_slice(start);
         self.write()?;
 
-        // A block stays in the buffer, because `record` checks the window only if that has data.
+        // Keep at least one block of the payload in the buffer. `record` fsyncs for a full window
+        // only if the buffer has data, so an empty buffer would let the next record exceed the
+        // window.
         let (middle, end) = rest.split_at((rest.len() / BLOCK_BYTES - 1) * BLOCK_BYTES);
         self.file.write_all_at(middle, self.at)?;
         self.at += middle.len() as u64;
@@ -88,7 +95,8 @@ impl BatchWriter<'_> {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // The kind is hidden because ENOSPC from an fsync is final too, unlike that from a write.
+        // Hide the error's kind, so that the caller does not treat ENOSPC as a full disk that
+        // allows a retry. That is right for a write, but every failed fsync is final.
         if self.force_sync { self.file.sync_data().map_err(io::Error::other) } else { Ok(()) }
     }
 }

@@ -68,7 +68,7 @@ impl TxnLog {
         self.fsync_before_roll()?;
 
         if matches!(*lock(&self.next), NextFile::Ready { .. }) {
-            // Otherwise the next start removes it.
+            // Remove the prepared next log. If that fails, the next start removes it.
             let _ = self.disk.remove(&self.directory.join(names::NEXT_LOG));
             *lock(&self.next) = NextFile::Missing;
         }

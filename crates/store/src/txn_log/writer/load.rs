@@ -1,8 +1,12 @@
 //! Decides from the recent batches whether zero-filling the log is worth writing each byte twice.
+//!
+//! Filling the log with zeros ahead of the records makes each fsync cheaper, because the fsync then
+//! changes no metadata. For large batches or records, the extra writes cost more than that saves.
 
 /// The number of batches in the moving averages.
 const AVERAGED_BATCHES: usize = 16;
-/// The backlog from which the log is saturated.
+/// The average backlog from which the log counts as saturated: records arrive so fast that
+/// zero-filling would take disk bandwidth from them.
 const SATURATED_BYTES: usize = 48 << 10;
 /// The record length from which zeros cost more than the metadata that they save an fsync.
 const LARGE_RECORD_BYTES: usize = 32 << 10;
@@ -12,6 +16,7 @@ const MAX_COUNTED_BYTES: usize = 48 << 10;
 /// Moving averages of the appended batches.
 #[derive(Default)]
 pub(super) struct WriteLoad {
+    /// The length of a batch's first record.
     first_record_bytes: usize,
     /// The other records of a batch, which queued up during the previous fsync.
     backlog_bytes: usize,

@@ -28,7 +28,7 @@ const ZERO_AHEAD_BYTES: u64 = 8 << 20;
 const ZERO_SPARE_BYTES: u64 = 512 << 10;
 /// The end of a saturated log that stays in the page cache.
 const CACHED_BYTES: u64 = 8 << 20;
-/// The steps in which the rest leaves it.
+/// The older part of a saturated log is evicted from the page cache in steps of this size.
 const EVICTION_STEP_BYTES: u64 = 2 << 20;
 /// The steps in which a log is written back without `force_sync`.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
@@ -66,11 +66,21 @@ pub(super) struct FillState {
 /// Prepares space for a log, on a thread that may wait for the disk.
 pub struct ZeroAhead(Task);
 
+/// The work for the helper thread.
 enum Task {
+    /// Writes zeros ahead of the records in the current file.
     Fill(FillTask),
+    /// Prepares the next file.
     Create(CreateTask),
-    Evict { file: FileRef, until: u64 },
-    WriteBack { file: FileRef, until: u64 },
+    Evict {
+        file: FileRef,
+        until: u64,
+    },
+    WriteBack {
+        file: FileRef,
+        until: u64,
+    },
+    /// Stores in `oxkeeper.clean` how far the log is fsynced.
     Record(Arc<DurableEnd>),
 }
 
@@ -162,7 +172,8 @@ impl FillTask {
         loop {
             let mut fill_state = lock(&self.fill_state);
             let start = fill_state.zeroed.max(fill_state.written);
-            // The log moves both offsets back when the disk is full.
+            // Stop at the target, or if `start` has moved backwards. The log moves both offsets
+            // back when the disk is full, and further zeros would use the space that it needs.
             if start >= self.until || last_end > Some(start) {
                 break;
             }
@@ -221,13 +232,16 @@ impl TxnLog {
             return None;
         }
 
+        // Estimate the bytes until the roll from the average record length. Fill `ahead` bytes, but
+        // only once fewer than `min_ahead` are left, so that each task has enough work.
         let expected = txns.saturating_mul(current.position.div_ceil(current.records));
         let ahead = expected.saturating_add(ZERO_SPARE_BYTES).min(ZERO_AHEAD_BYTES);
         let min_ahead = (ahead - ZERO_SPARE_BYTES / 2).min(ZERO_AHEAD_BYTES / 2);
         let until = (current.position + ahead).min(current.size);
 
-        // Where only the first fsync sees a write error, the helper must not sync the open log: the
-        // writer could acknowledge lost records before it hears of the error.
+        // Fill nothing if there are enough zeros. Also fill nothing on a system that reports a
+        // write error only to the first fsync (Linux before 4.13). The helper's fsync could consume
+        // the error there, and the writer could acknowledge lost records before it hears of it.
         if !current.file.reports_errors_per_handle()
             || fill_state.zeroed >= until
             || fill_state.zeroed >= current.position + min_ahead
@@ -277,7 +291,8 @@ impl TxnLog {
 
         let mut next = lock(&self.next);
         if !is_long || *next != NextFile::Missing || !self.prefix.is_empty() {
-            // A file that is not long yet may become so earlier.
+            // Check again when the zeros run low, or earlier if the current file reaches
+            // `long_from` before that.
             current.prepared_until =
                 if is_long { enough_until } else { enough_until.min(long_from) };
             return None;
@@ -293,8 +308,8 @@ impl TxnLog {
         })))
     }
 
-    /// Gives the prepared file this path if it has the length and room for the first records.
-    /// Returns it, and where its zeros end.
+    /// Renames the prepared file to `path` if its length is `wanted` and its zeros reach
+    /// `records_end`. Returns the file, and the offset at which its zeros end.
     pub(super) fn take_prepared_file(
         &mut self,
         path: &Path,
@@ -308,8 +323,9 @@ impl TxnLog {
         }
         *next = NextFile::Missing;
 
-        // Nothing may fail after the rename. If the old file were continued then, recovery would
-        // skip it for this empty one.
+        // Open the file before the rename, so that nothing can fail afterwards. After a failure the
+        // writer would continue in the old log, and recovery would skip those records because this
+        // empty log has a later name.
         let prepared = self.directory.join(names::NEXT_LOG);
         let file = self.disk.open(&prepared, OpenMode::ReadWrite).ok()?;
         // The first `sync` makes this name durable, before anything is acknowledged. A crash until
