@@ -1,4 +1,5 @@
-//! Finds out who may read a source, so that its copies are no more open.
+//! Determines who may read the source of a backup or restore, so that the copies are readable by no
+//! further users.
 
 mod disk;
 
@@ -11,6 +12,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
+/// The permission bits for other users. The group's bits are these shifted left by three.
 const READ: u32 = 0o4;
 const SEARCH: u32 = 0o1;
 const STICKY: u32 = 0o1000;
@@ -19,6 +21,7 @@ const STICKY: u32 = 0o1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Readers {
     Owner,
+    /// The owner and the group with this gid.
     Group(u32),
     Everyone,
 }
@@ -64,10 +67,12 @@ impl Readers {
         Ok(readers)
     }
 
+    /// Returns who may read a file or search a directory, ignoring its ancestors.
     fn of_inode(path: &Path) -> io::Result<Self> {
         let metadata = fs::metadata(path)?;
         let needed = if metadata.is_dir() { SEARCH } else { READ };
-        // An ACL can deny what the mode seems to allow.
+        // A POSIX ACL can deny what the mode seems to allow, so a file with an ACL counts as
+        // private. With an empty buffer, `getxattr` returns only the length of the ACL.
         let acl_bytes = rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]);
 
         Ok(if acl_bytes.is_ok_and(|bytes| bytes > 0) || metadata.mode() & (needed << 3) == 0 {
@@ -96,14 +101,17 @@ impl Readers {
         }
     }
 
-    /// Closes an existing directory to other users than these. Returns whether it was open.
+    /// Removes the permissions of an existing directory that would admit other users than these
+    /// readers. Returns whether it has changed the mode.
     pub(crate) fn restrict(self, directory: &Path) -> io::Result<bool> {
         let metadata = fs::metadata(directory)?;
         let excess = metadata.mode() & 0o777 & !self.directory_mode(metadata.gid());
+        // Without the search permission, neither the group nor others can reach the files.
         if excess & 0o011 == 0 {
             return Ok(false);
         }
 
+        // `chmod` follows the path, so another user could make root change a different directory.
         if geteuid().is_root() && is_replaceable(directory)? {
             return Err(io::Error::other("the path has a symlink, or another user can replace it"));
         }
@@ -121,7 +129,8 @@ fn holds_data(name: &str) -> bool {
 /// Returns whether a user other than root might redirect a path.
 fn is_replaceable(path: &Path) -> io::Result<bool> {
     let path = std::path::absolute(path)?;
-    // From the top down, so that nothing can change once it is checked.
+    // Check from the root down. Once a directory is known to be under root's control, no other user
+    // can replace the next component after it was checked.
     for ancestor in Vec::from_iter(path.ancestors()).into_iter().rev() {
         let metadata = fs::symlink_metadata(ancestor)?;
         let is_shared = metadata.mode() & 0o022 != 0 && metadata.mode() & STICKY == 0;

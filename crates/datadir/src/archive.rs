@@ -161,13 +161,16 @@ impl Download<'_> {
         let mut entry = Entry { time: now(), zxid: state.zxid };
         let entries = list(directory)?;
 
-        // Within one second, names sort by zxid, which would hide that the zxid has fallen.
+        // Names with the same time sort by zxid. If the zxid has fallen within one second, the new
+        // file would sort before an older one and hide the fall. So wait for the next second.
         if entries.iter().any(|other| other.time == entry.time && other.zxid > entry.zxid) {
             std::thread::sleep(Duration::from_secs(1));
             entry.time = now();
         }
 
-        // This comes first: after a crash, elections may have raised the zxid by the next run.
+        // Record a fall of the zxid before the snapshot gets its name. After a crash in the other
+        // order, elections may have raised the zxid again by the next run, which would miss the
+        // fall.
         let exempted = Exempt::update(directory, entries, &entry, state.tree.digest())?;
         disk.rename(&self.archive.temporary(), &directory.join(entry.name()))
             .and_then(|()| disk.sync_directory(directory))

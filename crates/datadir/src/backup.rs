@@ -6,6 +6,9 @@
 //!
 //! A backup never mixes diverging histories (`backup-follows-one-history`). After a restore or a
 //! log truncation on the server, [`earlier`] moves the previous one to a subdirectory.
+//!
+//! The *source* is the server's data directories, and the *target* is the backup's `version-2`. A
+//! *pass* is one round of copying whatever is new.
 
 mod chain;
 mod copied_log;
@@ -52,7 +55,8 @@ pub struct Backup {
     corrupt_snapshots: BTreeMap<String, FileState>,
     /// Logs of the source with transactions that could not be copied.
     corrupt_logs: BTreeMap<Zxid, CorruptLog>,
-    /// Notes that are not to be repeated: a few for each faulty file.
+    /// The messages that were already reported, so that later passes do not repeat them. There are
+    /// only a few for each faulty file.
     reported: BTreeSet<String>,
     /// Whether the operator was warned of the source's latest loss of logs.
     has_warned_of_loss: bool,
@@ -154,8 +158,9 @@ impl Backup {
         let known = (self.snapshots.len(), self.corrupt_snapshots.len());
         self.copy_snapshots(retain, &mut pass, progress)?;
 
-        // A fuzzy snapshot needs the transactions that were logged meanwhile, and the substitute for
-        // a corrupt one needs older logs.
+        // Copy logs again if the snapshots have changed. A new fuzzy snapshot needs the
+        // transactions that were logged while it was written. If a snapshot is corrupt, an older
+        // one takes its place and needs older logs.
         if !pass.snapshots.is_empty()
             || known != (self.snapshots.len(), self.corrupt_snapshots.len())
         {
@@ -198,8 +203,9 @@ impl Backup {
     fn check_source(&mut self, pass: &mut Pass) -> Result<(), Failure> {
         check_log_directory(&self.disk, &self.source)?;
 
-        // ZooKeeper keeps no record of its dataLogDir. A member without logs may have two
-        // snapshots: its first one, and its leader's.
+        // ZooKeeper keeps no record of its dataLogDir, so several snapshots without any log are the
+        // only sign that the logs are elsewhere. Two are not enough here: a new member that has
+        // logged nothing may have its initial snapshot and one from its leader.
         let snapshots = snapshots_without_logs(&self.disk, &self.source)?;
         if snapshots >= 3 && self.source.data == self.source.log {
             return Err(Failure::usage(has_no_logs(&self.source)));
@@ -229,8 +235,9 @@ impl Backup {
         }
     }
 
-    /// Closes the target to users who cannot read the source. Its existing logs may be more open,
-    /// and are about to get new transactions.
+    /// Removes access to the target for users who cannot read the source. Existing logs in the
+    /// target may have wider permissions than new files get, and are about to receive new
+    /// transactions.
     fn restrict_access(&mut self, pass: &mut Pass) -> Result<(), Failure> {
         self.copies.readers = readers_of(&self.source)?;
 
@@ -269,6 +276,7 @@ impl Backup {
         Ok(found)
     }
 
+    /// Returns the failure for an I/O error on the target's file `name`.
     fn failed(&self, name: &str, error: &io::Error) -> Failure {
         Failure::of_file(&self.target.join(name), error)
     }

@@ -28,12 +28,15 @@ struct Subtree {
     bytes: i64,
     /// Number of descendants.
     nodes: i64,
+    /// Indexes into `IndexedSnapshot::subtrees`, sorted by name.
     children: Vec<usize>,
 }
 
 /// A snapshot prepared for the comparison. The path of the root is empty.
 pub struct IndexedSnapshot {
+    /// One subtree per znode. The root is first, and parents come before their children.
     subtrees: Vec<Subtree>,
+    /// For each depth, the indexes of its subtrees, sorted by path.
     by_depth: Vec<Vec<usize>>,
     by_path: HashMap<String, usize>,
 }
@@ -249,6 +252,7 @@ pub fn compare(
     Ok(())
 }
 
+/// The two snapshots that are compared.
 struct Pair<'a> {
     left: &'a IndexedSnapshot,
     right: &'a IndexedSnapshot,

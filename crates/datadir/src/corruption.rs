@@ -22,7 +22,8 @@ pub(crate) fn inspect_live_log(path: &Path, offset: Option<u64>) -> io::Result<I
     })
 }
 
-/// Reads more than twice only while each read races with another write.
+/// Calls `read` until it finds no corruption, or finds it at the same offset twice in a row. More
+/// than two reads are needed only if each of them races with another write.
 fn confirm(mut read: impl FnMut() -> io::Result<Inspection>) -> io::Result<Inspection> {
     let mut suspected = None;
     loop {

@@ -89,13 +89,15 @@ pub fn text(
 /// # Errors
 /// The output cannot be written.
 pub fn json(snapshot: &Snapshot, now_ms: i64, out: &mut dyn Write) -> Result<(), Failure> {
-    // Java's first number. Each node has its own, so that ncdu does not take it for a hard link.
+    // The inode number for ncdu, starting at the same value as in Java. Each node gets its own, so
+    // that ncdu does not take it for a hard link.
     let mut number = 1000;
     let mut buffer = format!(
         "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":\
          {now_ms}}}"
     );
     let mut result = Ok(());
+    // For each depth, whether the current node has opened a JSON array for its children.
     let mut is_open = Vec::new();
 
     visit(&snapshot.tree, "/", |step| match step {

@@ -87,7 +87,7 @@ pub fn initialize(request: &Request<'_>, out: &mut dyn Write) -> Result<(), Fail
 /// Creates a directory and its missing parents durably.
 ///
 /// # Errors
-/// Those of the file system.
+/// The file system returns an error.
 pub fn create_directories(directory: &Path) -> io::Result<()> {
     let directory = Path::new(".").join(directory);
     let missing: Vec<&Path> = directory.ancestors().take_while(|path| !path.exists()).collect();
@@ -101,7 +101,7 @@ pub fn create_directories(directory: &Path) -> io::Result<()> {
 /// Makes the name of a new file or directory durable.
 ///
 /// # Errors
-/// Those of the file system.
+/// The file system returns an error.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     RealDisk.sync_directory(parent.unwrap_or(Path::new(".")))

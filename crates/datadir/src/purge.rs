@@ -97,7 +97,7 @@ fn version_directory(directory: &Path) -> Result<PathBuf, Failure> {
     Ok(below)
 }
 
-/// Lists files with a zxid in their names, in the order of these.
+/// Lists the files in whose names `zxid` finds a zxid, sorted by that zxid.
 fn list(
     disk: &DiskRef,
     directory: &Path,

@@ -1,6 +1,10 @@
 //! Rebuilds the tree from a backup or data directory, optionally at a zxid or time: loads the
 //! newest suitable snapshot, replays the logs and checks the digests. The result is written as one
 //! snapshot, on which Oxkeeper or ZooKeeper can start.
+//!
+//! ZooKeeper writes *fuzzy* snapshots, which may contain changes after the zxid in their name. The
+//! state is *exact* only once the logs are replayed up to the latest of those changes. An *earlier
+//! history* is one that a continuous backup has moved to an `earlier-N` directory.
 
 mod snapshot_file;
 mod time;
@@ -61,6 +65,7 @@ pub struct Restored {
     pub is_unverified: bool,
     /// Messages for the operator.
     pub notes: Vec<String>,
+    /// Valid records that the replay could not reach; see [`Restored::check_complete`].
     skipped: Option<SkippedRecords>,
     /// Who may read the files that it comes from.
     readers: Readers,
@@ -201,8 +206,10 @@ pub fn build_with_progress(
             restore_from(&disk, from, (file, &snapshots), &logs, wanted, ignore_digests, progress);
         match attempt.map_err(|failure| fail(&failure.message, Vec::new()))? {
             Attempt::Done(mut restored) => {
+                // Skipped records do not matter if the requested zxid is the one before them.
                 restored.skipped.take_if(|skipped| point == Point::Zxid(skipped.after));
                 notes.append(&mut restored.notes);
+                // Mention each earlier history that may hold the state which the user wants.
                 let may_be_meant = |earlier: &&EarlierHistory| match point {
                     Point::End => restored.zxid < earlier.last,
                     Point::Zxid(zxid) => zxid <= earlier.last,
@@ -260,7 +267,8 @@ fn check_source(
 }
 
 /// Restores a state from one snapshot and the logs after it. After a digest mismatch, it uses an
-/// older one of `fallbacks` if the logs' digests confirm the result.
+/// older one of `fallbacks` if the logs' digests confirm the result. `wanted` is the zxid at which
+/// to stop, or `None` for the end of the logs.
 fn restore_from(
     disk: &DiskRef,
     from: &Directories,
@@ -306,6 +314,7 @@ fn restore_from(
         }
         _ => {}
     }
+    // A JVM may have hashed a non-ASCII path in another charset, so the mismatch proves nothing.
     let is_unverified = mismatch.take_if(|_| tree.has_non_ascii_path()).is_some();
 
     let mut restored = Restored {
@@ -337,11 +346,12 @@ fn restore_from(
     // a parent but before its ephemeral child, and the transaction lists no paths, the parent's
     // `pzxid` stays outdated.
     let older: Vec<&Log> = fallbacks.iter().rev().filter(|older| older.zxid < file.zxid).collect();
-    // With a non-ASCII path that looks like another charset, unless some digest has matched.
+    // If the tree has a non-ASCII path, a wrong digest is attributed to a JVM's charset and is not
+    // reported as a mismatch. The snapshot may still be the cause, unless some digest has matched.
     let is_doubtful = restored.is_unverified && restored.digests_matched == 0;
     if (mismatch.is_some() || is_doubtful) && !older.is_empty() {
         let reached = restored.zxid;
-        // Two trees may not fit into memory.
+        // Drop this tree before building another, because two may not fit into memory.
         drop(restored);
         for older in older.into_iter().take(MAX_FALLBACK_SNAPSHOTS) {
             if let Ok(Attempt::Done(mut restored)) =
@@ -356,6 +366,7 @@ fn restore_from(
                 return Ok(Attempt::Done(restored));
             }
         }
+        // No older snapshot does better. Rebuild the dropped state, this time without fallbacks.
         return restore_from(disk, from, (file, &[]), logs, wanted, ignore_digests, progress);
     }
 
@@ -404,7 +415,9 @@ fn with_notes(reason: &str, notes: &[String]) -> String {
     notes.iter().fold(reason.to_owned(), |text, note| format!("{text}\n  {note}"))
 }
 
-/// Applies the logs up to a zxid, or to their end. Digests are compared from `exact` on.
+/// Applies the logs to `restored` up to the zxid `wanted`, or to their end. Only a matching digest
+/// after `exact`, the latest change in the snapshot, confirms the tree. `mismatch` receives the
+/// first mismatch that no later match has cleared.
 fn replay(
     disk: &DiskRef,
     from: &Directories,
@@ -497,7 +510,7 @@ fn replay(
                     "{} is corrupt: {reason}. The last restorable zxid is {}",
                     log.name, restored.zxid
                 );
-                // The state may be complete all the same.
+                // The corruption does not matter if the requested zxid was reached before it.
                 if wanted != Some(restored.zxid) {
                     return Err(Failure::unexpected(with_notes(&reason, &restored.notes)));
                 }
@@ -664,8 +677,9 @@ pub fn write(
     let written = write_snapshot(restored, &disk, &unfinished);
     let replaced = written.and_then(|path| {
         store_adopt::replace_history(&disk, to, &path, restored.zxid).map_err(to_failure)?;
-        // The server may have a dataLogDir of which nothing here knows. Its start then finds the
-        // old logs by this record.
+        // The server may have a dataLogDir that was not passed to this restore. Record the restore
+        // in `oxkeeper.logdir`, so that startup recognises the logs there as older than the
+        // restored state.
         let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
         LogDirectory::new(&disk, to)
             .record_restore(restored.zxid, now_ms as i64)
@@ -742,6 +756,8 @@ fn note_target_risks(
 fn owner_warning(snapshot: &Path, data_directory: &Path) -> Option<String> {
     let owner = fs::metadata(snapshot).ok()?.uid();
     let directory = fs::metadata(data_directory).ok()?;
+    // A directory that root owns, but that its group or others can write, suggests a server that
+    // does not run as root. Any other directory is assumed to belong to the server's user.
     let is_doubtful = match directory.uid() {
         0 => owner == 0 && directory.mode() & 0o022 != 0,
         user => owner != user,
@@ -762,7 +778,8 @@ fn check_target(disk: &DiskRef, to: &Directories) -> Result<(), Failure> {
     let Some(record) = unnamed.map_err(|error| Failure::of_file(&to.snapshots(), &error))? else {
         return Ok(());
     };
-    // In a copy of a dataDir the record names the logs of the original.
+    // In a copy of a dataDir, `oxkeeper.logdir` names the log directory of the original. Those logs
+    // do not affect the copy, so only the original is refused.
     let recorded = record.directories;
 
     let is_original = fs::canonicalize(&recorded.data)
@@ -810,6 +827,7 @@ fn write_snapshot(
 
     let verdict = verify(&path)?;
     match verdict.problem {
+        // As in Java, `node_count` counts the root twice.
         None if verdict.nodes + 1 == restored.tree.node_count() => Ok(path),
         problem => Err(Failure::unexpected(format!(
             "Verification of the restored snapshot {} failed: {}",

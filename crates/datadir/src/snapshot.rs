@@ -101,7 +101,8 @@ pub(crate) fn latest_change(disk: &DiskRef, path: &Path) -> Result<(Zxid, Option
     Ok(latest)
 }
 
-/// Does the same as [`latest_change`] for one znode.
+/// Returns the highest zxid in a znode's Stat, with the mtime if that transaction created the znode
+/// or wrote its data.
 pub(crate) fn last_change(path: &str, stat: &StatPersisted) -> (Zxid, Option<i64>) {
     // Members write this znode without a transaction. Its mzxid is the version of their dynamic
     // configuration file, which can be far ahead after a wipe or a restore.
@@ -112,8 +113,8 @@ pub(crate) fn last_change(path: &str, stat: &StatPersisted) -> (Zxid, Option<i64
     (Zxid(stat.czxid.max(stat.mzxid)), Some(stat.mtime)).max((Zxid(stat.pzxid), None))
 }
 
-/// Shows the path, data and Stat of each znode, and holds one at a time. Finishing the returned
-/// reader verifies the checksums.
+/// Passes the path, data and Stat of each znode to `visit`, and holds one znode at a time.
+/// Finishing the returned reader verifies the checksums.
 pub(crate) fn visit_nodes(
     disk: &DiskRef,
     file: &Path,
@@ -185,7 +186,8 @@ fn skip(reader: &mut SnapshotReader, count: i64) -> io::Result<()> {
     consume(reader, count, |_| {})
 }
 
-/// Shows the next bytes in pieces. A negative count stands for null, which has none.
+/// Passes the next `count` bytes to `visit` in pieces. A negative count stands for null, which has
+/// no bytes.
 fn consume(
     reader: &mut SnapshotReader,
     count: i64,
@@ -320,8 +322,9 @@ fn verify_with(
         let actual = snapshot.digest;
         if digest.digest == actual {
         } else if digest.zxid < zxid {
-            // Java updates the last zxid before the digest, and has no digest after loading a fuzzy
-            // snapshot until the log is replayed.
+            // The stored digest can be older than the snapshot's zxid. ZooKeeper updates its last
+            // zxid before its digest, and after loading a fuzzy snapshot it has no digest until the
+            // log is replayed.
             verdict.note = Some(format!(
                 "digest not verified: it was recorded at zxid {}, before the last transaction",
                 digest.zxid

@@ -20,9 +20,10 @@ use std::path::{Path, PathBuf};
 
 /// Size to which Java pads a log with zeros (`zookeeper.preAllocSize`).
 const PADDING_BYTES: u64 = 64 << 20;
-/// Number of remaining zeros from which Java adds further ones.
+/// Java extends the padding when no more than this many zeros are left.
 const PADDING_RESERVE_BYTES: u64 = 4096;
-/// Length from which a record is read only if it has its end mark.
+/// A longer record is read into memory only after its end mark was found, because its length may be
+/// corrupt.
 const LONG_RECORD_BYTES: usize = 4 << 20;
 /// A record starts with its checksum and the length of its payload.
 const RECORD_HEADER_BYTES: usize = 12;
@@ -161,11 +162,13 @@ impl<'p> LogFile<'p> {
 
         *offset = end + 1;
         let (payload, mark) = bytes.get(start..with_mark).map_err(read_error)?.split_at(length);
+        // `bytes` leaves out the zeros at the end of the file, so a mark that lies there is 0.
         let mark = mark.first().copied().or(has_room_for_mark.then_some(0));
         Ok(Some(RawRecord { sum, payload, mark }))
     }
 }
 
+/// Returns Java's error for a record without an end mark.
 fn partial() -> Failure {
     Failure {
         exit_code: EXIT_UNEXPECTED_ERROR,

@@ -1,7 +1,8 @@
 //! Creates the files of a backup or restore with their final mode and owner.
 //!
-//! The service user can replace any path in its directories. Root therefore changes only the owner
-//! of what it has just created, through the descriptor, and only to the owner of the open parent.
+//! Root may run a restore in directories of the service user, who can replace any path in them with
+//! a link. So root never changes an owner by path. It calls `fchown` on the descriptor of what it
+//! has just created, and only with the owner of the open parent directory.
 
 use super::Readers;
 use oxkeeper_store::RealDisk;
@@ -19,6 +20,7 @@ const SET_GROUP_ID: u32 = 0o2000;
 /// Who owns new files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
+    /// The user who runs the tool.
     Caller,
     /// The owner of their directory, if the caller is root.
     Directory,
@@ -55,13 +57,16 @@ impl CopyDisk {
         self.owner == Owner::Directory && rustix::process::geteuid().is_root()
     }
 
+    /// Returns the mode for a new directory in `parent`. A file gets it without the execute bits.
     fn mode_in(&self, parent: &Metadata) -> u32 {
         let mode = self.readers.directory_mode(parent.gid());
+        // In a setgid directory, new files always get the directory's group.
         if parent.mode() & SET_GROUP_ID != 0 {
             return mode;
         }
 
-        // The system and the mount options decide whether a file gets our group or its parent's.
+        // Otherwise the system and the mount options decide whether a file gets our group or its
+        // parent's, so the mode must be safe for both.
         mode & self.readers.directory_mode(rustix::process::getegid().as_raw())
     }
 
@@ -71,8 +76,8 @@ impl CopyDisk {
         }
 
         let Err(error) = fchown(created, Some(parent.uid()), Some(parent.gid())) else {
-            // A later fdatasync need not make the owner durable. Some file systems cannot fsync
-            // directories.
+            // Fsync now, because a later fdatasync need not make the new owner durable. The result
+            // is ignored for a directory, since some file systems cannot fsync directories.
             let synced = created.sync_all();
             return if created.metadata()?.is_dir() { Ok(()) } else { synced };
         };
@@ -115,6 +120,7 @@ impl Disk for CopyDisk {
         }
 
         // `mkdir` returns no descriptor, so the name may already be that of another directory.
+        // Change the owner only if the opened directory is empty, so that root gives away no files.
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let created = File::from(openat(&parent, name, flags, Mode::empty())?);
         for entry in Dir::read_from(&created)? {

@@ -1,7 +1,10 @@
-//! The snapshots that were saved before the zxid fell, which retention never deletes.
+//! Protects snapshots of an archive from retention. The zxid *falls* when a new snapshot has a
+//! lower zxid than an earlier one, which suggests that the ensemble has lost its data. The
+//! snapshots from before the fall are *exempt*: retention never deletes them, since they can
+//! restore that data.
 //!
-//! An ensemble that has lost its data must not rotate out the backups that can restore it. Each
-//! election raises its zxid again, so the fall is recorded: a file lists one snapshot per line.
+//! Each election raises the ensemble's zxid again, so later runs might not see the fall. The file
+//! `oxkeeper.exempt` therefore records the exempt snapshots, one name per line.
 
 use super::Entry;
 use crate::Failure;
@@ -55,14 +58,16 @@ impl Exempt {
         let (known, mut added): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|entry| list.contains(entry));
 
-        // Until the first write of an epoch, members report the same state under different zxids.
+        // Until the first write of an epoch, members report the same state under different zxids. A
+        // lower zxid with the same digest is therefore no fall.
         let is_same_state = |entry: &Entry| {
             entry.zxid.counter() == 0 && digest_of(&directory.join(entry.name())) == Some(digest)
         };
         let falls = |from: &Entry, to: &Entry| from.zxid > to.zxid && !is_same_state(from);
         let ahead = added.iter().rposition(|entry| falls(entry, new));
-        // Saved files are compared with each other only once. A clock that was set back disorders
-        // their names, which would otherwise fail one run after another.
+        // An archive without a list may contain a fall that was never recorded, so compare the
+        // saved files with each other. Do that only once: a clock that was set back puts their
+        // names out of order, which would otherwise fail one run after another.
         let unrecorded = added.windows(2).rposition(|pair| {
             list.0.is_none() && pair[1].time <= new.time && falls(&pair[0], &pair[1])
         });

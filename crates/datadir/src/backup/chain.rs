@@ -15,7 +15,7 @@ use oxkeeper_store::txn_log::reader::LogWindow;
 use oxkeeper_tree::digest::node_digest;
 use std::path::Path;
 
-/// The files that a restore tries first.
+/// The newest snapshot of a backup and the logs after it, which a restore tries first.
 pub(super) struct Chain<'a> {
     pub snapshot: &'a Path,
     /// The zxid in the snapshot's name.
@@ -36,6 +36,7 @@ impl Chain<'_> {
         })?;
 
         let (exact, digest) = self.read_snapshot(&mut tree, progress)?;
+        // The logs must reach the latest change in a fuzzy snapshot.
         let is_intact = exact <= last
             && last_boundary.is_none_or(|until| self.digests_match(tree, digest, exact, until));
         is_intact.then_some(last)
@@ -45,7 +46,9 @@ impl Chain<'_> {
         previous == self.base || previous.epoch() != Zxid(logged.header.zxid).epoch()
     }
 
-    /// Loads the tracked znodes. Returns the zxid of the latest change, and the computed digest.
+    /// Loads the tracked znodes from the snapshot. Returns the zxid of the latest change in it,
+    /// which is above `base` if the snapshot is fuzzy, and the digest computed from all its znodes.
+    /// Returns `None` if the snapshot is corrupt, or if its stored digest differs.
     fn read_snapshot(
         &self,
         tree: &mut PartialTree,
@@ -71,7 +74,11 @@ impl Chain<'_> {
         stored.is_none_or(|stored| stored.digest == digest).then_some((exact, digest))
     }
 
-    /// Returns whether the transaction at each boundary explains the change of the digest there.
+    /// Replays the logs on `tree` up to `until`, and returns whether the logged digest is right at
+    /// each boundary. `initial` is the snapshot's digest, and `exact` its latest change.
+    ///
+    /// The digest is a sum over all znodes, and a boundary transaction changes only tracked znodes.
+    /// So the share of the untracked znodes must be the same before and after it.
     fn digests_match(&self, mut tree: PartialTree, initial: u64, exact: Zxid, until: Zxid) -> bool {
         let mut digest = Some(initial);
         let mut all_match = true;
@@ -85,7 +92,9 @@ impl Chain<'_> {
             let announced = logged.digest.filter(|it| it.version == DIGEST_VERSION);
             digest = announced.map(|it| it.tree_digest as u64);
 
-            // ZooKeeper 3.5 logs no digests, and a fuzzy snapshot is ahead of them.
+            // Two cases cannot be checked. ZooKeeper 3.5 logs no digests. And a fuzzy snapshot
+            // already contains later changes, so its digest is not the one before the first
+            // transaction.
             let is_fuzzy_start = zxid <= exact && zxid == previous.next();
             if let (Some(untracked), Some(after), false) = (untracked, digest, is_fuzzy_start) {
                 all_match &= untracked.wrapping_add(tree.digest()) == after;
@@ -94,8 +103,8 @@ impl Chain<'_> {
         all_match && replayed.is_some()
     }
 
-    /// Shows each transaction after the snapshot, with the zxid before it. Returns the last zxid,
-    /// or `None` if a record is invalid or missing.
+    /// Passes each transaction after the snapshot to `visit`, with the zxid before it, and stops
+    /// after `until`. Returns the last zxid, or `None` if a record is invalid or missing.
     fn visit_transactions(
         &self,
         until: Option<Zxid>,

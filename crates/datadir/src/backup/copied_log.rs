@@ -24,24 +24,29 @@ pub(super) struct CopiedLog {
     pub last_record: u64,
     /// The last valid record, which may be behind corrupt ones.
     pub last_zxid: Option<Zxid>,
+    /// What is corrupt in the copy, if anything.
     pub corruption: Option<String>,
     /// Whether the log was compared with the source since it was loaded.
     pub is_compared: bool,
-    /// Whether it is the rest of a corrupt log of the source, once that is known.
+    /// Whether this log was salvaged: it holds the valid records that follow the corruption in a
+    /// source log with another name. `None` until that was checked.
     pub is_salvaged: Option<bool>,
     /// The source's mtime when its end was last searched for corruption.
     pub inspected: Option<SystemTime>,
-    /// Set to the source's mtime if the log is complete, since there is a later one.
+    /// The source's mtime when the copy became complete: the server had begun a later log, and all
+    /// records were copied. The log is skipped while that mtime stays the same.
     pub finished: Option<SystemTime>,
+    /// Whether the file header must be written, because it is missing or corrupt.
     needs_header: bool,
-    /// The file as we left it.
+    /// The size and mtime of the copy after our last read or write, which reveal changes by others.
     state: Option<FileState>,
 }
 
 /// The result of [`CopiedLog::extend`].
 pub(super) struct Appended {
     pub transactions: u64,
-    /// Whether zeros or nothing directly follow them in the source.
+    /// Whether the copied records are followed in the source only by zeros, or by the end of the
+    /// file.
     pub is_clean: bool,
 }
 
@@ -72,7 +77,8 @@ impl CopiedLog {
         size_and_mtime(&self.path) == self.state
     }
 
-    /// Copies the next valid records durably. In the source, their offsets are higher by `shift`.
+    /// Appends the source's next valid records to the copy, and fsyncs it. A record's offset in the
+    /// source is its offset in the copy plus `shift`, which is 0 except for a salvaged log.
     pub(super) fn extend(
         &mut self,
         source: &FileRef,

@@ -1,4 +1,8 @@
-//! Compares a copied log with its source, either of which may be corrupt.
+//! Compares a transaction log in the backup (the *copy*) with the server's log of the same name
+//! (the *source*). Either may be corrupt.
+//!
+//! The backup uses the result to decide whether the server has abandoned records that were already
+//! copied, as after a truncation by a new leader, or whether the server's log is merely corrupt.
 
 use oxkeeper_proto::Zxid;
 use oxkeeper_store::disk::{FileRef, read_full};
@@ -11,19 +15,20 @@ const COMPARE_CHUNK_BYTES: usize = 1 << 20;
 
 /// Describes the records that are valid in a copied log, but missing or different in its source.
 pub(super) struct Difference {
-    /// The offset of the first such record.
+    /// The offset of the first differing record.
     pub offset: usize,
-    /// The zxid of the record before it, which both logs have.
+    /// The zxid of the last record before `offset`, which both logs have; `None` if there is none.
     pub common: Option<Zxid>,
-    /// The zxid of the last such record.
+    /// The zxid of the last differing record.
     pub last: Zxid,
-    /// Whether the source has a different, valid record at the offset of one of them. Corruption
-    /// would leave an invalid record, so the server has rewritten its log.
+    /// Whether the source has a different, valid record at the offset of a differing record.
+    /// Corruption would leave an invalid record, so the server has rewritten its log.
     pub is_rewritten: bool,
 }
 
 impl Difference {
-    /// Compares the logs record by record. Returns `None` if the source has all of them.
+    /// Compares each valid record of `copy` with the bytes at the same offset in `source`. Returns
+    /// `None` if all are equal. Records that only the source has are no difference.
     pub(super) fn find(source: FileRef, copy: FileRef) -> io::Result<Option<Self>> {
         let mut source = LogWindow::of(source)?;
         let mut found = None;
@@ -56,7 +61,8 @@ impl Difference {
     }
 }
 
-/// Returns whether two files have the same bytes in this range.
+/// Returns whether two files have the same bytes in `from..to`. Returns false if either ends before
+/// `to`.
 pub(super) fn equal(left: &FileRef, right: &FileRef, from: u64, to: u64) -> io::Result<bool> {
     let mut at = from;
     let mut a = vec![0; COMPARE_CHUNK_BYTES];

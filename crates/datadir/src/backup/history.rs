@@ -1,4 +1,9 @@
 //! Detects that the server has abandoned the history in the backup, and sets that history aside.
+//!
+//! A *history* is a sequence of transactions. It *forks* when the server continues with other
+//! transactions than the backup has, after a restore or a truncation by a new leader. A fork must
+//! be told apart from logs that were purged, deleted or corrupted, because then the backup's copies
+//! stay in place. Logs are identified by the zxid in their names.
 
 use super::difference::{Difference, equal};
 use super::logs::inspect_source;
@@ -37,6 +42,8 @@ impl Backup {
 
     /// Compares the history of the source with the backup's. `found` are the logs of the source.
     fn compare_histories(&mut self, found: &[Zxid], pass: &mut Pass) -> Result<History, Failure> {
+        // `common` is the last transaction that both sides have. `is_shared` means that both have
+        // some log, and `is_truncated` that the source lacks a copied log which no purge explains.
         let mut common = None;
         let mut is_shared = false;
         let mut is_truncated = false;
@@ -52,9 +59,12 @@ impl Backup {
                     return Ok(History::Fork(common));
                 }
                 is_shared = true;
+                // A later log with common transactions shows that the history was not truncated at
+                // the missing log.
                 is_truncated = is_truncated && shared.is_none();
             } else if !self.is_salvaged(zxid, found)? {
-                // A purge removes the oldest logs only.
+                // A purge removes the oldest logs only. So a missing log that is newer than the
+                // source's first one was not purged.
                 is_truncated |= found.first().is_some_and(|first| zxid > *first);
             }
         }
@@ -66,19 +76,22 @@ impl Backup {
             return Ok(History::Same);
         };
 
-        // A purge keeps the log that was written when the oldest snapshot was taken. Without such a
-        // log, the snapshot was restored.
+        // The source has none of the copied logs. A purge would have kept the log that was open
+        // when the oldest snapshot was taken. If the source has no log that old, although the
+        // backup reaches that snapshot, the snapshot was restored.
         let oldest = self.wanted_snapshots(None)?.last().map(|(zxid, _)| *zxid);
         let was_restored = oldest.is_some_and(|oldest| {
             last >= oldest && found.first().is_none_or(|first| *first > oldest)
         });
-        // Without a common transaction, logs that seem to follow may be of another history. A
-        // restore could not tell them apart.
+        // Without a common transaction, source logs that overlap or directly follow the backup's
+        // may belong to another history. A restore would replay both as one, so they must be kept
+        // apart.
         let seems_to_follow =
             found.first().is_some_and(|first| last >= *first || follows(last, *first));
         Ok(if was_restored || seems_to_follow { History::Absent(None) } else { History::Same })
     }
 
+    /// Returns the last zxid in the backup's logs.
     pub(super) fn last_logged(&self) -> Option<Zxid> {
         self.logs.values().filter_map(|copied_log| copied_log.last_zxid).max()
     }
@@ -94,12 +107,15 @@ impl Backup {
         let new_snapshots = snapshots.iter().map(|(zxid, _)| zxid).filter(|zxid| **zxid > last);
         let next = new_logs.chain(new_snapshots).min();
 
+        // A server that has repaired the loss leaves a marker, and a snapshot that covers our logs.
         let is_repaired = gaps(&self.disk, &self.source)?.iter().any(|gap| {
             gap.covered_by >= last && snapshots.iter().any(|(zxid, _)| *zxid == gap.covered_by)
         });
 
         // Until the server has repaired the loss, only its remaining files are evidence. A restore
-        // or a leader's snapshot replaces all of them, and a truncation is followed by a new epoch.
+        // or a leader's snapshot replaces all of them, so one known file rules those out. A
+        // truncation is followed by a new epoch, so it is ruled out if the next new file is in the
+        // same epoch.
         let is_copied = |(_, name): &(Zxid, String)| {
             size_and_mtime(&self.source.snapshots().join(name))
                 == size_and_mtime(&self.target.join(name))
@@ -111,7 +127,8 @@ impl Backup {
         Ok(next.is_none_or(|next| *next > last) && (is_repaired || is_unchanged))
     }
 
-    /// Returns whether a log that the source lacks is the rest of a corrupt one that it has.
+    /// Returns whether a copied log that the source lacks was salvaged: whether its records follow
+    /// the corruption in an earlier log of the source.
     fn is_salvaged(&mut self, zxid: Zxid, found: &[Zxid]) -> Result<bool, Failure> {
         let Some(origin) = found.iter().rfind(|log| **log < zxid) else { return Ok(false) };
         let copied_log = self.logs.get_mut(&zxid).expect("a log of the target");
@@ -125,7 +142,9 @@ impl Backup {
         Ok(copied_log.is_salvaged == Some(true))
     }
 
-    /// Compares a copied log with the source's log of the same name.
+    /// Returns how far a copied log agrees with the source's log of the same name. `next_log` is
+    /// the source's following log. A source log that is only corrupt counts as agreeing, and is
+    /// reported.
     fn last_common(
         &mut self,
         zxid: Zxid,
@@ -147,7 +166,8 @@ impl Backup {
             .open(&copied_log.path, OpenMode::Read)
             .map_err(|error| self.failed(&name, &error))?;
 
-        // A finished log changes only if a new leader truncates it, so all of it is compared.
+        // A finished log changes only if a new leader truncates it, so all of it is compared. So is
+        // a log that was never compared. For a growing log, the last copied record is enough.
         let from = if copied_log.finished.is_some() || !copied_log.is_compared {
             0
         } else {
@@ -156,7 +176,7 @@ impl Backup {
         if copied_log.corruption.is_some()
             || !equal(&source, &target, from, copied_log.end).map_err(read)?
         {
-            // No server empties a log.
+            // No server empties a log, so an empty file is no sign of a fork. Treat it as purged.
             let Some(found) = inspect_source(&path, None)?.filter(|it| it.data_end > 0) else {
                 return Ok(CommonPrefix::Purged);
             };
@@ -185,21 +205,26 @@ impl Backup {
         source: &Inspection,
         next_log: Option<Zxid>,
     ) -> bool {
+        // The source has other valid records in place of ours.
         if difference.is_rewritten || difference.offset < source.valid_end {
             return true;
         }
 
         match next_log {
+            // The next log reuses zxids of the missing records.
             Some(next) if next <= difference.last => true,
             _ if source.has_corrupt_records() => false,
             Some(next) => next != difference.last.next() && !self.logs.contains_key(&next),
-            // A server truncates between records. After a torn tail, only its restart tells.
+            // A server truncates between records, so a clean end is a fork. If bytes follow the
+            // last valid record, the log may only be torn, and the next log, after a restart,
+            // decides.
             None => source.data_end <= source.valid_end,
         }
     }
 
-    /// Moves what the source's history does not contain into another directory, with all that its
-    /// restore needs.
+    /// Moves the files with transactions after `common` into a new `earlier-N` directory. The
+    /// newest common snapshot, its logs and the session log are copied there, so that the directory
+    /// can be restored by itself.
     fn set_history_aside(&mut self, common: Option<Zxid>, pass: &mut Pass) -> Result<(), Failure> {
         let is_common = |zxid: Zxid| common.is_some_and(|common| zxid <= common);
         let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
@@ -252,18 +277,19 @@ impl Backup {
 
 /// How the history of the source relates to the backup's.
 enum History {
-    /// It continues the backup's.
+    /// The source continues the backup's history.
     Same,
-    /// It differs after this transaction, or has none in common with the backup.
+    /// The source differs after this transaction. With `None`, it has no transaction in common with
+    /// the backup.
     Fork(Option<Zxid>),
-    /// It lacks the logs after this transaction, which no purge explains. This is a fork, unless
-    /// they were lost.
+    /// The source lacks the logs after this transaction, and no purge explains that. This is a
+    /// fork, unless the logs were deleted under the running server.
     Absent(Option<Zxid>),
 }
 
 /// What a copied log has in common with the source's.
 enum CommonPrefix {
-    /// Its records up to this one, or none.
+    /// The records up to this zxid are equal. With `None`, no record is.
     Through(Option<Zxid>),
     /// The server has just purged its log, or somebody has emptied it.
     Purged,

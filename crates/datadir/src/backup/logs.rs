@@ -1,4 +1,7 @@
 //! Copies transaction logs, and the usable parts of corrupt ones.
+//!
+//! To *salvage* a corrupt log is to copy the valid records after the corruption into a separate
+//! log, which is named after the first of them.
 
 use super::copied_log::CopiedLog;
 use super::{Backup, Pass};
@@ -130,7 +133,9 @@ impl Backup {
 
         let copied_log = self.logs.get_mut(&zxid).expect("the log was created above");
         let appended = loop {
-            // After a repair the copy may reach past corruption in the source. Each round advances.
+            // Repairing a corrupt copy makes its later records valid again, so its end may jump
+            // past a corrupt place in the source. Continue from there. The loop ends, because each
+            // further round needs at least one copied record.
             let is_repair = copied_log.corruption.is_some();
             let appended = copied_log.extend(&source, &path, 0, progress)?;
             pass.transactions += appended.transactions;
@@ -139,8 +144,9 @@ impl Backup {
             }
         };
 
-        // Zeros may hide further records. The search reads all preallocated space, so it is not
-        // repeated while the copy advances or the log is idle.
+        // A zeroed block looks like the end of the log, but valid records may follow it. The search
+        // for them reads all preallocated space. So for the newest log it is not repeated while the
+        // copy advances cleanly, or while the source is unchanged.
         let is_advancing = appended.is_clean
             && appended.transactions > 0
             && !self.corrupt_logs.contains_key(&zxid);
@@ -180,10 +186,11 @@ impl Backup {
         Ok(())
     }
 
-    /// Records which transactions corruption keeps out of the backup. `found` starts at the end of
-    /// the copy.
+    /// Records which transactions of the source log `zxid` cannot be copied because of corruption.
+    /// `found` is the inspection of that log from the offset at which the copy ends.
     fn record_corruption(&mut self, zxid: Zxid, next_log: Option<Zxid>, found: &Inspection) {
         // After a crash, ZooKeeper leaves an invalid tail behind and continues in a new log.
+        // Nothing is missing if that log begins with the next zxid.
         let first_missing = self.logs[&zxid].last_zxid.map_or(zxid, Zxid::next);
         if !found.has_corrupt_records() || next_log == Some(first_missing) {
             self.corrupt_logs.remove(&zxid);

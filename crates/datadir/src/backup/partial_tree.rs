@@ -10,7 +10,8 @@ use oxkeeper_tree::{CONTAINER_OWNER, NodeDigest, ttl_owner};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// The tracked znodes, without their data. As in a snapshot, the root's path is empty.
+/// The tracked znodes, without their data. As in a snapshot, the root's path is empty. The value is
+/// `None` while a tracked znode does not exist.
 #[derive(Default)]
 pub(super) struct PartialTree(BTreeMap<String, Option<Node>>);
 
@@ -66,6 +67,7 @@ impl PartialTree {
                 self.load(path, data, stat);
 
                 self.change_stat(parent_of(path), |parent| {
+                    // Old releases log -1 instead of the parent's new `cversion`.
                     let next = parent.cversion.wrapping_add(1);
                     let cversion = if parent_cversion == -1 { next } else { parent_cversion };
                     if cversion > parent.cversion {
@@ -137,11 +139,13 @@ fn visit_writes(header: &TxnHeader, txn: &Txn<'_>, visit: &mut dyn FnMut(&str, W
                 visit_writes(header, part, visit);
             }
         }
-        // Unlisted ephemeral znodes are missed. If that matters, a digest does not match.
+        // An old `closeSession` does not list the ephemeral znodes that it deletes, so they are
+        // missed here. If there were any, the digest does not match, and a trial restore decides.
         Txn::CloseSession(None) | Txn::CreateSession(_) | Txn::Check(_) | Txn::Error(_) => {}
     }
 }
 
+/// Returns a path as the key of a [`PartialTree`], in which the root's path is empty.
 fn key<'a>(path: &'a Option<Cow<'_, str>>) -> &'a str {
     path.as_deref().filter(|path| *path != "/").unwrap_or_default()
 }

@@ -29,8 +29,9 @@ impl Backup {
         })
     }
 
-    /// Decides without loading the tree, since a backup often shares the server's memory limit.
-    /// Returns false if it cannot.
+    /// Verifies the newest snapshot and its logs without loading the tree, since a backup often
+    /// shares the server's memory limit. Returns false if that is inconclusive, so that a trial
+    /// restore must decide.
     fn verify_newest_files(&self, progress: OnProgress<'_>) -> Result<bool, Failure> {
         let snapshots = self.list(&self.target, names::is_standard_snapshot_name)?;
         let Some(&(base, ref name)) = snapshots.last() else { return Ok(false) };
@@ -81,6 +82,7 @@ impl Backup {
         Ok(())
     }
 
+    /// Checks that no log or snapshot shows a state after `last`, the last restorable zxid.
     fn check_is_newest(&self, last: Zxid) -> Result<(), Failure> {
         // A replay does not notice a gap before a log without records.
         if let Some((_, log)) = self.logs.iter().find(|(zxid, _)| !reaches(last, **zxid)) {

@@ -17,7 +17,8 @@ const COPY_CHUNK_BYTES: usize = 1 << 20;
 /// Time without a change after which a file counts as finished.
 pub(super) const FINISHED_AFTER: Duration = Duration::from_secs(10);
 
-/// A verified snapshot in the target. The two mtimes differ where ours cannot be set exactly.
+/// A verified snapshot in the target, with the size and mtime of the source file and of the copy.
+/// The copy gets the source's mtime, but some file systems cannot set it exactly.
 pub(super) struct CopiedSnapshot {
     source: FileState,
     copy: Option<FileState>,
@@ -59,7 +60,8 @@ impl Backup {
         self.corrupt_snapshots
             .retain(|name, state| size_and_mtime(&directory.join(name)) == Some(*state));
 
-        // A new backup is useful as soon as it has the newest snapshot.
+        // Copy the newest snapshot first, because a new backup is useful as soon as it has that
+        // one.
         let found = self.list(&directory, names::is_standard_snapshot_name)?;
         let mut good = 0;
         for (index, (_, name)) in found.iter().rev().enumerate() {

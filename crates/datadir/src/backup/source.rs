@@ -50,7 +50,8 @@ pub(super) fn snapshots_without_logs(
 
     let entries = list(source.snapshots())?;
     let has_file = |name: &str| entries.iter().any(|entry| entry.name == name);
-    // While a history is replaced, its logs go before its snapshots.
+    // While a server installs a leader's snapshot, it moves the old logs aside before the old
+    // snapshots, so having no log is normal then.
     if has_file(names::ADOPTION_PLAN)
         || (source.data != source.log && has_file(names::LOG_DIRECTORY))
     {
@@ -68,6 +69,7 @@ pub(super) fn gaps(disk: &DiskRef, source: &Directories) -> Result<Vec<Gap>, Fai
     Ok(entries.iter().filter_map(|entry| Gap::parse(&entry.name)).collect())
 }
 
+/// Returns the error message for a source with several snapshots and no log.
 pub(super) fn has_no_logs(source: &Directories) -> String {
     format!(
         "{} has snapshots and no transaction log, so the server has a dataLogDir. Pass that \

@@ -17,7 +17,7 @@ pub(super) struct NewRecords {
     pub length: usize,
     /// Number of complete records.
     pub count: u64,
-    /// Position and zxid of the last one.
+    /// The offset of the last record from the start of these records, and its zxid.
     pub last: Option<(u64, Zxid)>,
     /// What follows them.
     pub end: LogEnd,
@@ -26,7 +26,9 @@ pub(super) struct NewRecords {
 /// Reads the records that are appended to a log.
 pub(super) struct TailReader<'a> {
     file: &'a FileRef,
+    /// The offset of the next record.
     at: u64,
+    /// The number of bytes to read next. It grows while there are records to read.
     window: usize,
 }
 
@@ -52,7 +54,8 @@ impl<'a> TailReader<'a> {
             });
 
             if last.is_none() && n == self.window && scanned.data_end > FILE_HEADER.len() {
-                // The next record may be larger than the window.
+                // The next record may be larger than the window. If so, read again with a window
+                // that fits it. Its length field follows the checksum of eight bytes.
                 let head = &bytes[FILE_HEADER.len()..];
                 let length = i32::from_be_bytes(head[8..12].try_into().expect("four bytes"));
                 let wanted = usize::try_from(length).unwrap_or(0) + RECORD_OVERHEAD_BYTES;
@@ -81,6 +84,7 @@ impl<'a> TailReader<'a> {
         let stored = u64::from_be_bytes(head[..8].try_into().expect("eight bytes"));
         let at = self.at as usize;
         let mut log = LogWindow::of(self.file.clone())?;
+        // The overhead includes the end marker, the one byte that follows the payload.
         let payload = at + RECORD_OVERHEAD_BYTES - 1..at + bytes - 1;
         Ok(payload.end <= log.length() && u64::from(log.sum(payload)?) == stored)
     }

@@ -41,8 +41,10 @@ impl SnapshotFile {
         let end = loaded.end.clone().map_err(to_failure)?;
         let mut notes = Vec::new();
 
-        // A download may have any name, such as snapshot.20261229. Servers name a snapshot above
-        // its last zxid only at the start of an epoch, or when they restore it in place.
+        // A download may have any name, such as snapshot.20261229, whose number is no zxid. So
+        // ignore a name that contradicts the last zxid in the file. Servers name a snapshot above
+        // its last zxid only at the start of an epoch (counter 0), or when they restore it in place
+        // (in `version-2`).
         let is_of_server = path.parent().is_some_and(|it| it.ends_with(VERSION_DIRECTORY));
         if let (Some(name_zxid), Some(last), false) =
             (loaded.name_zxid, end.last_zxid, is_of_server)
@@ -64,7 +66,9 @@ impl SnapshotFile {
             )
         })?;
 
-        // The names of saved downloads include the configuration's version, and must not fall.
+        // Raise the zxid to the version of the dynamic configuration. Downloads in an archive are
+        // named after a zxid that includes this version, and a lower one would look like a data
+        // loss.
         let config = loaded.tree.get(oxkeeper_proto::path::CONFIG);
         let version = config.map_or(Zxid::ZERO, |node| Zxid(node.stat().mzxid));
         let zxid = snapshot::exact_from(&RealDisk::shared(), path, &loaded)?.max(version);
@@ -79,7 +83,9 @@ impl SnapshotFile {
             Some(stored) => (stored.digest != tree.digest()).then(|| {
                 format!("expected digest {:#x}, computed {:#x}", stored.digest, tree.digest())
             }),
-            // The first configuration has the zxid of an epoch's start, which is no transaction.
+            // Without a usable digest, a change after the declared zxid shows that the snapshot is
+            // fuzzy. A zxid with counter 0 does not: the first configuration has the zxid of an
+            // epoch's start, which is no transaction.
             None if zxid > declared && zxid.counter() != 0 => {
                 Some(format!("begun at zxid {declared}, ended at {zxid}"))
             }
@@ -142,7 +148,8 @@ pub(super) fn build(from: &Path, point: Point, ignore_digests: bool) -> Result<R
     Ok(state)
 }
 
-/// Adds the snapshots to an error, since the image has no `ls`.
+/// Appends the available snapshots to an error message, because the container image has no `ls`
+/// with which the user could list them.
 fn with_choices(reason: &str, entries: &[archive::Entry]) -> String {
     let choices: Vec<_> = entries.iter().map(|it| format!("available: {}", it.name())).collect();
     with_notes(reason, &choices)

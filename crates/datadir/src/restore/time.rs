@@ -20,10 +20,12 @@ pub(super) struct Timeline<'a> {
     snapshots: &'a [Log],
     calendar: &'a dyn Calendar,
     time_ms: i64,
-    /// The last transaction up to the time, and the one after it in the logs.
+    /// The last transaction up to the requested time, `time_ms`.
     last: Option<TxnPosition>,
+    /// The transaction that follows `last` in the logs, or the first one if there is no `last`.
     next: Option<TxnPosition>,
-    /// Earlier candidates for `last`, each with the later time that followed it.
+    /// The places where a clock stepped back across the requested time: the zxid that was `last`
+    /// until then, and the time of the transaction after it.
     clock_jumps: Vec<(Zxid, i64)>,
     gaps: Vec<Gap>,
     /// The times of the zxids that messages may offer.
@@ -107,8 +109,8 @@ impl<'a> Timeline<'a> {
         Ok(self.next.map(|_| last.zxid))
     }
 
-    /// Selects a snapshot for a time that no log covers. It has the state of that time if it is
-    /// older, and no transaction is missing between it and the next logged one.
+    /// Selects a snapshot for a time that no log covers. A snapshot has the state of that time if
+    /// it holds no later change, and no transaction is missing between it and the next logged one.
     fn select_snapshot(
         &self,
         earlier: &[EarlierHistory],
@@ -148,7 +150,8 @@ impl<'a> Timeline<'a> {
     }
 
     /// Refuses a time between two epochs if the first transaction of the later one has the digest
-    /// of another state. Any epoch may follow any zxid, so nothing else may show a missing log.
+    /// of another state. A new epoch may follow any zxid, so the digest may be the only sign that
+    /// the last log of the earlier epoch is missing.
     pub(super) fn check_end_of_epoch(
         &self,
         logs: &[Log],
@@ -172,8 +175,9 @@ impl<'a> Timeline<'a> {
                 progress,
             )?;
             let Attempt::Done(mut state) = attempt else { continue };
-            // Here the digest is the only check for a gap. So it counts unless the charset was
-            // already in doubt.
+            // A wrong digest is normally excused if the tree has a non-ASCII path, because a JVM
+            // may have hashed it in another charset. Here the digest is the only check for a gap,
+            // so it is not excused if digests have matched so far with such a path.
             let was_utf8 = state.tree.has_non_ascii_path()
                 && !state.is_unverified
                 && state.digests_matched > 0;
@@ -234,6 +238,8 @@ impl<'a> Timeline<'a> {
         (zxid == file.zxid || self.is_reachable(zxid)).then_some(zxid)
     }
 
+    /// Returns the error for a time whose state the files lack. It offers the nearest earlier and
+    /// later zxids that can be restored.
     fn refusal(&self, earlier: &[EarlierHistory], notes: &[String]) -> Failure {
         let last = self.last.map(|last| last.zxid);
         let count = self.snapshots.partition_point(|file| {

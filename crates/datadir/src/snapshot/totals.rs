@@ -14,16 +14,19 @@ pub(super) struct Totals {
     pub nodes: usize,
     pub sessions: usize,
     pub digest: u64,
-    /// Among the paths that the digest covers.
+    /// Whether any path that the digest covers is not ASCII. A JVM may have hashed such a path in
+    /// another charset.
     pub has_non_ascii_path: bool,
     /// The sections after the nodes, or why they are invalid.
     pub end: Result<SnapshotEnd, String>,
 }
 
 impl Totals {
+    /// Computes the totals by loading the whole tree.
     pub(super) fn load(disk: &DiskRef, file: &Path) -> Result<Self, Failure> {
         let snapshot = load_from_disk(disk, file, TreeOptions::default())?;
         Ok(Self {
+            // As in Java, `node_count` counts the root twice.
             nodes: snapshot.tree.node_count() - 1,
             sessions: snapshot.sessions.len(),
             digest: snapshot.tree.digest(),
@@ -32,6 +35,7 @@ impl Totals {
         })
     }
 
+    /// Computes the totals while holding one znode at a time.
     pub(super) fn scan(disk: &DiskRef, file: &Path) -> io::Result<Self> {
         let sessions = int(&mut SnapshotReader::open(disk, file)?)?.max(0) as usize;
 
@@ -41,6 +45,7 @@ impl Totals {
         let reader = visit_nodes(disk, file, |path, data, stat| {
             nodes += 1;
             digest = digest.wrapping_add(node_digest(path, Some(data), &stat).0.into());
+            // The digest does not cover the znodes below `/zookeeper`.
             has_non_ascii_path |= !path.is_ascii() && !path.starts_with("/zookeeper/");
         })?;
 
