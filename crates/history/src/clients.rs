@@ -2,6 +2,9 @@
 //! identities behind a change, and who closed a session.
 //!
 //! A *note* is an entry of a server's session log ([`SessionLogEntry`]).
+//!
+//! A server's *horizon* is the last zxid in its directory. Its notes say nothing about later
+//! transactions, even if they show a connection as still open.
 
 use crate::entry::TxnPosition;
 use crate::error::Error;
@@ -20,9 +23,10 @@ use std::sync::Arc;
 pub(crate) const CLOCK_TOLERANCE_MS: i64 = 2;
 /// The cache is emptied when it has this many sessions and connections.
 const MAX_CACHED: usize = 20_000;
-/// The horizon of the notes beside the logs that are searched.
+/// The horizon of the server whose logs are searched. Its notes apply to every transaction found.
 const NO_HORIZON: Zxid = Zxid(i64::MAX);
 
+/// The session logs of all servers in a search, decoded per session on demand.
 pub(crate) struct Clients {
     index: SessionLogIndex,
     /// For each file of the index, the last zxid in the directory of its server.
@@ -52,9 +56,11 @@ pub(crate) struct SessionClients {
 struct Connection {
     begin_ms: i64,
     end_ms: Option<i64>,
-    /// The last zxid of its server. A killed server notes no end, so nothing later is known.
+    /// The last zxid of the connection's server. A killed server records no disconnect, so a
+    /// connection without `end_ms` counts as open only up to this zxid.
     horizon: Zxid,
-    /// The client from each time on. Authentication adds identities. Never empty.
+    /// The client's states, oldest first, each with the time in milliseconds from which it applies.
+    /// Each authentication adds a state with more identities. Never empty.
     clients: Vec<(i64, Arc<Client>)>,
 }
 
@@ -63,7 +69,8 @@ impl History<'_> {
     pub(crate) fn clients(&self) -> &Clients {
         self.clients.get_or_init(|| {
             let source = &self.source;
-            // They are beside the logs, unless those were moved to another directory.
+            // The session log is beside the transaction logs. Search the snapshot directory too, in
+            // case the logs were moved to a separate dataLogDir later.
             let mut directories = vec![(&source.snapshots, NO_HORIZON), (&source.logs, NO_HORIZON)];
 
             let mut read_errors = Vec::new();
@@ -78,7 +85,8 @@ impl History<'_> {
                 directories.push((directory, last.unwrap_or_default()));
             }
 
-            // A note that several copies have counts for the first, which must be the newest.
+            // If several directories have the same note, the index attributes it to the first one.
+            // That must be the directory with the highest horizon.
             directories.sort_by_key(|(_, horizon)| Reverse(*horizon));
             directories.dedup_by_key(|(directory, _)| *directory);
 
@@ -149,10 +157,11 @@ impl SessionClients {
                     }
                 }
                 SessionActivity::Ended { by } => {
+                    // Keep the first operator name that is not empty.
                     known.ended_by = known.ended_by.filter(|name| !name.is_empty()).or(Some(by));
                 }
-                // A client's wish to close its session may get lost, so only the log tells a close
-                // from an expiry.
+                // A client's request to close its session may get lost, so this note proves
+                // nothing. Only the transaction log tells a close from an expiry.
                 SessionActivity::Closed => {}
             }
         }
@@ -169,8 +178,9 @@ impl SessionClients {
         open.find(|it| it.clients[0].1.address == address)
     }
 
-    /// Returns the client whose connection had the session at a time, with the identities that it
-    /// had by then. Outside the noted connections the session may have been on another server.
+    /// Returns the client whose connection had the session at a transaction's time, with the
+    /// identities that it had by then. Returns `None` if no noted connection was open, since the
+    /// session may have been on another server.
     pub(crate) fn client_at(
         &self,
         TxnPosition { zxid, time_ms }: TxnPosition,

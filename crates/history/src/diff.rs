@@ -4,7 +4,8 @@ use similar::{ChangeTag, TextDiff};
 use std::time::Duration;
 
 const CONTEXT_LINES: usize = 3;
-/// After this time the result is still right, but no longer the shortest.
+/// The time limit of the diff algorithm. After it, the result is still correct, but may not be the
+/// shortest diff.
 const MAX_SEARCH: Duration = Duration::from_millis(50);
 /// Beyond this number of lines the tables of the search would be far larger than the values.
 const MAX_LINES: usize = 50_000;
@@ -12,18 +13,18 @@ const MAX_LINES: usize = 50_000;
 /// A part of a difference. Its text has its line end, if the value has one there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Line<'a> {
-    /// Both values have it.
+    /// A line that both values have.
     Same(&'a str),
-    /// Only the old value has it.
+    /// A line that only the old value has.
     Removed(&'a str),
-    /// Only the new value has it.
+    /// A line that only the new value has.
     Added(&'a str),
     /// Equal lines are left out here.
     Skipped,
 }
 
-/// Compares two values. Equal ones have no lines, and `None` means that one of them is no text.
-/// Values with more than 50,000 lines are removed and added as a whole.
+/// Compares two values line by line. Returns no lines if they are equal, and `None` if either is
+/// not UTF-8. Values with more than 50,000 lines are removed and added as a whole.
 pub fn difference<'a>(before: &'a [u8], after: &'a [u8]) -> Option<Vec<Line<'a>>> {
     let before = str::from_utf8(before).ok()?;
     let after = str::from_utf8(after).ok()?;

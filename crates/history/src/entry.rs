@@ -15,7 +15,7 @@ pub enum Entry {
     Event(Event),
     /// Transactions that the files do not have.
     Gap(Gap),
-    /// A note on the session that was asked for.
+    /// An entry of a server's session log for the session in the query.
     SessionLogEntry(SessionLogEntry),
 }
 
@@ -37,8 +37,8 @@ pub struct Event {
     pub time_ms: i64,
     /// The session of the transaction; [`SessionId::NONE`] for the server itself.
     pub session: SessionId,
-    /// The last connection of that session up to then that the notes know, with all identities that
-    /// it has ever proved.
+    /// The address and identities of the session's connection at that time, if a session log has
+    /// them.
     pub client: Option<Arc<Client>>,
     /// What was done.
     pub action: Action,
@@ -59,19 +59,19 @@ pub struct Event {
 pub enum Action {
     /// A znode was created.
     Create(Kind),
-    /// Its data were set.
+    /// A znode's data were set.
     SetData {
-        /// Their new version.
+        /// The new data version.
         version: i32,
     },
     /// The members of the ensemble were changed, which sets `/zookeeper/config`.
     Reconfig,
-    /// Its ACL was set.
+    /// A znode's ACL was set.
     SetAcl {
         /// The new version of the ACL.
         version: i32,
     },
-    /// A client has deleted it.
+    /// A client has deleted a znode.
     Delete,
     /// The server has deleted an empty container or an expired TTL node.
     Reap,
@@ -147,14 +147,14 @@ impl CloseReason {
 pub struct Value {
     /// Its data.
     pub data: Data,
-    /// The ACL that protected them; `None` if it is unknown. It has the hashes of `digest` users.
+    /// Its ACL; `None` if it is unknown. It has the hashes of `digest` users.
     pub acl: Option<AclList>,
 }
 
 /// See [`Value::data`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Data {
-    /// They were not asked for, or are older than the history.
+    /// The query did not ask for data, or the data were written before the oldest usable file.
     #[default]
     Unknown,
     /// The client has passed null.
@@ -199,7 +199,7 @@ pub struct Gap {
     pub after_ms: Option<i64>,
     /// The time of `before`.
     pub before_ms: Option<i64>,
-    /// Why it is there.
+    /// Why the transactions are missing.
     pub cause: Cause,
 }
 

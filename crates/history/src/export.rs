@@ -11,20 +11,20 @@ use oxkeeper_proto::Zxid;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-/// Threads read the clock before they get their turn, so the times in a log go back by this much
-/// without any clock being wrong.
+/// The largest step back in a log's times that does not count as a clock change. Server threads
+/// read the clock before their transactions are ordered, so small steps back are normal.
 const JITTER_MS: i64 = 100;
 
 /// A state in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Point {
-    /// The newest one.
+    /// The newest state.
     End,
-    /// That after this transaction. A zxid with the counter 0 is the beginning of its epoch.
+    /// The state after this transaction. A zxid with the counter 0 is the beginning of its epoch.
     Zxid(Zxid),
-    /// That just before this transaction.
+    /// The state just before this transaction.
     Before(Zxid),
-    /// That after the last transaction up to this time, in milliseconds since 1970.
+    /// The state after the last transaction up to this time, in milliseconds since 1970.
     Time(i64),
 }
 
@@ -37,8 +37,8 @@ pub struct Export {
     pub time_ms: Option<i64>,
     /// The znodes by their paths, so parents come before their children. All have data and ACL.
     pub nodes: BTreeMap<String, Node>,
-    /// A transaction that does not fit the znodes before it, so that some are probably missing from
-    /// the logs.
+    /// A transaction that contradicts the znodes before it, for example by deleting one that does
+    /// not exist. Earlier transactions are then probably missing from the logs.
     pub inconsistent_zxid: Option<Zxid>,
 }
 
@@ -60,10 +60,13 @@ impl History<'_> {
         let RebuiltSubtree { subtree, zxid, time_ms, next } =
             self.rebuild(&blank, Zxid::ZERO..=target, None)?;
 
+        // The requested zxid, if no transaction has it.
         let missing = match point {
             Point::End => None,
             Point::Before(wanted) => (next != Some(wanted)).then_some(wanted),
             Point::Zxid(_) | Point::Time(_) => {
+                // No transaction has counter 0. Such a zxid is valid if the epoch's first
+                // transaction comes next.
                 let begins_epoch =
                     target.counter() == 0 && next.is_some_and(|next| next.0 - 1 == target.0);
                 (zxid != target && !begins_epoch).then_some(target)

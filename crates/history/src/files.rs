@@ -27,7 +27,7 @@ pub struct Source {
     pub logs: PathBuf,
     /// The label of a history that was set aside there, to be read in place of the current one.
     pub aside: Option<String>,
-    /// Further directories with notes on sessions, such as those of other members.
+    /// Further directories with session logs, such as those of other members.
     pub notes: Vec<PathBuf>,
 }
 
@@ -42,7 +42,7 @@ impl Source {
 #[derive(Clone, Copy)]
 pub struct Budget<'a> {
     /// The memory for znodes and for the entries of a page. Buffers take up to 12 MiB beside it,
-    /// and the notes on the sessions of a server up to 22 MiB.
+    /// and the session log of each server up to 22 MiB.
     pub memory_bytes: usize,
     /// Asked after each MiB that was read. It may sleep, and ends the work by returning false.
     pub proceed: &'a dyn Fn() -> bool,
@@ -59,13 +59,15 @@ pub struct History<'a> {
     pub(crate) source: Source,
     pub(crate) budget: Budget<'a>,
     pub(crate) disk: DiskRef,
-    /// Oldest first, as the snapshots.
+    /// The logs and the snapshots are both sorted by zxid, oldest first.
     pub(crate) logs: Vec<Log>,
     pub(crate) snapshots: Vec<Snapshot>,
     /// `oxkeeper.epochs`, which ZooKeeper and backups do not have.
     pub(crate) record: Option<EpochRecord>,
     pub(crate) clients: OnceCell<Clients>,
+    /// The labels of the histories that were set aside in these directories.
     aside: BTreeSet<String>,
+    /// The bytes that were read since [`Budget::proceed`] was last called.
     unreported_bytes: Cell<usize>,
 }
 
@@ -77,7 +79,7 @@ pub(crate) struct Log {
 pub(crate) struct Snapshot {
     pub zxid: Zxid,
     pub name: String,
-    /// What a reading has shown, or why it has failed.
+    /// Which transactions the snapshot contains, or why it cannot be read. Set by the first read.
     pub coverage: OnceCell<Result<Coverage, String>>,
 }
 
@@ -109,8 +111,9 @@ impl<'a> History<'a> {
             Ok(found.into_iter())
         };
 
-        // Snapshots come first. One that a running server wrote after the logs were listed would
-        // show transactions that no log seems to have.
+        // List the snapshots before the logs. In the other order, a running server could begin a
+        // log and write a snapshot in between. That snapshot would contain transactions that no
+        // listed log has, which looks like a gap.
         let snapshots: Vec<Snapshot> = list(&source.snapshots, |name| {
             names::snapshot_zxid(name).filter(|_| names::is_standard_snapshot_name(name))
         })?

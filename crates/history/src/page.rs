@@ -22,11 +22,11 @@ pub struct Page {
     pub older: Option<Zxid>,
 }
 
-/// The newest entries of one log that fit into a page.
+/// The newest entries of one log that fit into a page, oldest first.
 struct Newest {
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// The zxid of the last entry that was evicted.
+    /// The zxid of the newest entry that was dropped for lack of room.
     dropped: Option<Zxid>,
 }
 
@@ -40,6 +40,7 @@ impl History<'_> {
         let mut page = Page::default();
         let mut until =
             if let Some(Bound::Zxid(until)) = query.until { until } else { END_OF_HISTORY };
+        // The other half of the budget is for the two subtrees of a search.
         let mut free_bytes = self.budget.memory_bytes / 2;
         let logs = self.logs.partition_point(|log| log.zxid <= until).max(1);
 
@@ -56,7 +57,8 @@ impl History<'_> {
                 };
 
             if let Some(dropped) = dropped {
-                // A transaction moves to the next page whole, unless it fills this one alone.
+                // Some events of the transaction `dropped` did not fit. Move all of it to the next
+                // page, unless it is the only transaction on this page: then it fits on no page.
                 let is_alone = page.entries.is_empty()
                     && entries.iter().all(|entry| zxid_of(entry) == dropped);
                 entries.retain(|entry| is_alone || zxid_of(entry) != dropped);

@@ -16,7 +16,7 @@ pub struct Query {
     pub until: Option<Bound>,
     /// What events say of values.
     pub detail: Detail,
-    /// Whether the notes on sessions are read, which name clients and operators.
+    /// Whether to read the session logs, which name the clients and operators behind events.
     pub with_clients: bool,
 }
 
@@ -65,7 +65,8 @@ impl Scope {
         Self { has_ancestors: true, ..Self::node(path) }
     }
 
-    /// Valid paths have the same bytes in Java's encoding and in UTF-8.
+    /// Returns whether a path, as it is encoded in a log or snapshot, is in the scope. It needs no
+    /// decoding, because valid paths have the same bytes in Java's encoding and in UTF-8.
     #[inline]
     pub(crate) fn contains(&self, path: &[u8]) -> bool {
         match path.strip_prefix(self.root.as_bytes()) {
@@ -81,6 +82,7 @@ impl Scope {
 }
 
 impl Query {
+    /// Returns whether a transaction lies between `since` and `until`.
     pub(crate) fn covers(&self, at: TxnPosition) -> bool {
         let compare = |bound| match bound {
             Bound::Zxid(zxid) => at.zxid.cmp(&zxid),

@@ -23,9 +23,10 @@ pub(crate) struct RebuiltSubtree<'s> {
 }
 
 impl History<'_> {
-    /// Rebuilds a subtree after all transactions up to the end of `snapshots`, from the newest
-    /// usable snapshot in that range. If the caller knows that nothing after `last_change` has
-    /// touched the scope, the log is read only that far.
+    /// Rebuilds the state of a subtree at the zxid with which the range `snapshots` ends. It starts
+    /// from the newest usable snapshot in that range. `template` supplies the scope and limits. If
+    /// the caller knows that no transaction after `last_change` has touched the scope, the log is
+    /// read only that far.
     pub(crate) fn rebuild<'s>(
         &self,
         template: &Subtree<'s>,
@@ -56,7 +57,9 @@ impl History<'_> {
                 if last_change.is_none_or(|zxid| zxid > file.zxid) {
                     self.replay(&mut rebuilt, last_change.unwrap_or(target))?;
                 }
-                // The logs may end before the last transaction of which the snapshot has a part.
+                // A fuzzy snapshot is usable only if the logs reach `exact_from`, its latest
+                // change. They may end earlier. That is no problem if the replay has stopped on
+                // purpose, before a later transaction or at `last_change`.
                 if rebuilt.zxid >= exact_from || rebuilt.next.is_some() || last_change.is_some() {
                     // Replay over a fuzzy snapshot is expected to conflict up to `exact_from`.
                     rebuilt.subtree.inconsistent_zxid.take_if(|zxid| *zxid <= exact_from);

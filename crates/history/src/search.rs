@@ -2,6 +2,9 @@
 //!
 //! A transaction has the new value only. The search remembers what it has seen, and reads a
 //! snapshot only when it must show a znode that is older than that.
+//!
+//! A *note* is an entry of a server's session log. The *scope* is the set of znodes that the query
+//! selects.
 
 use crate::clients::CLOCK_TOLERANCE_MS;
 use crate::entry::{Action, CloseReason, Entry, Event, Gap, TxnPosition};
@@ -16,7 +19,7 @@ use oxkeeper_store::session_log::{SessionActivity, SessionLogEntry};
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-/// What a search has passed.
+/// A summary of the transactions that a search has read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SearchSummary {
     /// The last transaction that it has read.
@@ -34,9 +37,11 @@ struct Search<'a, V> {
     /// What `visit` has last returned.
     flow: ControlFlow<()>,
     subtree: Subtree<'a>,
-    /// No later transaction has changed the scope.
+    /// The last zxid so far that may have changed the scope. A rebuild need not read the logs
+    /// further.
     last_change: Zxid,
-    /// A gap separates older snapshots from here.
+    /// The lowest zxid of a usable snapshot. A gap lies between older snapshots and the current
+    /// position.
     oldest_snapshot: Zxid,
     /// The notes on the session that are not reported yet.
     notes: VecDeque<SessionLogEntry>,
@@ -53,6 +58,8 @@ impl History<'_> {
         query: &Query,
         visit: impl FnMut(Entry) -> ControlFlow<()>,
     ) -> Result<SearchSummary, Error> {
+        // Start with the log that contains `since`. A time can be in any log, because clocks step
+        // back.
         let started_count = match query.since {
             Some(Bound::Zxid(since)) => self.logs.partition_point(|log| log.zxid <= since),
             Some(Bound::Time(_)) | None => 0,
@@ -67,7 +74,8 @@ impl History<'_> {
             Detail::Differences => Retention::All,
             Detail::Changes | Detail::Values => Retention::Ephemerals(query.session),
         };
-        // Two subtrees exist while one is read from a snapshot, and a page needs its share.
+        // A subtree gets a quarter of the budget: two subtrees exist while one is read from a
+        // snapshot, and the other half is for the entries of a page.
         let mut subtree = Subtree::new(&query.scope, keep, self.budget.memory_bytes / 4);
         subtree.reports_values = query.detail != Detail::Changes;
         let session = query.session.filter(|_| query.with_clients);
@@ -135,7 +143,8 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
         if is_shown && self.subtree.needs_snapshot_for(&logged.txn) {
             self.complete_before(at.zxid)?;
         }
-        // An incomplete subtree does not know which znodes go with such a transaction.
+        // This `closeSession` does not list the ephemeral znodes that it deletes, and an incomplete
+        // subtree may not know them. So assume that it has changed the scope.
         if matches!(logged.txn, Txn::CloseSession(None)) {
             self.last_change = at.zxid;
         }
@@ -158,8 +167,10 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
                 time_ms: at.time_ms,
                 session,
                 client: known.and_then(|known| match action {
-                    // A connection is noted after its session is open. Only a standalone server,
-                    // which has epoch 0, is sure to have seen the first one.
+                    // The first connection is noted only after `createSession`, so a lookup by time
+                    // would miss it. Use the first noted one instead, but only on a standalone
+                    // server (epoch 0). In an ensemble, the session may have begun on another
+                    // server.
                     Action::Open { .. } if at.zxid.epoch() == 0 => known.initial_client(),
                     _ => known.client_at(at),
                 }),
@@ -185,8 +196,9 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
         Ok(())
     }
 
-    /// Replaces what the search has seen by the whole scope before a transaction, if the files have
-    /// it. Otherwise old values stay unknown until a later snapshot can be used.
+    /// Replaces the incomplete subtree with the complete state before `zxid`, rebuilt from a
+    /// snapshot. If the files lack that state, old values stay unknown until a later snapshot can
+    /// be used.
     fn complete_before(&mut self, zxid: Zxid) -> Result<(), Error> {
         let snapshots = self.oldest_snapshot..=Zxid(zxid.0.saturating_sub(1));
         match self.history.rebuild(&self.subtree, snapshots, Some(self.last_change)) {
@@ -211,7 +223,8 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
         self.flow
     }
 
-    /// Reports the notes up to a time. They have no zxid, and take the given one for the range.
+    /// Reports the notes up to `until_ms`. Notes have no zxid, so `zxid` stands in when they are
+    /// compared with the range of the query.
     fn report_notes(&mut self, zxid: Zxid, until_ms: i64) {
         let is_due = |note: &SessionLogEntry| match note.activity {
             SessionActivity::Connected(_) => {

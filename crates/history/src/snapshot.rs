@@ -15,8 +15,9 @@ use std::io::{self, BufRead as _, Read as _};
 const MAX_TEXT_BYTES: usize = 16 << 20;
 /// The id of the ACL that allows everything, which is not in the table.
 const OPEN_ACL: i64 = -1;
-/// `ephemeralOwner` of a container, and the bits in which that of a TTL znode has its time to live.
+/// The `ephemeralOwner` of a container.
 const CONTAINER: i64 = i64::MIN;
+/// The bits of a TTL znode's `ephemeralOwner` that hold its time to live.
 const TTL_MASK: i64 = (1 << 40) - 1;
 /// The serialised length of a [`StatPersisted`].
 const STAT_BYTES: usize = 60;
@@ -24,10 +25,11 @@ const STAT_BYTES: usize = 60;
 /// Which transactions a snapshot contains.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Coverage {
-    /// It has no effect of a transaction after this one. Java writes a snapshot while transactions
-    /// continue, so the state is exact only once the log is replayed up to here.
+    /// The latest zxid whose changes the snapshot contains. ZooKeeper writes a snapshot while
+    /// transactions continue, so the state is exact only once the log is replayed up to here.
     pub exact_from: Zxid,
-    /// The last transaction up to the zxid in its name of which it has a trace.
+    /// The highest transaction zxid that appears in the snapshot and is not above the zxid in its
+    /// name.
     pub last_change: Zxid,
 }
 
@@ -35,6 +37,7 @@ pub(crate) struct Coverage {
 enum Failure {
     /// This snapshot is of no use, but another one may be.
     File(io::Error),
+    /// The search has run out of time or memory.
     Budget(Error),
 }
 
@@ -75,6 +78,7 @@ impl History<'_> {
         if let Some(known) = file.coverage.get() {
             return Ok(known.clone().ok());
         }
+        // No valid path contains a NUL, so this scope selects no znode.
         let empty_scope = Scope::node("\0");
         Ok(self
             .read_snapshot(file, &mut Subtree::new(&empty_scope, Retention::All, usize::MAX))?
@@ -106,9 +110,12 @@ impl History<'_> {
 
     fn read_nodes(&self, file: &Snapshot, subtree: &mut Subtree<'_>) -> Result<Coverage, Failure> {
         let mut body = self.body(file)?;
+        // Collect the session ids that look like a TTL, so that their ephemeral znodes are not
+        // mistaken for TTL znodes.
         let mut like_ttl = BTreeSet::new();
         body.sessions(|id| like_ttl.extend(is_like_ttl(id).then_some(id)))?;
-        // The table of ACLs may be as large as the tree. It is read when the wanted ids are known.
+        // Skip the ACL table, which may be as large as the tree. `read_acls` reads it later, when
+        // the ids of the wanted ACLs are known.
         body.acls(|_| false, |_, _| Ok(()))?;
 
         let mut paths_by_acl: BTreeMap<i64, Vec<String>> = BTreeMap::new();
@@ -138,7 +145,8 @@ impl History<'_> {
             let stat = StatPersisted::read(&mut Reader::new(&body.array::<STAT_BYTES>()?))
                 .expect("a Stat has this length");
 
-            // Members write their configuration there without a transaction, under its version.
+            // Ignore the zxids of `/zookeeper/config`. Members write that znode without a
+            // transaction, and use the configuration's version as its zxid.
             if path != path::CONFIG.as_bytes() {
                 for zxid in [stat.czxid, stat.mzxid, stat.pzxid] {
                     observe(Zxid(zxid));
@@ -200,8 +208,9 @@ impl History<'_> {
     }
 }
 
-/// Returns whether an owner has the form of a time to live: that of today, or of release 3.5.3. The
-/// sessions of the servers 255 and 128 can have it, too.
+/// Returns whether an `ephemeralOwner` has the prefix of a TTL znode: `0xff0000` in current
+/// releases, or `0x800000` in ZooKeeper 3.5.3. A session id begins with its server's id, so the
+/// sessions of servers 255 and 128 can have these prefixes too.
 fn is_like_ttl(owner: i64) -> bool {
     matches!(owner as u64 >> 40, 0xff_0000 | 0x80_0000)
 }

@@ -1,8 +1,10 @@
 //! A partial data tree for history queries, which replays transactions on the selected znodes only.
 //!
-//! Unlike a server's tree, this one may be incomplete: it then has only what the transactions so
-//! far have told. Over a fuzzy snapshot it needs no rules of its own. A create replaces whatever is
-//! at its path, and all later changes of that znode follow in the log.
+//! Unlike a server's tree, this one may be *incomplete*: it was not loaded from a snapshot, and has
+//! only the znodes that the transactions so far have written.
+//!
+//! Replay over a fuzzy snapshot needs no special rules. A create replaces whatever is at its path,
+//! and all later changes of that znode follow in the log.
 
 use crate::entry::{Action, CloseReason, Data, Kind, Value};
 use crate::error::Error;
@@ -46,6 +48,7 @@ pub(crate) struct Change<'a> {
     pub after: Option<Value>,
 }
 
+/// The known znodes within a scope.
 #[derive(Debug)]
 pub(crate) struct Subtree<'a> {
     pub scope: &'a Scope,
@@ -57,7 +60,9 @@ pub(crate) struct Subtree<'a> {
     /// The last transaction that has created a znode that existed, or changed one that did not.
     pub inconsistent_zxid: Option<Zxid>,
     pub nodes: BTreeMap<String, Node>,
+    /// The owner and path of each ephemeral znode in `nodes`.
     ephemerals: BTreeSet<(SessionId, String)>,
+    /// The estimated memory of `nodes`, which must not exceed `max_bytes`.
     bytes: usize,
     max_bytes: usize,
 }
@@ -68,6 +73,7 @@ struct Creation<'a> {
     data: Option<&'a [u8]>,
     acl: &'a [Acl<'a>],
     kind: Kind,
+    /// The parent's `cversion` after the create, or -1 if it was not logged.
     parent_sequence: i32,
 }
 
@@ -155,6 +161,8 @@ impl<'a> Subtree<'a> {
         let undecodable = |reason: String| Error::Undecodable(zxid, reason);
         let (header, parts) = txn::summarize(payload).map_err(|e| undecodable(e.to_string()))?;
         let op = OpCode(header.kind);
+        // The paths do not decide for a `closeSession`, which can delete any ephemeral znode, or
+        // for an unknown opcode, which the full decoder must report.
         let mut is_wanted = session == Some(SessionId(header.client_id))
             || op == OpCode::CLOSE_SESSION
             || op.kind().is_none();
@@ -378,11 +386,12 @@ impl<'a> Subtree<'a> {
         report(Change { action, path, size: None, before, after: None });
     }
 
-    /// Only in a fuzzy snapshot has a znode that is deleted or created any descendants. They belong
-    /// to a later znode at that path, and are created again.
+    /// Removes a znode and its descendants, and returns the znode. A znode that is being deleted or
+    /// created can have descendants only after a fuzzy snapshot. They belong to a later znode at
+    /// that path, and the log creates them again.
     fn remove_with_descendants(&mut self, path: &str) -> Option<Node> {
         let node = self.remove(path)?;
-        // `0` is the character after the slash.
+        // `0` follows `/` in ASCII, so this range has exactly the paths that begin with `path/`.
         let below = self.nodes.range(format!("{path}/")..format!("{path}0"));
         for path in below.map(|(path, _)| path.clone()).collect::<Vec<_>>() {
             self.remove(&path);
@@ -419,7 +428,8 @@ fn acl_of(records: &[Acl<'_>]) -> oxkeeper_proto::AclList {
     if acl::is_same(&open, records) { open } else { acl::from_records(records) }
 }
 
-/// Leaders write no null paths, and an empty one is in no scope.
+/// Returns a transaction's path. A null path, which no leader writes, becomes the empty path, which
+/// is in no scope.
 fn text<'a>(path: &'a Option<Cow<'_, str>>) -> &'a str {
     path.as_deref().unwrap_or_default()
 }

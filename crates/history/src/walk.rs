@@ -17,8 +17,9 @@ use oxkeeper_store::txn_log::reader::LogFile;
 use std::io;
 use std::ops::ControlFlow;
 
+/// What a walk over the logs finds next.
 pub(crate) enum Step<'a> {
-    /// A transaction and its bytes.
+    /// A transaction and the payload of its log record.
     Record(TxnPosition, &'a [u8]),
     Gap(Gap),
 }
@@ -29,7 +30,9 @@ pub(crate) type Flow = Result<ControlFlow<()>, Error>;
 struct Walk<'a, V> {
     history: &'a History<'a>,
     visit: V,
+    /// The zxid of the last reported transaction, or the one after which the walk began.
     last: Zxid,
+    /// The time of `last`, if it was read from a log.
     last_ms: Option<i64>,
     /// The latest time of all records so far.
     latest_ms: Option<i64>,
@@ -106,8 +109,8 @@ impl History<'_> {
         Ok(last)
     }
 
-    /// Returns whether a snapshot proves a transaction between two zxids. Any epoch may follow any
-    /// other, so the zxids in the logs do not show that the end of an epoch is missing.
+    /// Returns whether a snapshot proves a transaction between two zxids. A new epoch may follow
+    /// any zxid, so the zxids in the logs do not show that the end of an epoch is missing.
     fn has_snapshot_between(&self, last: Zxid, next: Zxid) -> Result<bool, Error> {
         for snapshot in self.snapshots.iter().filter(|file| last < file.zxid && file.zxid < next) {
             // No transaction has the counter 0. A snapshot with that name is the state with which
@@ -175,6 +178,8 @@ impl<V: FnMut(Step<'_>) -> Flow> Walk<'_, V> {
         let at = TxnPosition { zxid: record.zxid, time_ms };
 
         if record.zxid.0 != self.last.0.wrapping_add(1) {
+            // A zxid that was seen before is normally a duplicate. If its time is later than that
+            // of all earlier records, it is a new transaction of a diverged history.
             let cause = if record.zxid > self.last {
                 self.cause_before(record)?
             } else if record.kind != ERROR_TYPE && self.latest_ms.is_some_and(|ms| time_ms > ms) {
