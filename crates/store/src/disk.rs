@@ -136,7 +136,11 @@ pub trait Disk: Send + Sync {
     /// Identifies a file or directory. The default implementation returns the same identity for
     /// every path that exists.
     fn identity(&self, path: &Path) -> io::Result<Identity> {
-        self.exists(path)?.then(Identity::default).ok_or(io::ErrorKind::NotFound.into())
+        if self.exists(path)? {
+            Ok(Identity::default())
+        } else {
+            Err(io::ErrorKind::NotFound.into())
+        }
     }
 
     /// Reads a whole small file, such as an epoch file.

@@ -36,11 +36,11 @@ pub struct Store {
     directories: Directories,
     /// The results of verifying snapshots, by file name and length: whether the snapshot is intact,
     /// or `None` if a temporary error, such as a missing permission, has prevented the check.
-    read_back: BTreeMap<(String, u64), Option<bool>>,
+    verified_snapshots: BTreeMap<(String, u64), Option<bool>>,
     /// The snapshots that this process has written or started with, by name and length.
-    own: BTreeSet<(String, u64)>,
+    own_snapshots: BTreeSet<(String, u64)>,
     /// What recovery has found in the snapshots and logs at startup.
-    found: StartupFindings,
+    findings: StartupFindings,
     /// The logs as they were at startup.
     logged: LogSummary,
     epochs: EpochFiles,
@@ -89,7 +89,7 @@ impl Store {
         compression: Compression,
     ) -> io::Result<SnapshotWriter> {
         // A newer snapshot would hide the corrupt one, and the next start would trust this tree.
-        if let Some(corrupt) = self.found.corrupt_snapshot {
+        if let Some(corrupt) = self.findings.corrupt_snapshot {
             return Err(io::Error::other(format!(
                 "snapshot {corrupt} is corrupt, and the leader has not replaced the data yet"
             )));
@@ -118,7 +118,9 @@ impl Store {
     }
 
     fn newest_own_file(&self) -> io::Result<Option<(Zxid, Entry)>> {
-        self.newest_snapshot_file(|entry| self.own.contains(&(entry.name.clone(), entry.size)))
+        self.newest_snapshot_file(|entry| {
+            self.own_snapshots.contains(&(entry.name.clone(), entry.size))
+        })
     }
 
     fn open_snapshot(
@@ -170,7 +172,7 @@ impl Store {
 
     /// Returns what the start has found, for [`EpochFiles::load`].
     pub fn startup_findings(&self) -> StartupFindings {
-        self.found
+        self.findings
     }
 
     /// Returns what the start has found in the logs.

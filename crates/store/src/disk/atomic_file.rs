@@ -53,7 +53,9 @@ pub(crate) fn write_durably(
         fill(&*file)?;
         file.sync_data()
     };
-    write().inspect_err(|_| drop(disk.remove(path)))
+    write().inspect_err(|_| {
+        let _ = disk.remove(path);
+    })
 }
 
 /// Renames the fsynced file `temporary` to `name`, replacing any existing file, and fsyncs the

@@ -66,7 +66,10 @@ impl HeldDirectory {
         if path == self.path {
             return Some((self.directory(), Path::new(".")));
         }
-        let name = path.file_name().filter(|_| path.parent() == Some(&self.path))?;
+        let name = path.file_name()?;
+        if path.parent() != Some(&self.path) {
+            return None;
+        }
         Some((self.directory(), Path::new(name)))
     }
 

@@ -101,7 +101,7 @@ impl<T: Root> Disk for T {
                 Ok(file) => file,
                 // The file was removed since the listing, or a link leads nowhere. The latter is
                 // an error for logs and snapshots.
-                Err(Errno::NOENT) if !(is_history(name) && is_link()) => continue,
+                Err(Errno::NOENT) if !(is_log_or_snapshot(name) && is_link()) => continue,
                 Err(error) => {
                     let reason = format!("{}: {error}", path.display());
                     return Err(io::Error::new(error.kind(), reason));
@@ -172,7 +172,9 @@ impl<T: Root> Disk for T {
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
         let opened = self.open_file(directory, OFlags::RDONLY);
-        if let Some(held) = self.directory().filter(|_| directory == Path::new(".")) {
+        if let Some(held) = self.directory()
+            && directory == Path::new(".")
+        {
             // If the directory cannot be opened again, fsync the held descriptor, which needs no
             // permission. A new descriptor is preferred: a descriptor reports an I/O error only
             // once, so only one of the threads that share the held one would see it.
@@ -259,7 +261,7 @@ fn warn_of_unsupported_directory_fsync(directory: &Path, error: &io::Error) {
 }
 
 /// Returns whether a file name is that of a transaction log or a snapshot.
-fn is_history(name: &str) -> bool {
+fn is_log_or_snapshot(name: &str) -> bool {
     names::log_zxid(name).is_some() || names::snapshot_zxid(name).is_some()
 }
 

@@ -713,7 +713,7 @@ struct SimFile {
 }
 
 impl SimFile {
-    fn with<T>(&self, change: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+    fn with_state<T>(&self, change: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.disk.state();
         if state.generation != self.generation || !state.files.contains_key(&self.inode) {
             return Err(io::Error::other("the process that opened this file is dead"));
@@ -732,11 +732,11 @@ impl SimFile {
 
 impl DiskFile for SimFile {
     fn size(&self) -> io::Result<u64> {
-        self.with(|state| Ok(state.files[&self.inode].visible.size))
+        self.with_state(|state| Ok(state.files[&self.inode].visible.size))
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.with(|state| {
+        self.with_state(|state| {
             let n = state.files[&self.inode].visible.read(buffer, offset);
             state.counts.read_bytes += n as u64;
             Ok(n)
@@ -745,7 +745,7 @@ impl DiskFile for SimFile {
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.check_writable()?;
-        self.with(|state| {
+        self.with_state(|state| {
             state.begin_in("write", self.inode)?;
             if state.write_is_due_to_fail() {
                 return Err(input_output_error());
@@ -767,7 +767,7 @@ impl DiskFile for SimFile {
 
     fn set_size(&self, size: u64) -> io::Result<()> {
         self.check_writable()?;
-        self.with(|state| {
+        self.with_state(|state| {
             state.begin_in("cut", self.inode)?;
             if state.write_is_due_to_fail() {
                 return Err(input_output_error());
@@ -780,7 +780,7 @@ impl DiskFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.with(|state| {
+        self.with_state(|state| {
             state.begin_in("sync", self.inode)?;
             let failed = state.sync_is_due_to_fail();
 
@@ -819,7 +819,7 @@ impl DiskFile for SimFile {
     }
 
     fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        self.with(|state| {
+        self.with_state(|state| {
             let visible = &state.files[&self.inode].visible;
             let found = visible
                 .sectors
@@ -832,7 +832,7 @@ impl DiskFile for SimFile {
 
     fn evict(&self) -> io::Result<()> {
         // Clean pages are read again from the disk.
-        self.with(|state| {
+        self.with_state(|state| {
             let file = state.files.get_mut(&self.inode).expect("checked");
             if file.dirty.is_empty() && !file.size_is_dirty {
                 file.visible = file.durable.clone();
@@ -842,7 +842,7 @@ impl DiskFile for SimFile {
     }
 
     fn evict_range(&self, range: Range<u64>) -> io::Result<()> {
-        self.with(|state| {
+        self.with_state(|state| {
             state.counts.evicted_before = range.end;
             let file = state.files.get_mut(&self.inode).expect("checked");
 

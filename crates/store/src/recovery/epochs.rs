@@ -96,7 +96,7 @@ fn valid_utf8_epoch(record: &EpochRecord, accepted: Option<i64>, mark: Mark) -> 
     } else {
         mark != recorded_mark
     };
-    record.utf8_epoch.filter(|_| !is_replaced)
+    if is_replaced { None } else { record.utf8_epoch }
 }
 
 /// Adds to `found` what the logs show about the transactions that the record lists. `accepted` is
@@ -315,16 +315,19 @@ impl EpochFiles {
             check_logs_and_snapshots(&found, logged)?;
         }
         let epoch = record.accepted.max(self.read(ACCEPTED).ok().flatten().unwrap_or(0));
-        let had_more = record.last_committed.is_some_and(|committed| committed.zxid > found.last)
-            || (found.is_empty && epoch >= 1);
-        if had_more && !found.is_initialized {
+        let has_lost_data =
+            record.last_committed.is_some_and(|committed| committed.zxid > found.last)
+                || (found.is_empty && epoch >= 1);
+        if has_lost_data && !found.is_initialized {
             return Err(self.ends_early_error(&record, epoch, found.last));
         }
-        if let Some(zxid) = find_hole(logged, &record).filter(|_| !found.is_initialized) {
+        if let Some(zxid) = find_hole(logged, &record)
+            && !found.is_initialized
+        {
             return Err(hole_error(zxid));
         }
 
-        let last_committed = if had_more { None } else { record.last_committed };
+        let last_committed = if has_lost_data { None } else { record.last_committed };
         let is_update_optional =
             record.is_new && last_committed == record.last_committed && self.initialize.is_none();
         let new = EpochRecord {

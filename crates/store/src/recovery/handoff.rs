@@ -32,13 +32,15 @@ impl LogHandoff {
         let records = self
             .index
             .iter()
-            .map(|it| format!("record {} {} {}\n", it.log.0, it.zxid.0, it.offset));
+            .map(|entry| format!("record {} {} {}\n", entry.log.0, entry.zxid.0, entry.offset));
         closed.chain(records).collect()
     }
 
     /// Decodes [`Self::to_text`]. Unknown lines are ignored, which only makes recovery read more.
     pub fn parse(text: &str) -> Self {
-        let values = |key| text.split_inclusive('\n').filter_map(move |it| it.strip_prefix(key));
+        // Each value keeps its newline, which `CleanMarker::parse` requires.
+        let values =
+            |key| text.split_inclusive('\n').filter_map(move |line| line.strip_prefix(key));
         let parse_entry = |value: &str| {
             let mut numbers = value.trim_end().split(' ');
             Some(IndexEntry {
@@ -61,7 +63,8 @@ impl LogHandoff {
     /// skips. If the file does not have the expected record at the indexed offset, nothing is
     /// skipped and no entries are returned.
     pub(super) fn skip_covered(&self, files: &mut [LogFile], base: Zxid) -> Vec<IndexEntry> {
-        let covered: Vec<_> = self.index.iter().copied().filter(|it| it.zxid <= base).collect();
+        let covered: Vec<_> =
+            self.index.iter().copied().filter(|entry| entry.zxid <= base).collect();
         if let (Some(file), Some(entry)) = (files.first_mut(), covered.last())
             && entry.log == file.zxid
         {

@@ -335,7 +335,10 @@ fn judge_end(name: &str, scan: &Scan, last: Zxid, next_log: Option<Zxid>) -> End
 /// epoch. Records between `zxid` and a later epoch could be such a tail.
 pub(super) fn covers_snapshot(epochs: &[(Zxid, Zxid)], zxid: Zxid) -> bool {
     let position = epochs.iter().position(|(first, last)| *first <= zxid && zxid <= *last);
-    position.is_some_and(|i| i + 1 == epochs.len() || epochs[i].1 == zxid)
+    let Some(position) = position else { return false };
+    let is_last_epoch = position + 1 == epochs.len();
+    let (_, epoch_end) = epochs[position];
+    is_last_epoch || epoch_end == zxid
 }
 
 pub(super) fn uncovered_snapshot_error(zxid: Zxid, base: Zxid, last: Zxid) -> Corrupt {

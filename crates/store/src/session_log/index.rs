@@ -61,8 +61,8 @@ impl SessionLogIndex {
     /// Returns the entries of a session, oldest first, each with the index of the first file that
     /// has it.
     pub fn entries_with_files(&self, session: SessionId) -> Vec<(SessionLogEntry, usize)> {
-        let from = self.index.partition_point(|entry| entry.0 < session);
-        let to = self.index.partition_point(|entry| entry.0 <= session);
+        let from = self.index.partition_point(|(id, ..)| *id < session);
+        let to = self.index.partition_point(|(id, ..)| *id <= session);
         let decode = |&(_, file, at): &(SessionId, u32, u32)| {
             let (_, line) = lines(&self.files[file as usize][at as usize..]).next()?;
             Some((SessionLogEntry::decode(line)?, file as usize))

@@ -45,14 +45,15 @@ impl Queue {
             waiting.is_flush_requested = false;
             waiting = unpoisoned(self.filled.wait(waiting));
         }
-        Some(std::mem::take(&mut waiting.lines)).filter(|lines| !lines.is_empty())
+        let lines = std::mem::take(&mut waiting.lines);
+        if lines.is_empty() { None } else { Some(lines) }
     }
 
     /// Makes the writer wait for `time`, so that entries accumulate. New entries do not end the
     /// wait, but closing the queue or requesting a flush does.
     pub fn pause(&self, time: std::time::Duration) {
-        let has_time = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_flush_requested;
-        drop(self.filled.wait_timeout_while(self.lock(), time, has_time));
+        let should_wait = |waiting: &mut Waiting| !waiting.is_closed && !waiting.is_flush_requested;
+        drop(self.filled.wait_timeout_while(self.lock(), time, should_wait));
     }
 
     /// Returns whether the writer has handled all entries. If it has not, this requests a flush:

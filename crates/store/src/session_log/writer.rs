@@ -43,7 +43,7 @@ impl Writer {
         };
 
         if length + lines.len() as u64 > self.file_bytes {
-            let kept = self.still_needed(is_open);
+            let kept = self.lines_to_carry_over(is_open);
             self.disk
                 .rename(&self.directory.join(SESSIONS), &self.directory.join(OLD_SESSION_LOG))?;
             (file, length) = self.open_newer()?;
@@ -96,7 +96,7 @@ impl Writer {
     /// entry of a copied connection is copied too, or the connection would seem to be open. A
     /// copied disconnect entry is in the same file as its connection entry, so it does not cause
     /// another copy, and every closed session is eventually forgotten.
-    fn still_needed(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
+    fn lines_to_carry_over(&self, is_open: impl Fn(SessionId) -> bool) -> Vec<u8> {
         let older = self.read(OLD_SESSION_LOG);
         let newer = self.read(SESSIONS);
 

@@ -69,16 +69,16 @@ impl Store {
         self.durable_end.withdraw();
         let set_aside = adopt(&self.disk, &self.directories, last, label_prefix)?;
         self.inventory.logs.reset(last);
-        self.found.corrupt_snapshot = None;
-        self.read_back.clear();
+        self.findings.corrupt_snapshot = None;
+        self.verified_snapshots.clear();
 
         // The old snapshots are set aside, and the new one was received and loaded.
         let entries = self.disk.list(&self.directories.snapshots())?.into_iter();
-        self.own = entries
+        self.own_snapshots = entries
             .filter(|entry| names::is_standard_snapshot_name(&entry.name))
             .map(|entry| (entry.name, entry.size))
             .collect();
-        let base = self.own.first().map(|(name, _)| name.clone());
+        let base = self.own_snapshots.first().map(|(name, _)| name.clone());
         self.take_inventory(base.as_deref())?;
 
         let newest = self.logs()?.pop().map(|(first, _)| first);
@@ -381,14 +381,14 @@ fn rename_into_place(
     let snapshots = directories.snapshots();
     let logs = directories.logs();
     let final_name = snapshot.name.trim_start_matches(names::STAGED_PREFIX).replace(ADOPTED, "");
-    let mut left: Vec<&File> =
+    let mut old_files: Vec<&File> =
         if plan.is_set_aside { Vec::new() } else { files.history.iter().collect() };
 
     // 1. Set aside the old logs that have records after the new snapshot's zxid. Once that snapshot
     // is visible, Java would replay them on top of it after a crash. They go newest first, each
     // durably, so that a power cut leaves a prefix of the old history without a hole.
-    while let Some(at) = left.iter().rposition(|file| names::log_zxid(&file.name).is_some()) {
-        let log = left[at];
+    while let Some(at) = old_files.iter().rposition(|file| names::log_zxid(&file.name).is_some()) {
+        let log = old_files[at];
         if log.zxid <= snapshot.zxid
             && files.last_record(log)?.is_none_or(|last| last <= snapshot.zxid)
         {
@@ -396,10 +396,12 @@ fn rename_into_place(
         }
         files.set_aside(log, label)?;
         disk.sync_directory(&logs)?;
-        left.remove(at);
+        old_files.remove(at);
     }
     debug_assert!(
-        left.iter().all(|file| names::log_zxid(&file.name).is_none_or(|log| log <= snapshot.zxid)),
+        old_files
+            .iter()
+            .all(|file| names::log_zxid(&file.name).is_none_or(|log| log <= snapshot.zxid)),
         "new-snapshot-before-removal: no old log begins after the new snapshot"
     );
 
@@ -415,7 +417,7 @@ fn rename_into_place(
 
     // 3. Set aside the remaining old files. Both directories are durable before step 4, because a
     // start takes the final name as proof that no old file is left, and would not look again.
-    for file in left.iter().rev() {
+    for file in old_files.iter().rev() {
         files.set_aside(file, label)?;
     }
     disk.sync_directory(&logs)?;

@@ -154,7 +154,7 @@ impl Store {
 
         let is_lost = is_empty && !is_initialized && !options.autocreate_database;
         let last_zxid = if is_lost { Zxid(-1) } else { history.last };
-        let found = StartupFindings {
+        let findings = StartupFindings {
             last: last_zxid,
             is_empty,
             is_initialized,
@@ -175,9 +175,9 @@ impl Store {
         let mut store = Self {
             disk: disk.clone(),
             directories: directories.clone(),
-            read_back: BTreeMap::new(),
-            own: BTreeSet::new(),
-            found,
+            verified_snapshots: BTreeMap::new(),
+            own_snapshots: BTreeSet::new(),
+            findings,
             logged,
             epochs: EpochFiles::new(disk, &snapshots, is_initialized.then_some(initialize))
                 .with_log_directory(log_directory),
@@ -229,8 +229,8 @@ impl Store {
             && let Ok(file) = self.disk.open(&directory.join(name), OpenMode::Read)
         {
             let size = file.size().map_err(|error| OpenError::Io(directory.clone(), error))?;
-            self.read_back.insert((name.to_owned(), size), Some(true));
-            self.own.insert((name.to_owned(), size));
+            self.verified_snapshots.insert((name.to_owned(), size), Some(true));
+            self.own_snapshots.insert((name.to_owned(), size));
         }
 
         // If no record follows the snapshot, the log may still have its last transaction.

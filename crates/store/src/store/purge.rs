@@ -31,8 +31,8 @@ pub struct ObsoleteFiles {
 impl Store {
     /// Notes that a snapshot is intact, because it was just written and read back.
     pub fn mark_verified(&mut self, file: &snapshot::SnapshotFile) {
-        self.read_back.insert((file.name.clone(), file.size_bytes), Some(true));
-        self.own.insert((file.name.clone(), file.size_bytes));
+        self.verified_snapshots.insert((file.name.clone(), file.size_bytes), Some(true));
+        self.own_snapshots.insert((file.name.clone(), file.size_bytes));
         self.set_base_snapshot(&file.name);
     }
 
@@ -51,18 +51,18 @@ impl Store {
 
     /// Notes the outcome of verifying a snapshot that [`Store::next_unverified_snapshot`] has
     /// returned.
-    pub fn record_verification(&mut self, unread: UnverifiedSnapshot, outcome: io::Result<()>) {
+    pub fn record_verification(&mut self, unverified: UnverifiedSnapshot, outcome: io::Result<()>) {
         if let Err(error) = &outcome {
-            log::warn!("invalid snapshot {}: {error}", unread.path.display());
+            log::warn!("invalid snapshot {}: {error}", unverified.path.display());
         }
         let is_unknown = outcome.as_ref().is_err_and(is_temporary);
-        self.read_back.insert(unread.key, (!is_unknown).then_some(outcome.is_ok()));
+        self.verified_snapshots.insert(unverified.key, (!is_unknown).then_some(outcome.is_ok()));
     }
 
     /// Returns all snapshots, the newest first.
     fn snapshots(&mut self) -> io::Result<Vec<(Zxid, Entry)>> {
         let entries = self.disk.list(&self.directories.snapshots())?;
-        self.read_back.retain(|(name, size), _| {
+        self.verified_snapshots.retain(|(name, size), _| {
             entries.iter().any(|entry| entry.name == *name && entry.size == *size)
         });
 
@@ -90,7 +90,7 @@ impl Store {
             }
 
             let key = (entry.name.clone(), entry.size);
-            match self.read_back.get(&key) {
+            match self.verified_snapshots.get(&key) {
                 Some(Some(true)) => retained.push(*zxid),
                 Some(_) => {}
                 None => {
@@ -119,22 +119,23 @@ impl Store {
     /// Returns the files that [`Store::purge`] would remove. To avoid a long lock, remove them one
     /// at a time with [`Store::remove_obsolete`].
     pub fn obsolete(&mut self, retain: usize) -> io::Result<ObsoleteFiles> {
-        while let Some(unread) = self.next_unverified_snapshot(retain)? {
-            let outcome = snapshot::read_back(&self.disk, &unread.path, &mut || Ok(())).map(drop);
-            self.record_verification(unread, outcome);
+        while let Some(unverified) = self.next_unverified_snapshot(retain)? {
+            let outcome =
+                snapshot::read_back(&self.disk, &unverified.path, &mut || Ok(())).map(drop);
+            self.record_verification(unverified, outcome);
         }
 
         let snapshots = self.directories.snapshots();
         let found = self.snapshots()?;
         let oldest_retained = self.oldest_retained(&found, retain);
         // The next purge tries the unreadable ones again.
-        self.read_back.retain(|_, is_complete| is_complete.is_some());
+        self.verified_snapshots.retain(|_, is_intact| is_intact.is_some());
         let Ok(Some(oldest_retained)) = oldest_retained else {
             return Ok(ObsoleteFiles::default());
         };
 
         let is_verified = |entry: &Entry| {
-            self.read_back.get(&(entry.name.clone(), entry.size)) == Some(&Some(true))
+            self.verified_snapshots.get(&(entry.name.clone(), entry.size)) == Some(&Some(true))
         };
         let retained = found
             .iter()
@@ -145,15 +146,15 @@ impl Store {
         // Snapshots go before logs, and both oldest first. If the process exits in between, no
         // snapshot is left without the logs after it. One fsync at the end is enough: whatever a
         // power cut brings back is older than the retained snapshots, from which a start begins.
-        let mut removed = Vec::new();
+        let mut files = Vec::new();
         for (_, entry) in found.iter().rev().filter(|(zxid, _)| *zxid < oldest_retained) {
-            removed.push(snapshots.join(&entry.name));
+            files.push(snapshots.join(&entry.name));
         }
-        removed.extend(self.obsolete_logs(oldest_retained)?);
-        removed.extend(self.replaced_before(oldest_retained)?);
+        files.extend(self.obsolete_logs(oldest_retained)?);
+        files.extend(self.replaced_before(oldest_retained)?);
 
-        self.own.retain(|(name, _)| names::snapshot_zxid(name) >= Some(oldest_retained));
-        Ok(ObsoleteFiles { files: removed, retained })
+        self.own_snapshots.retain(|(name, _)| names::snapshot_zxid(name) >= Some(oldest_retained));
+        Ok(ObsoleteFiles { files, retained })
     }
 
     /// Returns the logs that only snapshots before `oldest_retained` need, oldest first.

@@ -149,7 +149,7 @@ impl Store {
             }
             record.zxid < zxid
         });
-        visited.ok().and(found)
+        if visited.is_ok() { found } else { None }
     }
 
     /// Estimates the bytes of the log after a zxid that [`Store::read_from`] would read, up to

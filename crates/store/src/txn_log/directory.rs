@@ -240,7 +240,10 @@ impl LogDirectory {
         // An unmounted log disk leaves the snapshots in place. So if there is no snapshot, the
         // history was removed on purpose, and the rules for empty directories apply. There is also
         // no result while the files are changing.
-        let Some(snapshot) = snapshot.filter(|_| !is_changing) else { return Ok(None) };
+        let Some(snapshot) = snapshot else { return Ok(None) };
+        if is_changing {
+            return Ok(None);
+        }
 
         let directory = self.directories.logs();
         let read = |name| self.disk.read(&self.directories.snapshots().join(name)).ok();

@@ -74,7 +74,8 @@ impl KnownLog {
         };
 
         // A copy will not do for the open log, because appends go to the original.
-        if let Some(known) = self.identity.filter(|_| writer.is_some())
+        if writer.is_some()
+            && let Some(known) = self.identity
             && disk.identity(path)?.inode != known.inode
         {
             return Ok(false);

@@ -106,7 +106,7 @@ pub struct LogWindow {
     start: usize,
     window: Vec<u8>,
     /// The buffer for ranges outside the window.
-    aside: Vec<u8>,
+    scratch: Vec<u8>,
 }
 
 /// Fills a buffer from a file, with zeros where the file was truncated since it was opened.
@@ -124,7 +124,7 @@ impl LogWindow {
     }
 
     fn new(file: FileRef, length: usize, begin: usize) -> Self {
-        Self { file, length, begin, start: 0, window: Vec::new(), aside: Vec::new() }
+        Self { file, length, begin, start: 0, window: Vec::new(), scratch: Vec::new() }
     }
 
     fn buffered(&self) -> Range<usize> {
@@ -184,9 +184,9 @@ impl LogBytes for LogWindow {
         let mut at = range.start;
         while at < range.end {
             let end = (at + WINDOW_BYTES).min(range.end);
-            self.aside.resize(end - at, 0);
-            fill(&self.file, &mut self.aside, at)?;
-            if !visit(&self.aside) {
+            self.scratch.resize(end - at, 0);
+            fill(&self.file, &mut self.scratch, at)?;
+            if !visit(&self.scratch) {
                 break;
             }
             at = end;

@@ -339,7 +339,7 @@ impl TxnLog {
     /// # Panics
     /// If a payload is shorter than a transaction header.
     pub fn append<P: AsRef<[u8]>>(&mut self, payloads: &[P]) -> Result<(), AppendError> {
-        self.check()?;
+        self.check_not_failed()?;
         let Some(first) = payloads.first() else { return Ok(()) };
         let first = zxid_of(first.as_ref()).expect("a transaction has a header");
         let bytes: usize =
@@ -410,7 +410,8 @@ impl TxnLog {
         };
         current.is_due_to_roll = false;
         // Warn only once per file, because above the size limit every batch tries to roll again.
-        if !std::mem::replace(&mut current.has_failed_to_roll, true) {
+        if !current.has_failed_to_roll {
+            current.has_failed_to_roll = true;
             log::warn!("Log roll failed: {error}. Continuing in {}", current.path.display());
         }
         Ok(false)
@@ -467,7 +468,7 @@ impl TxnLog {
         let fill_state = FillState { written: records_end, zeroed: filled, is_busy: false };
         self.current = Some(OpenLog {
             // A staged log is not part of the history yet.
-            id: file.id().filter(|_| self.prefix.is_empty()),
+            id: if self.prefix.is_empty() { file.id() } else { None },
             hash,
             file,
             path,
@@ -595,7 +596,7 @@ impl TxnLog {
     /// Makes everything appended durable: the file, and with its first records also its directory
     /// entry (`fsync-is-never-retried`).
     pub fn sync(&mut self) -> Result<Synced, SyncError> {
-        self.check()?;
+        self.check_not_failed()?;
         let Some(current) = &mut self.current else {
             return Ok(Synced { through: self.last_durable, file_bytes: 0 });
         };
@@ -695,7 +696,7 @@ impl TxnLog {
     }
 
     /// Fails if an earlier error has left the log in doubt.
-    fn check(&self) -> Result<(), SyncError> {
+    fn check_not_failed(&self) -> Result<(), SyncError> {
         match self.failed.get() {
             Some(reason) => Err(SyncError(reason.clone())),
             None => Ok(()),

@@ -16,9 +16,10 @@ impl Store {
             match (defect, part) {
                 (Defect::Missing, Part::Log(first)) => {
                     let mut log = self.inventory.logs.find(first).unwrap_or_default();
-                    let Some(kept_file) = log.kept_file.take().filter(|_| !log.is_open()) else {
+                    let Some(kept_file) = log.kept_file.take() else { break };
+                    if log.is_open() {
                         break;
-                    };
+                    }
 
                     kept_file.copy_to(&self.disk, &path, log.end)?;
                     log.kept_file = KeptFile::open(&self.disk, &path).or(Some(kept_file));

@@ -161,7 +161,8 @@ impl Store {
     fn register_logs(&self, logs: &BTreeSet<Zxid>, base: Zxid) -> io::Result<()> {
         let first_needed = names::first_needed_log_index(logs.iter().copied(), base);
         for (at, first) in logs.iter().copied().enumerate() {
-            let last = self.last_logged().filter(|_| at + 1 == logs.len());
+            let is_newest = at + 1 == logs.len();
+            let last = if is_newest { self.last_logged() } else { None };
             let mut log = KnownLog { first, last, ..KnownLog::default() };
             if at >= first_needed {
                 let file = self.disk.open(&self.log_path(first), OpenMode::Read)?;

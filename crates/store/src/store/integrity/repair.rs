@@ -178,8 +178,8 @@ impl Store {
         for Corruption { path, part, .. } in corruption {
             let Part::Snapshot(zxid) = *part else { continue };
             // Neither a purge nor a learner may rely on it.
-            self.read_back.retain(|(name, _), _| !path.ends_with(name));
-            self.own.retain(|(name, _)| !path.ends_with(name));
+            self.verified_snapshots.retain(|(name, _), _| !path.ends_with(name));
+            self.own_snapshots.retain(|(name, _)| !path.ends_with(name));
             // The new snapshot could get the same name, and would overwrite the corrupt file.
             if zxid == applied {
                 set_aside_corrupt(&self.disk, path)?;

@@ -28,9 +28,10 @@ pub fn verify(store: &Mutex<Store>) -> io::Result<Vec<Corruption>> {
         let mut locked = lock();
         locked.inventory.corrupt.clear();
         let found = locked.check()?;
-        let Some(base) = locked.inventory.base.clone().filter(|_| found.is_empty()) else {
+        let Some(base) = locked.inventory.base.clone() else { return Ok(found) };
+        if !found.is_empty() {
             return Ok(found);
-        };
+        }
         locked.refuse_later_files()?;
 
         let disk = locked.disk.clone();

@@ -24,8 +24,9 @@ impl LogFlush {
     /// # Errors
     /// The file cannot be opened, or an fsync has failed. The latter is final for the log.
     pub fn run(self) -> io::Result<()> {
-        let fail =
-            |path: &Path, error: &io::Error| drop(self.failed.set(sync_failure(path, error)));
+        let fail = |path: &Path, error: &io::Error| {
+            let _ = self.failed.set(sync_failure(path, error));
+        };
         if let Some(path) = &self.path {
             match self.disk.open(path, OpenMode::Read) {
                 // It was rolled and purged.

@@ -165,7 +165,9 @@ impl FillTask {
         // log would acknowledge records that were never written (`fsync-is-never-retried`).
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
         let zeros = vec![0; ZERO_CHUNK_BYTES];
-        let fail = |error: &io::Error| drop(self.failed.set(sync_failure(&self.path, error)));
+        let fail = |error: &io::Error| {
+            let _ = self.failed.set(sync_failure(&self.path, error));
+        };
 
         let mut write_back = None;
         let mut last_end = None;
@@ -266,8 +268,8 @@ impl TxnLog {
     fn write_back_task(&mut self) -> Option<ZeroAhead> {
         let current = self.current.as_mut()?;
         let until = current.position / WRITE_BACK_BYTES * WRITE_BACK_BYTES;
-        (std::mem::replace(&mut current.written_back_until, until) < until)
-            .then(|| ZeroAhead(Task::WriteBack { file: current.file.clone(), until }))
+        let previous = std::mem::replace(&mut current.written_back_until, until);
+        (previous < until).then(|| ZeroAhead(Task::WriteBack { file: current.file.clone(), until }))
     }
 
     /// Returns a task that drops old records of a saturated log from the page cache. The next ones
@@ -277,8 +279,8 @@ impl TxnLog {
         let current = self.current.as_mut()?;
         let evictable = current.durable_position.saturating_sub(CACHED_BYTES);
         let until = evictable / EVICTION_STEP_BYTES * EVICTION_STEP_BYTES;
-        (std::mem::replace(&mut current.evicted_until, until) < until)
-            .then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
+        let previous = std::mem::replace(&mut current.evicted_until, until);
+        (previous < until).then(|| ZeroAhead(Task::Evict { file: current.file.clone(), until }))
     }
 
     /// Returns a task that creates the next file, if that is due. The current one has enough zeros
