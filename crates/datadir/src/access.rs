@@ -40,7 +40,9 @@ impl Readers {
 
                 let is_link = entry.file_type().is_ok_and(|kind| kind.is_symlink());
                 let path = entry.path();
-                match if is_link { Self::of_path(&path) } else { Self::of_inode(&path) } {
+                let file_readers =
+                    if is_link { Self::of_path(&path) } else { Self::of_inode(&path) };
+                match file_readers {
                     // The server has just purged it.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     file => readers = readers.intersect(file?),

@@ -91,9 +91,9 @@ impl Backup {
         let create_error = |error: io::Error| Failure::of_file(&target, &error);
         let copies = CopyDisk { readers: readers_of(&source)?, owner: Owner::Caller };
         copies.create_directories(&target).map_err(create_error)?;
-        let same =
+        let is_target =
             |directory: PathBuf| fs::canonicalize(directory).ok() == fs::canonicalize(&target).ok();
-        if same(source.snapshots()) || same(source.logs()) {
+        if is_target(source.snapshots()) || is_target(source.logs()) {
             return Err(Failure::usage("The backup directory must differ from the source"));
         }
 
@@ -155,14 +155,14 @@ impl Backup {
 
         // Logs come first, since they show whether the snapshots belong to the backup's history.
         self.copy_logs(retain, &mut pass, progress)?;
-        let known = (self.snapshots.len(), self.corrupt_snapshots.len());
+        let counts_before = (self.snapshots.len(), self.corrupt_snapshots.len());
         self.copy_snapshots(retain, &mut pass, progress)?;
 
         // Copy logs again if the snapshots have changed. A new fuzzy snapshot needs the
         // transactions that were logged while it was written. If a snapshot is corrupt, an older
         // one takes its place and needs older logs.
         if !pass.snapshots.is_empty()
-            || known != (self.snapshots.len(), self.corrupt_snapshots.len())
+            || counts_before != (self.snapshots.len(), self.corrupt_snapshots.len())
         {
             self.copy_logs(retain, &mut pass, progress)?;
         }

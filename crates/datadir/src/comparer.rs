@@ -185,7 +185,7 @@ pub fn compare(
         writeln!(out, "{threshold}")?;
         for depth in 0..depths {
             writeln!(out, "Analysis for depth {depth}")?;
-            pair.nodes(left.at_depth(depth), right.at_depth(depth), out)?;
+            pair.compare_subtrees(left.at_depth(depth), right.at_depth(depth), out)?;
         }
         writeln!(out, "All layers compared.")?;
         return Ok(());
@@ -212,18 +212,19 @@ pub fn compare(
         let last = depths - 1;
         if answer.is_empty() {
             writeln!(out, "Analysis for depth {current}")?;
-            pair.nodes(left.at_depth(current), right.at_depth(current), out)?;
+            pair.compare_subtrees(left.at_depth(current), right.at_depth(current), out)?;
             current += 1;
         } else if answer.starts_with('/') {
             writeln!(out, "Analysis for node {answer}")?;
-            let found = (left.by_path.get(answer), right.by_path.get(answer));
-            if found == (None, None) {
+            let in_left = left.by_path.get(answer);
+            let in_right = right.by_path.get(answer);
+            if in_left.is_none() && in_right.is_none() {
                 writeln!(out, "Path {answer} is neither found in left tree nor right tree.")?;
             } else {
                 let children = |tree: &'_ IndexedSnapshot, at: Option<&usize>| {
                     at.map_or(Vec::new(), |at| tree.subtrees[*at].children.clone())
                 };
-                pair.nodes(&children(left, found.0), &children(right, found.1), out)?;
+                pair.compare_subtrees(&children(left, in_left), &children(right, in_right), out)?;
             }
         } else {
             match answer.parse::<i32>() {
@@ -231,7 +232,7 @@ pub fn compare(
                     Some(depth) => {
                         current = depth;
                         writeln!(out, "Analysis for depth {depth}")?;
-                        pair.nodes(left.at_depth(depth), right.at_depth(depth), out)?;
+                        pair.compare_subtrees(left.at_depth(depth), right.at_depth(depth), out)?;
                     }
                     None => {
                         writeln!(out, "Depth must be in range [0, {last}]")?;
@@ -261,12 +262,20 @@ struct Pair<'a> {
 
 impl Pair<'_> {
     /// Compares two sorted lists of subtrees.
-    fn nodes(&self, left: &[usize], right: &[usize], out: &mut dyn Write) -> Result<(), Failure> {
+    fn compare_subtrees(
+        &self,
+        left: &[usize],
+        right: &[usize],
+        out: &mut dyn Write,
+    ) -> Result<(), Failure> {
         let Options { bytes, nodes, debug, interactive } = self.options;
         let is_large = |a: i64, b: i64| a > i64::from(bytes) || b > i64::from(nodes);
         let shows_all = debug || interactive;
 
-        let only = |side: &str, subtree: &Subtree, out: &mut dyn Write| -> Result<(), Failure> {
+        let print_only_in = |side: &str,
+                             subtree: &Subtree,
+                             out: &mut dyn Write|
+         -> Result<(), Failure> {
             let Subtree { path, bytes, nodes, .. } = subtree;
             if is_large(*bytes, *nodes) {
                 writeln!(
@@ -288,11 +297,11 @@ impl Pair<'_> {
             match (a, b) {
                 (None, None) => return Ok(()),
                 (Some(a), None) => {
-                    only("left", a, out)?;
+                    print_only_in("left", a, out)?;
                     left.next();
                 }
                 (None, Some(b)) => {
-                    only("right", b, out)?;
+                    print_only_in("right", b, out)?;
                     right.next();
                 }
                 (Some(a), Some(b)) => {
@@ -306,8 +315,8 @@ impl Pair<'_> {
                         writeln!(out, "Comparing {} to {}\n{relation}", a.path, b.path)?;
                     }
                     match order {
-                        Ordering::Less => only("left", a, out)?,
-                        Ordering::Greater => only("right", b, out)?,
+                        Ordering::Less => print_only_in("left", a, out)?,
+                        Ordering::Greater => print_only_in("right", b, out)?,
                         Ordering::Equal => {
                             let bytes = b.bytes - a.bytes;
                             let nodes = b.nodes - a.nodes;

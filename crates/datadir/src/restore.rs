@@ -123,7 +123,7 @@ enum Attempt {
 }
 
 /// A log or snapshot, with the zxid in its name.
-struct Log {
+struct DataFile {
     zxid: Zxid,
     name: String,
 }
@@ -210,7 +210,7 @@ pub fn build_with_progress(
                 restored.skipped.take_if(|skipped| point == Point::Zxid(skipped.after));
                 notes.append(&mut restored.notes);
                 // Mention each earlier history that may hold the state which the user wants.
-                let may_be_meant = |earlier: &&EarlierHistory| match point {
+                let may_hold_state = |earlier: &&EarlierHistory| match point {
                     Point::End => restored.zxid < earlier.last,
                     Point::Zxid(zxid) => zxid <= earlier.last,
                     // The earlier history was in use until the first transaction of this one.
@@ -219,7 +219,7 @@ pub fn build_with_progress(
                     }
                 };
                 notes.extend(
-                    earlier.iter().filter(may_be_meant).map(|earlier| earlier.advice(calendar)),
+                    earlier.iter().filter(may_hold_state).map(|earlier| earlier.advice(calendar)),
                 );
                 restored.notes = notes;
                 return Ok(*restored);
@@ -244,7 +244,7 @@ fn check_source(
     disk: &DiskRef,
     from: &Directories,
     point: Point,
-    snapshots: &[Log],
+    snapshots: &[DataFile],
 ) -> Result<(), Failure> {
     let checked = LogDirectory::new(disk, from).check();
     let mismatch = checked.map_err(|error| Failure::of_file(&from.logs(), &error))?;
@@ -272,8 +272,8 @@ fn check_source(
 fn restore_from(
     disk: &DiskRef,
     from: &Directories,
-    (file, fallbacks): (&Log, &[Log]),
-    logs: &[Log],
+    (file, fallbacks): (&DataFile, &[DataFile]),
+    logs: &[DataFile],
     wanted: Option<Zxid>,
     ignore_digests: bool,
     progress: OnProgress<'_>,
@@ -315,7 +315,10 @@ fn restore_from(
         _ => {}
     }
     // A JVM may have hashed a non-ASCII path in another charset, so the mismatch proves nothing.
-    let is_unverified = mismatch.take_if(|_| tree.has_non_ascii_path()).is_some();
+    let is_unverified = mismatch.is_some() && tree.has_non_ascii_path();
+    if is_unverified {
+        mismatch = None;
+    }
 
     let mut restored = Restored {
         tree,
@@ -345,7 +348,8 @@ fn restore_from(
     // A replay cannot repair every fuzzy snapshot. If a session closes after ZooKeeper has written
     // a parent but before its ephemeral child, and the transaction lists no paths, the parent's
     // `pzxid` stays outdated.
-    let older: Vec<&Log> = fallbacks.iter().rev().filter(|older| older.zxid < file.zxid).collect();
+    let older: Vec<&DataFile> =
+        fallbacks.iter().rev().filter(|older| older.zxid < file.zxid).collect();
     // If the tree has a non-ASCII path, a wrong digest is attributed to a JVM's charset and is not
     // reported as a mismatch. The snapshot may still be the cause, unless some digest has matched.
     let is_doubtful = restored.is_unverified && restored.digests_matched == 0;
@@ -421,7 +425,7 @@ fn with_notes(reason: &str, notes: &[String]) -> String {
 fn replay(
     disk: &DiskRef,
     from: &Directories,
-    logs: &[Log],
+    logs: &[DataFile],
     (wanted, exact): (Option<Zxid>, Zxid),
     restored: &mut Restored,
     mismatch: &mut Option<(Zxid, u64, u64)>,
@@ -582,7 +586,7 @@ fn time_of(record: &Record<'_>) -> i64 {
 fn scan(
     disk: &DiskRef,
     from: &Directories,
-    log: &Log,
+    log: &DataFile,
     visit: impl FnMut(&Record<'_>),
 ) -> Result<Scan, Failure> {
     LogFile::open(disk, &from.logs(), &log.name)
@@ -595,11 +599,11 @@ fn list(
     directory: &Path,
     is_plain: fn(&str) -> bool,
     zxid: fn(&str) -> Option<Zxid>,
-) -> Result<Vec<Log>, Failure> {
+) -> Result<Vec<DataFile>, Failure> {
     let entries = disk.list(directory).map_err(|error| Failure::of_file(directory, &error))?;
     let found = entries.into_iter().filter(|entry| is_plain(&entry.name));
-    let mut found: Vec<Log> = found
-        .filter_map(|entry| Some(Log { zxid: zxid(&entry.name)?, name: entry.name }))
+    let mut found: Vec<DataFile> = found
+        .filter_map(|entry| Some(DataFile { zxid: zxid(&entry.name)?, name: entry.name }))
         .collect();
     found.sort_by_key(|log| log.zxid);
     Ok(found)

@@ -321,6 +321,7 @@ fn verify_with(
     if let Some(digest) = end.digest.filter(is_known) {
         let actual = snapshot.digest;
         if digest.digest == actual {
+            // The digest is verified, and there is nothing to report.
         } else if digest.zxid < zxid {
             // The stored digest can be older than the snapshot's zxid. ZooKeeper updates its last
             // zxid before its digest, and after loading a fuzzy snapshot it has no digest until the
@@ -365,10 +366,8 @@ fn latest_zxid(
     end: SnapshotEnd,
 ) -> Result<Zxid, Failure> {
     let name_zxid = name_zxid.unwrap_or(Zxid::ZERO).max(end.last_zxid.unwrap_or(Zxid::ZERO));
-    Ok(latest_change(disk, path)?
-        .0
-        .max(name_zxid)
-        .max(end.digest.map_or(Zxid::ZERO, |digest| digest.zxid)))
+    let (last_change, _) = latest_change(disk, path)?;
+    Ok(last_change.max(name_zxid).max(end.digest.map_or(Zxid::ZERO, |digest| digest.zxid)))
 }
 
 /// A step of [`visit`].

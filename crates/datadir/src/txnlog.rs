@@ -233,8 +233,8 @@ pub fn recover(
     let mut fixed = 0;
     let result = (|| -> Result<(), Failure> {
         log.print_header(out)?;
-        let written = |error: std::io::Error| Failure::of_file(&target, &error);
-        file.write_all(&log.header).map_err(written)?;
+        let write_error = |error: std::io::Error| Failure::of_file(&target, &error);
+        file.write_all(&log.header).map_err(write_error)?;
 
         let mut padded = FILE_HEADER.len() as u64;
         let mut position = padded;
@@ -250,7 +250,7 @@ pub fn recover(
                 } else {
                     write!(out, "CRC ERROR - {line}")?;
                 }
-                if recovery.yes || asks_for_fix(&mut tokens, out)? {
+                if recovery.yes || confirm_fix(&mut tokens, out)? {
                     sum = raw.actual_sum();
                     fixed += 1;
                 }
@@ -270,8 +270,8 @@ pub fn recover(
                 } else {
                     padded + PADDING_BYTES
                 };
-                file.set_len(padded).map_err(written)?;
-                file.seek(SeekFrom::Start(position)).map_err(written)?;
+                file.set_len(padded).map_err(write_error)?;
+                file.seek(SeekFrom::Start(position)).map_err(write_error)?;
             }
 
             record.clear();
@@ -279,12 +279,12 @@ pub fn recover(
             record.extend_from_slice(&(raw.payload.len() as u32).to_be_bytes());
             record.extend_from_slice(raw.payload);
             record.push(END_OF_RECORD);
-            file.write_all(&record).map_err(written)?;
+            file.write_all(&record).map_err(write_error)?;
             position += record.len() as u64;
             count += 1;
         }
 
-        file.sync_all().map_err(written)?;
+        file.sync_all().map_err(write_error)?;
         writeln!(out, "EOF reached after {count} txns.")?;
         Ok(())
     })();
@@ -318,7 +318,7 @@ impl Tokens<'_> {
     }
 }
 
-fn asks_for_fix(tokens: &mut Tokens<'_>, out: &mut dyn Write) -> Result<bool, Failure> {
+fn confirm_fix(tokens: &mut Tokens<'_>, out: &mut dyn Write) -> Result<bool, Failure> {
     loop {
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
         out.flush()?;

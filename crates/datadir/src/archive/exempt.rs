@@ -55,6 +55,7 @@ impl Exempt {
         digest: u64,
     ) -> Result<Vec<Entry>, Failure> {
         let list = Self::read(directory)?;
+        let has_list = list.0.is_some();
         let (known, mut added): (Vec<_>, Vec<_>) =
             entries.into_iter().partition(|entry| list.contains(entry));
 
@@ -64,16 +65,18 @@ impl Exempt {
             entry.zxid.counter() == 0 && digest_of(&directory.join(entry.name())) == Some(digest)
         };
         let falls = |from: &Entry, to: &Entry| from.zxid > to.zxid && !is_same_state(from);
-        let ahead = added.iter().rposition(|entry| falls(entry, new));
+        let last_before_new_fall = added.iter().rposition(|entry| falls(entry, new));
         // An archive without a list may contain a fall that was never recorded, so compare the
         // saved files with each other. Do that only once: a clock that was set back puts their
         // names out of order, which would otherwise fail one run after another.
-        let unrecorded = added.windows(2).rposition(|pair| {
-            list.0.is_none() && pair[1].time <= new.time && falls(&pair[0], &pair[1])
+        let last_before_old_fall = added.windows(2).rposition(|pair| {
+            let earlier = &pair[0];
+            let later = &pair[1];
+            !has_list && later.time <= new.time && falls(earlier, later)
         });
-        added.truncate(ahead.max(unrecorded).map_or(0, |last| last + 1));
+        added.truncate(last_before_new_fall.max(last_before_old_fall).map_or(0, |last| last + 1));
 
-        if list.0.is_none() || !added.is_empty() {
+        if !has_list || !added.is_empty() {
             let text: String =
                 known.iter().chain(&added).map(|entry| entry.name() + "\n").collect();
             write(directory, &text)

@@ -59,7 +59,8 @@ impl Chain<'_> {
         let reader =
             snapshot::visit_nodes(&RealDisk::shared(), self.snapshot, |path, data, stat| {
                 digest = digest.wrapping_add(node_digest(path, Some(data), &stat).0.into());
-                exact = exact.max(snapshot::last_change(path, &stat).0);
+                let (last_change, _) = snapshot::last_change(path, &stat);
+                exact = exact.max(last_change);
                 tree.load(path, Some(data), stat);
             });
         let end = reader.ok()?.finish().ok()?;
@@ -85,7 +86,7 @@ impl Chain<'_> {
 
         let replayed = self.visit_transactions(Some(until), &|_| {}, |previous, logged| {
             let zxid = Zxid(logged.header.zxid);
-            let before = digest.filter(|_| self.is_boundary(previous, logged));
+            let before = if self.is_boundary(previous, logged) { digest } else { None };
             let untracked = before.map(|before| before.wrapping_sub(tree.digest()));
 
             tree.apply(&logged.header, &logged.txn);
@@ -96,7 +97,7 @@ impl Chain<'_> {
             // already contains later changes, so its digest is not the one before the first
             // transaction.
             let is_fuzzy_start = zxid <= exact && zxid == previous.next();
-            if let (Some(untracked), Some(after), false) = (untracked, digest, is_fuzzy_start) {
+            if !is_fuzzy_start && let (Some(untracked), Some(after)) = (untracked, digest) {
                 all_match &= untracked.wrapping_add(tree.digest()) == after;
             }
         });

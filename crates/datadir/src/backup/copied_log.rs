@@ -87,10 +87,10 @@ impl CopiedLog {
         progress: OnProgress<'_>,
     ) -> Result<Appended, Failure> {
         let path = self.path.clone();
-        let written = |error: io::Error| Failure::of_file(&path, &error);
-        let target = RealDisk.open(&path, OpenMode::ReadWrite).map_err(written)?;
+        let write_error = |error: io::Error| Failure::of_file(&path, &error);
+        let target = RealDisk.open(&path, OpenMode::ReadWrite).map_err(write_error)?;
         if self.needs_header {
-            target.write_all_at(&FILE_HEADER, 0).map_err(written)?;
+            target.write_all_at(&FILE_HEADER, 0).map_err(write_error)?;
         }
 
         let mut tail = TailReader::new(source, self.end + shift);
@@ -103,10 +103,10 @@ impl CopiedLog {
             };
 
             // Only a torn tail is truncated, and only when there is a record to replace it.
-            if self.corruption.is_none() && target.size().map_err(written)? > self.end {
-                target.set_size(self.end).map_err(written)?;
+            if self.corruption.is_none() && target.size().map_err(write_error)? > self.end {
+                target.set_size(self.end).map_err(write_error)?;
             }
-            target.write_all_at(&bytes[..records.length], self.end).map_err(written)?;
+            target.write_all_at(&bytes[..records.length], self.end).map_err(write_error)?;
             progress(records.length as u64);
 
             self.last_record = self.end + last_record;
@@ -116,10 +116,10 @@ impl CopiedLog {
         };
 
         if std::mem::take(&mut self.needs_header) || transactions > 0 {
-            target.sync_data().map_err(written)?;
+            target.sync_data().map_err(write_error)?;
             self.state = size_and_mtime(&path);
             if self.corruption.is_some() {
-                *self = Self::load(&path).map_err(written)?;
+                *self = Self::load(&path).map_err(write_error)?;
             }
         }
         Ok(Appended { transactions, is_clean })

@@ -31,48 +31,58 @@ impl Difference {
     /// `None` if all are equal. Records that only the source has are no difference.
     pub(super) fn find(source: FileRef, copy: FileRef) -> io::Result<Option<Self>> {
         let mut source = LogWindow::of(source)?;
-        let mut found = None;
+        let mut difference = None;
         let mut common = None;
-        let mut encoded = Vec::new();
+        let mut copied_bytes = Vec::new();
 
         inspect(&mut LogWindow::of(copy)?, |record| {
-            encoded.clear();
-            write_record(&mut encoded, record.payload);
+            // `inspect` passes only the payload, so encode the record again to get its bytes.
+            copied_bytes.clear();
+            write_record(&mut copied_bytes, record.payload);
             let offset = record.offset;
-            let original = if record.end() <= source.length() {
+            let source_bytes = if record.end() <= source.length() {
                 source.get(offset..record.end())?
             } else {
                 &[]
             };
-            if original == encoded {
+            if source_bytes == copied_bytes {
                 common = Some(record.zxid);
                 return Ok(());
             }
 
             let last = record.zxid;
             let difference =
-                found.get_or_insert(Self { offset, common, last, is_rewritten: false });
+                difference.get_or_insert(Self { offset, common, last, is_rewritten: false });
             difference.last = last;
-            difference.is_rewritten |=
-                scan(&[&FILE_HEADER[..], original].concat(), |_| {}).last.is_some();
+
+            // Check whether the source's bytes begin with a valid record. `scan` parses whole logs,
+            // so it needs a file header in front of them.
+            let as_log = [&FILE_HEADER[..], source_bytes].concat();
+            let is_valid_record = scan(&as_log, |_| {}).last.is_some();
+            difference.is_rewritten |= is_valid_record;
             Ok(())
         })?;
-        Ok(found)
+        Ok(difference)
     }
 }
 
 /// Returns whether two files have the same bytes in `from..to`. Returns false if either ends before
 /// `to`.
-pub(super) fn equal(left: &FileRef, right: &FileRef, from: u64, to: u64) -> io::Result<bool> {
+pub(super) fn is_range_equal(
+    left: &FileRef,
+    right: &FileRef,
+    from: u64,
+    to: u64,
+) -> io::Result<bool> {
     let mut at = from;
-    let mut a = vec![0; COMPARE_CHUNK_BYTES];
-    let mut b = vec![0; COMPARE_CHUNK_BYTES];
+    let mut left_chunk = vec![0; COMPARE_CHUNK_BYTES];
+    let mut right_chunk = vec![0; COMPARE_CHUNK_BYTES];
 
     while at < to {
-        let n = usize::try_from(to - at).unwrap_or(usize::MAX).min(a.len());
-        if read_full(&**left, &mut a[..n], at)? != n
-            || read_full(&**right, &mut b[..n], at)? != n
-            || a[..n] != b[..n]
+        let n = usize::try_from(to - at).unwrap_or(usize::MAX).min(left_chunk.len());
+        if read_full(&**left, &mut left_chunk[..n], at)? != n
+            || read_full(&**right, &mut right_chunk[..n], at)? != n
+            || left_chunk[..n] != right_chunk[..n]
         {
             return Ok(false);
         }

@@ -5,7 +5,7 @@
 //! be told apart from logs that were purged, deleted or corrupted, because then the backup's copies
 //! stay in place. Logs are identified by the zxid in their names.
 
-use super::difference::{Difference, equal};
+use super::difference::{Difference, is_range_equal};
 use super::logs::inspect_source;
 use super::source::gaps;
 use super::{Backup, Pass, size_and_mtime};
@@ -17,15 +17,15 @@ use oxkeeper_store::names;
 use std::io;
 
 impl Backup {
-    /// Leaves only files of the source's history in the target. `found` are the source's logs.
+    /// Leaves only files of the source's history in the target.
     pub(super) fn follow_history(
         &mut self,
-        found: &[Zxid],
+        source_logs: &[Zxid],
         pass: &mut Pass,
     ) -> Result<(), Failure> {
-        match self.compare_histories(found, pass)? {
+        match self.compare_histories(source_logs, pass)? {
             History::Same => self.has_warned_of_loss = false,
-            History::Absent(common) if !self.has_lost_logs(found)? => {
+            History::Absent(common) if !self.has_lost_logs(source_logs)? => {
                 self.set_history_aside(common, pass)?
             }
             History::Absent(_) if !std::mem::replace(&mut self.has_warned_of_loss, true) => {
@@ -40,54 +40,59 @@ impl Backup {
         Ok(())
     }
 
-    /// Compares the history of the source with the backup's. `found` are the logs of the source.
-    fn compare_histories(&mut self, found: &[Zxid], pass: &mut Pass) -> Result<History, Failure> {
+    /// Compares the history of the source with the backup's.
+    fn compare_histories(
+        &mut self,
+        source_logs: &[Zxid],
+        pass: &mut Pass,
+    ) -> Result<History, Failure> {
         // `common` is the last transaction that both sides have. `is_shared` means that both have
         // some log, and `is_truncated` that the source lacks a copied log which no purge explains.
         let mut common = None;
         let mut is_shared = false;
         let mut is_truncated = false;
         for zxid in self.logs.keys().copied().collect::<Vec<_>>() {
-            if found.contains(&zxid) {
-                let copied_log = self.logs[&zxid].last_zxid;
-                let next_log = found.iter().copied().find(|log| *log > zxid);
+            if source_logs.contains(&zxid) {
+                let last_copied = self.logs[&zxid].last_zxid;
+                let next_log = source_logs.iter().copied().find(|log| *log > zxid);
                 let CommonPrefix::Through(shared) = self.last_common(zxid, next_log, pass)? else {
                     continue;
                 };
                 common = shared.or(common);
-                if shared != copied_log {
+                if shared != last_copied {
                     return Ok(History::Fork(common));
                 }
                 is_shared = true;
                 // A later log with common transactions shows that the history was not truncated at
                 // the missing log.
                 is_truncated = is_truncated && shared.is_none();
-            } else if !self.is_salvaged(zxid, found)? {
+            } else if !self.is_salvaged(zxid, source_logs)? {
                 // A purge removes the oldest logs only. So a missing log that is newer than the
                 // source's first one was not purged.
-                is_truncated |= found.first().is_some_and(|first| zxid > *first);
+                is_truncated |= source_logs.first().is_some_and(|first| zxid > *first);
             }
         }
 
         if is_truncated {
             return Ok(History::Absent(common));
         }
-        let Some(last) = self.last_logged().filter(|_| !is_shared) else {
+        if is_shared {
             return Ok(History::Same);
-        };
+        }
+        let Some(last) = self.last_logged() else { return Ok(History::Same) };
 
         // The source has none of the copied logs. A purge would have kept the log that was open
         // when the oldest snapshot was taken. If the source has no log that old, although the
         // backup reaches that snapshot, the snapshot was restored.
         let oldest = self.wanted_snapshots(None)?.last().map(|(zxid, _)| *zxid);
         let was_restored = oldest.is_some_and(|oldest| {
-            last >= oldest && found.first().is_none_or(|first| *first > oldest)
+            last >= oldest && source_logs.first().is_none_or(|first| *first > oldest)
         });
         // Without a common transaction, source logs that overlap or directly follow the backup's
         // may belong to another history. A restore would replay both as one, so they must be kept
         // apart.
         let seems_to_follow =
-            found.first().is_some_and(|first| last >= *first || follows(last, *first));
+            source_logs.first().is_some_and(|first| last >= *first || follows(last, *first));
         Ok(if was_restored || seems_to_follow { History::Absent(None) } else { History::Same })
     }
 
@@ -97,13 +102,13 @@ impl Backup {
     }
 
     /// Returns whether the logs that the source lacks were deleted while the server was running, so
-    /// that its history still continues the backup's. `found` are its logs.
-    fn has_lost_logs(&self, found: &[Zxid]) -> Result<bool, Failure> {
+    /// that its history still continues the backup's.
+    fn has_lost_logs(&self, source_logs: &[Zxid]) -> Result<bool, Failure> {
         let Some(last) = self.last_logged() else { return Ok(false) };
         let snapshots = self.wanted_snapshots(None)?;
         let oldest = self.logs.keys().next();
         let new_logs =
-            found.iter().filter(|log| Some(*log) > oldest && !self.logs.contains_key(log));
+            source_logs.iter().filter(|log| Some(*log) > oldest && !self.logs.contains_key(log));
         let new_snapshots = snapshots.iter().map(|(zxid, _)| zxid).filter(|zxid| **zxid > last);
         let next = new_logs.chain(new_snapshots).min();
 
@@ -122,15 +127,15 @@ impl Backup {
         };
         let is_unchanged = (snapshots.is_empty()
             || snapshots.iter().any(is_copied)
-            || found.iter().any(|log| self.logs.contains_key(log)))
+            || source_logs.iter().any(|log| self.logs.contains_key(log)))
             && next.is_none_or(|next| next.epoch() == last.epoch());
         Ok(next.is_none_or(|next| *next > last) && (is_repaired || is_unchanged))
     }
 
     /// Returns whether a copied log that the source lacks was salvaged: whether its records follow
     /// the corruption in an earlier log of the source.
-    fn is_salvaged(&mut self, zxid: Zxid, found: &[Zxid]) -> Result<bool, Failure> {
-        let Some(origin) = found.iter().rfind(|log| **log < zxid) else { return Ok(false) };
+    fn is_salvaged(&mut self, zxid: Zxid, source_logs: &[Zxid]) -> Result<bool, Failure> {
+        let Some(origin) = source_logs.iter().rfind(|log| **log < zxid) else { return Ok(false) };
         let copied_log = self.logs.get_mut(&zxid).expect("a log of the target");
 
         if copied_log.is_salvaged.is_none() {
@@ -153,10 +158,10 @@ impl Backup {
     ) -> Result<CommonPrefix, Failure> {
         let name = names::log_name(zxid);
         let path = self.source.logs().join(&name);
-        let read = |error: io::Error| Failure::of_file(&path, &error);
+        let read_error = |error: io::Error| Failure::of_file(&path, &error);
         let copied_log = &self.logs[&zxid];
-        let Some((_, changed)) = size_and_mtime(&path) else { return Ok(CommonPrefix::Purged) };
-        if copied_log.finished == Some(changed) {
+        let Some((_, mtime)) = size_and_mtime(&path) else { return Ok(CommonPrefix::Purged) };
+        if copied_log.finished == Some(mtime) {
             return Ok(CommonPrefix::Through(copied_log.last_zxid));
         }
         let Some(source) = self.open_source(&path)? else { return Ok(CommonPrefix::Purged) };
@@ -174,19 +179,19 @@ impl Backup {
             copied_log.last_record
         };
         if copied_log.corruption.is_some()
-            || !equal(&source, &target, from, copied_log.end).map_err(read)?
+            || !is_range_equal(&source, &target, from, copied_log.end).map_err(read_error)?
         {
             // No server empties a log, so an empty file is no sign of a fork. Treat it as purged.
-            let Some(found) = inspect_source(&path, None)?.filter(|it| it.data_end > 0) else {
+            let Some(inspection) = inspect_source(&path, None)?.filter(|it| it.data_end > 0) else {
                 return Ok(CommonPrefix::Purged);
             };
-            if let Some(difference) = Difference::find(source, target).map_err(read)? {
-                if self.is_fork(&difference, &found, next_log) {
+            if let Some(difference) = Difference::find(source, target).map_err(read_error)? {
+                if self.is_fork(&difference, &inspection, next_log) {
                     return Ok(CommonPrefix::Through(difference.common));
                 }
                 let truncation =
-                    next_log.map(|_| format!("truncated at offset {}", found.valid_end));
-                if let Some(reason) = found.corruption().or(truncation) {
+                    next_log.map(|_| format!("truncated at offset {}", inspection.valid_end));
+                if let Some(reason) = inspection.corruption().or(truncation) {
                     self.report_corrupt_log(&path, &reason, pass);
                 }
             }
@@ -241,8 +246,9 @@ impl Backup {
             let first = common_logs.iter().rposition(|(zxid, _)| zxid <= base).unwrap_or(0);
             copied.extend(common_logs[first..].iter().map(|(zxid, _)| names::log_name(*zxid)));
         }
-        let notes = [names::OLD_SESSION_LOG, names::SESSIONS].into_iter();
-        copied.extend(notes.filter(|name| self.target.join(name).exists()).map(str::to_owned));
+        let session_logs = [names::OLD_SESSION_LOG, names::SESSIONS].into_iter();
+        copied
+            .extend(session_logs.filter(|name| self.target.join(name).exists()).map(str::to_owned));
 
         let mut moved: Vec<String> = snapshots
             .iter()

@@ -70,14 +70,16 @@ impl Backup {
         progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
         let listed = self.list(&self.source.logs(), names::is_standard_log_name)?;
-        let found: Vec<Zxid> = listed.into_iter().map(|(zxid, _)| zxid).collect();
+        let source_logs: Vec<Zxid> = listed.into_iter().map(|(zxid, _)| zxid).collect();
 
-        self.follow_history(&found, pass)?;
-        self.corrupt_logs.retain(|zxid, _| found.contains(zxid));
+        self.follow_history(&source_logs, pass)?;
+        self.corrupt_logs.retain(|zxid, _| source_logs.contains(zxid));
 
-        let first = self.first_needed_log(&found, retain)?;
-        for (index, zxid) in found.iter().enumerate().filter(|(_, zxid)| Some(**zxid) >= first) {
-            self.copy_log(*zxid, found.get(index + 1).copied(), pass, progress)?;
+        let first = self.first_needed_log(&source_logs, retain)?;
+        for (index, zxid) in
+            source_logs.iter().enumerate().filter(|(_, zxid)| Some(**zxid) >= first)
+        {
+            self.copy_log(*zxid, source_logs.get(index + 1).copied(), pass, progress)?;
             self.salvage(*zxid, pass, progress)?;
         }
         Ok(())
@@ -91,9 +93,10 @@ impl Backup {
     ) -> Result<Option<Zxid>, Failure> {
         let Some(retain) = retain else { return Ok(None) };
         let snapshots = self.wanted_snapshots(Some(retain))?;
-        let Some((oldest, _)) = snapshots.last().filter(|_| snapshots.len() == retain) else {
+        if snapshots.len() != retain {
             return Ok(None);
-        };
+        }
+        let Some((oldest, _)) = snapshots.last() else { return Ok(None) };
         // The last log that begins at or before the snapshot may contain transactions after it.
         let needed = logs.iter().copied().filter(|zxid| zxid <= oldest).max();
         // The logs in the target must continue without a gap, however long the backup was stopped.
@@ -110,19 +113,19 @@ impl Backup {
         progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
         let path = self.source.logs().join(names::log_name(zxid));
-        let read = |error: io::Error| Failure::of_file(&path, &error);
-        let changed = match fs::metadata(&path).and_then(|metadata| metadata.modified()) {
+        let read_error = |error: io::Error| Failure::of_file(&path, &error);
+        let mtime = match fs::metadata(&path).and_then(|metadata| metadata.modified()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            changed => changed.map_err(read)?,
+            mtime => mtime.map_err(read_error)?,
         };
-        if self.logs.get(&zxid).is_some_and(|copied_log| copied_log.finished == Some(changed)) {
+        if self.logs.get(&zxid).is_some_and(|copied_log| copied_log.finished == Some(mtime)) {
             return Ok(());
         }
         let Some(source) = self.open_source(&path)? else { return Ok(()) };
 
         if !self.logs.contains_key(&zxid) {
             let mut magic = [0; 4];
-            read_full(&*source, &mut magic, 0).map_err(read)?;
+            read_full(&*source, &mut magic, 0).map_err(read_error)?;
             let is_unwritten = magic != FILE_HEADER[..4]
                 && inspect_source(&path, None)?.is_none_or(|found| !found.has_corrupt_header);
             if is_unwritten {
@@ -150,15 +153,14 @@ impl Backup {
         let is_advancing = appended.is_clean
             && appended.transactions > 0
             && !self.corrupt_logs.contains_key(&zxid);
-        if next_log.is_none()
-            && copied_log.inspected.is_some_and(|it| it == changed || is_advancing)
+        if next_log.is_none() && copied_log.inspected.is_some_and(|it| it == mtime || is_advancing)
         {
             return Ok(());
         }
         let Some(found) = inspect_source(&path, Some(copied_log.end))? else { return Ok(()) };
-        copied_log.inspected = Some(changed);
+        copied_log.inspected = Some(mtime);
         let is_finished = next_log.is_some() && found.valid_end as u64 == copied_log.end;
-        copied_log.finished = is_finished.then_some(changed);
+        copied_log.finished = is_finished.then_some(mtime);
 
         self.record_corruption(zxid, next_log, &found);
         if let Some(reason) = found.corruption() {
@@ -176,11 +178,11 @@ impl Backup {
         }
 
         let path = self.target.join(names::log_name(zxid));
-        let written = |error: io::Error| Failure::of_file(&path, &error);
-        self.copies.create(&path).map_err(written)?;
-        self.disk.sync_directory(&self.target).map_err(written)?;
+        let write_error = |error: io::Error| Failure::of_file(&path, &error);
+        self.copies.create(&path).map_err(write_error)?;
+        self.disk.sync_directory(&self.target).map_err(write_error)?;
 
-        let mut copied_log = CopiedLog::load(&path).map_err(written)?;
+        let mut copied_log = CopiedLog::load(&path).map_err(write_error)?;
         copied_log.is_compared = true;
         self.logs.insert(zxid, copied_log);
         Ok(())

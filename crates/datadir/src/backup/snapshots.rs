@@ -63,9 +63,9 @@ impl Backup {
         // Copy the newest snapshot first, because a new backup is useful as soon as it has that
         // one.
         let found = self.list(&directory, names::is_standard_snapshot_name)?;
-        let mut good = 0;
+        let mut verified_count = 0;
         for (index, (_, name)) in found.iter().rev().enumerate() {
-            if Some(good) == retain {
+            if Some(verified_count) == retain {
                 break;
             }
             let path = directory.join(name);
@@ -74,7 +74,7 @@ impl Backup {
             if self.may_be_complete(&path, name)
                 && self.update_snapshot(name, state, pass, progress)?
             {
-                good += 1;
+                verified_count += 1;
             } else if !self.corrupt_snapshots.contains_key(name) {
                 self.check_skipped_snapshot(name, state, index == 0, pass);
             }
@@ -108,16 +108,17 @@ impl Backup {
         if !is_copied {
             let source = self.source.snapshots().join(name);
             let temporary = self.target.join(format!("{}{name}", names::TEMPORARY_PREFIX));
-            if !copy_snapshot(self.copies, &source, &temporary, state.1, progress)?
+            let (_, mtime) = state;
+            if !copy_snapshot(self.copies, &source, &temporary, mtime, progress)?
                 || snapshot::verify(&self.disk, &temporary).is_err()
             {
                 let _ = fs::remove_file(&temporary);
                 return Ok(false);
             }
 
-            let written = |error| self.failed(name, &error);
-            self.disk.rename(&temporary, &target).map_err(written)?;
-            self.disk.sync_directory(&self.target).map_err(written)?;
+            let write_error = |error| self.failed(name, &error);
+            self.disk.rename(&temporary, &target).map_err(write_error)?;
+            self.disk.sync_directory(&self.target).map_err(write_error)?;
             pass.snapshots.push(name.to_owned());
         }
 
@@ -139,7 +140,8 @@ impl Backup {
         let is_incomplete = matches!(looks_complete, Ok(false));
         // A compressed snapshot looks complete from its first bytes on.
         let may_grow = is_incomplete || Compression::from_file_name(name) != Compression::None;
-        if may_grow && is_newest && state.1.elapsed().is_ok_and(|age| age < FINISHED_AFTER) {
+        let (_, mtime) = state;
+        if may_grow && is_newest && mtime.elapsed().is_ok_and(|age| age < FINISHED_AFTER) {
             return;
         }
 
@@ -167,32 +169,32 @@ fn copy_snapshot(
     disk: CopyDisk,
     from: &Path,
     to: &Path,
-    changed: SystemTime,
+    mtime: SystemTime,
     progress: OnProgress<'_>,
 ) -> Result<bool, Failure> {
-    let read = |error: io::Error| Failure::of_file(from, &error);
-    let written = |error: io::Error| Failure::of_file(to, &error);
+    let read_error = |error: io::Error| Failure::of_file(from, &error);
+    let write_error = |error: io::Error| Failure::of_file(to, &error);
     let mut source = match File::open(from) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        source => source.map_err(read)?,
+        source => source.map_err(read_error)?,
     };
-    let mut target = disk.create(to).map_err(written)?;
+    let mut target = disk.create(to).map_err(write_error)?;
 
     let mut piece = vec![0; COPY_CHUNK_BYTES];
     loop {
         let n = match source.read(&mut piece) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            n => n.map_err(read)?,
+            n => n.map_err(read_error)?,
         };
         if n == 0 {
             break;
         }
-        target.write_all(&piece[..n]).map_err(written)?;
+        target.write_all(&piece[..n]).map_err(write_error)?;
         progress(n as u64);
     }
 
     // Where the time cannot be set, the next run copies the snapshot again.
-    let _ = target.set_modified(changed);
-    target.sync_all().map_err(written)?;
+    let _ = target.set_modified(mtime);
+    target.sync_all().map_err(write_error)?;
     Ok(true)
 }

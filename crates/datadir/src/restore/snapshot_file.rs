@@ -46,8 +46,8 @@ impl SnapshotFile {
         // its last zxid only at the start of an epoch (counter 0), or when they restore it in place
         // (in `version-2`).
         let is_of_server = path.parent().is_some_and(|it| it.ends_with(VERSION_DIRECTORY));
-        if let (Some(name_zxid), Some(last), false) =
-            (loaded.name_zxid, end.last_zxid, is_of_server)
+        if !is_of_server
+            && let (Some(name_zxid), Some(last)) = (loaded.name_zxid, end.last_zxid)
             && name_zxid.counter() != 0
             && (name_zxid > last || name_zxid.epoch() < last.epoch())
         {
@@ -79,7 +79,8 @@ impl SnapshotFile {
         let digest = end.digest.filter(|it| it.version == DIGEST_VERSION && it.zxid > Zxid::ZERO);
         let is_unverified =
             tree.has_non_ascii_path() && digest.is_some_and(|it| it.digest != tree.digest());
-        let inconsistency = match digest.filter(|_| !is_unverified) {
+        let usable_digest = if is_unverified { None } else { digest };
+        let inconsistency = match usable_digest {
             Some(stored) => (stored.digest != tree.digest()).then(|| {
                 format!("expected digest {:#x}, computed {:#x}", stored.digest, tree.digest())
             }),

@@ -1,7 +1,7 @@
 //! Finds the zxid for `restore --to-time`. If the files lack the state of that time, the restore is
 //! refused with the nearest states that they have.
 
-use super::{Attempt, EarlierHistory, Log, replay, restore_from, with_notes};
+use super::{Attempt, DataFile, EarlierHistory, replay, restore_from, with_notes};
 use crate::snapshot::latest_change;
 use crate::{Calendar, Failure, OnProgress};
 use oxkeeper_history::{Budget, Cause, Gap, History, Source, TxnPosition};
@@ -17,7 +17,7 @@ const MAX_REPORTED_CLOCK_JUMPS: usize = 5;
 pub(super) struct Timeline<'a> {
     disk: &'a DiskRef,
     from: &'a Directories,
-    snapshots: &'a [Log],
+    snapshots: &'a [DataFile],
     calendar: &'a dyn Calendar,
     time_ms: i64,
     /// The last transaction up to the requested time, `time_ms`.
@@ -37,7 +37,7 @@ impl<'a> Timeline<'a> {
     pub(super) fn read(
         disk: &'a DiskRef,
         from: &'a Directories,
-        snapshots: &'a [Log],
+        snapshots: &'a [DataFile],
         time_ms: i64,
         calendar: &'a dyn Calendar,
     ) -> Result<Self, Failure> {
@@ -52,7 +52,13 @@ impl<'a> Timeline<'a> {
             }
             if at.time_ms > time_ms {
                 next.get_or_insert(at);
-            } else if let (Some(before), Some(later)) = (last.replace(at), next.take())
+                return;
+            }
+
+            // If a transaction with a later time came in between, the clock has stepped back.
+            let before = last.replace(at);
+            let later = next.take();
+            if let (Some(before), Some(later)) = (before, later)
                 && clock_jumps.len() < MAX_REPORTED_CLOCK_JUMPS
             {
                 clock_jumps.push((before.zxid, later.time_ms));
@@ -154,7 +160,7 @@ impl<'a> Timeline<'a> {
     /// the last log of the earlier epoch is missing.
     pub(super) fn check_end_of_epoch(
         &self,
-        logs: &[Log],
+        logs: &[DataFile],
         progress: OnProgress<'_>,
     ) -> Result<(), Failure> {
         let (Some(last), Some(next)) = (self.last, self.next) else { return Ok(()) };
@@ -210,13 +216,13 @@ impl<'a> Timeline<'a> {
         self.gaps.iter().all(|gap| gap.after >= zxid || is_covered(gap))
     }
 
-    fn is_before_next(&self, file: &Log) -> bool {
+    fn is_before_next(&self, file: &DataFile) -> bool {
         self.next.is_none_or(|next| file.zxid < next.zxid)
     }
 
     /// Returns whether a snapshot is known to hold no change after the time. A backup keeps the
     /// modification time of the file, and any other copy can only make it later.
-    fn is_older(&self, file: &Log) -> bool {
+    fn is_older(&self, file: &DataFile) -> bool {
         let path = self.from.snapshots().join(&file.name);
         let time_ms = match latest_change(self.disk, &path) {
             Ok((zxid, Some(time_ms))) if zxid >= file.zxid => Some(time_ms),
@@ -230,10 +236,11 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns the first zxid that a snapshot can restore, which is above its name if it is fuzzy.
-    fn first_state(&self, file: &Log) -> Option<Zxid> {
+    fn first_state(&self, file: &DataFile) -> Option<Zxid> {
         let path = self.from.snapshots().join(&file.name);
         let end = snapshot::verify(self.disk, &path).ok()?;
-        let known = [file.zxid, latest_change(self.disk, &path).ok()?.0].into_iter();
+        let (last_change, _) = latest_change(self.disk, &path).ok()?;
+        let known = [file.zxid, last_change].into_iter();
         let zxid = known.chain(end.last_zxid).chain(end.digest.map(|it| it.zxid)).max()?;
         (zxid == file.zxid || self.is_reachable(zxid)).then_some(zxid)
     }
