@@ -64,6 +64,14 @@ struct Connection {
     clients: Vec<(i64, Arc<Client>)>,
 }
 
+impl Connection {
+    /// Returns the client as it was when it connected.
+    fn first_client(&self) -> &Arc<Client> {
+        let (_, client) = &self.clients[0];
+        client
+    }
+}
+
 impl History<'_> {
     /// Reads the notes when they are first needed.
     pub(crate) fn clients(&self) -> &Clients {
@@ -175,7 +183,7 @@ impl SessionClients {
 
     fn open_connection(&mut self, address: SocketAddr) -> Option<&mut Connection> {
         let mut open = self.connections.iter_mut().rev().filter(|it| it.end_ms.is_none());
-        open.find(|it| it.clients[0].1.address == address)
+        open.find(|connection| connection.first_client().address == address)
     }
 
     /// Returns the client whose connection had the session at a transaction's time, with the
@@ -201,7 +209,7 @@ impl SessionClients {
 
     /// Returns the client of the first noted connection, before any authentication.
     pub(crate) fn initial_client(&self) -> Option<Arc<Client>> {
-        self.connections.first().map(|connection| connection.clients[0].1.clone())
+        self.connections.first().map(|connection| connection.first_client().clone())
     }
 }
 

@@ -103,7 +103,9 @@ impl<'a> History<'a> {
                 if names::is_standard_log_name(name) && Gap::parse(&entry.name).is_none() {
                     aside.extend(label.map(str::to_owned));
                 }
-                if let Some(zxid) = parse(name).filter(|_| label == source.aside.as_deref()) {
+                if let Some(zxid) = parse(name)
+                    && label == source.aside.as_deref()
+                {
                     found.push((zxid, entry.name));
                 }
             }
@@ -129,7 +131,8 @@ impl<'a> History<'a> {
         }
 
         let record = disk.read(&source.snapshots.join(names::EPOCH_RECORD)).ok();
-        let record = record.filter(|_| source.aside.is_none());
+        // `oxkeeper.epochs` describes only the current history.
+        let record = if source.aside.is_none() { record } else { None };
         Ok(Self {
             source: source.clone(),
             budget,

@@ -42,15 +42,15 @@ impl History<'_> {
             if let Some(Bound::Zxid(until)) = query.until { until } else { END_OF_HISTORY };
         // The other half of the budget is for the two subtrees of a search.
         let mut free_bytes = self.budget.memory_bytes / 2;
-        let logs = self.logs.partition_point(|log| log.zxid <= until).max(1);
+        let log_count = self.logs.partition_point(|log| log.zxid <= until).max(1);
 
-        for index in (0..logs).rev() {
+        for index in (0..log_count).rev() {
             // The search of the first log begins with the gap before it, if there is one.
             let since = (index > 0).then(|| self.logs[index].zxid);
             let free_entries = max_entries.max(1) - page.entries.len();
             let Newest { mut entries, bytes, dropped } =
                 match self.newest(query, since, until, free_entries, free_bytes) {
-                    Err(Error::Stopped | Error::TooLarge) if index + 1 < logs => {
+                    Err(Error::Stopped | Error::TooLarge) if index + 1 < log_count => {
                         return Ok(Page { older: Some(until), ..page });
                     }
                     found => found?,
@@ -66,7 +66,10 @@ impl History<'_> {
             }
             page.entries.extend(entries.into_iter().rev());
 
-            let Some(since) = since.filter(|_| dropped.is_none()) else { break };
+            if dropped.is_some() {
+                break;
+            }
+            let Some(since) = since else { break };
             if matches!(query.since, Some(Bound::Zxid(wanted)) if wanted >= since) {
                 break;
             }
@@ -106,7 +109,11 @@ impl History<'_> {
                 newest.entries.push_back(entry);
             }
 
-            while newest.entries.len() > if newest.bytes > max_bytes { 1 } else { max_entries } {
+            loop {
+                let allowed_entries = if newest.bytes > max_bytes { 1 } else { max_entries };
+                if newest.entries.len() <= allowed_entries {
+                    break;
+                }
                 let oldest = newest.entries.pop_front().expect("there are several");
                 newest.bytes -= memory_bytes(&oldest);
                 newest.dropped = Some(zxid_of(&oldest));

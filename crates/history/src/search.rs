@@ -45,7 +45,7 @@ struct Search<'a, V> {
     oldest_snapshot: Zxid,
     /// The notes on the session that are not reported yet.
     notes: VecDeque<SessionLogEntry>,
-    searched: SearchSummary,
+    summary: SearchSummary,
 }
 
 impl History<'_> {
@@ -78,7 +78,7 @@ impl History<'_> {
         // snapshot, and the other half is for the entries of a page.
         let mut subtree = Subtree::new(&query.scope, keep, self.budget.memory_bytes / 4);
         subtree.reports_values = query.detail != Detail::Changes;
-        let session = query.session.filter(|_| query.with_clients);
+        let session = if query.with_clients { query.session } else { None };
         let notes = session.map(|session| self.clients().notes(session)).unwrap_or_default();
 
         let mut search = Search {
@@ -89,7 +89,7 @@ impl History<'_> {
             subtree,
             last_change: after,
             oldest_snapshot: Zxid::ZERO,
-            searched: SearchSummary { has_session: !notes.is_empty(), ..SearchSummary::default() },
+            summary: SearchSummary { has_session: !notes.is_empty(), ..SearchSummary::default() },
             notes: notes.into(),
         };
 
@@ -98,8 +98,8 @@ impl History<'_> {
             Step::Gap(gap) => Ok(search.gap(gap)),
         })?;
 
-        search.report_notes(search.searched.last.map_or(after, |last| last.zxid), i64::MAX);
-        Ok(search.searched)
+        search.report_notes(search.summary.last.map_or(after, |last| last.zxid), i64::MAX);
+        Ok(search.summary)
     }
 }
 
@@ -111,8 +111,8 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
             return Ok(ControlFlow::Break(()));
         }
 
-        self.searched.last = Some(at);
-        self.searched.has_txn_in_range = self.searched.has_txn_in_range || self.query.covers(at);
+        self.summary.last = Some(at);
+        self.summary.has_txn_in_range = self.summary.has_txn_in_range || self.query.covers(at);
         if let Some(logged) = self.subtree.decode(at.zxid, payload, self.query.session)? {
             self.transaction(at, &logged)?;
         }
@@ -125,7 +125,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
         let is_shown = (is_asked_for || self.query.session.is_none()) && self.query.covers(at);
 
         if is_asked_for {
-            self.searched.has_session = true;
+            self.summary.has_session = true;
             if matches!(logged.txn, Txn::CloseSession(_)) {
                 // The event of the close reports the same as these notes.
                 self.notes.retain(|note| {
@@ -141,7 +141,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
         }
 
         if is_shown && self.subtree.needs_snapshot_for(&logged.txn) {
-            self.complete_before(at.zxid)?;
+            self.rebuild_before(at.zxid)?;
         }
         // This `closeSession` does not list the ephemeral znodes that it deletes, and an incomplete
         // subtree may not know them. So assume that it has changed the scope.
@@ -199,7 +199,7 @@ impl<V: FnMut(Entry) -> ControlFlow<()>> Search<'_, V> {
     /// Replaces the incomplete subtree with the complete state before `zxid`, rebuilt from a
     /// snapshot. If the files lack that state, old values stay unknown until a later snapshot can
     /// be used.
-    fn complete_before(&mut self, zxid: Zxid) -> Result<(), Error> {
+    fn rebuild_before(&mut self, zxid: Zxid) -> Result<(), Error> {
         let snapshots = self.oldest_snapshot..=Zxid(zxid.0.saturating_sub(1));
         match self.history.rebuild(&self.subtree, snapshots, Some(self.last_change)) {
             Ok(rebuilt) => self.subtree = rebuilt.subtree,

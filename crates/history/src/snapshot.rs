@@ -112,8 +112,8 @@ impl History<'_> {
         let mut body = self.body(file)?;
         // Collect the session ids that look like a TTL, so that their ephemeral znodes are not
         // mistaken for TTL znodes.
-        let mut like_ttl = BTreeSet::new();
-        body.sessions(|id| like_ttl.extend(is_like_ttl(id).then_some(id)))?;
+        let mut ttl_like_sessions = BTreeSet::new();
+        body.sessions(|id| ttl_like_sessions.extend(is_like_ttl(id).then_some(id)))?;
         // Skip the ACL table, which may be as large as the tree. `read_acls` reads it later, when
         // the ids of the wanted ACLs are known.
         body.acls(|_| false, |_, _| Ok(()))?;
@@ -156,7 +156,9 @@ impl History<'_> {
             let kind = match stat.ephemeral_owner {
                 0 => Kind::Persistent,
                 CONTAINER => Kind::Container,
-                id if is_like_ttl(id) && !like_ttl.contains(&id) => Kind::Ttl(id & TTL_MASK),
+                id if is_like_ttl(id) && !ttl_like_sessions.contains(&id) => {
+                    Kind::Ttl(id & TTL_MASK)
+                }
                 id => Kind::Ephemeral(SessionId(id)),
             };
             if !is_wanted || !subtree.retains(kind) {

@@ -382,7 +382,8 @@ impl<'a> Subtree<'a> {
         if removed.is_none() && !matches!(action, Action::DeleteWithSession(_)) {
             self.inconsistent_zxid = Some(zxid);
         }
-        let before = removed.filter(|_| self.keep == Retention::All).map(|node| node.value);
+        let has_values = self.keep == Retention::All;
+        let before = if has_values { removed.map(|node| node.value) } else { None };
         report(Change { action, path, size: None, before, after: None });
     }
 
