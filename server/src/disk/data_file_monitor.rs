@@ -13,7 +13,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// A start rewrites this much log in about the time of an fsync.
+/// The durable end of the log is recorded again once the log has grown by this much. After a crash,
+/// startup rewrites the log from the recorded end on, and rewriting this much takes only about as
+/// long as one fsync.
 const MAX_UNRECORDED_BYTES: u64 = 256 << 10;
 
 /// Runs until the sender of `requests` is dropped. Each request starts a round at once.
@@ -24,6 +26,7 @@ pub(crate) fn run(
 ) {
     let durable_end = unpoisoned(dispatcher.services.store.lock()).durable_end();
     let writes = &dispatcher.services.health.disk_writes;
+    // The last committed transaction as it is recorded in `oxkeeper.epochs`.
     let mut last = None;
     let mut is_deferred = false;
 
@@ -34,22 +37,25 @@ pub(crate) fn run(
             Err(RecvTimeoutError::Disconnected) => return,
         };
 
-        // A reload holds the lock, and checks the files itself. Health reports a failure.
+        // The check is skipped while a reload holds the lock, because the reload checks the files
+        // itself. An error needs no handling here: the checker reports it to the health checks.
         if let Ok(files) = files.try_lock()
             && files.check_and_repair(CheckDepth::Quick).is_ok()
         {
             files.snapshots().retry_failed(dispatcher);
         }
 
-        // Another thread may have failed to write the record. Only a success clears that warning.
+        // Another thread may have failed to write `oxkeeper.epochs`. Only a successful write clears
+        // that health warning, so force a write even if the zxid has not changed.
         if writes.is_failing(DiskWrite::EpochRecord) {
             last = None;
         }
 
         writes.set_writing_since(Some(clock::now_ms()));
 
-        // An election writes the same file, and would wait for two more fsyncs. The record follows
-        // when the server starts serving, or else after the next interval.
+        // A server that is joining a leader writes its new epochs to the same file, and would have
+        // to wait for the two fsyncs of this write. A periodic write is therefore deferred, but
+        // only once: it happens when the server starts serving, or else after the next interval.
         is_deferred = is_periodic && !is_deferred && is_joining(dispatcher);
         if !is_deferred {
             last = last_committed::record(dispatcher, last);

@@ -16,14 +16,16 @@ use oxkeeper_store::store::integrity::{Corruption, verify};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// A cleanup job may remove further files during a repair.
+/// The limit on repairs in one check. One may not be enough, because an external cleanup job can
+/// remove further files during a repair.
 const MAX_REPAIRS: usize = 3;
 
+/// How thoroughly the data files are checked.
 #[derive(Clone, Copy)]
 pub(crate) enum CheckDepth {
-    /// Presence, identity and length.
+    /// Checks that each file exists, has not been replaced, and has the expected length.
     Quick,
-    /// Checksums, too. This also brings the files into the page cache.
+    /// Also verifies all checksums. This brings the files into the page cache.
     Full,
 }
 
@@ -68,7 +70,8 @@ impl IntegrityChecker {
             }
         }
 
-        // An operator may have put the files back.
+        // The files are intact, so writes may resume. A failed repair may have left them suspended,
+        // and an operator may have put the files back since.
         services.log_gate.set_held(false);
         if let Some(corruption) =
             services.health.file_corruption().filter(|it| it.repair != Repair::Done)
@@ -130,7 +133,8 @@ impl IntegrityChecker {
     }
 }
 
-/// Runs the quick check. An inconclusive one finds nothing.
+/// Runs the quick check, and returns the first problem. Returns `None` also if the check itself
+/// fails.
 pub(crate) fn find_corruption(dispatcher: &Dispatcher) -> Option<Corruption> {
     unpoisoned(dispatcher.services.store.lock()).check().ok()?.into_iter().next()
 }

@@ -1,7 +1,10 @@
 //! Persists the last committed zxid in `oxkeeper.epochs`, so that the next startup can detect that
-//! committed transactions are missing from the log. The record may lag after a crash, which is
-//! safe: it is only a lower bound. It also has the last epoch with UTF-8 digests, which reveals a
-//! missing log in a tree with non-ASCII paths.
+//! committed transactions are missing from the log. The recorded zxid may be outdated after a
+//! crash, which is safe because it is only a lower bound.
+//!
+//! The file also has the last epoch whose digests were computed from UTF-8 paths. In a tree with
+//! non-ASCII paths, a digest mismatch may merely come from a JVM with another charset. A mismatch
+//! in the recorded epoch cannot, so it reveals lost data.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use crate::system::locks::unpoisoned;
@@ -9,12 +12,13 @@ use log::warn;
 use oxkeeper_monitor::health::DiskWrite;
 use oxkeeper_proto::Milestone;
 
-/// Writes a record if it differs from the last one. Returns the record that is on the disk now.
+/// Records the last committed transaction, unless it equals `last`, which is the result of the
+/// previous call. Pass `None` to force a write. Returns the transaction that is now recorded.
 pub(crate) fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option<Milestone> {
     let services = &dispatcher.services;
     record_utf8_epoch(dispatcher);
 
-    // Without fsync it is unknown what is durable.
+    // With `forceSync=no` it is unknown which transactions are durable, so none is recorded.
     if !services.config.storage.force_sync {
         return None;
     }
@@ -47,10 +51,12 @@ pub(crate) fn record(dispatcher: &Dispatcher, last: Option<Milestone>) -> Option
     }
 }
 
-/// Records the tree's last epoch with UTF-8 digests. That holds whether or not the log is durable.
+/// Records the tree's last epoch with UTF-8 digests. The value does not depend on what is durable
+/// in the log, so it is recorded even with `forceSync=no`.
 fn record_utf8_epoch(dispatcher: &Dispatcher) {
     let services = &dispatcher.services;
-    // A standalone ZooKeeper would continue the same epoch, in its own charset.
+    // A standalone server keeps its epoch across restarts. If ZooKeeper replaced this server, it
+    // would add digests in its JVM's charset to the same epoch, and the record would be wrong.
     if services.config.ensemble.is_none() {
         return;
     }

@@ -21,7 +21,8 @@ pub(crate) struct LockingDisk {
 }
 
 impl LockingDisk {
-    /// `inherited` are locked already. The caller keeps them until the store is open.
+    /// `inherited` are the lock files from before a reload, which are locked already. Only weak
+    /// references are stored, so the caller must keep the files until the store is open.
     pub(crate) fn new(inherited: &[Arc<File>]) -> Arc<Self> {
         let locks = Mutex::new(inherited.iter().map(Arc::downgrade).collect());
         Arc::new(Self { disk: RealDisk::shared(), locks })
@@ -32,6 +33,7 @@ impl LockingDisk {
         unpoisoned(self.locks.lock()).iter().filter_map(Weak::upgrade).collect()
     }
 
+    /// Returns the held lock file with the device and inode of `path`, or else locks `path`.
     fn find_or_lock(&self, path: &Path) -> io::Result<Arc<File>> {
         let id = |found: io::Result<fs::Metadata>| found.ok().map(|file| (file.dev(), file.ino()));
         let wanted = id(fs::metadata(path));

@@ -13,8 +13,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// Paces one job.
 pub(super) struct Pacer<'a> {
     dispatcher: &'a Dispatcher,
+    /// The tree's last zxid at the previous check. A change shows that clients are writing.
     last_zxid: Zxid,
-    /// Writes are expected until then.
+    /// Until this time, clients are assumed to be writing.
     busy_until: Instant,
     /// The end of the last pause.
     resumed: Instant,
@@ -24,6 +25,7 @@ impl<'a> Pacer<'a> {
     pub(super) fn new(dispatcher: &'a Dispatcher) -> Self {
         let tree = dispatcher.tree();
         let now = Instant::now();
+        // No write has been observed yet, so assume that any session may be writing.
         let busy_until = if tree.session_count() > 0 { now + QUIET_PERIOD } else { now };
         Self { dispatcher, last_zxid: tree.last_zxid(), busy_until, resumed: now }
     }

@@ -14,10 +14,12 @@ use oxkeeper_store::{DiskRef, Pace};
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Sleep after each piece of work while clients are writing, as a percentage of its duration.
+/// The sleep after each piece of work while clients are writing, as a percentage of the time that
+/// the work took.
 const PAUSE_PERCENT: u32 = 200;
 /// The store's lock is not fair. This gap between two files lets a waiting thread take it.
 const LOCK_GAP: Duration = Duration::from_micros(100);
+/// How often to check whether the release queue has room again.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(crate) fn purge(dispatcher: &Dispatcher) {
@@ -50,6 +52,9 @@ fn verify_and_remove(dispatcher: &Dispatcher) -> io::Result<()> {
     let obsolete = store().obsolete(keep)?;
     let zone = Zone::local();
     for path in &obsolete.files {
+        // Freeing a large file at once can delay the log's fsyncs, so deleted files are queued and
+        // freed in steps. A file that does not fit into that queue is freed at once, so wait for
+        // room while clients are writing.
         while pause()? == Pace::Background && is_release_queue_full() {
             std::thread::sleep(RELEASE_POLL_INTERVAL);
         }

@@ -1,6 +1,9 @@
 //! Rebuilds the data tree at startup: loads the newest valid snapshot and replays the transaction
 //! log. After a reload, replay stops at the last transaction that the previous binary applied, so
 //! that later ones still trigger the clients' watches.
+//!
+//! A *reload* replaces the server binary while the clients stay connected. A *restore* installs an
+//! uploaded snapshot, and then starts a new server instance in the same process.
 
 use crate::disk::locks::LockingDisk;
 use crate::disk::transaction_writer::ReplayStats;
@@ -26,17 +29,20 @@ use std::time::{Duration, Instant};
 const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The state that recovery has rebuilt from the data files.
 pub(crate) struct Recovered {
     pub store: Store,
     pub tree: Tree,
     /// The zxid of the newest snapshot.
     pub snapshot_zxid: Option<Zxid>,
-    /// The transactions replayed on top of it.
+    /// The transactions that were replayed on top of that snapshot.
     pub replayed: ReplayStats,
-    /// After a reload, the logged but unapplied transactions. `None` unless the tree matches that
-    /// of the previous binary.
+    /// After a reload, the transactions that the previous binary had logged but not yet applied.
+    /// `None` after a normal start, and if the recovered tree differs from that of the previous
+    /// binary.
     pub tail: Option<Tail>,
-    /// Tracks the store's directory locks.
+    /// The disk that `store` uses. It remembers the lock files of the data directories, which the
+    /// next reload passes on.
     pub disk: Arc<LockingDisk>,
 }
 
@@ -51,7 +57,9 @@ pub(crate) fn recover_after_restore(
 ) -> Result<Recovered, Failure> {
     let started = Instant::now();
     loop {
-        // The new tree cannot reuse the arenas of the old one.
+        // The allocator keeps the memory of the previous instance's tree in arenas that the new
+        // tree does not use. Return it to the system, so that the process does not hold the memory
+        // of two trees.
         oxkeeper_kernel::return_freed_memory();
         match recover(config, metrics, now) {
             Err(failure)
@@ -78,8 +86,12 @@ pub(crate) fn recover(
     recover_after_reload(config, metrics, now, &[], None, &LogHandoff::default())
 }
 
-/// As [`recover`], with the locks of the previous binary, and only up to the transaction that it
-/// has applied last.
+/// Recovers the tree with the state that the previous binary has passed on. [`recover`] calls this
+/// function with empty state.
+///
+/// `locks` are the inherited lock files of the data directories. `applied` is the last transaction
+/// that the previous binary applied, at which replay stops. `logs` has offsets into the log files,
+/// so that the records which the snapshot contains need not be read.
 ///
 /// # Errors
 /// As [`recover`].
@@ -110,6 +122,8 @@ pub(crate) fn recover_after_reload(
     let needs_snapshot = opened.needs_snapshot;
     let mut recovered = load(config, opened, disk, applied, &recorder)?;
     let tree = &mut recovered.tree;
+    // With a tail, replay may have stopped before the end of the log, so the tree keeps the zxid
+    // that it has reached.
     let last_zxid = if recovered.tail.is_some() { tree.last_zxid() } else { last_zxid };
     tree.set_last_zxid(last_zxid);
     if let Some(ensemble) = &config.ensemble {
@@ -137,10 +151,9 @@ pub(crate) fn recover_after_reload(
     }
     recorder.observe(Summary::DbInitTime, started.elapsed().as_millis() as i64);
 
-    // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so write one first
-    // (`snapshot-before-log`). Deleting orphans logs no transaction, so that needs a snapshot too
-    // (`snapshot-after-unlogged-delete`), unless the leader is going to replace the tree. A
-    // snapshot of a diverged tree would hide the mismatch from the next start.
+    // A member whose data may be wrong has no vote until the leader has replaced its tree by SNAP.
+    // That is so after a corrupt snapshot whose state the logs do not cover, and after a digest
+    // mismatch, unless the operator has accepted the mismatch with the `initialize` file.
     let found = recovered.store.startup_findings();
     let has_lost_vote =
         config.ensemble.is_some() && recovered.replayed.has_diverged && !found.is_initialized;
@@ -189,7 +202,7 @@ fn load(
             .map_err(|failure| Failure::unexpected(failure.reason))?;
     replayed.has_diverged = !digests_match;
 
-    // As in ZooKeeper, an empty database has loaded nothing.
+    // As in ZooKeeper, a server that starts with an empty database does not record these metrics.
     if snapshot_zxid.is_some() {
         recorder.observe(Summary::StartupTxnsLoadTime, started.elapsed().as_millis() as i64);
         recorder.observe(Summary::StartupTxnsLoaded, replayed.txns as i64);
@@ -197,6 +210,8 @@ fn load(
     Ok(Recovered { store: opened.store, tree, snapshot_zxid, replayed, tail, disk })
 }
 
+/// Writes a snapshot of the recovered tree on this thread. The replayed transactions then no longer
+/// count towards the next snapshot.
 fn write_first_snapshot(
     config: &ServerConfig,
     recovered: &mut Recovered,

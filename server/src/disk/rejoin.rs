@@ -1,4 +1,9 @@
-//! Frees memory while a member synchronises, so that it needs no more than it does to serve.
+//! Frees memory while a member synchronises with its leader, so that it needs no more memory for
+//! that than for serving.
+//!
+//! A *step* is a disk operation of a role change, which the transaction writer executes in queue
+//! order. A *barrier* is a numbered step that does nothing but tell the core that all earlier work
+//! in the queue is done.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use oxkeeper_kernel::return_freed_memory;
@@ -11,14 +16,16 @@ const BATCH_BYTES: u64 = 4 << 20;
 
 /// Replaces the tree by a placeholder, until the end of the transaction writer's current step.
 ///
-/// Serving, elections and read-only mode all wait for a barrier behind that step. A reload, a
-/// repair and a shutdown wait for the writer itself.
+/// Nothing can use the placeholder by mistake. Before the core serves, starts an election or enters
+/// read-only mode, it waits for a barrier that is queued behind this step. A reload, a repair and a
+/// shutdown wait for the writer itself.
 pub(super) fn release_tree(dispatcher: &Dispatcher) {
     debug_assert!(!dispatcher.services.status.get().is_serving());
     let placeholder = dispatcher.tree().placeholder();
     let old = std::mem::replace(&mut *dispatcher.tree_for_writing(), placeholder);
 
-    // Other threads load the next tree, and cannot reuse the arenas of this one.
+    // Other threads load the next tree, and allocate from other arenas. They could not reuse the
+    // memory of this tree, so it is returned to the system.
     drop(old);
     return_freed_memory();
 }
@@ -28,7 +35,8 @@ pub(super) fn complete_barrier(dispatcher: &Dispatcher, now: Now, step: u64) {
     let before = dispatcher.tree().last_zxid();
     dispatcher.handle(now, [Input::Done { step }]);
 
-    // Each batch has one barrier, and their numbers are consecutive.
+    // Each batch of a DIFF has one barrier, and barriers are numbered consecutively. Trimming at
+    // every n-th barrier therefore trims about once per n times `BATCH_BYTES` of transactions.
     let is_trim_due = {
         let tree = dispatcher.tree();
         tree.last_zxid() > before && step.is_multiple_of(trim_interval_bytes(&tree) / BATCH_BYTES)

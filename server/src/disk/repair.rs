@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 /// Timeout for the writer to roll the log, and for the logged transactions to be committed.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Repairs the data files. The transaction writer passes its `log`, and other threads none.
+/// Repairs the data files. `log` is `Some` if the caller is the transaction writer, which rolls the
+/// log itself. Any other thread passes `None`, and asks the writer to do that.
 ///
 /// # Errors
 /// The files are still missing or corrupt.
@@ -32,6 +33,7 @@ struct ServerHooks<'a> {
     dispatcher: &'a Dispatcher,
     snapshots: &'a SnapshotRequests,
     log: Option<&'a mut TxnLog>,
+    /// Keeps the transaction writer paused until the repair is over.
     paused: Option<PausedWriter>,
 }
 
@@ -47,7 +49,9 @@ impl RepairHooks for ServerHooks<'_> {
 
         let gate = &self.dispatcher.services.log_gate;
         gate.request_roll();
-        // This only wakes an idle writer. One that waits for its disk cannot pause, but it rolls.
+        // Request a pause and give it up at once, only to wake the writer if it is idle. A writer
+        // that is waiting for its disk cannot pause, but it checks for roll requests while it
+        // waits.
         drop(PausedWriter::acquire(self.dispatcher, Duration::ZERO));
         if wait_until(|| !gate.must_roll()) { Ok(()) } else { Err(stalled()) }
     }
@@ -76,14 +80,15 @@ impl RepairHooks for ServerHooks<'_> {
         if let TreeState::Committed(zxid) = state {
             return self.snapshots.take_at(self.dispatcher, zxid).map(drop);
         }
-        // The highest urgency: a crash before the snapshot is complete loses data.
+        // Raise the urgency twice, to its highest level: a crash before the snapshot is complete
+        // would lose data.
         self.snapshots.raise_urgency();
         self.snapshots.raise_urgency();
         self.snapshots.take(self.dispatcher).map(drop)
     }
 }
 
-/// Returns false after a timeout.
+/// Polls `is_done` until it returns true. Returns false if [`TIMEOUT`] passes first.
 fn wait_until(is_done: impl Fn() -> bool) -> bool {
     let started = Instant::now();
     while !is_done() {

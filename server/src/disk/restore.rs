@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 
 /// Bytes that are received between two checks whether the server is stopping.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Interval of these checks while nothing is received.
+/// How often the upload checks whether the server is stopping, while nothing is received.
 pub(crate) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// An upload without progress fails after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -69,7 +69,8 @@ pub(crate) fn stage(services: &Services, from: &mut dyn Read) -> io::Result<Stag
     // The restart that installs the snapshot opens the configured paths.
     services.data.check_not_moved()?;
 
-    // An upload that has stalled may still have its file when the next one comes.
+    // Each upload gets its own file name, because a stalled upload may still have its file open
+    // when the next one begins.
     static UPLOADS: AtomicU64 = AtomicU64::new(0);
     let number = UPLOADS.fetch_add(1, Ordering::Relaxed);
     let path =
@@ -141,7 +142,7 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
         );
     }
 
-    // An upload can take long.
+    // Check again, because the directory may have been moved during a long upload.
     services.data.check_not_moved()?;
     let bytes = fs::metadata(&path)?.len();
     info!(
@@ -154,11 +155,12 @@ fn check(services: &Services, path: PathBuf) -> io::Result<StagedSnapshot> {
 
 /// Makes a staged snapshot the only history. All threads that write files must have exited.
 ///
-/// Clients refuse a server that is behind what they have seen, so zxids never go back: the snapshot
-/// counts as the state after the last transaction of the old history if that is later.
+/// A client cannot connect to a server whose last zxid is below one that the client has seen, so
+/// zxids must never go back. If the old history ends later than the snapshot, the snapshot is
+/// therefore installed under the last zxid of the old history.
 ///
 /// # Errors
-/// Those of the disk.
+/// A file cannot be renamed, fsynced or moved aside.
 pub(crate) fn install(dispatcher: &Dispatcher, staged: &StagedSnapshot) -> io::Result<()> {
     let directory = dispatcher.services.config.snap_dir();
     let zxid = staged.zxid.max(dispatcher.tree().last_zxid());

@@ -55,9 +55,12 @@ impl SessionListener for SessionRecorder {
     }
 }
 
-/// Returns the time after which no connection of the previous process can have made a transaction
-/// in its logs. Call it before anything is written to them. Later transactions of the same sessions
-/// have come through other servers.
+/// Returns the last modification time of the transaction logs in `directory`, in Unix milliseconds.
+/// Call it before this process writes to them.
+///
+/// The connections of the previous process count as closed at that time: every transaction that
+/// they made is in those logs, so a later transaction of the same session came through another
+/// server.
 pub(crate) fn last_logged_ms(directory: &Path) -> Option<i64> {
     /// The kernel stamps files with a clock that lags by up to a tick.
     const TICK_MS: i64 = 10;
@@ -73,6 +76,7 @@ pub(crate) fn run(dispatcher: &Dispatcher) {
     // Beside the logs, so that the same permissions guard both.
     let directory = services.config.log_dir();
     let mut writer = Writer::new(&(services.data.clone() as DiskRef), &directory, FILE_BYTES);
+    // While the tree is being replaced, it is unknown which sessions exist, so all count as open.
     let is_open = |session| {
         let tree = dispatcher.tree();
         tree.is_placeholder() || tree.session_timeout_ms(session).is_some()

@@ -20,13 +20,15 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-/// Bytes that are copied under one lock of the tree: some tens of microseconds.
+/// Bytes that are serialised per acquisition of the tree lock, which takes some tens of
+/// microseconds.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Sleep after each chunk, as a percentage of its duration, indexed by [`SnapshotState::urgency`].
 /// This leaves disk bandwidth for log fsyncs and CPU for the reactors. An overdue snapshot sleeps
 /// less, to bound the log that a restart must replay.
 const WRITE_THROTTLE_PERCENT: [u32; 3] = [200, 100, 25];
-/// The same for verifying the file. It is higher because disks favour reads over fsyncs.
+/// The sleep after each chunk while the file is read back for verification. It is longer than for
+/// writing, because disks give reads priority over the log's fsyncs.
 const READ_THROTTLE_PERCENT: [u32; 3] = [800, 400, 100];
 /// How long a request waits for a running snapshot to finish.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -61,6 +63,7 @@ impl Job {
 /// State shared between the snapshot thread and its callers.
 #[derive(Default)]
 struct SnapshotState {
+    /// Set by the caller that starts a snapshot, which excludes all other callers.
     is_running: AtomicBool,
     /// Grows when the running snapshot is overdue, which reduces its throttling.
     urgency: AtomicU32,
@@ -97,8 +100,9 @@ impl SnapshotRequests {
         StartOutcome::Started
     }
 
-    /// Starts a snapshot that the server can do without, and that fails rather than take the last
-    /// `log_space_bytes` from the log. Returns false if one is running or there is no quorum.
+    /// Starts an optional snapshot, which fails if it would leave less than `log_space_bytes` of
+    /// free space for the transaction log. Returns false if a snapshot is running or the server has
+    /// no quorum.
     pub(crate) fn begin_optional(&self, dispatcher: &Dispatcher, log_space_bytes: u64) -> bool {
         if self.state.is_running.swap(true, Ordering::SeqCst) {
             return false;
@@ -117,8 +121,8 @@ impl SnapshotRequests {
         true
     }
 
-    /// Retries a failed snapshot. The next regular one, which would clear the warning, may be days
-    /// away.
+    /// Retries a failed snapshot. Only a successful snapshot clears the health warning, and the
+    /// next regular one may be days away.
     pub(crate) fn retry_failed(&self, dispatcher: &Dispatcher) {
         let has_failed = dispatcher.services.health.disk_writes.is_failing(DiskWrite::Snapshot);
         if has_failed && clock::now_ms() >= self.state.retry_at_ms.load(Ordering::SeqCst) {
@@ -153,7 +157,8 @@ impl SnapshotRequests {
         self.write(dispatcher, |_| dispatcher.services.status.get().is_serving())
     }
 
-    /// Like [`Self::take`], without a quorum. The caller keeps the tree from being replaced.
+    /// Like [`Self::take`], but works without a quorum, provided that the tree is at the zxid
+    /// `committed`. The caller must keep the tree from being replaced.
     ///
     /// # Errors
     /// The tree is not at `committed`, another snapshot takes too long, or the disk has failed.
@@ -166,6 +171,7 @@ impl SnapshotRequests {
         self.write(dispatcher, |zxid| zxid == committed)
     }
 
+    /// Waits until no snapshot is running, and then sets `is_running` for the caller.
     fn wait_for_turn(&self, services: &Services) -> io::Result<()> {
         let started = Instant::now();
         while self.state.is_running.swap(true, Ordering::SeqCst) {
@@ -180,8 +186,11 @@ impl SnapshotRequests {
         Ok(())
     }
 
-    /// `may_write` is checked only now, under the tree lock: [`Self::cancel`] ignores waiting
-    /// requests, so the tree may have been replaced in the meantime.
+    /// Starts a snapshot and waits for it, if `may_write` accepts the tree's last zxid.
+    ///
+    /// `may_write` is called under the tree lock, after the caller has waited for its turn. The
+    /// tree may have been replaced during that wait, because [`Self::cancel`] stops only the
+    /// running snapshot.
     fn write(
         &self,
         dispatcher: &Dispatcher,
@@ -236,12 +245,15 @@ impl SnapshotThread {
         let Job { mut view, zxid, digest, log_space_bytes, done } = job;
         let started = Instant::now();
         let written = self.write(dispatcher, &mut view, zxid, digest, log_space_bytes);
+        // Two statements, so that the view's old znode versions are freed after the tree is
+        // unlocked.
         let replaced_znodes = dispatcher.tree_for_writing().end_view(view);
         drop(replaced_znodes);
 
         let pause_ms = started.elapsed().as_millis() as u64 * RETRY_PAUSE_FACTOR;
         self.state.retry_at_ms.store(clock::now_ms() + pause_ms, Ordering::SeqCst);
-        // A snapshot that was cancelled, or has left its space to the log, shows no fault.
+        // Two failures are not reported as disk faults: a cancelled snapshot, and an optional one
+        // that stopped in order to leave free space for the log.
         let has_yielded = log_space_bytes.is_some() && written.as_ref().is_err_and(is_no_space);
         if !has_yielded && !self.state.is_cancelled.load(Ordering::SeqCst) {
             dispatcher.services.health.disk_writes.record(DiskWrite::Snapshot, &written);

@@ -46,9 +46,12 @@ pub(crate) fn begin(
     let stream =
         SnapshotStream::begin(dispatcher.clone(), services.store.clone(), MAX_SAVED_BYTES, 0, wait);
 
-    // `only-committed-is-served`. The role is checked after the state is fixed, since it can end at
-    // any time. A leader that is not established yet may need this learner for its quorum. Its tree
-    // holds only transactions of the history that it offers.
+    // A snapshot must not contain uncommitted transactions (`only-committed-is-served`), which the
+    // tree of a server without a role may have. The role can end at any time, so it is checked
+    // after the stream has fixed its view of the tree.
+    //
+    // A new leader qualifies before it serves, because it may need this learner for its quorum. Its
+    // tree holds only transactions of the history that it offers to its learners.
     if services.status.get().is_serving() || dispatcher.orders_writes() {
         Ok(stream)
     } else {

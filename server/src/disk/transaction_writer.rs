@@ -35,8 +35,9 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::Duration;
 
-/// A standalone server reports applied transactions to the core only once per this many. Tracking
-/// their changes a little longer is cheaper than reporting each one.
+/// A standalone server reports its applied zxid to the core only once per this many transactions.
+/// The core tracks the changes of a transaction until that report, and tracking them a little
+/// longer is cheaper than a report for each batch.
 const APPLIED_REPORT_INTERVAL_TXNS: i64 = 16;
 
 /// The transactions replayed at startup. They count towards the next snapshot; otherwise a server
@@ -45,6 +46,7 @@ const APPLIED_REPORT_INTERVAL_TXNS: i64 = 16;
 pub struct ReplayStats {
     pub txns: u64,
     pub bytes: u64,
+    /// The number of log files that were read.
     pub logs: usize,
     /// The tree's digest does not match that of the last transaction.
     pub has_diverged: bool,
@@ -74,9 +76,10 @@ pub(crate) struct TransactionWriter {
     pub snapshots: SnapshotRequests,
     /// Sends preallocation jobs to [`preallocate`].
     pub preallocations: SyncSender<ZeroAhead>,
+    /// Seeds the random limits of the snapshot schedule.
     pub seed: u64,
     pub replayed: ReplayStats,
-    /// Where a member stores a configuration that may change.
+    /// The files in which an ensemble member stores its dynamic configuration.
     pub dynamic_files: Option<DynamicFiles>,
 }
 
@@ -99,11 +102,14 @@ impl TransactionWriter {
         let mut schedule = self.first_snapshot_schedule();
         let mut work: Vec<LogWork> = Vec::new();
         let mut entries: Vec<LogEntry> = Vec::new();
+        // The reserve file holds disk space that a repair can free. The server also works without
+        // it.
         let _ = self.ledger.log().create_reserve();
 
         loop {
             let has_work = || !dispatcher.log.is_empty() || dispatcher.services.is_stopping();
-            // Only a pause leaves work behind.
+            // `work` is empty here, unless a pause has taken items from the queue without executing
+            // them. Those come first.
             if work.is_empty() {
                 if self.wakeup.prepare_to_sleep(has_work) {
                     std::thread::park();
@@ -133,8 +139,8 @@ impl TransactionWriter {
             }
             self.write_batch(&mut entries, &mut schedule)?;
 
-            // Released once per batch. While this counter is high, a learner stops reading from its
-            // leader.
+            // Subtract the written bytes once per batch. While `unwritten_bytes` is high, a learner
+            // stops reading from its leader.
             if bytes > 0 && dispatcher.links.is_some() {
                 dispatcher.unwritten_bytes.fetch_sub(bytes, Ordering::Relaxed);
             }
@@ -143,7 +149,8 @@ impl TransactionWriter {
                 self.pause(&pause, &mut work, &mut schedule);
             }
             if let Some(work) = self.ledger.log().preallocate_for(schedule.txns_left()) {
-                // If the helper is busy, the log extends its file itself, which is slower.
+                // If the preallocation thread is busy, the job is dropped. The writer then extends
+                // the log file itself, which is slower.
                 let _ = self.preallocations.try_send(work);
             }
         }
@@ -176,7 +183,9 @@ impl TransactionWriter {
             self.record_acknowledgement(entries, through, now);
         }
 
-        // On a member other threads apply, too, when a quorum has acknowledged.
+        // An ensemble member reports its applied zxid with every batch, because other threads also
+        // apply transactions, whenever a quorum has acknowledged them. A standalone server reports
+        // it only if this batch contains a zxid that is a multiple of the interval.
         let reports_applied =
             is_member || through.0.rem_euclid(APPLIED_REPORT_INTERVAL_TXNS) < entries.len() as i64;
         let applied =
@@ -261,7 +270,8 @@ impl TransactionWriter {
             services.metrics.increment_lifetime_counter(LifetimeCounter::FsyncThresholdExceeded);
         }
 
-        // The warning about a slow request names such an fsync as its cause.
+        // Remember an fsync that took at least half of the threshold for slow requests, so that the
+        // warning about a slow request can name it as the cause.
         let slow_request_ms = services.config.operator.slow_request_ms;
         if slow_request_ms.is_some_and(|limit_ms| sync_ms * 2 >= u64::from(limit_ms)) {
             services.slow_sync.record(ended_us / 1000, sync_ms);
@@ -288,7 +298,8 @@ impl TransactionWriter {
 
 /// Preallocates log space by writing zeros, until the sender is dropped. Runs on its own thread.
 pub(crate) fn preallocate(jobs: Receiver<ZeroAhead>) {
-    // On a full disk each write asks for space again.
+    // On a full disk, every write causes another job that fails. Only the first failure in a row is
+    // logged.
     let mut has_warned = false;
     for job in jobs {
         match job.run() {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-/// Returns the first error, with its directory.
+/// Probes `dataDir` and `dataLogDir`. Returns the first error, prefixed with its directory.
 pub(super) fn run(services: &Services) -> io::Result<()> {
     for parent in BTreeSet::from([&services.config.data_dir, &services.config.data_log_dir]) {
         let directory = parent.join(names::VERSION_DIRECTORY);
@@ -18,7 +18,8 @@ pub(super) fn run(services: &Services) -> io::Result<()> {
     Ok(())
 }
 
-/// Permission checks miss a full or aborted file system. An fsync would compete with the log's.
+/// Creates, writes and removes a file, because a check of the permissions would miss a full or
+/// aborted file system. The file is not fsynced, since that would delay the fsyncs of the log.
 fn probe(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
     let path = directory.join(format!("{}probe", names::TEMPORARY_PREFIX));
     let written = disk.open(&path, OpenMode::Create)?.write_all_at(b"\n", 0);

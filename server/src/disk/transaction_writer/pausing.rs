@@ -24,7 +24,7 @@ pub(crate) struct PausedWriter {
 }
 
 impl PausedWriter {
-    /// Returns `None` if the writer does not finish its current work within the limit.
+    /// Pauses the writer. Returns `None` if it does not finish its current work within `timeout`.
     pub(crate) fn acquire(dispatcher: &Dispatcher, timeout: Duration) -> Option<Self> {
         let (paused_sender, paused) = channel();
         let (close_requests, close_receiver) = channel();
@@ -50,7 +50,8 @@ impl PausedWriter {
 }
 
 impl TransactionWriter {
-    /// Waits until the [`PausedWriter`] is dropped. Leaves in `work` what is still to be done.
+    /// Waits until the [`PausedWriter`] is dropped, and closes the log if it asks for that. Items
+    /// that were taken from the queue but not executed are left in `work`.
     #[cold]
     pub(super) fn pause(
         &mut self,
@@ -66,11 +67,13 @@ impl TransactionWriter {
         }
 
         dispatcher.log.take(work);
+        // The log can be closed only if all queued items are appends. Otherwise `entries` is
+        // `None`.
         let entries: Option<Vec<&LogEntry>> = work.iter().map(LogWork::entry).collect();
         let written = entries.filter(|entries| self.write_and_close(entries));
         let _ = pause.closed.send(written.is_some());
 
-        // After a successful exec this never returns.
+        // Wait for the reload to give up. After a successful exec, this call never returns.
         let _ = pause.close_requests.recv();
 
         let Some(written) = written else { return };
@@ -84,7 +87,8 @@ impl TransactionWriter {
         work.clear();
     }
 
-    /// Returns false if nothing was done. A later transaction begins a new file, as after a start.
+    /// Appends `entries` and closes the log file, so that the next transaction begins a new file.
+    /// Returns false, without any change, if the log cannot be written now.
     fn write_and_close(&mut self, entries: &[&LogEntry]) -> bool {
         if self.ledger.is_ignoring_appends() || self.ledger.is_staging() {
             return false;

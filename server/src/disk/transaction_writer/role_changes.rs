@@ -11,8 +11,8 @@ use oxkeeper_tree::Tree;
 use oxkeeper_zab::DiskStep;
 
 impl TransactionWriter {
-    /// Executes a step of a role change. All earlier transactions are durable. After an error it
-    /// can be repeated.
+    /// Executes a step of a role change. The caller has made all earlier transactions durable. If
+    /// this returns an error, the step can be tried again.
     pub(super) fn try_step(&mut self, step: DiskStep) -> std::io::Result<()> {
         let dispatcher = self.dispatcher.clone();
         let now = dispatcher.services.now();
@@ -25,9 +25,12 @@ impl TransactionWriter {
             step,
             DiskStep::Truncate(_) | DiskStep::InstallSnapshot(_) | DiskStep::AbandonSnapshot
         );
-        // An exit would give up the in-memory data, which an operator can still save.
+        // If a data directory is missing, return an error, so that the caller waits. A failure
+        // inside the step would exit the process and lose the in-memory data, which an operator can
+        // still save.
         dispatcher.services.data.check_present()?;
-        // These change several files, and cannot be repeated once they have begun.
+        // These steps change several files, and cannot be repeated once they have begun. Check the
+        // permissions first, while it is still possible to wait for a fix.
         if replaces_tree || self.ledger.is_staging() {
             unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
         }

@@ -6,8 +6,8 @@ use super::{ReplayStats, TransactionWriter, exit_fatally};
 use crate::disk::snapshots::StartOutcome;
 use log::warn;
 
-/// A snapshot that takes longer than this many transactions becomes urgent. A start replays them in
-/// about 0.3 s.
+/// A running snapshot becomes urgent if more than this many transactions are logged while later
+/// snapshots are skipped for it. A restart replays that many in about 0.3 s.
 const URGENT_TXNS: u64 = 150_000;
 
 /// Decides when the next snapshot is due. Random limits keep the members of an ensemble from
@@ -17,15 +17,18 @@ pub(super) struct SnapshotSchedule {
     pub txns: u64,
     /// Transactions since the snapshot that is being written became due.
     skipped_txns: u64,
-    /// The total that the log had written when the last snapshot was due.
+    /// The log's total of written bytes when the last snapshot was due.
     log_bytes_at_last: u64,
+    /// The next snapshot is due after this many transactions, or after `bytes_due` bytes of log.
     txns_due: u64,
     bytes_due: Option<u64>,
+    /// The state of the random number generator, which must not be 0.
     random: u64,
     pub rollback: RollbackSnapshot,
 }
 
 impl SnapshotSchedule {
+    /// Chooses each limit at random between half of its configured value and the full value.
     fn draw_limits(&mut self, snap_count: u32, size_limit_bytes: Option<u64>) {
         let half = u64::from(snap_count / 2).max(1);
         self.txns_due = half + self.random() % half;
@@ -35,13 +38,13 @@ impl SnapshotSchedule {
         });
     }
 
-    /// Returns the transactions until the next snapshot rolls the log. The number has no bound
-    /// while a joining member postpones it.
+    /// Returns the number of transactions until the next snapshot rolls the log. Returns `u64::MAX`
+    /// if the snapshot is overdue: a joining member postpones it for an unknown time.
     pub(super) fn txns_left(&self) -> u64 {
         self.txns_due.checked_sub(self.txns).unwrap_or(u64::MAX)
     }
 
-    /// xorshift64*, which is good enough for this.
+    /// Returns the next number of an xorshift64* generator.
     fn random(&mut self) -> u64 {
         self.random ^= self.random >> 12;
         self.random ^= self.random << 25;

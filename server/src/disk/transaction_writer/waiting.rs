@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The retry interval while a repair holds the log, which is usually brief.
 const HELD_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a waiting writer tries to repair the files while the server has no quorum.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a standalone server waits for a repair before it refuses writes.
 const REPAIR_GRACE_PERIOD: Duration = Duration::from_secs(1);
@@ -80,7 +81,8 @@ impl TransactionWriter {
         }
     }
 
-    /// Waits until the log is writable. Returns `None` if the batch is to be tried again.
+    /// Waits until the log is writable. Returns `None` if the batch is to be tried again, and
+    /// `Some(Refused)` if a standalone server has withdrawn it.
     #[cold]
     fn wait_for_log(
         &mut self,
@@ -88,8 +90,9 @@ impl TransactionWriter {
         error: &AppendError,
     ) -> Result<Option<AppendOutcome>, Stopped> {
         let dispatcher = self.dispatcher.clone();
-        // A member cannot take back what was proposed. A standalone server refuses writes, and
-        // continues to serve reads.
+        // An ensemble member must keep the batch and wait, because other servers may already have
+        // these proposals. A standalone server withdraws the batch, refuses writes, and continues
+        // to serve reads.
         let is_member = dispatcher.links.is_some();
 
         self.report_unwritable_log(error, is_member);
@@ -115,7 +118,9 @@ impl TransactionWriter {
         if is_member || is_refused {
             self.wait_until(|writer| {
                 let resumes = is_writable(writer);
-                // Before health recovers, or a client that waits for it could still be refused.
+                // Tell the core here, before `wait_until` clears the health status. Otherwise a
+                // client that waits for the server to be healthy could still have its write
+                // refused.
                 if resumes && is_refused {
                     dispatcher.handle(dispatcher.services.now(), [Input::DiskSpaceAvailable]);
                 }
@@ -161,8 +166,9 @@ impl TransactionWriter {
             std::thread::sleep(if gate.is_held() { HELD_INTERVAL } else { RETRY_INTERVAL });
             self.roll_if_requested();
 
-            // Deleted logs take space until they are closed. Without a quorum the periodic check
-            // cannot replace them, because it would have to pause this thread.
+            // A deleted log occupies disk space until a repair closes it. Without a quorum, a
+            // repair by the periodic check would have to pause this thread, which cannot pause
+            // while it waits here. So this thread runs the repair itself.
             if repaired_at.elapsed() > REPAIR_INTERVAL && !services.status.get().is_serving() {
                 self.repair_files();
                 repaired_at = Instant::now();
