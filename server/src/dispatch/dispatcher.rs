@@ -6,6 +6,9 @@
 //! other servers and client I/O threads. [`Dispatcher::apply`] applies committed transactions to
 //! the tree. Both release their lock between bounded slices of work. See `system::locks` for the
 //! lock order.
+//!
+//! A *reactor* is the event loop of a client I/O thread, and its *front* is the state machine of
+//! its connections. A *link* is a quorum connection to another server.
 
 mod applying;
 mod digests;
@@ -44,9 +47,9 @@ use std::sync::{
 };
 use std::thread::Thread;
 
-/// Sets of reactors are stored as `u64` bit masks.
+/// The limit on reactors, because sets of reactors are stored as `u64` bit masks.
 pub(crate) const MAX_REACTORS: usize = 64;
-/// A learner stops reading from the leader while more than this waits for its disk.
+/// A learner stops reading from the leader while more than this many bytes wait to be logged.
 const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
 /// Replies of one batch that the applying thread sends for all sleeping reactors together. More
 /// would delay the next log fsync for longer than waking the reactors does.
@@ -95,8 +98,9 @@ pub(crate) struct Dispatcher {
 #[derive(Default)]
 struct Unapplied {
     commits: Commits,
-    /// Set while a non-reactor thread is draining the queue. A reactor then leaves its few entries
-    /// to that thread, because it would otherwise have to apply everything ahead of them.
+    /// Set while a thread other than a reactor is applying the queue. A reactor then leaves its own
+    /// few commits to that thread. Commits are applied in order, so the reactor would otherwise
+    /// have to apply all earlier ones first, while its clients wait.
     is_claimed: bool,
 }
 
@@ -299,7 +303,7 @@ impl Dispatcher {
         }
     }
 
-    /// Returns whether inputs may be left.
+    /// Handles one slice of the inputs. Returns whether `inputs` may have more.
     fn handle_slice(&self, now: Now, inputs: &mut impl Iterator<Item = Input>) -> bool {
         let mut after = AfterUnlock::default();
         let has_more = self.handle_locked(now, inputs, &mut after);
@@ -309,8 +313,9 @@ impl Dispatcher {
             tick_thread.unpark();
         }
 
-        // Proposals and acknowledgements go first: a quorum waits for them, and they take longer
-        // than our own log. Commits for learners go after the replies to our own clients.
+        // Proposals and ACKs are sent first, because a quorum waits for them, and their round trip
+        // takes longer than the write to the local log. If only commits are queued and a local
+        // client waits, its reply goes first instead.
         let links_first = after.is_urgent || !after.has_waiting_client;
         if links_first && !after.links.is_empty() {
             self.links().flush(&after.links);
@@ -359,9 +364,10 @@ impl Dispatcher {
                 count += 1;
                 core.handle(read, &tree, input);
 
-                // A reactor's batch is never split. Its turn bounds the size, and the core defers
-                // large writes after one slice. An fsync completing in between would start a new
-                // slice, so the reactor could end up processing all of them.
+                // A reactor's batch is never split, and need not be: one turn bounds its size, and
+                // the core defers large writes once a slice is used up. If the batch were split, an
+                // fsync that completes between the parts would start a new slice, and the reactor
+                // could end up preparing all the large writes itself.
                 if !after.is_reactor && core.work() + count >= end {
                     has_more = true;
                     break;
@@ -375,7 +381,7 @@ impl Dispatcher {
         CoreEffects::new(self, core, handled, log_work, after).execute_outputs();
 
         if after.has_commits && self.links.is_some() {
-            // If earlier commits are still unapplied, their time stays.
+            // Set the time only if it is 0, so that it remains that of the oldest unapplied commit.
             let _ = self.commit_ready_ms.compare_exchange(
                 0,
                 handled_ms,
@@ -437,7 +443,8 @@ impl Dispatcher {
             let mut core = self.core();
             self.log.take(&mut Vec::new());
             let tree = self.tree();
-            // The core checks later writes against the tree alone.
+            // Report the applied zxid first. The core forgets the pending changes of the withdrawn
+            // transactions, and then validates later writes against the tree alone.
             core.handle(now, &tree, Input::Applied { through: tree.last_zxid() });
             core.handle(now, &tree, Input::LogRefused { from });
         }
@@ -450,7 +457,8 @@ impl Dispatcher {
         }
     }
 
-    /// Wakes the fronts in this bit set, whose inboxes have new items since `now`.
+    /// Gets the new inbox items of some fronts processed. `fronts` has one bit per reactor. The
+    /// reactors share [`MAX_DIRECT_REPLIES`] equally.
     fn wake(&self, now: Now, mut fronts: u64) {
         let Some(share) = MAX_DIRECT_REPLIES.checked_div(fronts.count_ones()) else { return };
         while fronts != 0 {
@@ -498,7 +506,8 @@ impl Dispatcher {
         }
 
         if service.is_full() {
-            // The server may have joined without a snapshot after all.
+            // Clear an earlier failure to store the leader's snapshot: the server has now joined,
+            // possibly without needing a snapshot.
             health.disk_writes.set_leader_snapshot_error(None);
         }
     }
@@ -562,8 +571,8 @@ impl Host for Dispatcher {
         self.handle(now, inputs.drain(..));
     }
 
-    /// Requests from learners need no such back-pressure: each client's outstanding requests are
-    /// limited.
+    /// Only reading from the leader is paused by this. A leader needs no such back-pressure on its
+    /// learners, because they limit the outstanding requests of each client.
     fn is_log_behind(&self) -> bool {
         self.unwritten_bytes.load(Ordering::Relaxed) > MAX_UNWRITTEN_BYTES
     }

@@ -8,9 +8,10 @@ use oxkeeper_replica::core::Input;
 use oxkeeper_zab::{AfterTransfer, Role};
 use std::sync::atomic::Ordering;
 
-/// The limit while the log disk is full or the log is lost.
+/// The limit on unwritten transactions while the log disk is full or the log is lost.
 const MAX_BLOCKED_BYTES: usize = 32 << 20;
-/// The limit for a slow or stalled disk, which a burst or a snapshot must not reach.
+/// The limit on unwritten transactions while the disk is only slow or stalled. It is high, so that
+/// a burst of writes or a running snapshot does not make the leader step down.
 const MAX_UNWRITTEN_BYTES: usize = 512 << 20;
 
 /// Makes this server give up the leadership if too much waits for its log.

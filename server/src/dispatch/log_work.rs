@@ -28,11 +28,13 @@ impl LogWork {
     }
 }
 
-/// Keeps the writer from appending to a lost log. Unlike [`LogWork`], it overtakes the queue.
+/// Flags by which a repair keeps the writer from appending to a lost log. Unlike [`LogWork`], they
+/// take effect at once, ahead of the queued work.
 #[derive(Default)]
 pub(crate) struct LogGate {
     must_roll: AtomicBool,
     is_held: AtomicBool,
+    /// The writer is waiting for its disk to become writable.
     is_waiting: AtomicBool,
 }
 
@@ -71,6 +73,7 @@ impl LogGate {
 
 /// The writer's side of the channels that control a pause.
 pub(crate) struct Pause {
+    /// Confirms the pause. The message lets the receiver fsync the log on its own thread.
     pub paused: Sender<LogFlush>,
     /// A message tells the writer to close the log. Dropping the sender resumes it.
     pub close_requests: Receiver<()>,

@@ -1,5 +1,8 @@
 //! The handle through which other threads reach a reactor (a client I/O thread): to deliver replies
 //! and watch events, inspect its connections, or check that it is not stalled.
+//!
+//! A *turn* is one iteration of the reactor's event loop. The *front* is the state machine of the
+//! reactor's connections, and its *inbox* has the replies and watch events from other threads.
 
 use crate::dispatch::services::Services;
 use crate::system::clock;
@@ -34,9 +37,9 @@ pub(crate) struct ReactorHandle {
     /// Locked by the reactor during each turn.
     pub front: Mutex<Front>,
     pub wakeup: Arc<Wakeup>,
-    /// The same for all reactors.
+    /// The rate limits and the memory budget for unsent output, which all reactors share.
     pub limits: Arc<Limits>,
-    /// 0 between two turns.
+    /// When the current turn began; 0 between two turns.
     turn_started_ms: AtomicU64,
     /// Weak, since the reactor holds the dispatcher, which holds this handle.
     reactor: OnceLock<Weak<dyn RunningReactor>>,
@@ -81,7 +84,7 @@ impl ReactorHandle {
     /// Connects the handle with its reactor.
     ///
     /// # Panics
-    /// If it has one already.
+    /// If the handle is already connected.
     pub(crate) fn connect(&self, reactor: Weak<dyn RunningReactor>) {
         assert!(self.reactor.set(reactor).is_ok(), "a handle has one reactor");
     }

@@ -23,7 +23,7 @@ pub(crate) struct SecurePortFailure {
 }
 
 impl SecurePort {
-    /// Logs the failure, if there is one.
+    /// Creates the state at startup, and logs `failure` if there is one.
     pub(crate) fn new(address: Option<SocketAddr>, failure: Option<SecurePortFailure>) -> Self {
         let port = Self { address: Mutex::new(address), failure: Mutex::default() };
         port.set_failure(failure);
@@ -48,7 +48,8 @@ impl SecurePort {
         unpoisoned(self.failure.lock()).clone()
     }
 
-    /// Records the outcome of an attempt. Only a change is logged, because attempts are repeated.
+    /// Records the outcome of an attempt to open the port. Failed attempts are repeated, so the
+    /// outcome is logged only when it changes.
     pub(crate) fn set_failure(&self, failure: Option<SecurePortFailure>) {
         let previous = std::mem::replace(&mut *unpoisoned(self.failure.lock()), failure.clone());
         if previous == failure {

@@ -30,7 +30,7 @@ pub(crate) struct Services {
     pub metrics: Metrics,
     pub exporter: Exporter,
     pub busy_paths: BusyPaths,
-    /// If `audit.enable` is set.
+    /// The audit log, if `audit.enable` is set.
     pub audit: Option<Arc<AuditLog>>,
     pub store: Arc<Mutex<Store>>,
     /// Opens files in the data directories, even if those have been moved since startup.
@@ -43,9 +43,10 @@ pub(crate) struct Services {
     pub log_gate: LogGate,
     pub slow_sync: SlowSync,
     pub health: HealthObservations,
-    /// [`ServerConfig::former_member_id`] at the start: a health check must not wait for the disk.
+    /// The result of [`ServerConfig::former_member_id`] at startup. It is cached because that call
+    /// reads files, and a health check must not wait for the disk.
     pub former_member_id: Option<i64>,
-    /// Counted by the core and read by the fronts.
+    /// The count of session reports, which the core increments and the fronts read.
     pub reports: Arc<SessionReportCounter>,
     /// Which flags of the ClickHouse Keeper extensions are offered.
     pub extensions: Arc<KeeperExtensions>,
@@ -59,15 +60,15 @@ pub(crate) struct Services {
     pub membership: Option<Arc<Mutex<Membership>>>,
     /// TLS handshakes of clients that are in progress.
     pub tls_handshakes: Arc<AtomicUsize>,
-    /// Whether systemd has been notified of readiness. The health status is sent only after that,
-    /// because the notification would replace it.
+    /// Whether systemd has been notified of readiness. The health status is sent to systemd only
+    /// after that, because the readiness notification has a status text that would replace it.
     pub is_ready_notified: AtomicBool,
     serving_since_ms: AtomicU64,
     is_draining: AtomicBool,
     is_reading_paused: AtomicBool,
 }
 
-/// What startup has opened or found out. Each field becomes that of [`Services`] with its name.
+/// The values that startup passes to [`Services::new`]. Each becomes the field with the same name.
 #[derive(Default)]
 pub(crate) struct StartupState {
     pub audit: Option<Arc<AuditLog>>,
@@ -197,7 +198,8 @@ impl SlowSync {
         self.duration_ms.store(duration_ms, Ordering::Relaxed);
     }
 
-    /// Returns the duration of the fsync if it accounts for most of a request that has just ended.
+    /// Returns the duration of the fsync if it explains a request that has just ended after
+    /// `latency_ms`: it ended during the request, and took at least half as long.
     pub(crate) fn delay_caused_ms(&self, now_ms: u64, latency_ms: u64) -> Option<u64> {
         let duration_ms = self.duration_ms.load(Ordering::Relaxed);
         let was_within = now_ms.saturating_sub(self.ended_ms.load(Ordering::Relaxed)) <= latency_ms;

@@ -11,14 +11,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// `/livez` fails, and the locks of dead sessions must eventually be released.
 const MAX_DELAY_MS: u64 = 30_000;
 
-/// A poll returns its oldest events first, so this many full batches reach all that were ready when
-/// the first was taken, with up to 65,000 busy connections in one reactor.
+/// The number of full turns in one round. A turn is *full* if it took as many events as it can
+/// (1,024), so that the poll may have more. A poll returns its oldest events first. After 64 full
+/// turns, the reactor has therefore seen every event that was ready when the round began, provided
+/// that it has at most about 65,000 busy connections.
 const FULL_TURNS: u64 = 64;
 
 /// The watermark of one thread, which is its only writer. Aligned to avoid false sharing; x86
 /// fetches cache lines in pairs.
 #[repr(align(128))]
 struct Watermark {
+    /// All input that arrived before this time has reached the core.
     through_ms: AtomicU64,
     /// The start of the current round, which becomes the watermark when that round is complete.
     began_ms: AtomicU64,
@@ -31,6 +34,7 @@ impl Watermark {
         Self { through_ms: now_ms.into(), began_ms: now_ms.into(), full_turns: 0.into() }
     }
 
+    /// Completes the current round, whose start becomes the watermark, and begins the next one.
     fn next_round(&self, now_ms: u64) {
         self.through_ms.fetch_max(self.began_ms.swap(now_ms, Ordering::Relaxed), Ordering::Release);
     }

@@ -33,6 +33,7 @@ impl Dispatcher {
             let mut waiting = self.lock_commits();
             waiting.commits.take(&tree, SLICE, commits);
             waiting.is_claimed &= !waiting.commits.is_empty();
+            // A reactor leaves the remaining commits to the thread that has claimed the queue.
             let is_left_to_claimant = is_reactor && waiting.is_claimed;
             !waiting.commits.is_empty() && !is_left_to_claimant
         };
@@ -67,7 +68,8 @@ impl Dispatcher {
         );
 
         meter.finish();
-        // Only a learner compares its clock with the leader's.
+        // The delay is evidence of clock skew only on a learner, where the transactions have the
+        // timestamps of another server. Only a learner has this latency metric.
         let delay_ms =
             meter.min_delay_ms.filter(|_| meter.latency == Some(Summary::CommitPropagationLatency));
         if let Some(batch) = batch {

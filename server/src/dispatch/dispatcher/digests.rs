@@ -8,8 +8,12 @@ use oxkeeper_replica::request::Now;
 use oxkeeper_tree::DigestMismatch;
 
 impl Dispatcher {
-    /// Logs mismatches. Those that no JVM's charset explains are counted, and passed to Zab. The
+    /// Logs all mismatches, counts those that are not excusable, and passes those to Zab. The
     /// caller must hold neither the core nor the tree.
+    ///
+    /// A mismatch is *excusable* if the leader may have computed the digest of a non-ASCII path in
+    /// another charset. Only a JVM does that, so the excuse does not apply under an Oxkeeper
+    /// leader.
     #[cold]
     pub(super) fn handle_digest_mismatches(&self, now: Now, mut mismatches: Vec<DigestMismatch>) {
         let core = self.core();

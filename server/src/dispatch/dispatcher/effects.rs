@@ -25,7 +25,7 @@ use std::sync::{Arc, MutexGuard};
 pub(super) struct CoreEffects<'a> {
     dispatcher: &'a Dispatcher,
     core: &'a mut Core,
-    /// Locked from the first commit on.
+    /// The queue of unapplied commits, which is locked when the first commit arrives.
     commits: Option<MutexGuard<'a, Unapplied>>,
     /// When the core had handled the batch.
     handled: Now,
@@ -47,13 +47,14 @@ pub(super) struct AfterUnlock {
     pub unwritten_bytes: usize,
     /// Links with queued packets.
     pub links: Vec<Arc<Link>>,
-    /// A quorum waits for one of these packets.
+    /// One of the queued packets is neither a COMMIT nor an INFORM, so a quorum may be waiting for
+    /// it.
     pub is_urgent: bool,
     /// Fronts with new items in their inboxes, one bit each.
     pub fronts: u64,
     /// There are commits to apply.
     pub has_commits: bool,
-    /// A client of this server waits for one of them.
+    /// A client of this server waits for one of the commits.
     pub has_waiting_client: bool,
     /// The core needs the last zxid of the tree.
     pub needs_applied_zxid: bool,
@@ -124,6 +125,8 @@ impl Effects for CoreEffects<'_> {
         self.after.has_waiting_client |= commits.iter().any(|commit| commit.origin.is_some());
         let waiting = self.commits.get_or_insert_with(|| self.dispatcher.lock_commits());
         waiting.commits.append(commits);
+        // A reactor does not apply its commits if another thread has claimed the queue. Any other
+        // thread claims the queue, and applies all of it.
         self.after.has_commits |= !(self.after.is_reactor && waiting.is_claimed);
         waiting.is_claimed |= !self.after.is_reactor;
     }
