@@ -26,8 +26,8 @@ const MAX_KERNEL_UNSENT_BYTES: u32 = 128 << 10;
 /// Clients with a longer round trip are exempt from that limit: a high-latency link stays saturated
 /// only if the kernel has data to send while the reactor is busy.
 const MAX_LOCAL_ROUND_TRIP: Duration = Duration::from_millis(2);
-/// Pause after an accept that failed for lack of descriptors. The waiting connection causes no new
-/// event.
+/// Pause before retrying an accept that failed for lack of descriptors. The retry needs a timer,
+/// because the connection that is still in the backlog causes no new poll event.
 const ACCEPT_PAUSE_MS: u64 = 100;
 /// Pause between attempts to bind a new address.
 const REBIND_PAUSE_MS: u64 = 1000;
@@ -40,7 +40,7 @@ pub(crate) struct ClientPort {
     limits: Arc<ConnectionLimits>,
     /// Limits on connections that are still in their TLS handshake. Set only on the secure port.
     handshake_limits: Option<Arc<ConnectionLimits>>,
-    /// When connections may be waiting.
+    /// When to call `accept` next; `None` if no connection is known to be waiting.
     accept_at_ms: Option<u64>,
     pending_rebind: Option<Rebind>,
     reserve: FdReserve,
@@ -51,9 +51,11 @@ pub(crate) enum AcceptOutcome {
     Connection(Accepted),
     /// A connection that was closed: a limit is reached, or its socket has failed.
     Refused,
+    /// No connection can be accepted now.
     Nothing,
 }
 
+/// A pending move of the port to `address`, to be attempted at `at_ms`.
 #[derive(Clone, Copy)]
 struct Rebind {
     address: SocketAddr,
@@ -89,7 +91,7 @@ pub(crate) fn bind_failure(address: SocketAddr, error: &io::Error) -> SecurePort
     SecurePortFailure { port: address.port(), reason }
 }
 
-/// Returns the limits for one port.
+/// Returns the connection limits for one port, in which 0 means unlimited.
 pub(crate) fn connection_limits(config: &ServerConfig) -> Arc<ConnectionLimits> {
     let per_address = usize::try_from(config.clients.max_client_cnxns).unwrap_or(0);
     ConnectionLimits::new(per_address, config.clients.max_cnxns.map_or(0, |n| n as usize))

@@ -19,7 +19,8 @@ pub(crate) enum Phase {
     Handshake,
     /// A four-letter command is being answered. Nothing more is read.
     FourLetterCommand,
-    /// The answer to a four-letter command is being sent.
+    /// The last output is being sent, usually the answer to a four-letter command. The connection
+    /// then lingers. A shutdown and a reload also close connections this way.
     Responding,
     /// The connection is closed when everything has been sent.
     Closing,
@@ -54,18 +55,20 @@ impl Phase {
 #[derive(Clone, Copy)]
 pub(crate) struct ActivityTimes {
     pub start_ms: u64,
-    /// When bytes were last received or sent. Watch events count only while it is not read.
+    /// When bytes were last received or sent. Sending only watch events does not count, unless the
+    /// server has stopped reading the connection and so cannot see the client's pings.
     pub last_active_ms: u64,
 }
 
 /// The last kind of deadline that was scheduled for a connection. Each is scheduled once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeadlineKind {
-    /// For establishing a session. When it is due, the idle timeout takes its place.
+    /// The deadline for establishing a session. When it is due, the idle timeout takes its place.
     Initial,
-    /// The idle timeout of a watcher, which may be due before the initial deadline.
+    /// The idle timeout of a silent client that is sent watch events. It may be due before the
+    /// initial deadline.
     Idle,
-    /// For the peer to read the remaining output.
+    /// The deadline for the peer of a closing connection to read the remaining output.
     Final,
 }
 
@@ -75,6 +78,7 @@ pub(crate) struct Connection {
     pub peer: SocketAddr,
     /// Counts the connection in the limits, until a four-letter command has been answered.
     pub admission: Option<Admission>,
+    /// Distinguishes this connection from others that had the same slot.
     pub serial: u64,
     pub times: ActivityTimes,
     pub phase: Phase,

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+/// Deadlines are rounded up to a multiple of this.
 const PRECISION_MS: u64 = 100;
 
 /// A connection of a reactor. Slots are reused, serial numbers are not.

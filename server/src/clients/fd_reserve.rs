@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 
-/// Connections that wait for their first bytes. A new one replaces the oldest.
+/// The limit on connections that wait for their first bytes. A new one replaces the oldest.
 const MAX_WAITING: usize = 16;
 const MAX_WAIT_MS: u64 = 1000;
 /// Interval for peeking at the waiting connections, which are not registered with a poll.
@@ -103,8 +103,9 @@ impl FdReserve {
             return Some(classified.refuse());
         }
 
-        // A reactor waits for the peer to close after an answer. A collector that never does would
-        // hold a descriptor of the reserve.
+        // After answering a command, a reactor keeps the connection until it reads the end of the
+        // stream. A monitoring agent that never closes its side would thus hold a reserved
+        // descriptor. Shutting down the read side makes the reactor see the end at once.
         shutdown_read(&classified.stream);
         Some(Arrival::Connection(classified.stream, classified.peer))
     }

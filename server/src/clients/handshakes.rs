@@ -29,13 +29,15 @@ use std::time::{Duration, Instant};
 
 const WAKE: Token = Token(usize::MAX);
 const EVENTS_PER_TURN: usize = 256;
-/// One read takes a whole message of a handshake, and leaves most of what follows to the reactor.
+/// The size of the read buffer. It is large enough for a whole handshake message, and small enough
+/// that most of the requests which follow are left for the reactor to read.
 const SCRATCH_BYTES: usize = 16 << 10;
 /// Default for `netty.server.outstandingHandshake.limit`.
 const MAX_HANDSHAKES: usize = 16_384;
 /// Per-thread limit on the memory for partially received handshake messages.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
-/// Reads per event when draining a rejected client. One that sends more is left to time out.
+/// Reads per event when discarding the input of a rejected client. A client that sends more is
+/// closed by its timeout.
 const DISCARDED_READS: usize = 16;
 /// Nice increment of the handshake threads.
 const NICENESS: i32 = 10;
@@ -162,6 +164,7 @@ struct HandshakeThread {
     poll: Poll,
     queue: Arc<Queue<PendingHandshake>>,
     wakeup: Arc<Wakeup>,
+    /// Indexed by slot, which is also the poll token.
     clients: Vec<Option<Client>>,
     /// Clients whose handshakes have not started. Those in progress have priority, so that in a
     /// burst handshakes complete steadily instead of all at the end.
@@ -260,8 +263,8 @@ impl HandshakeThread {
             self.start_batch();
             self.busy_time += started.elapsed();
 
-            // After a full batch of events, a client that has sent something may still be waiting
-            // for its event.
+            // Check the timeouts only if the poll has returned all events. After a full batch, a
+            // client that has sent its data in time may still be waiting for its event.
             if count < EVENTS_PER_TURN {
                 self.close_timed_out();
             }
@@ -342,7 +345,8 @@ impl HandshakeThread {
             return;
         };
 
-        // Without a yield, a runnable reactor may wait for the next scheduler tick, up to 4 ms.
+        // Let a reactor that is waiting for this CPU run first. Despite this thread's lower
+        // priority, the reactor could otherwise wait for the next scheduler tick, up to 4 ms.
         std::thread::yield_now();
 
         let peer = client.pending.accepted.peer;

@@ -3,6 +3,9 @@
 //! Resolving a host and loading a key store can block, so a thread of its own does both and then
 //! asks the first reactor to change the port. A TLS port that cannot be served never stops the
 //! server: it is recorded in [`crate::dispatch::secure_port`], and tried again.
+//!
+//! In this file, a *line* is that `server.N` line of the ensemble's configuration. It can name a
+//! plaintext and a TLS client port, and a reconfiguration can change both.
 
 use crate::clients::tasks::{PortChange, PortKind, ReactorTask, TaskQueues};
 use crate::dispatch::secure_port::SecurePortFailure;
@@ -159,7 +162,7 @@ impl LinePorts {
         let wanted = self.secure.as_ref().filter(|_| self.is_secure_pending)?;
         match prepare(&self.config, &self.context, wanted, &self.peer_addresses) {
             Ok(address) => {
-                // From here on, the reactor retries.
+                // If the bind fails, the reactor retries it, so this thread has nothing more to do.
                 self.is_secure_pending = false;
                 Some(PortChange::Move(PortKind::Secure, address))
             }
@@ -192,8 +195,9 @@ fn prepare(
     Ok(address)
 }
 
-/// Whether a listener at this address would block a port for other members. Those are bound later
-/// or only by a leader, so the bind itself would not fail.
+/// Whether a listener at `address` would block this server's quorum, election or observer master
+/// port. Those ports are bound later, or only in some roles, so binding `address` would not reveal
+/// the conflict.
 fn is_peer_port(config: &ServerConfig, address: SocketAddr, own: &[MemberAddress]) -> bool {
     let Some(ensemble) = &config.ensemble else { return false };
     let options = &ensemble.options;

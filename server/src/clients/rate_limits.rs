@@ -50,6 +50,7 @@ pub(crate) fn start(
 
 fn run(dispatcher: &Dispatcher, path: &Path) {
     let rates = &dispatcher.reactors[0].limits.rates;
+    // `handled` is the content that was last applied, and `last` that of the previous read.
     let mut handled = Ok(dispatcher.services.config.clients.rate_limits.clone());
     let mut last = handled.clone();
     let mut reports = Vec::new();
@@ -58,7 +59,8 @@ fn run(dispatcher: &Dispatcher, path: &Path) {
         std::thread::park_timeout(POLL_INTERVAL);
 
         let read = rate_limits::read(path);
-        // An editor may be writing the file, so a change counts when it is read twice.
+        // An editor may be in the middle of writing the file, so a change is applied only when two
+        // consecutive reads agree.
         if read != handled && read == last {
             handled = read.clone();
             apply(rates, path, &handled);

@@ -7,6 +7,9 @@
 //!
 //! For fairness, reading and sending each get a few milliseconds per turn, and a single connection
 //! gets about one. Remaining work waits for the next turn, behind the other connections.
+//!
+//! A connection is identified by its *slot*, an index that the front assigns and reuses. The slot
+//! is also the connection's poll token.
 
 mod accepting;
 mod direct_reply;
@@ -69,7 +72,7 @@ const SCRATCH_BYTES: usize = 256 << 10;
 /// Limit on accepts per turn, so that a connection storm does not starve existing clients.
 const ACCEPTS_PER_TURN: usize = 256;
 const EVENTS_PER_TURN: usize = 1024;
-/// Limit on lingering connections, which no other limit counts.
+/// Limit on the connections in [`Phase::Lingering`], which no longer count towards `maxCnxns`.
 const MAX_LINGERING: usize = 256;
 
 /// The client ports. Only the first reactor has any.
@@ -118,9 +121,11 @@ pub(crate) struct Reactor {
     outputs: Outputs,
     ready: ReadyQueues,
     stopwatch: Stopwatch,
-    /// The connections that have submitted writes in this turn, each with the size of its writes.
+    /// The slot of each connection that has submitted writes in this turn, and the size of its
+    /// writes.
     writers: Vec<(u32, u64)>,
-    /// The last client that has used up a slice, and when.
+    /// The last client that used up its time slice: its session, its address, and the time in
+    /// milliseconds. The warning about a slow request names it as a possible cause.
     last_heavy: Option<(SessionId, SocketAddr, u64)>,
     slow_log_limiter: LogLimiter,
     overload_log_limiter: LogLimiter,
@@ -131,13 +136,13 @@ pub(crate) struct Reactor {
     lingering: VecDeque<ConnectionId>,
     /// The deadline of the current poll.
     wakes_by_ms: Option<u64>,
-    /// When the thread last overslept that deadline. Idle time before then does not count against
-    /// clients.
+    /// When the thread last woke up more than half a tick after `wakes_by_ms`. It could not read
+    /// during that delay, so idle timeouts count from this time at the earliest.
     delayed_ms: u64,
     tasks: Vec<ReactorTask>,
     scratch: Vec<u8>,
     next_serial: u64,
-    /// Packets that have been counted in the metrics.
+    /// The front's packet counts when they were last added to the metrics.
     received_before: u64,
     sent_before: u64,
 }
@@ -263,13 +268,13 @@ impl Reactor {
             self.send_queued(now, front);
         }
 
-        // After a full batch of events, a client that has sent something may still be waiting for
-        // its event.
+        // Close idle connections only if the poll has returned all events. After a full batch, a
+        // client that has sent something may still be waiting for its event.
         if event_count < EVENTS_PER_TURN {
             self.close_idle(now, front);
         }
 
-        // Closed connections have inputs for the core, too.
+        // Submit again, because closing a connection also produces inputs for the core.
         self.submit(now, front);
         front.sync_budget(&mut self.outputs.account);
         self.front_timer_ms = front.next_timer_ms();
@@ -358,7 +363,8 @@ impl Reactor {
 
         let mut before = 0;
         for (slot, bytes) in self.writers.drain(..) {
-            // As a difference of sums, so that no fraction of a microsecond is lost.
+            // Each share is the difference of two rounded running totals, so that the shares add up
+            // to `lap_us` exactly.
             front.add_cpu_time(slot, lap_us * (before + bytes) / total - lap_us * before / total);
             before += bytes;
         }

@@ -63,16 +63,16 @@ pub(crate) enum ReloadStep {
     Resume,
 }
 
-/// What a reload waits for.
+/// The kinds of work that a reactor still has in progress, for which a reload waits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PendingWork {
     pub requests: bool,
     pub sasl_steps: bool,
     /// Four-letter commands, and the last output of other connections that are being closed.
     pub four_letter_commands: bool,
-    /// Connections with TLS that are still served.
+    /// TLS connections that are still served. They cannot survive a reload.
     pub tls: bool,
-    /// Writes of those connections that are not answered yet.
+    /// Writes of TLS connections that are not answered yet.
     pub tls_writes: bool,
 }
 
@@ -103,6 +103,6 @@ pub(crate) struct FourLetterRequest {
     pub command: Command,
     /// The argument of `stmk`.
     pub mask: Option<i64>,
-    /// Expires with the connection.
+    /// Can be upgraded only while the connection is open. The command is cancelled otherwise.
     pub liveness_token: Weak<()>,
 }

@@ -39,7 +39,8 @@ impl Reactor {
             }
         }
 
-        // Connections that are still waiting cause no new event.
+        // The limit for this turn is reached. Connections that are still in the backlog cause no
+        // new poll event, so schedule another accept.
         schedule_accept(&mut self.ports.plain, now.mono_ms);
     }
 

@@ -18,8 +18,9 @@ impl Reactor {
         handle: &ReactorHandle,
         max_replies: usize,
     ) -> bool {
-        // The reactor may have woken since the caller checked, and be about to sleep again. It
-        // would then miss work that is left over here, whereas it always checks its inbox.
+        // The reactor may have woken since the caller checked, and may be about to sleep again. It
+        // would then miss any work that this function leaves over. So leave the replies in the
+        // inbox, which the reactor always checks before it sleeps.
         if !handle.wakeup.is_asleep() {
             return false;
         }
@@ -34,7 +35,9 @@ impl Reactor {
         }
 
         self.drain(now, &mut front);
-        // The replies go last: the next requests of their clients may wake the thread at once.
+        // Record the metrics before sending. A client may answer its reply with a new request at
+        // once, which wakes the reactor, and the reactor would then wait for the lock that this
+        // thread holds.
         self.record_metrics(now, &mut front);
         self.stopwatch.is_on_other_thread = true;
         self.send_outputs(now, &mut front);

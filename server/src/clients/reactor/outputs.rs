@@ -7,8 +7,8 @@ use oxkeeper_replica::front::ConnectionOutputs;
 use oxkeeper_replica::limits::Budget;
 use std::collections::VecDeque;
 
-/// The output buffer of a connection slot. The flags outlive a connection because its queue entries
-/// do.
+/// The output buffer of a connection slot. The flags are not reset when the connection is closed,
+/// because the slot may still be in the queues that they describe.
 #[derive(Default)]
 pub(super) struct OutputSlot {
     pub output: Output,
@@ -27,7 +27,9 @@ pub(super) struct Outputs {
     pub dirty: Vec<u32>,
     /// Connections with deferred output, served round-robin. Each appears at most once.
     pub queue: VecDeque<u32>,
+    /// Connections that the front wants closed once their output has been sent.
     pub closes: Vec<u32>,
+    /// Connections that the front allows to be read again.
     pub resumes: Vec<u32>,
 }
 

@@ -27,7 +27,9 @@ impl Reactor {
                     port.close(&services);
                 }
 
-                // Sent from here, so that it follows every connection that this port has accepted.
+                // This reactor also passes new connections to the others, through the same queues.
+                // The task therefore arrives after every connection that it has passed on from this
+                // port.
                 for queue in self.queues.iter() {
                     if queue.push(ReactorTask::Disconnect(kind)).is_err() {
                         warn!("Clients of the closed port stay: their I/O thread is overloaded");

@@ -86,7 +86,8 @@ impl Reactor {
         // The statistics in the response must include this request.
         self.record_metrics(clock::now(), front);
 
-        // ZooKeeper logs this as INFO, and `top`, probes and collectors then fill its log.
+        // ZooKeeper logs this at INFO level. It is DEBUG here, because `oxkeeper top`, health
+        // probes and metrics collectors would fill the log.
         debug!(
             "Processing {} command from {}",
             String::from_utf8_lossy(&prefix),
@@ -168,7 +169,8 @@ impl Reactor {
 /// Reads the first `bytes` of a connection.
 ///
 /// # Errors
-/// They have not all arrived. The value tells how reading continues.
+/// Fewer than `bytes` have arrived. The error tells the caller whether to wait or to close the
+/// connection.
 fn read_prefix(connection: &mut Connection, bytes: usize) -> Result<(), DetectedProtocol> {
     match connection.input.read_prefix(&mut connection.stream, bytes) {
         Ok(Prefix::Ready) => Ok(()),

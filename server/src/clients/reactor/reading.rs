@@ -1,6 +1,9 @@
 //! The read path of a client I/O thread. Splits the input of each connection into requests, and
 //! passes them to the protocol state machine (`Front`). Each connection gets a bounded time slice,
 //! so that one busy client cannot starve the others.
+//!
+//! A connection is *heavy* if it used up its last time slice, and *light* otherwise. The two kinds
+//! wait in separate queues, and the light ones are read first.
 
 use super::protocol_detection::DetectedProtocol;
 use super::ready::{HEAVY, LIGHT, TimestampingReader};
@@ -11,7 +14,7 @@ use oxkeeper_replica::flow::SLICE_US;
 use oxkeeper_tree::Tree;
 use std::cell::Cell;
 
-/// Read time per turn for the light and the heavy queue.
+/// The time for reading in one turn, indexed by [`LIGHT`] and [`HEAVY`].
 const READING_US: [u64; 2] = [5 * SLICE_US, 2 * SLICE_US];
 /// Minimum number of light connections to read per turn, so that writes are batched even on a slow
 /// machine.
@@ -29,6 +32,8 @@ impl Reactor {
         for (queue, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
             self.stopwatch.start();
             let until_us = self.stopwatch.now_us + READING_US[queue];
+            // A queue may exceed its time until the minimum number of connections has been read,
+            // but only while all of them turn out to be light.
             let mut has_served_heavy = queue == HEAVY;
             for served in 0..count {
                 if self.stopwatch.now_us >= until_us
@@ -147,7 +152,8 @@ impl Reactor {
         if connection.is_closed_by_peer && front.is_waiting(slot) {
             return false;
         }
-        // A peer that has closed its side may still wait for an answer (`nc -N`).
+        // Returning true here keeps the connection even if the peer has closed its side, because it
+        // may still wait for an answer, as `nc -N` does.
         let is_held_back = !front.may_read(slot, pending_bytes)
             || (self.services.is_reading_paused() && !self.must_finish_sasl(front, slot));
         if is_held_back || !connection.is_readable || !connection.phase.reads_requests() {
@@ -190,7 +196,8 @@ impl Reactor {
             front.record_buffered_input(now, slot, buffered);
         }
 
-        // These outcomes are logged, and writers must not wait for that.
+        // These outcomes are logged below. Unlock the tree first, so that threads which change it
+        // do not wait for the log output.
         if matches!(outcome, Ok(ReadOutcome::Closed | ReadOutcome::BadLength(_)) | Err(_)) {
             tree.release();
         }
@@ -204,7 +211,8 @@ impl Reactor {
             return false;
         }
 
-        // A write has no reply yet.
+        // Skip the send step if there is nothing to send or to read. That is the usual case after a
+        // write request, whose reply comes only with its commit.
         let is_idle = self.outputs.pending_bytes(slot) == 0 && !connection.is_readable;
         if !is_idle || connection.phase.is_closing() {
             self.outputs.mark_dirty(slot);

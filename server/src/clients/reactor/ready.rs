@@ -10,8 +10,9 @@ use std::io::{self, Read};
 pub(super) const LIGHT: usize = 0;
 pub(super) const HEAVY: usize = 1;
 
-/// Two queues, so that a client with a few cheap requests does not wait behind all that keep the
-/// reactor busy. Each turn serves both.
+/// The slots that are ready to be read. Heavy connections, which used up their last time slice,
+/// have their own queue, so that a client with a few cheap requests does not wait behind all of
+/// them. Each turn serves both queues.
 #[derive(Default)]
 pub(super) struct ReadyQueues {
     /// Indexed by [`Connection::is_heavy`].
@@ -41,7 +42,7 @@ impl ReadyQueues {
 pub(super) struct Arrival {
     /// Arrival time of the bytes that were read last. Some may still be buffered.
     pub read_ms: u64,
-    /// The first event since then; `u64::MAX` without one.
+    /// The time of the first poll event since that read; `u64::MAX` if there was none.
     pub event_ms: u64,
 }
 

@@ -57,7 +57,7 @@ impl Reactor {
         for (slot, connection) in (0..).zip(&mut self.connections) {
             let Some(connection) = connection else { continue };
             if step == ReloadStep::Resume {
-                // What was left unread meanwhile causes no new event.
+                // Input that was left unread during the reload attempt causes no new poll event.
                 if connection.is_readable {
                     self.ready.enqueue(connection, slot);
                 }
@@ -92,8 +92,8 @@ impl Reactor {
         !self.services.is_draining() && front.is_authenticating(slot)
     }
 
-    /// Handles the inbox while the reactor's thread is locked out. Returns false if that has left
-    /// work for the thread.
+    /// Processes the front's inbox on the thread of the reload, which holds the reactor's lock.
+    /// Returns false if connections must now be closed, which only the reactor's own thread does.
     pub(crate) fn process_inbox(&mut self, now: Now, front: &mut Front, tree: &Tree) -> bool {
         front.drain(now, tree, &mut self.outputs);
         self.resume();
@@ -141,7 +141,8 @@ impl Reactor {
         Some(self.connections.get(slot as usize)?.as_ref()?.stream.as_fd())
     }
 
-    /// Appends what has been received and not handled, and what waits to be sent.
+    /// Copies the connection's unprocessed input and unsent output into the state for the new
+    /// binary.
     pub(crate) fn copy_buffers(&self, slot: u32, to: &mut reload::Connection) {
         if let Some(connection) = &self.connections[slot as usize] {
             to.unread.extend_from_slice(connection.input.prefix());

@@ -10,15 +10,16 @@ use oxkeeper_replica::limits::Pressure;
 
 /// Output of at least this size is queued.
 pub(super) const LONG_OUTPUT_BYTES: usize = 32 << 10;
-/// Time per turn for new output, and again for queued output.
+/// The time per turn for sending new output. Queued output gets the same time again.
 const SENDING_US: u64 = 3000;
 /// Minimum number of connections whose small output is sent per turn, even on a slow machine.
 const MIN_SENDS_PER_TURN: usize = 16;
 /// Bytes that are sent on one connection before the next one.
 const SLICE_BYTES: usize = 1 << 20;
-/// Bytes to encrypt at a time; under memory pressure, one TLS record. Unlike plaintext, unsent
-/// ciphertext cannot be shared between connections.
+/// Bytes to encrypt (seal) at a time. The amount is limited because unsent ciphertext, unlike
+/// plaintext, cannot be shared between connections.
 const SEALED_BYTES: usize = 256 << 10;
+/// Bytes to encrypt at a time under memory pressure: one TLS record.
 const MIN_SEALED_BYTES: usize = 16 << 10;
 
 impl Reactor {
@@ -175,7 +176,8 @@ impl Reactor {
             && (connection.is_blocked || pending >= LONG_OUTPUT_BYTES)
             && !std::mem::replace(&mut connection.is_kernel_buffer_unlimited, true)
         {
-            // Output that the kernel takes needs no budget. 0 restores the system's default.
+            // Memory is scarce, and output in the kernel's buffer does not count against the
+            // budget. So lift the limit on that buffer; 0 restores the system's default.
             let _ = oxkeeper_kernel::sockets::limit_unsent(&connection.stream, 0);
         }
 
@@ -186,8 +188,10 @@ impl Reactor {
         let has_progressed = sent_bytes > 0 || connection.stream.sealed_bytes() < sealed;
 
         if has_progressed {
-            // The kernel of a paused client accepts events, too. They must not keep it connected,
-            // since a lagging learner hears late that its session has expired.
+            // A successful send of watch events does not prove that the client is alive, because
+            // the kernel of a paused client still accepts them. Such a client must run into the
+            // idle timeout. Session expiry alone is not enough, since a lagging learner hears of it
+            // late.
             let is_client_silent = front.flow().has_only_events(slot, pending)
                 && !connection.is_readable
                 && connection.phase.reads_requests()

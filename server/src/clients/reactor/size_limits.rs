@@ -3,7 +3,7 @@
 
 use oxkeeper_replica::front::Front;
 
-/// The xid and the operation.
+/// The size of a request header: the xid and the opcode.
 const REQUEST_HEADER_BYTES: usize = 8;
 
 /// The limits of one connection.
@@ -23,6 +23,7 @@ impl SizeLimits {
         Self {
             max_buffer,
             max_frame: front.max_multi_read_bytes(slot, max_buffer),
+            // 80 % of the limit.
             large_frame: max_buffer / 5 * 4,
         }
     }

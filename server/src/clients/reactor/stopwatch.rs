@@ -3,6 +3,8 @@
 //! Reading the thread's CPU clock takes a system call, so short intervals use the monotonic clock.
 //! A long interval may include lock waits or preemption, which should not be charged to the client,
 //! so it is capped by the CPU clock.
+//!
+//! A *lap* is one measured interval. A *mark* is a reading of the CPU clock.
 
 use crate::system::clock;
 use rustix::time::{ClockId, clock_gettime};
@@ -20,7 +22,7 @@ pub(super) struct Stopwatch {
     pub is_on_other_thread: bool,
     /// When the CPU clock was last read.
     marked_us: u64,
-    /// That reading, plus the laps since then.
+    /// The CPU time at the last mark, plus the laps since then.
     accounted_us: u64,
 }
 
