@@ -1,5 +1,6 @@
-//! Tells flow control how much memory the tree leaves, from which it derives the ceiling for steady
-//! readers of large responses.
+//! Estimates how much of the memory limit the tree leaves free, and reports it to flow control.
+//! Flow control derives from it the *ceiling*: the amount of unsent output above which even clients
+//! that steadily read their large responses are disconnected.
 
 use crate::dispatch::dispatcher::Dispatcher;
 use oxkeeper_kernel::resources;
@@ -12,7 +13,8 @@ const ZNODE_BYTES: u64 = 64;
 const SESSION_BYTES: u64 = 2048;
 
 pub(super) struct FreeMemory {
-    /// `None` if it is unknown, or if an explicit `oxkeeper.maxUnsentBytes` sets the ceiling.
+    /// The memory limit of the process. `None` if it is unknown, or if an explicit
+    /// `oxkeeper.maxUnsentBytes` sets the ceiling.
     limit_bytes: Option<u64>,
     next_ms: u64,
 }

@@ -24,8 +24,9 @@ pub(crate) struct Listeners {
     pub limits: Arc<ConnectionLimits>,
 }
 
-/// Returns whether there is a plaintext client port. Port 0 lets the system choose one, unless the
-/// configuration has only a TLS port, or is a member's without any.
+/// Returns whether there is a plaintext client port. Port 0 normally lets the system choose one. It
+/// means no port if the configuration has only a TLS port, or if it gives an ensemble member no
+/// client port at all.
 pub(super) fn has_plain_port(config: &ServerConfig) -> bool {
     let is_absent = config.security.is_secure_only
         || config.ensemble.as_ref().is_some_and(|ensemble| !ensemble.has_client_port);
@@ -83,7 +84,8 @@ fn bind_line_port(
     client_tls: &ClientContext,
     sockets: &mut Sockets,
 ) -> Result<Option<Listener>, SecurePortFailure> {
-    // Taken first, so that a failure closes it: its clients would wait in the backlog.
+    // Take the inherited socket first, so that any failure below closes it. If it stayed open,
+    // clients would wait in its backlog and never be accepted.
     let inherited = sockets.take(SECURE_CLIENTS);
     let Some(address) = line_ports::prepare_configured_port(config, client_tls).transpose()? else {
         return Ok(None);

@@ -45,7 +45,8 @@ struct Reaper {
     search_interval_ms: u64,
     /// Paths to delete, in reverse order.
     due: Vec<String>,
-    /// Where the search continues when these are deleted.
+    /// Where the search continues once the paths in `due` are deleted; `None` if no search is
+    /// running.
     search: Option<ReapCursor>,
     next_search_ms: u64,
     next_deletion_ms: f64,
@@ -142,6 +143,7 @@ impl Maintenance {
                 if let Some(links) = &dispatcher.links {
                     links.wakeup.wake();
                 }
+                // Back off: the longer the deadline is overdue, the longer the sleep.
                 sleep_ms = (now.mono_ms - at_ms).max(1);
             }
             _ => {}
@@ -217,7 +219,8 @@ impl Reaper {
         self.search =
             dispatcher.tree().search_reapable(from, SEARCH_BATCH_SIZE, times, &mut self.due);
         self.due.reverse();
-        // An idle period allows no burst of deletions.
+        // Move the next deletion up to the present. Otherwise the rate limit would allow a burst of
+        // deletions after an idle period.
         self.next_deletion_ms = self.next_deletion_ms.max(now.mono_ms as f64);
     }
 }

@@ -172,7 +172,8 @@ struct Server {
 
 /// What the next server instance inherits after a restore.
 struct Restored {
-    /// The same port, also if the system had chosen it.
+    /// The port that was bound. It is reused even if the system had chosen it, so that clients can
+    /// reconnect.
     client_port: u16,
     secure_client_port: Option<u16>,
     notifier: Notifier,
@@ -200,7 +201,8 @@ impl Server {
         operators: &OperatorPorts,
     ) -> Result<Option<Restored>, Failure> {
         let Self { running, threads, restore, notifier, membership, .. } = self;
-        // The braces drop the other fields now, since threads run for as long as those exist.
+        // The braces move `running`, so that its other fields are dropped now. Some threads exit
+        // only when the handles in those fields are gone, and they are joined below.
         let RunningServer { dispatcher, files, .. } = { running };
         let services = &dispatcher.services;
 
@@ -212,7 +214,8 @@ impl Server {
                     audit.log_server_stop();
                 }
 
-                // A repair needs the other threads. A failure is handled below.
+                // Repair the files now, while the threads that a repair needs still run. If it
+                // fails, `check_data_files` reports that below.
                 let _ = unpoisoned(files.lock()).check_and_repair(CheckDepth::Quick);
                 if let Some(membership) = &membership {
                     membership.before_stop();
@@ -228,7 +231,8 @@ impl Server {
 
         services.status.set(Status::Stopping);
         dispatcher.wake_reactors();
-        // These hold handles that keep the snapshot thread alive.
+        // The operator ports and the integrity checker hold handles to the snapshot thread, which
+        // exits only when all of them are dropped.
         operators.detach();
         drop(files);
         threads.join();
@@ -236,7 +240,8 @@ impl Server {
         last_committed::record(&dispatcher, None);
         check_data_files(&dispatcher, reason)?;
 
-        // A signal may have come while a snapshot was staged.
+        // Install a staged snapshot only if the restore is the reason for stopping. After a
+        // shutdown signal, `notifier` is `None`, even if a snapshot has just been staged.
         let (Some(notifier), Some(staged)) = (notifier, restore.take()) else { return Ok(None) };
         restore::install(&dispatcher, &staged).map_err(|error| {
             Failure::unexpected(format!(
@@ -256,8 +261,8 @@ impl Server {
 /// Logs whether the files hold all data, once the threads have exited.
 ///
 /// # Errors
-/// They do not, and the process is about to exit with what may be the only good copy. That is saved
-/// in a rescue snapshot, if possible.
+/// Data files are missing or corrupt, and the process is about to exit. The in-memory tree may be
+/// the only good copy, so it is saved in a rescue snapshot, if possible.
 fn check_data_files(dispatcher: &Dispatcher, reason: StopReason) -> Result<(), Failure> {
     let store = &dispatcher.services.store;
     let last = dispatcher.tree().last_zxid();
@@ -268,7 +273,8 @@ fn check_data_files(dispatcher: &Dispatcher, reason: StopReason) -> Result<(), F
     let corruption = unpoisoned(store.lock()).check();
     match corruption.as_deref() {
         Ok([]) => {
-            // A member with a full disk applies what the others have logged.
+            // The tree can be ahead of the log: a member with a full disk still applies the
+            // transactions that the other members have committed.
             let logged = unpoisoned(store.lock()).last_logged().unwrap_or(last);
             let last = last.min(logged);
             info!("Shutdown complete: all transactions up to zxid {last} are on disk");

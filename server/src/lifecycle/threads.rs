@@ -36,7 +36,8 @@ use oxkeeper_replica::request::Now;
 use oxkeeper_zab::Member;
 use std::sync::{Arc, Weak, mpsc};
 
-/// More reactors have not been measured to outweigh the cost of their threads and wake-ups.
+/// The limit on the default number of reactors. No measurement has shown more reactors to be worth
+/// their additional threads and wake-ups.
 const MAX_DEFAULT_REACTORS: usize = 8;
 
 /// Creates the handle and the poll of each reactor.
@@ -74,8 +75,9 @@ fn reactor_count(config: &ServerConfig) -> usize {
     count.unwrap_or_else(|| processors().min(MAX_DEFAULT_REACTORS)).min(MAX_REACTORS)
 }
 
-/// The thread of the transaction writer, while it waits for that writer. The writer needs the
-/// dispatcher, the dispatcher needs the log's queue, and the queue needs the thread that it wakes.
+/// The transaction writer's thread, which is spawned before the writer exists. This breaks a cycle:
+/// the writer needs the dispatcher, the dispatcher needs the log's queue, and the queue needs the
+/// thread that it wakes.
 pub(super) struct LogThread {
     wakeup: Arc<Wakeup>,
     writer: mpsc::SyncSender<TransactionWriter>,
@@ -263,7 +265,7 @@ pub(super) fn start_reactors(
     workers: Workers,
 ) -> Result<Vec<Weak<SharedReactor>>, Failure> {
     let config = &dispatcher.services.config;
-    // Limits count for each port, as in ZooKeeper.
+    // As in ZooKeeper, each client port has its own connection limits.
     let max_handshakes = workers.handshakes.as_ref().map(|it| it.max_per_address());
     let secure = max_handshakes.map(|max| ClientPort::secure(listeners.secure, config, max));
     let mut ports =

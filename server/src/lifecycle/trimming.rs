@@ -20,9 +20,10 @@ pub(super) struct MemoryTrimmer {
     next_check_ms: u64,
     /// The peak size since the last trim. `None` forces a trim.
     peak_bytes: Option<u64>,
+    /// Where the compaction of the tree continues; `None` if none is in progress.
     shrinking: Option<ShrinkCursor>,
-    /// A snapshot was being written when memory was returned. It keeps copies of the deleted znodes
-    /// until it is finished.
+    /// A snapshot was being written at the last trim. It keeps copies of the deleted znodes until
+    /// it is finished, so another trim follows then.
     awaits_snapshot: bool,
 }
 
@@ -41,7 +42,8 @@ impl MemoryTrimmer {
     pub(super) fn run(&mut self, dispatcher: &Dispatcher, now_ms: u64) -> bool {
         let is_serving = dispatcher.services.status.get().is_serving();
         if is_serving && !self.was_serving {
-            // The transactions of a replay or a synchronisation are applied by then.
+            // Force a trim after one interval, by which time the transactions of the replay or the
+            // synchronisation have been applied.
             self.next_check_ms = now_ms + INTERVAL_MS;
             self.peak_bytes = None;
         }

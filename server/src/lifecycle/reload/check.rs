@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 /// Prefix of the output line that holds the verdict.
 const VERDICT_PREFIX: &str = "oxkeeper-reload-verdict ";
-/// The child may have to wait for a name server and a KDC.
+/// The timeout for the check. It is long because the child may wait for a name server and a KDC.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
@@ -51,6 +51,8 @@ pub(super) fn build_input(
     let bound_ports =
         bound_ports.iter().map(|(option, address)| json!([option, address.to_string()]));
     let election = config.ensemble.as_ref().map(|own| ensemble::election_ports(own, members));
+    // Other releases read these keys, so they must not be renamed. `state` and `parcel` are the
+    // format versions of the session state and of the process-level state.
     json!({
         "state": reload::VERSION,
         "parcel": handoff::VERSION,
@@ -64,8 +66,8 @@ pub(super) fn build_input(
     })
 }
 
-/// Lists the settings that only a restart can change. The labels are compared across versions, so
-/// they must not be reworded.
+/// Lists the settings that only a restart can change, as `[label, value]` pairs. Other releases
+/// compare the labels and rely on the order, so neither may change.
 fn immutable_settings(config: &ServerConfig) -> Value {
     let canonical = |path: &Path| path.canonicalize().unwrap_or(path.into()).display().to_string();
     let my_id = config.ensemble.as_ref().map(|ensemble| ensemble.my_id.0.to_string());
@@ -80,7 +82,8 @@ fn immutable_settings(config: &ServerConfig) -> Value {
 /// What a binary that has passed the check reports about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Capabilities {
-    /// Releases up to 0.3.0 scan the whole log in which the snapshot ends.
+    /// Whether recovery skips the log records that the snapshot already contains. Releases up to
+    /// 0.3.0 scan the whole log in which the snapshot ends.
     pub skips_covered_log: bool,
 }
 
@@ -220,7 +223,8 @@ fn validate(mut request: Request, check_input: &Value) -> Result<(), Refusal> {
         verify_files(check_input).map_err(Refusal::Broken)?;
     }
 
-    // Report startup errors first, because the refusals below recommend a restart.
+    // Check for startup errors first. The later checks advise a restart when they fail, which is
+    // good advice only if the server can start.
     check_start(&config, check_input).map_err(Refusal::Broken)?;
     check_state_format(check_input)?;
     check_immutable_settings(&config, check_input)
@@ -253,12 +257,15 @@ fn check_immutable_settings(config: &ServerConfig, check_input: &Value) -> Resul
     )))
 }
 
-/// Verifies the files on behalf of Oxkeeper 0.2.0, which does not.
+/// Verifies the data files. This is needed only if the running server is Oxkeeper 0.2.0, which does
+/// not verify them before a reload.
 fn verify_files(check_input: &Value) -> Result<(), String> {
+    // `fixed` has the pairs of `immutable_settings`: entry 1 is dataDir, and entry 2 is dataLogDir.
     let path = |at: usize| check_input["fixed"][at][1].as_str().unwrap_or_default().into();
     let directories = Directories { data: path(1), log: path(2) };
     let verify = || verify_unopened(&RealDisk::shared(), &directories);
-    // The running server appends and purges meanwhile.
+    // Try three times, because the running server appends and purges meanwhile, which can make
+    // intact files fail the check.
     verify().or_else(|_| verify()).or_else(|_| verify()).map_err(|error| {
         format!("the data files in {} failed verification: {error}", directories.data.display())
     })
@@ -324,6 +331,7 @@ fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
     let file = config.operator.audit_file.as_deref().filter(|_| config.operator.audit);
     let Some(file) = file else { return Ok(()) };
 
+    // Test the file itself or, if it does not exist yet, its nearest existing ancestor.
     let found = file.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let access = match (found == file, found.is_dir()) {
         (true, true) => Err(rustix::io::Errno::ISDIR),

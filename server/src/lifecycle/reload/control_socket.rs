@@ -4,6 +4,8 @@
 //! The server sends a greeting line, which tells the command that SIGUSR2 is safe to send. After
 //! the next reload attempt, the server sends an exit code on one line, then the text to print, and
 //! closes the connection.
+//!
+//! A *caller* is one connected `oxkeeper reload` command.
 
 use super::Refusal;
 use crate::system::locks::unpoisoned;
@@ -95,7 +97,7 @@ fn this_binary() -> String {
 
 /// The server's side of the control socket.
 pub(super) struct ControlSocket {
-    /// `None` if the system has no such sockets. The signal may still work.
+    /// `None` if the system has no abstract Unix sockets. SIGUSR2 may still trigger a reload.
     listener: Option<Arc<UnixListener>>,
     waiting: Arc<Mutex<Vec<UnixStream>>>,
 }
@@ -121,7 +123,8 @@ impl ControlSocket {
         std::mem::take(&mut self.lock())
     }
 
-    /// Locks the list of callers that connected since then, which also blocks new greetings.
+    /// Locks the list of callers that have connected since [`Self::take_waiting`]. No new caller is
+    /// greeted while the lock is held.
     pub(super) fn lock(&self) -> MutexGuard<'_, Vec<UnixStream>> {
         unpoisoned(self.waiting.lock())
     }
@@ -138,7 +141,8 @@ fn greet_callers(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
             continue;
         };
 
-        // Anybody can connect, and the reason for a refusal may quote the configuration.
+        // Admit only root and the server's user. Any local user can connect to the socket, and the
+        // reason for a refused reload may quote the configuration.
         let users = [0, geteuid().as_raw()];
         if !exec::peer_credentials(&stream).is_ok_and(|peer| users.contains(&peer.user)) {
             let text = "Permission denied: run this as root or as the server's user".to_owned();
@@ -147,6 +151,7 @@ fn greet_callers(listener: &UnixListener, waiting: &Mutex<Vec<UnixStream>>) {
         }
 
         let mut waiting = unpoisoned(waiting.lock());
+        // Forget the callers that have disconnected.
         waiting.retain(|caller| oxkeeper_net::peek(caller, &mut [0]).is_some());
         if waiting.len() >= MAX_WAITING {
             waiting.remove(0);

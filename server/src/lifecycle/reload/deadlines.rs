@@ -19,7 +19,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 const MAGIC: [u8; 8] = *b"OXSOCKET";
-/// A descriptor and a deadline.
+/// The size of one row of the table: a descriptor (4 bytes) and a deadline (8 bytes).
 const ROW_BYTES: usize = 12;
 const THREAD_NAME: &str = "ReloadDeadlines";
 
@@ -60,7 +60,8 @@ pub(super) fn shutdown_write(socket: impl AsFd) {
     let _ = shutdown(socket, Shutdown::Write);
 }
 
-/// Runs until the sender of `stop` is dropped.
+/// Half-closes each socket at its deadline, until the sender of `stop` is dropped. Deadlines are
+/// milliseconds of the monotonic clock.
 fn enforce(sockets: &[(impl AsFd, u64)], stop: &Receiver<()>) {
     let mut sockets: Vec<_> = sockets.iter().collect();
     sockets.sort_unstable_by_key(|(_, deadline_ms)| *deadline_ms);
@@ -108,7 +109,8 @@ impl GuardedSockets {
         &self.sockets[index].0
     }
 
-    /// Stops the thread. Only a socket whose deadline has passed by then may have been closed.
+    /// Stops the thread, and returns the sockets in their original order. Those whose deadline has
+    /// passed may have been half-closed.
     pub(super) fn release(self) -> impl Iterator<Item = TcpStream> {
         drop(self.running);
         let _ = self.thread.join();

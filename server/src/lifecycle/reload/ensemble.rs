@@ -65,7 +65,7 @@ pub(super) fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), 
     let Some((ensemble, id)) = config.ensemble.as_ref().zip(leader["id"].as_i64()) else {
         return Ok(());
     };
-    // Such an observer may have no route to the leader.
+    // An observer that connects to observer masters may have no route to the leader.
     if ensemble.is_observer && ensemble.options.observer_master_port.is_some() {
         return Ok(());
     }
@@ -81,7 +81,9 @@ pub(super) fn check_leader(config: &ServerConfig, leader: &Value) -> Result<(), 
     let security = LinkSecurity::open(config).map_err(|failure| failure.message)?;
     any_of(quorum, |to| connect(to, security.as_deref()))?;
 
-    // Only a changed election port is tried: an ensemble can work with one direction blocked.
+    // The leader's election port is tried only if the new configuration changes it. An ensemble can
+    // work with connections blocked in one direction, so a failure on the unchanged port would not
+    // prove that the configuration is wrong.
     any_of(addresses(&ensemble.dialable_configs().0, Sid(id)), |address| {
         let is_same =
             handoff::as_array(&leader["election_ports"]).contains(&address.election_port.into());

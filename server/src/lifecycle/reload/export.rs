@@ -41,8 +41,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// Attempts before a busy server refuses. Concurrent reloads of several servers interfere with each
-/// other, and the alternative is a restart.
+/// How often a reload is attempted while the server or the ensemble is busy. Concurrent reloads of
+/// several servers can make each other fail, and after a refusal the operator would have to
+/// restart.
 const MAX_ATTEMPTS: usize = 3;
 /// Timeout for a thread that should respond at once.
 const THREAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,16 +54,19 @@ const ENSEMBLE_INTERVAL: Duration = Duration::from_millis(100);
 const SASL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for HTTP requests and busy TLS clients, which may never become idle.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long all clients wait for connections that would otherwise be closed.
+/// How long the pause waits for connections to finish their work. All clients wait during this
+/// time, so the reload then proceeds, and closes the connections that cannot be preserved.
 const GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 /// The parts of the running server that a reload needs.
 pub(crate) struct RunningServer {
     pub dispatcher: Arc<Dispatcher>,
     pub tasks: TaskQueues,
-    /// Weak, since other threads end when the reactors are dropped.
+    /// Weak, because the worker threads exit only when the reactors, which hold their senders, have
+    /// been dropped.
     pub reactors: Vec<Weak<SharedReactor>>,
     pub client_admin: Arc<ClientAdmin>,
+    /// The HTTP listeners, each with the option that configures it.
     pub http_ports: Vec<(&'static str, Arc<TcpListener>)>,
     pub locks: Arc<LockingDisk>,
     pub sasl_registry: Arc<SaslRegistry>,
@@ -82,7 +86,8 @@ pub(super) fn hand_off(
     let start_ms = clock::now_ms();
     baseline.record(&server.dispatcher);
 
-    // This comes first, because other refusals advise a restart.
+    // Check the data files first. Later refusals may advise a restart, which is safe only with
+    // intact files.
     let files = unpoisoned(server.files.lock());
     files.check_and_repair(CheckDepth::Quick).map_err(unusable_files)?;
     check_directories(&server.dispatcher)?;
@@ -124,7 +129,8 @@ pub(super) fn hand_off(
     exec.try_reload(&mut baseline, signal_requests)
 }
 
-/// The baseline for the reported result, accumulated from the start of the reload.
+/// The state before the exec, with which the result of the reload is compared. It is accumulated
+/// from the start of the reload.
 #[derive(Default)]
 struct Baseline {
     was_serving: bool,
@@ -313,7 +319,8 @@ impl TrafficPause<'_> {
         }
 
         loop {
-            // This step closes TLS connections.
+            // Record the clients first, because the step below closes TLS connections, and those
+            // must count as closed in the result.
             baseline.record(&self.server.dispatcher);
             let pending_work = self.step(ReloadStep::StopAccepting)?;
 
@@ -374,7 +381,8 @@ impl Exec<'_> {
         refusal
     }
 
-    /// Takes the steps that clients and other servers can notice.
+    /// Transfers the leadership, stops serving clients, and executes the new binary. `limit` is how
+    /// long outstanding requests may take.
     fn pause(
         &self,
         limit: Duration,
@@ -404,8 +412,9 @@ impl Exec<'_> {
             let is_drained =
                 !(pending_work.requests || pending_work.four_letter_commands || pending_work.tls);
             if is_drained || started.elapsed() >= GRACE_PERIOD {
-                // An attempt would wait for these writes too, but lock out the reactor before it
-                // has sent their replies, which the new binary cannot encrypt.
+                // Make no attempt while TLS connections have unanswered writes. An attempt would
+                // lock the reactor before it has sent their replies. The new binary has no TLS
+                // state to encrypt them, so the clients would never learn the outcome.
                 let busy = if pending_work.tls_writes {
                     Busy::Requests
                 } else {
@@ -442,6 +451,8 @@ impl Exec<'_> {
 
         // The leader may have just stepped down for a reload of its own.
         sleep_unless_stopped(signal_requests, ENSEMBLE_INTERVAL)?;
+        // The uptime restarts whenever the server starts serving. If it is shorter than the check,
+        // allowing 1 ms for rounding, this server has joined a leader since the check began.
         let has_rejoined =
             u128::from(dispatcher.services.uptime_ms()) + 1 < started.elapsed().as_millis();
         let has_changed = has_rejoined || leader().is_none();

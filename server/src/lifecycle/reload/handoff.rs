@@ -22,9 +22,10 @@ pub(super) struct HandoffState {
     pub started_ms: i64,
     /// When the server stopped reading requests, on the monotonic clock.
     pub paused_ms: u64,
-    /// Whether the server has served, so that the new one is expected to.
+    /// Whether the old binary was serving. If so, the reload succeeds only once the new binary
+    /// serves.
     pub was_serving: bool,
-    /// Listening sockets, by option.
+    /// The listening sockets, each with the option that configures it.
     pub ports: Vec<(String, RawFd)>,
     /// The lock files of the data directories.
     pub locks: Vec<RawFd>,
@@ -45,11 +46,13 @@ pub(super) struct HandoffState {
     pub warnings: Vec<String>,
     /// The content of `/zookeeper/config`. Oxkeeper 0.2.0 does not pass it.
     pub members: Option<String>,
-    /// The corruption of the files that was repaired last, and when.
+    /// The description of the last file corruption that was repaired, and the monotonic time of the
+    /// repair.
     pub last_repair: Option<(String, u64)>,
     /// The evidence of the health check `data-replaced`.
     pub replaced_data: Option<ReplacedData>,
-    /// Empty from releases up to 0.3.0.
+    /// Offsets into the transaction logs, which let recovery skip the records that the snapshot
+    /// contains. Releases up to 0.3.0 pass none.
     pub logs: LogHandoff,
 }
 

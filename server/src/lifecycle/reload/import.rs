@@ -64,6 +64,7 @@ pub(crate) struct InheritedState {
     admissions: Vec<Option<Admission>>,
     ports: Vec<(String, TcpListener)>,
     locks: Vec<Arc<File>>,
+    /// The control socket, and the `oxkeeper reload` commands that wait for the next reload.
     later_callers: Option<(UnixListener, Vec<UnixStream>)>,
     pending_reload: PendingReload,
 }
@@ -74,9 +75,11 @@ pub(crate) struct PendingReload {
     /// Connections that have been half-closed.
     closed: Vec<ClosedConnection>,
     kept: Vec<(ConnId, SessionId)>,
+    /// The `oxkeeper reload` commands that wait for the result of this reload.
     callers: Vec<UnixStream>,
     http: Pause,
     watchdog: Notifier,
+    /// A standalone server has recovered a different tree than the previous binary had.
     has_lost_state: bool,
 }
 
@@ -250,7 +253,9 @@ impl InheritedState {
         let mut fronts: Vec<_> = reactors.iter().map(|it| unpoisoned(it.front.lock())).collect();
         let mut fronts: Vec<&mut Front> = fronts.iter_mut().map(|front| &mut **front).collect();
         let is_member = services.config.ensemble.is_some();
-        // A member gets what it lacks from its leader.
+        // `tail` is `None` if the recovered tree differs from that of the previous binary. That is
+        // a loss only for a standalone server, because a member gets the missing data from its
+        // leader.
         pending_reload.has_lost_state = !is_member && tail.is_none();
         let ids = reload::adopt(now, tree, core, &mut fronts, &state, tail);
 
@@ -259,7 +264,7 @@ impl InheritedState {
             let shared: Vec<_> = reactors.iter().map(|reactor| reactor.shared.clone()).collect();
             reload::fire_config_watches(tree, &shared, &services.schemes);
         }
-        // The fronts have the watches now.
+        // The fronts have copied the watches, so free them here.
         for connection in &mut state.connections {
             connection.watches = Vec::new();
         }
@@ -376,8 +381,8 @@ fn prepare_for_reactor(
     admission: Admission,
     id: ConnId,
 ) -> InheritedConnection {
-    // The descriptor reserve is sized by the lowest number that a connection has had, which this
-    // call records.
+    // Called only for its side effect: it records the lowest descriptor number of any connection,
+    // from which the size of the descriptor reserve is derived.
     DescriptorHeadroom::at(&socket);
     let stream = Stream::from(mio::net::TcpStream::from_std(socket));
     let _ = stream.set_client_options(services.config.clients.client_tcp_keep_alive);
@@ -454,7 +459,8 @@ impl PendingReload {
         }
 
         for ClosedConnection { socket, .. } in closed {
-            // Unread input would cause a reset.
+            // Read the remaining input before closing. A close with unread input sends a TCP reset,
+            // which would destroy the last replies.
             let _ = io::copy(&mut socket.take(MAX_DISCARDED_BYTES), &mut io::sink());
         }
         control_socket::send_outcome(callers, &outcome);

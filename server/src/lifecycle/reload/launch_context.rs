@@ -31,8 +31,9 @@ pub(crate) struct LaunchContext {
 }
 
 impl LaunchContext {
-    /// Call this before the environment is changed: `KRB5_CONFIG` may get names of descriptors,
-    /// which mean nothing to another binary.
+    /// Captures the command line and the environment. Call it before the environment is changed:
+    /// the server may point `KRB5_CONFIG` at its own file descriptors, which a new binary does not
+    /// inherit.
     pub(crate) fn capture() -> Self {
         let state_fd = std::env::var(STATE_VARIABLE).ok().and_then(|number| number.parse().ok());
         let started_as = exec::invocation_path();
@@ -41,7 +42,8 @@ impl LaunchContext {
         if let Some(name) = original_path.as_deref().and_then(Path::file_name)
             && started_as.as_deref().is_some_and(exec::is_proc_fd_path)
         {
-            // The kernel has named the process after the descriptor.
+            // The binary was executed through its descriptor, so the kernel has named the process
+            // after the descriptor's number. Restore the original name.
             exec::set_process_name(name);
         }
 
@@ -73,7 +75,7 @@ impl LaunchContext {
         let path = self.path.as_deref().ok_or_else(unknown)?;
 
         let open = || {
-            // Without the flag, opening a pipe would wait for a writer.
+            // Without `O_NONBLOCK`, opening a FIFO at this path would wait for a writer.
             let file = File::options().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
             let mut magic = [0; 4];
             file.read_exact_at(&mut magic, 0)
@@ -109,12 +111,13 @@ pub(super) fn exec_refusal(binary: &Path, error: &io::Error) -> Refusal {
 pub(super) struct Executable<'a> {
     launch_context: &'a LaunchContext,
     pub path: &'a Path,
+    /// The path to execute: the open descriptor under `/proc` if possible, otherwise `path`.
     runs_as: PathBuf,
     stamp: FileStamp,
     _file: File,
 }
 
-/// Inode, length and time of the last write.
+/// A file's inode, length, and modification time in seconds and nanoseconds.
 type FileStamp = (u64, u64, i64, i64);
 
 fn stamp(file: &Metadata) -> FileStamp {

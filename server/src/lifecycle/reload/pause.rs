@@ -19,9 +19,9 @@ const COVERED_BYTE_NS: u64 = 1;
 const CONNECTION_NS: u64 = 10_000;
 const WATCH_NS: u64 = 1000;
 
-/// Closing the log, the exec, and reading the configuration.
+/// The fixed time for closing the log, the exec, and reading the configuration.
 const START_MS: u64 = 50;
-/// Finding the leader, and catching up with it.
+/// The time that an ensemble member needs to find the leader and catch up with it.
 const JOINING_MS: u64 = 100;
 /// A startup with a lower baseline cost is too short for calibration.
 const MIN_CALIBRATION_NS: u64 = 50_000_000;
@@ -29,7 +29,8 @@ const MIN_CALIBRATION_NS: u64 = 50_000_000;
 const MIN_PERCENT: u64 = 50;
 /// A shorter replay is not worth a snapshot.
 const MAX_REPLAY_MS: u64 = 100;
-/// Shorter work counts as this long, so that one lost time slice is not taken for a busy machine.
+/// The minimum CPU time by which a slowdown is computed. With less, a single preemption would look
+/// like a busy machine.
 const MIN_SAMPLE: Duration = Duration::from_millis(10);
 
 /// What a new binary has to load.
@@ -128,7 +129,8 @@ impl RecoverySpeed {
         match size.baseline_ns() {
             ..MIN_CALIBRATION_NS => Self(100),
             baseline_ns => {
-                // The fixed startup cost must not scale with the tree.
+                // Subtract the fixed cost of a start, because the resulting percentage is applied
+                // only to the costs that grow with the data.
                 let took = took.saturating_sub(Duration::from_millis(START_MS));
                 Self((took.as_nanos() as u64 * 100 / baseline_ns).max(MIN_PERCENT))
             }

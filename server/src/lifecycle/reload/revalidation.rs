@@ -49,6 +49,8 @@ pub(super) struct Revalidator<'a> {
     schemes: &'a Schemes,
     before: &'a Value,
     now: Value,
+    /// For each SASL id from before the reload, the reason to close its connections, or `None` if
+    /// it is still valid.
     sasl_close_reasons: BTreeMap<String, Option<&'static str>>,
 }
 
@@ -87,7 +89,8 @@ impl<'a> Revalidator<'a> {
             return reason;
         }
 
-        // Under unchanged rules it is a new client, which is about to authenticate.
+        // A connection without a required identity is closed only if the required schemes have
+        // changed. Otherwise it belongs to a new client that is about to authenticate.
         (self.has_changed("enforced") && !self.schemes.admits(identities))
             .then_some("it has not authenticated with a scheme that is now required")
     }

@@ -66,8 +66,8 @@ impl Receiver {
         let _ = self.holds.send(hold);
         let _ = sender.send(());
 
-        // Raise a reload request again that arrived during this reload, so that the new binary gets
-        // it.
+        // A SIGUSR2 that arrived during this reload has only set a flag, which the exec would lose.
+        // Send the signal again, so that it stays pending for the new binary.
         if self.is_reload_requested.swap(false, Ordering::SeqCst) {
             let _ = kill_process(getpid(), Signal::USR2);
         }

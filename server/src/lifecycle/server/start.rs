@@ -143,14 +143,17 @@ impl Opened {
             return true;
         }
 
-        // A reload may just have taken one, and a second would shorten the retained history. But
-        // each reload begins a log, which stays open until a snapshot covers it.
+        // After a reload, a snapshot is usually skipped. The previous binary may just have taken
+        // one, and autopurge keeps a fixed number, so a second one would shorten the retained
+        // history. But each reload begins a new log file, which stays open until a snapshot covers
+        // it. So take a snapshot if several logs were replayed, or if the replay was long.
         let loaded = StateSize::from_tree(&self.tree, self.replayed.into());
         self.replayed.logs > 1 || self.speed.is_snapshot_worthwhile(&loaded, Slowdown::NONE)
     }
 }
 
-/// Gives each front the lease, which tells for how long a member may answer its clients.
+/// Gives each front the member's lease from the leader, which limits how long it may answer clients
+/// without hearing from the leader.
 fn share_lease(core: &Core, reactors: &[ReactorHandle]) {
     for reactor in reactors {
         unpoisoned(reactor.front.lock()).set_lease(core.peer().leases().lease());

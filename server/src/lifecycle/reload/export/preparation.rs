@@ -28,13 +28,14 @@ const LOG_SPACE_BYTES: u64 = 64 << 20;
 pub(super) fn verify_files(files: &IntegrityChecker) -> Result<Slowdown, Refusal> {
     let verify = || files.check_and_repair(CheckDepth::Full).map_err(unusable_files);
     let slowdown = Slowdown::measure(verify)?;
-    // The first pass may have waited for a repair or filled the page cache. The pause will not.
+    // A slow first pass may have waited for a repair or for a cold disk. The new binary will find
+    // the files repaired and in the page cache, so a second pass predicts its speed better.
     if slowdown > Slowdown::NEGLIGIBLE { Slowdown::measure(verify) } else { Ok(slowdown) }
 }
 
 impl Exec<'_> {
-    /// Takes one snapshot if the replay would dominate the pause. If that fails, the store still
-    /// measures the replay from the previous one.
+    /// Takes a snapshot if replaying the log would make up most of the pause. A failed snapshot is
+    /// not an error: the pause is then estimated with the longer replay from the previous snapshot.
     pub(super) fn shorten_replay(
         &self,
         signal_requests: &mut SignalRequests,
@@ -45,7 +46,8 @@ impl Exec<'_> {
             return Ok(());
         }
         self.server.wait_for_leader(signal_requests)?;
-        // With `forceSync=no`, this keeps the writes during a long fsync out of the replay.
+        // With `forceSync=no`, the log may need a long fsync before the exec. Do that now, before
+        // the snapshot, so that the writes which arrive during the fsync need not be replayed.
         self.flush_log()?;
 
         let snapshots = self.files.snapshots();
@@ -53,7 +55,8 @@ impl Exec<'_> {
         let mut wait_for_snapshot = || {
             let timeout = SNAPSHOT_TIMEOUT.saturating_sub(started.elapsed());
             wait_until(signal_requests, timeout, POLL_INTERVAL, || {
-                // Whatever is written until it finishes has to be replayed.
+                // Hurry the snapshot, because every transaction that is logged while it runs has to
+                // be replayed.
                 snapshots.raise_urgency();
                 !snapshots.is_running()
             })
@@ -75,7 +78,8 @@ impl Exec<'_> {
         signal_requests: &mut SignalRequests,
     ) -> Result<Duration, Refusal> {
         let dispatcher = &self.server.dispatcher;
-        // Another member may be in its own reload.
+        // If the quorum depends on this server, wait briefly: a missing member may be reloading
+        // too, and about to return.
         let has_quorum_without_self =
             wait_until(signal_requests, ENSEMBLE_TIMEOUT, ENSEMBLE_INTERVAL, || {
                 !dispatcher.services.status.get().is_serving()

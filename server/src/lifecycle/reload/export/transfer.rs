@@ -273,7 +273,7 @@ impl Exec<'_> {
         if let Some(audit) = audit {
             audit.log_server_stop();
         }
-        // A thread dump that is being printed holds this lock.
+        // Wait for a thread dump that is being printed, so that the exec does not truncate it.
         let _output = io::stdout().lock();
         let error = self.binary.exec(file.as_raw_fd(), kept_fds);
 
