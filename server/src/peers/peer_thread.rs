@@ -1,5 +1,8 @@
 //! The peer thread (`QuorumPeer`). It passes packets and votes to the core in batches, and opens
 //! and closes the quorum connections that the core asks for.
+//!
+//! A *link* is a quorum connection between a learner and its leader or observer master. The *core*
+//! is the state machine that runs Zab.
 
 mod connecting;
 mod oracle;
@@ -35,8 +38,8 @@ use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Links that have not identified themselves. A new one replaces the oldest, so that leaked
-/// connections keep no learner out.
+/// The limit on accepted links whose learner has not sent its id. A new one replaces the oldest, so
+/// that leaked connections cannot keep a learner out.
 const MAX_UNIDENTIFIED: usize = 256;
 
 /// The polls and connection tables of a member. The dispatcher needs them before the threads exist.

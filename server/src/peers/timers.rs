@@ -69,26 +69,29 @@ pub(super) const ELECTION_NEXT_ADDRESS_MS: u64 = 250;
 /// message within this time would make it drop the connection that it is opening.
 pub(super) const CONNECT_BACK_MS: u64 = 500;
 
-/// The same with a handshake, which is slow in a JVM that has just started.
+/// Replaces [`CONNECT_BACK_MS`] with TLS or SASL, whose handshake is slow in a JVM that has just
+/// started.
 pub(super) const SECURE_CONNECT_BACK_MS: u64 = 3000;
 
 /// The shortest pause before a server is dialled again for a queued notification. ZooKeeper waits
 /// for the next notification, which may take a minute after a partition.
 pub(super) const MIN_REDIAL_MS: u64 = 250;
 
-/// The longest such pause. It is also the delay before a broken connection to a lower id is
-/// replaced while no election needs it.
+/// The longest pause before a server is dialled again. It is also the delay before a broken
+/// connection to a lower id is replaced while no election needs it.
 pub(super) const MAX_REDIAL_MS: u64 = 5000;
 
-/// The age at which a queued notification no longer causes a dial. An election repeats its
-/// notifications at least once a minute by default, so this one has ended.
+/// The age at which a queued notification no longer causes a dial. By default, a running election
+/// repeats its notifications at least once a minute. A notification that has not been replaced for
+/// two minutes therefore belongs to an election that has ended.
 pub(super) const STALE_NOTIFICATION_MS: u64 = 120_000;
 
 /// The first pause after an authentication failure, which doubles with each further one. ZooKeeper
 /// retries with its notifications, which back off alike.
 pub(super) const MIN_AUTH_BACKOFF_MS: u64 = 250;
 
-/// The longest such pause, which is ZooKeeper's longest interval between notifications.
+/// The longest pause after an authentication failure. It equals ZooKeeper's longest interval
+/// between notifications.
 pub(super) const MAX_AUTH_BACKOFF_MS: u64 = 60_000;
 
 /// The minimum interval between the dials that heartbeats and RPCs cause. Both are retried many
@@ -160,7 +163,8 @@ pub(super) const SYNC_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// before this server has written it.
 pub(super) const LOG_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The number of those pauses, which add up to a second. The learner then gets a snapshot instead.
+/// How often a synchronisation searches the log again, for one second in total. The learner then
+/// gets a snapshot instead.
 pub(super) const MAX_LOG_RETRIES: usize = 50;
 
 /// The minimum interval between progress reports of a catch-up. Even the shortest tickTime needs no
@@ -176,7 +180,9 @@ pub(super) const MAX_SLEEP_MS: u64 = 50;
 /// detector in between.
 pub(super) const SERVING_SLEEP_MS: u64 = 100;
 
-/// With a shorter tickTime, that sleep could look like a pause if the maintenance thread is busy.
+/// The minimum tickTime for [`SERVING_SLEEP_MS`]. A delay of half a tick counts as a process pause,
+/// so with a shorter tickTime the sleep itself could look like one if the maintenance thread is
+/// busy.
 pub(super) const MIN_TICK_FOR_SERVING_SLEEP_MS: u32 = 1000;
 
 /// The sleep while the leader is not read because this server's log is behind. The transaction

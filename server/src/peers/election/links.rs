@@ -8,6 +8,9 @@
 //! `oxkeeper_zab::Election` interprets the notifications, and `oxkeeper_zab::Leases` the
 //! heartbeats. Nothing here blocks. Anyone can connect to this port, so a protocol violation closes
 //! only that connection, and the limits below bound memory use.
+//!
+//! A *link* is one connection. A *remote* is what this server remembers about another server across
+//! connections. To *dial* is to open an outgoing connection.
 
 mod accepting;
 mod dialling;
@@ -44,10 +47,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tcp_timers::{TcpTimers, UserTimeout};
 
-/// Accepted connections without an initial message. A new one replaces the oldest.
-const MAX_UNIDENTIFIED: usize = 64;
-/// Servers outside the configuration: joiners, and observers without an id. A new one replaces the
+/// The limit on accepted connections that have sent no initial message. A new one replaces the
 /// oldest.
+const MAX_UNIDENTIFIED: usize = 64;
+/// The limit on connected servers that are not in the configuration: joining servers, and observers
+/// without an id. A new one replaces the oldest.
 const MAX_NON_MEMBERS: usize = 64;
 const SCRATCH_BYTES: usize = 16 << 10;
 
@@ -61,8 +65,10 @@ pub struct LinkChange {
 /// All connections of the election port.
 pub struct ElectionLinks {
     me: Sid,
+    /// `multiAddress.enabled`: the initial message lists all election addresses of this server.
     sends_all_addresses: bool,
     is_compatible_with_3_4: bool,
+    /// `quorumListenOnAllIPs`.
     listens_on_all: bool,
     bind_retries: u32,
     initial_message_timeout_ms: u64,
@@ -87,8 +93,10 @@ pub struct ElectionLinks {
     max_non_members: usize,
     /// The id for the next observer that has none. It counts down, as in ZooKeeper.
     next_anonymous: i64,
+    /// The notifications that the peer thread has not taken yet, each with its sender.
     received: VecDeque<(Sid, Bytes)>,
-    /// The heartbeats of this iteration of the event loop, whose limit on reads bounds them.
+    /// The heartbeats received in this iteration of the event loop, each with its sender. The limit
+    /// on reads per iteration bounds their number.
     heartbeats: Vec<(Sid, LeaseMessage)>,
     /// The RPC frames of this iteration.
     rpc_frames: Vec<(Sid, rpc_frame::RpcFrame)>,
@@ -132,7 +140,8 @@ impl ElectionLinks {
     /// that is in use is retried until `electionPortBindRetry` is exhausted ([`Self::failure`]).
     pub fn open(ensemble: &EnsembleConfig, registry: &Registry) -> Self {
         let initial_message_timeout_ms = u64::from(ensemble.options.quorum_cnxn_timeout_ms);
-        // A host behind a dead router must not hold up the next election.
+        // Limit how long TCP retransmits, so that a connection to an unreachable host breaks before
+        // it can delay the next election.
         let tcp_user_timeout =
             Some(Duration::from_millis(initial_message_timeout_ms.max(MIN_USER_TIMEOUT_MS)));
         let socket = SocketOptions {
@@ -392,7 +401,8 @@ impl ElectionLinks {
         let mut non_members: Vec<Sid> =
             self.remotes.keys().filter(|sid| !self.members.contains_key(sid)).copied().collect();
 
-        // Those that have had their reply go first, starting with the oldest reply.
+        // Evict first the servers that have already been sent a notification, starting with the one
+        // that got it longest ago.
         non_members.sort_by_key(|sid| {
             self.remotes[sid].last_sent.as_ref().map_or(u64::MAX, |sent| sent.at_ms)
         });
@@ -433,6 +443,8 @@ impl ElectionLinks {
         remote.reset_backoff();
 
         remote.requeue_last_sent();
+        // The peer may run ZooKeeper 3.4.5, so discard a notification that would mislead that
+        // release.
         remote.queued.take_if(|it| may_run_3_4_5 && !old_peers::suits_any_release(&it.bytes));
 
         self.changed.insert(sid);
@@ -490,7 +502,9 @@ impl ElectionLinks {
         remote.requeue_last_sent();
         self.changed.insert(peer);
 
-        // One lost keep-alive probe breaks a connection, and the next election needs it.
+        // Reconnect to a member even if no notification is queued for it. One lost keep-alive probe
+        // can break a connection, and the next election should find it open. Only the server with
+        // the higher id does this, because it opens the connection that is kept.
         if peer < self.me && self.members.contains_key(&peer) {
             remote.redial_at_ms = Some(now_ms + MAX_REDIAL_MS);
         }

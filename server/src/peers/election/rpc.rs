@@ -33,9 +33,10 @@ const MAX_PENDING_RESPONSES: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RpcError {
     Unreachable,
-    /// It is connected and ignores the request.
+    /// The member is connected but ignores the request, as ZooKeeper does.
     Silent,
-    /// It has taken the request, or has too many.
+    /// The member has too many requests, or has accepted this one and not delivered a valid
+    /// response in time.
     Busy,
 }
 
@@ -62,7 +63,7 @@ struct State {
     pending_responses: VecDeque<PendingResponse>,
     /// Handles the requests of other members.
     handler: Option<Handler>,
-    /// The same for those that begin with [`MEMBERSHIP_PREFIX`].
+    /// Handles the requests that begin with [`MEMBERSHIP_PREFIX`].
     membership_handler: Option<Handler>,
     /// For each member that has ignored a request: its connection at that time, and until when it
     /// gets no further ones.
@@ -202,7 +203,8 @@ pub struct PeerRpc(Arc<SharedElection>);
 
 impl PeerRpc {
     pub(crate) fn new(election: Arc<SharedElection>) -> Self {
-        // A response to a request of an earlier process must not match one of ours.
+        // Derive the request ids from the wall clock, so that a late response to an earlier process
+        // of this server cannot match a new request.
         unpoisoned(election.rpc.state.lock()).last_id = clock::now().wall_ms.cast_unsigned() << 16;
         Self(election)
     }

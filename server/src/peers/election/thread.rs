@@ -74,8 +74,8 @@ impl ElectionThread {
             }
             links.tick(registry, now_ms);
 
-            // Read the clock after the heartbeats, so that a grant never appears to arrive before
-            // it was requested.
+            // Read the clock again after receiving. A lease grant that has just been read must not
+            // get an arrival time that is earlier than its request.
             let now_ms = self.host.now().mono_ms;
             self.exchange_heartbeats(&mut links, now_ms);
             self.election.rpc.handle_frames(&mut links, registry, now_ms);

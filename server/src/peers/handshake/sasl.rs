@@ -42,7 +42,7 @@ enum Initiator {
     },
     Kerberos {
         tickets: Arc<PeerTickets>,
-        /// Keeps the keytab watched. A login with a ticket cache needs none.
+        /// The keytab is watched for changes while this handle exists. `None` with a ticket cache.
         _keytab: Option<Arc<oxkeeper_kerberos::Acceptor>>,
     },
 }

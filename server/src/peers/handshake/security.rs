@@ -89,8 +89,8 @@ impl LinkTls {
 /// Tells the context the names under which the others dial this member, and warns if its
 /// certificate lacks them.
 fn check_own_hostnames(config: &ServerConfig, context: &Context) {
-    // A wildcard does not tell by which name the others dial this member. They report its
-    // certificate instead.
+    // Skip wildcard addresses, which do not reveal the name by which the other members dial this
+    // one. If the certificate lacks that name, the other members report it.
     let own_addresses = config.ensemble.iter().flat_map(|ensemble| ensemble.own_addresses());
     for own in own_addresses.filter(|own| !own.is_wildcard()) {
         let resolved = (own.host.as_str(), 0).to_socket_addrs().into_iter().flatten();

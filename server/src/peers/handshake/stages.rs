@@ -142,9 +142,9 @@ impl Handshake {
         self.finish(outcome.map(|()| None))
     }
 
-    /// Waits until the peer has closed the connection. Closing it first could cost the peer what it
-    /// has not read yet: bytes that it sends meanwhile, such as tickets of TLS, would reset the
-    /// connection.
+    /// Waits until the peer has closed the connection. If this side closed first, any bytes that
+    /// the peer still sends, such as TLS session tickets, would cause a TCP reset. The reset could
+    /// destroy the initial message before the peer has read it.
     fn wait_for_close(&mut self) {
         while let Ok(Arrival::Bytes) = self.receive(self.deadline) {
             self.received.clear();
@@ -194,11 +194,12 @@ impl Handshake {
         loop {
             let mut encrypted = std::mem::take(&mut self.received);
             let outcome = session.receive(&mut encrypted, &mut self.received, &mut unsent);
-            // An alert, in the case of an error.
+            // Send the output even after an error, because it then contains the TLS alert.
             let sent = self.send(&mut unsent);
             let phase = outcome.map_err(|error| tls_failure_reason(&error))?;
 
-            // The peer may have said everything already, and closed the connection.
+            // The handshake has also succeeded if the peer has already sent its data and closed the
+            // session.
             if phase == Phase::Open || (phase == Phase::Ended && !self.received.is_empty()) {
                 self.connection.stream.enable_tls(session);
                 return Ok(());
@@ -240,7 +241,7 @@ impl Handshake {
 
         match outcome {
             Ok(initial_message) => {
-                // The poll does not know of bytes that have been decrypted.
+                // Pass on the bytes that are already decrypted, because they cause no poll event.
                 self.connection.stream.take_decrypted(&mut self.received);
                 Ok(Established {
                     connection: self.connection,
@@ -302,8 +303,8 @@ impl Handshake {
         }
     }
 
-    /// Lets the peer authenticate. One that need not do so may say nothing at all, or close the
-    /// connection after its first message.
+    /// Runs the accepting side of the SASL exchange. If authentication is optional, the peer may
+    /// send nothing until `auth_start_deadline`, or close the connection after its initial message.
     fn authenticate_peer(
         &mut self,
         sasl: &QuorumSasl,

@@ -20,7 +20,8 @@ use std::time::Duration;
 
 /// The limit on running handshakes of accepted connections.
 const MAX_ACCEPTED: usize = 128;
-/// Accepted connections that wait for a thread. A new one replaces the oldest silent one.
+/// The limit on accepted connections that wait for a thread. A new one replaces the oldest one that
+/// has sent nothing.
 const MAX_WAITING: usize = 1024;
 /// A handshake that runs has a socket, a poll and a waker.
 const DESCRIPTORS_PER_HANDSHAKE: usize = 3;
@@ -190,7 +191,8 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
         let descriptors =
             headroom.max_unidentified(MAX_ACCEPTED * DESCRIPTORS_PER_HANDSHAKE + MAX_WAITING);
         self.max_accepted = (descriptors / (DESCRIPTORS_PER_HANDSHAKE + 1)).clamp(1, MAX_ACCEPTED);
-        // Two at least, so that a server that has spoken outlasts silent newcomers.
+        // Allow at least two waiting connections. With only one, a new connection that sends
+        // nothing would evict a server that has already sent data.
         let max_waiting =
             descriptors.saturating_sub(self.max_accepted * DESCRIPTORS_PER_HANDSHAKE).max(2);
 
@@ -286,8 +288,9 @@ impl<K: Copy + PartialEq + Send + 'static> Handshakes<K> {
                 continue;
             }
 
-            // Connections that have sent something go first. A single one is not examined: peeking
-            // consumes a pending reset, by which a reachability probe is recognised.
+            // Connections that have sent something go first. If only one is waiting, it is started
+            // without peeking. Peeking would consume a pending TCP reset, and the handshake needs
+            // to see that reset to recognise a reachability probe.
             let is_next = |connection| self.waiting.len() == 1 || has_received_data(connection);
             let next = self.waiting.iter().position(is_next).unwrap_or(0);
             let Some(connection) = self.waiting.remove(next) else { return };

@@ -1,8 +1,9 @@
 //! Finds out whether another member's election port disagrees with this server about quorum TLS.
 //!
-//! Such a port closes connections without a reason, and so does a proxy in front of a stopped
-//! server. A mismatch is therefore reported only if the port also accepts the other protocol. The
-//! probes need no credentials, and work with ZooKeeper.
+//! A port with the other setting closes the connection without giving a reason. So does a proxy in
+//! front of a stopped server, so a closed connection alone proves nothing. A mismatch is therefore
+//! reported only if the port also accepts the other protocol. The probes need no credentials, and
+//! work with ZooKeeper.
 
 use super::probe::open_socket;
 use crate::peers::timers::{PLAINTEXT_PROBE_MARGIN, TLS_PROBE_TIMEOUT};

@@ -77,8 +77,10 @@ impl Peers {
         static TOO_MANY: SharedLogLimiter = SharedLogLimiter::new();
         self.max_unidentified = headroom.max_unidentified(MAX_UNIDENTIFIED);
 
-        // Links that claim to be learners could otherwise take the descriptors for files. Each
-        // member always has room for two, since its previous link may still be open.
+        // When descriptors are scarce, lower the limit, so that connections cannot take the
+        // descriptors that the data files need. Two links per member stay allowed, because a
+        // member's previous link may still be open when it reconnects. Unidentified links have
+        // their own limit, and do not count.
         let reserved = 2 * self.ensemble.config.members.len() + self.readers.unidentified().len();
         let max = if headroom.is_exhausted() { reserved } else { MAX_LINKS };
         if self.readers.len() >= max {

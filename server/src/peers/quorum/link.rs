@@ -2,6 +2,9 @@
 //! send queue.
 //!
 //! Any thread may send. Only the peer thread reads (`readers`).
+//!
+//! A *synchronisation* is the DIFF, TRUNC or SNAP that a learner gets first. Packets that are
+//! queued meanwhile are held back until it has been sent.
 
 pub use super::packet_queue::MembersChanged;
 
@@ -45,9 +48,9 @@ pub struct Link {
     pub is_emptied_by_short_read: bool,
     /// The learner at the other end, as its first packet says.
     learner: OnceLock<LearnerInfo>,
-    /// Unix time.
+    /// When the link was opened, in Unix milliseconds.
     established_ms: i64,
-    /// Locked during system calls, and before `state`.
+    /// Locked during system calls. If both locks are needed, this one is taken before `state`.
     socket: Mutex<Socket>,
     /// Not locked while bytes are sent or read, since packets are queued under the core's lock.
     state: Mutex<State>,
@@ -63,9 +66,9 @@ struct Socket {
 struct State {
     /// The bytes in [`Socket::sending`].
     sending_bytes: usize,
-    /// Encoded packets after those.
+    /// Encoded packets, which are sent after [`Socket::sending`].
     out: PacketBuffer,
-    /// Packets after the encoded ones.
+    /// Packets that are not encoded yet, which are sent after `out`.
     queue: PacketQueue,
     /// The queue is held back until the synchronisation has been sent.
     is_synchronising: bool,
@@ -146,7 +149,7 @@ impl Link {
     }
 
     /// # Errors
-    /// Those of the socket.
+    /// Reading from the socket has failed or would block, or TLS has failed.
     pub fn read(&self, into: &mut [u8]) -> io::Result<usize> {
         self.socket().stream.read(into)
     }
@@ -332,7 +335,7 @@ impl Link {
     /// the synchronisation has delivered.
     ///
     /// # Errors
-    /// The learner cannot continue from there.
+    /// The snapshot contains a reconfiguration, so the learner must synchronise again.
     pub fn end_synchronisation(&self, through: Zxid) -> Result<(), MembersChanged> {
         {
             let state = &mut *self.lock();
@@ -347,6 +350,7 @@ impl Link {
     /// its snapshot has also stored the proposals that were not sent because the snapshot contains
     /// them.
     pub fn implied_ack(&self, packet: &Packet) -> Option<Packet> {
+        // The ACK of NEWLEADER, which ends the synchronisation, has a zxid with counter 0.
         if packet.kind != PacketKind::ACK || packet.zxid.counter() != 0 {
             return None;
         }

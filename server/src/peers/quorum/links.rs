@@ -51,9 +51,10 @@ pub struct Links {
     pub pause_ticks: DelegatedTicks,
     /// A snapshot from the leader that has not been installed yet.
     pub received_snapshot: Mutex<Option<Received>>,
-    /// For learners that cannot be synchronised from the log. Absent before the server runs.
+    /// Takes the snapshot for a learner that cannot be synchronised from the log. Set during
+    /// startup.
     pub snapshotter: OnceLock<Box<Snapshotter>>,
-    /// For learners on ZooKeeper 3.4. Absent before the server runs.
+    /// Finds znodes that a learner on ZooKeeper 3.4 must not receive. Set during startup.
     pub container_search: OnceLock<Box<ContainerSearch>>,
     pub metrics: Metrics,
 }

@@ -16,13 +16,16 @@ const MIN_SHARED_BYTES: usize = 16 << 10;
 /// Segments per system call.
 const MAX_SEGMENTS: usize = 32;
 
-/// The caller limits it by [`Self::pending_bytes`].
+/// The encoded output of one connection: `segments`, followed by `tail`. It has no size limit of
+/// its own, so the caller must check [`Self::pending_bytes`].
 pub(super) struct PacketBuffer {
-    /// Sent first. Only a plaintext connection has any, and none is empty.
+    /// Shared transaction data and the encoded bytes around it. Only a plaintext connection has
+    /// segments, and no segment is empty.
     segments: VecDeque<Bytes>,
     segment_bytes: usize,
     tail: WriteBuffer,
-    /// TLS copies the data anyway, and would need a record for each segment.
+    /// Whether large data is sent from shared memory. False with TLS, which copies the data anyway,
+    /// and would need a record for each segment.
     shares_data: bool,
 }
 
@@ -65,10 +68,12 @@ impl PacketBuffer {
         self.push_segment(data.clone());
         match &packet.auth {
             Some(auth) => self.push_bytes(auth.as_bytes()),
+            // Jute encodes a null list as the length -1.
             None => self.tail.tail().int(-1),
         }
     }
 
+    /// Turns the bytes in `tail` into a segment.
     fn seal_tail(&mut self) {
         if self.tail.pending_bytes() > 0 {
             let mut segment = Vec::new();
@@ -91,7 +96,8 @@ impl PacketBuffer {
             return transport.send(&mut self.tail);
         }
 
-        // Sent separately, the end of the last packet would wake the receiver a second time.
+        // Include the tail in the same system call. If the end of the last packet were sent
+        // separately, it would wake the receiver a second time.
         self.seal_tail();
         let socket = transport.plaintext_socket().expect("TLS starts before the first packet");
         while !self.segments.is_empty() {

@@ -1,4 +1,5 @@
-//! The backlog of a quorum connection.
+//! The queue of unsent packets of a quorum connection. Packets that keep sessions and the
+//! connection alive overtake the *backlog*, which consists of all other packets.
 
 use bytes::Bytes;
 use oxkeeper_proto::Zxid;
@@ -38,16 +39,19 @@ impl PacketQueue {
         match packet.kind {
             PacketKind::ACK | PacketKind::PROGRESS | PacketKind::SESSIONS | PacketKind::BEAT => {}
             PacketKind::PING if !names_successor(&packet) => {
-                // The reply echoes the zxid, from which the health checks compute the lag.
+                // The learner's reply echoes the PING's zxid, which the health checks take for the
+                // last transaction that it has received. So lower the zxid to just before the first
+                // transaction that this PING overtakes.
                 let is_transaction =
                     |it: &&Packet| matches!(it.kind, PacketKind::PROPOSAL | PacketKind::INFORM);
                 if let Some(overtaken) = self.packets.iter().find(is_transaction) {
                     packet.zxid = Zxid(overtaken.zxid.0 - 1);
                 }
             }
-            // A learner ignores PINGs before UPTODATE, and the leader counts the replies from then
-            // on. A leader names its successor only after its last commit
-            // (`commit-before-transfer`).
+            // These packets move the whole backlog to the front, so that neither they nor later
+            // PINGs overtake it. A PING must not overtake UPTODATE: the learner would ignore it,
+            // but the leader would count on a reply. A PING that names a successor must follow the
+            // leader's last commit (`commit-before-transfer`).
             PacketKind::NEWLEADER | PacketKind::UPTODATE | PacketKind::PING => {
                 self.front.append(&mut self.packets)
             }
@@ -99,8 +103,10 @@ impl PacketQueue {
     }
 }
 
+/// Returns whether this is a leader's PING that names its successor in a leadership transfer.
 fn names_successor(ping: &Packet) -> bool {
-    // A reply lists sessions of twelve bytes each, and has no flags.
+    // A learner's reply is also a PING. Its data is a list of sessions of 12 bytes each, so only
+    // data of another length can be the leader's flags.
     let flags = ping.data.as_deref().filter(|data| !data.len().is_multiple_of(12));
     LeaderFlags::decode(flags).is_some_and(|flags| flags.successor.is_some())
 }

@@ -1,4 +1,5 @@
-//! Keeps a catch-up alive beyond `initLimit` for as long as the learner advances.
+//! Keeps a *catch-up*, the synchronisation of a learner, from timing out after `initLimit` for as
+//! long as the learner makes progress.
 //!
 //! A leader sees only what its socket accepts. It cannot tell a learner that drains the socket
 //! buffers or loads a large snapshot from one that hangs, so the learner sends PROGRESS packets.
@@ -56,10 +57,12 @@ impl Progress {
 /// The reports that a leader has requested on one link.
 #[derive(Default)]
 pub(super) struct CatchUpReports {
-    /// Set from the request until NEWLEADER.
+    /// Reports while the synchronisation is being received. Set from the leader's PROGRESS packet,
+    /// which requests the reports, until NEWLEADER.
     transfer: Option<Progress>,
-    /// Reports once that the proposals after NEWLEADER arrive, without waiting for the disk. The
-    /// leader could otherwise not tell a slow fsync from a black hole (`stuck-leader-resigns`).
+    /// Sends one report when the first proposal after NEWLEADER arrives, before it is logged.
+    /// Without it, the leader could not tell a learner with a slow fsync from a connection that
+    /// loses all packets (`stuck-leader-resigns`).
     receipt: Option<Progress>,
 }
 

@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex};
 const SCRATCH_BYTES: usize = 256 << 10;
 /// The limit on reading from one link in one turn, so that a busy one does not hold up the others.
 const TURN_BYTES: usize = 4 << 20;
-/// The fields of a packet beside its transaction.
+/// The allowance for the other fields of a packet, in addition to its transaction.
 const PACKET_OVERHEAD_BYTES: usize = 64 << 10;
 /// Limit for packets of a learner that is not identified yet. The first one has some tens of bytes.
 const UNIDENTIFIED_BYTES: usize = 16 << 10;
@@ -181,7 +181,8 @@ impl Readers {
             let Some(id) = self.ready.pop_front() else { break };
             if is_outgoing(id) && host.is_log_behind() {
                 self.is_leader_paused = true;
-                // Its packets wait unread, so it is not silent.
+                // The leader's packets are waiting unread. Report progress, so that the core does
+                // not take the leader for silent.
                 inputs.push(Input::Progress { link: id });
                 self.ready.push_back(id);
                 continue;

@@ -103,7 +103,7 @@ impl PacketHistory {
     }
 
     fn add(capacity: usize, packets: &mut VecDeque<(SystemTime, PacketKind)>, kind: PacketKind) {
-        // Ten heartbeats a second would soon be all that is left.
+        // Skip heartbeats. At ten per second, they would soon displace all other packets.
         if kind == PacketKind::BEAT {
             return;
         }

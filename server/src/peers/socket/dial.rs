@@ -1,4 +1,7 @@
 //! Connects to other servers: resolves their names and tries their addresses until one answers.
+//!
+//! A *dial* is the whole effort to reach one server. It makes an *attempt*, a single TCP connect,
+//! for each *candidate* address.
 
 use super::connection::{Connection, SocketOptions, TokenAllocator};
 use super::names::{self, LookupResult, Lookups};
@@ -158,9 +161,9 @@ impl<K: Copy + Ord + Send + 'static> Dialer<K> {
         self.advance(registry, to, now_ms);
     }
 
-    /// Repeats the oldest attempt of a dial on a second socket, which replaces the last such one.
-    /// TCP sends a lost SYN again only after a second or more. The first socket stays, since the
-    /// path may just be slow.
+    /// Repeats the oldest attempt of a dial on a second socket, because TCP resends a lost SYN only
+    /// after a second or more. The socket of an earlier repetition is closed. The original socket
+    /// stays open, since the network may just be slow.
     pub(crate) fn retry_connect(&mut self, registry: &Registry, to: K, now_ms: u64) {
         let is_due = |dial: &&mut Dial| dial.untried.is_empty() && dial.next_at_ms <= now_ms;
         let Some(dial) = self.dials.get_mut(&to).filter(is_due) else { return };

@@ -19,7 +19,8 @@ pub(crate) struct ListenOptions {
     pub retry_ms: u64,
     /// Attempts to bind one address; 0: no limit.
     pub max_attempts: u32,
-    /// Whether a failed address is not retried while another one is bound.
+    /// If true, one bound address is enough: addresses that have failed are retried only while none
+    /// is bound.
     pub allows_partial_bind: bool,
     /// The limit on unidentified connections while file descriptors are plentiful. One iteration
     /// accepts a quarter of it, so that a real server is answered before a flood can evict it.
@@ -68,7 +69,8 @@ pub(crate) struct Listeners {
     options: ListenOptions,
     tokens: TokenAllocator,
     ports: Vec<Port>,
-    /// Changes with the addresses, which reveals lookup results for earlier ones.
+    /// Incremented whenever the addresses change, so that lookup results for earlier addresses can
+    /// be ignored.
     generation: u64,
     /// By generation and index in `ports`.
     lookups: Lookups<(u64, usize)>,

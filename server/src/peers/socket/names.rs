@@ -160,7 +160,8 @@ fn look_up_by(
     drop(names);
 
     let found = match &before {
-        // One thread that waits for a name server is enough.
+        // A query for this name is already running. Do not start another, but treat it as timed
+        // out, so that the last known addresses are used.
         Some(_) if is_pending => Err(io::ErrorKind::TimedOut.into()),
         Some(_) => query_within(host, query, LOOKUP_TIMEOUT),
         None => query_within(host, query, Duration::MAX),
@@ -248,7 +249,7 @@ fn await_late_result(
 
     let is_late = started.elapsed() >= LOOKUP_TIMEOUT;
     drop(names);
-    // Otherwise another link has just asked.
+    // Do not warn about a query that another connection has only just started.
     if is_late {
         warn!(
             "The name server has not answered for {host} yet: using its last known address {}",

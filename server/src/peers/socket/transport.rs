@@ -8,7 +8,8 @@ use oxkeeper_net::{FlushOutcome, Stream, WriteBuffer};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 
-/// Bytes that are encrypted before the socket has taken the earlier ones.
+/// The limit on the bytes that are encrypted at a time. More are encrypted only when the socket has
+/// taken these.
 const ENCRYPTED_AHEAD_BYTES: usize = 64 << 10;
 /// Larger buffers are freed when they are empty.
 const KEPT_CAPACITY: usize = 4096;
@@ -145,7 +146,7 @@ impl Tls {
                 return Ok(0);
             }
 
-            // The caller's buffer has room for the encrypted bytes, too.
+            // Use the caller's buffer as scratch space for the encrypted bytes.
             let count = socket.read(into)?;
             if count == 0 {
                 return Ok(0);
@@ -153,7 +154,8 @@ impl Tls {
 
             let outcome =
                 self.session.receive(&mut into[..count], &mut self.plain, self.unsent.tail());
-            // The reply to a key update, or an alert.
+            // Receiving can produce output: the reply to a key update, or an alert. Send it even
+            // after an error.
             let sent = self.unsent.flush(socket);
             outcome.map_err(|error| tls_error(socket, &error))?;
             sent?;

@@ -60,8 +60,8 @@ impl ElectionLinks {
         }
     }
 
-    /// Drops the oldest connections without an initial message, so that a new one makes at most
-    /// `max`.
+    /// Drops the oldest connections that have sent no initial message, so that at most `max` exist
+    /// once a new one is added.
     fn limit_unidentified(&mut self, registry: &Registry, max: usize) {
         // Tokens ascend, so the oldest connection comes first.
         let unidentified: Vec<(Token, SocketAddr)> = self

@@ -68,7 +68,8 @@ impl ElectionLinks {
                     self.warn_unreachable(to, address, &reason.to_string(), now_ms)
                 }
                 DialEvent::Unreachable { to } => {
-                    // It may be about to start again, with another password.
+                    // The server is down, and may restart with corrected credentials. So forget the
+                    // backoff from its earlier authentication failures.
                     self.remotes.entry(to).and_modify(Remote::reset_backoff);
                     self.schedule_redial(to, now_ms);
                 }
@@ -102,7 +103,8 @@ impl ElectionLinks {
     fn on_connected(&mut self, registry: &Registry, dialled: OutboundConnection<Sid>, now_ms: u64) {
         let to = dialled.to;
         if to > self.me && self.remotes.get(&to).is_some_and(|remote| remote.link.is_some()) {
-            // It has connected meanwhile. Another initial message would make it reconnect.
+            // The other server has connected to this one meanwhile. Another initial message would
+            // make it drop that connection and connect again.
             return dialled.connection.close(registry);
         }
 
@@ -118,7 +120,8 @@ impl ElectionLinks {
         let token = connection.token;
         let deadline_ms = now_ms.saturating_add(self.initial_message_timeout_ms);
         let mut link = Link::new(connection, Stage::Introducing { to, deadline_ms });
-        // One write: Java reads the addresses with a single call, which has to return all of them.
+        // Send the message in one write. ZooKeeper reads the addresses with a single call, and
+        // fails if that returns only a part of them.
         link.output.tail().extend(initial_message);
         self.links.insert(token, link);
 
@@ -149,8 +152,9 @@ impl ElectionLinks {
         let is_secure = self.handshakes.is_some();
         if let Some(remote) = self.remotes.get_mut(&to).filter(|remote| remote.link.is_none()) {
             if is_secure {
-                // We may have refused its authentication, and will do so again whenever we make it
-                // connect back.
+                // With TLS or SASL, this server may reject the other's authentication each time
+                // that it connects back. Back off exponentially, so that the two do not repeat this
+                // rapidly.
                 return remote.back_off(SECURE_CONNECT_BACK_MS + 2 * round_trip_ms, now_ms);
             }
             remote.backoff_until_ms = now_ms + CONNECT_BACK_MS + 2 * round_trip_ms;

@@ -10,7 +10,8 @@ use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::{InitialMessage, LeaseMessage, MAX_ADDRESS_BYTES, MAX_MESSAGE_BYTES};
 use std::io::{ErrorKind, Read};
 
-/// Notifications that wait for the election. A new one replaces the oldest, as in ZooKeeper.
+/// The limit on received notifications that wait for the election. A new one replaces the oldest,
+/// as in ZooKeeper.
 const MAX_RECEIVED: usize = 100;
 
 /// Reads of one connection in one turn, so that a busy one does not hold up the others.
@@ -18,10 +19,13 @@ const READS_PER_TURN: usize = 16;
 /// The protocol version, the server id, and the length of the addresses.
 const INITIAL_HEADER_BYTES: usize = 20;
 
+/// When to stop reading a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadUntil {
     WouldBlock,
-    /// Saves a system call per heartbeat, but would miss an end of stream that has had its event.
+    /// Stop after a read that does not fill the buffer, which saves one system call per heartbeat.
+    /// This must not be used if the poll has reported that the peer closed the connection: the end
+    /// of the stream would stay unread, and cause no further event.
     ShortRead,
 }
 

@@ -21,8 +21,9 @@ pub(super) fn suits_any_release(message: &[u8]) -> bool {
 impl ElectionLinks {
     /// Returns the initial message for a new connection to a server.
     pub(super) fn next_initial_message(&mut self, to: Sid) -> Vec<u8> {
-        // A server that did not connect back may not know our address, which only the newer
-        // message contains. So the two alternate; 3.4.5 merely logs the newer one.
+        // There are two formats: the bare server id, which 3.4.5 understands, and a newer message
+        // that also has this server's address. A server that did not connect back may lack that
+        // address, so the two formats alternate. 3.4.5 merely logs the newer one.
         let mut sends_address = !self.is_compatible_with_3_4;
         if let Some(remote) = self.remotes.get_mut(&to).filter(|_| to > self.me) {
             sends_address |= remote.may_need_address;

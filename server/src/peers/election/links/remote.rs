@@ -11,6 +11,7 @@ use oxkeeper_zab::HostPort;
 /// Another server.
 #[derive(Default)]
 pub(super) struct Remote {
+    /// The newest notification that has not been sent to the server yet.
     pub queued: Option<Notification>,
     pub last_sent: Option<Notification>,
     /// The one open connection.
@@ -27,7 +28,8 @@ pub(super) struct Remote {
     pub warned_at_ms: Option<u64>,
     /// The addresses in its initial message.
     pub announced: Vec<HostPort>,
-    /// It has not connected back after an initial message without our address.
+    /// The server got an initial message without our address and has not connected back, so the
+    /// next message includes the address.
     pub may_need_address: bool,
 }
 
@@ -47,8 +49,9 @@ impl Remote {
         }
     }
 
-    /// Limits the warnings that this server is unreachable. Probes dial a stopped server
-    /// indefinitely, so the warning is repeated only while an election needs that server.
+    /// Returns whether to log that the server is unreachable, and records the time if so.
+    /// Heartbeats and RPCs dial a stopped server indefinitely, so the warning is repeated only
+    /// while a recent notification is queued for it.
     pub(super) fn allows_warning(&mut self, now_ms: u64) -> bool {
         let is_needed =
             self.queued.as_ref().is_some_and(|it| now_ms < it.at_ms + STALE_NOTIFICATION_MS);

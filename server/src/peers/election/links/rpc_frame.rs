@@ -10,7 +10,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use oxkeeper_net::mio::{Registry, Token};
 use oxkeeper_zab::Sid;
 
-/// Stands where a vote has the sender's state.
+/// Marks an RPC frame. It is at the offset where a vote has the sender's state.
 const MAGIC: &[u8; 4] = b"oxqa";
 /// The header ends with zeros where a vote has its version and the length of its configuration.
 const HEADER_BYTES: usize = 44;
@@ -100,7 +100,8 @@ impl ElectionLinks {
             return false;
         };
 
-        // To the caller, such a server ignores the request like any other ZooKeeper server.
+        // ZooKeeper 3.4.5 would misread the frame, so it is dropped. The caller sees a server that
+        // ignores the request, like any other ZooKeeper server.
         if !link.accepts_only_votes {
             link.output.frame(|out| frame.encode(out));
             self.flush(registry, token, now_ms);
