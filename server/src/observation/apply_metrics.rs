@@ -38,9 +38,10 @@ pub(crate) struct ApplyMeter<'a> {
     pub delay_ms: i64,
     /// How many consecutive transactions had that delay. They are recorded together.
     pub delay_count: u64,
-    /// Unix time.
+    /// When the batch is applied, in Unix milliseconds.
     pub now_ms: i64,
-    /// The transactions up to here are replayed history, whose age is no latency.
+    /// The transactions up to this zxid were made before this server joined, so their age is not
+    /// recorded as a latency.
     pub replayed_through: Zxid,
     /// The role-specific metric that also records the propagation delay.
     pub latency: Option<Summary>,

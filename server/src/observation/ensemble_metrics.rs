@@ -37,7 +37,9 @@ pub(crate) fn record_proposal(
 ) {
     let Some(txn_time_ms) = txn_time_ms(payload) else { return };
     if is_learner {
-        // Both clocks truncate to milliseconds, so the difference may be one too low.
+        // The arrival time is the present minus the wait for the log. Both clocks truncate to
+        // milliseconds, so the latency could come out 1 ms too low, and be dropped as negative. The
+        // wait is shortened by 1 ms to make up for that.
         let waited_ms = (now.mono_ms.saturating_sub(queued_ms) as i64 - 1).max(0);
         observe_latency(recorder, Summary::ProposalLatency, now.wall_ms - waited_ms - txn_time_ms);
     }

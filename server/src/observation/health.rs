@@ -45,7 +45,7 @@ const MAX_SLOW_FSYNC_GAP_MS: u64 = 60_000;
 /// After this long without a packet from the leader or a commit, delayed transactions are expected.
 /// It is well below the threshold for reporting clock skew.
 const STALL_MS: u64 = 5_000;
-/// Time for such delayed transactions to arrive.
+/// How long after such a stall the delayed transactions may still be arriving.
 const BACKLOG_MS: u64 = 3_000;
 
 /// The health observations that the core does not track itself.
@@ -69,17 +69,18 @@ pub(crate) struct HealthObservations {
     contacts: Mutex<BTreeMap<Sid, PeerContact>>,
     /// When the leader or observer master last sent a packet; 0 if never.
     last_leader_contact_ms: AtomicU64,
-    /// 0 while the disk has free space.
+    /// Since when the log disk has been full; 0 while it has free space.
     disk_full_since_ms: AtomicU64,
     file_corruption: Mutex<Option<FileCorruption>>,
     directory_problem: Mutex<Option<DirectoryProblem>>,
-    /// 0 while no fsync is running.
+    /// When the running fsync began; 0 if none is running.
     fsync_started_ms: AtomicU64,
     slow_fsyncs: Mutex<FsyncFacts>,
     fsync_median: Mutex<FsyncMedian>,
     clock: Mutex<ClockLog>,
     learner_lags: Mutex<LagTracker>,
     tls_mismatches: Mutex<BTreeMap<Sid, TlsMismatch>>,
+    /// The number of SASL authentications that failed because there is no JAAS section for clients.
     sasl_without_jaas: AtomicU64,
     history: Mutex<HealthHistory>,
     /// The configuration at the last check, with wildcard addresses replaced by known hosts.
@@ -282,8 +283,9 @@ impl HealthObservations {
 
     /// Records that a member starts or stops serving. Call it before the status changes.
     ///
-    /// What is in its log at that moment was made before it joined, perhaps long before, and is
-    /// applied only now. Such transactions say nothing about clocks or latencies.
+    /// The transactions that are in the member's log at that moment were made before it joined,
+    /// perhaps long before, and are applied only now. Their age says nothing about clocks or
+    /// latencies.
     pub(crate) fn role_changed(&self, peer: &Peer, is_serving: bool, now_ms: u64) {
         let through = if is_serving { peer.last_logged().0 } else { i64::MAX };
         self.replayed_through.store(through, Ordering::Relaxed);
@@ -383,7 +385,8 @@ impl HealthObservations {
         let before_ms = self.last_leader_contact_ms.load(Ordering::Relaxed);
         self.last_leader_contact_ms.store(now_ms, Ordering::Relaxed);
 
-        // After a pause of this process or of the network, the packets of that time come first.
+        // After a pause of this process or of the network, the packets that piled up meanwhile
+        // arrive first, so their transactions look late.
         if now_ms > before_ms + STALL_MS && before_ms > 0 {
             self.expect_backlog(now_ms);
         }

@@ -29,6 +29,7 @@ pub(crate) struct PreparationRecorder {
     metrics: Metrics,
     is_member: bool,
     recorder: Recorder,
+    /// The core's counters after the previous batch. The metrics get the differences.
     before: WriteCounts,
     peer_before: PeerCounts,
     quota_warning: Option<QuotaWarning>,

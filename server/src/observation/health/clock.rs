@@ -17,7 +17,8 @@ const DRIFT_DIVISOR: u64 = 2_000;
 const LAG_RETENTION_MS: u64 = 5_000;
 /// Interval between requests for the leader's time.
 const MEASURE_INTERVAL_MS: u64 = 10_000;
-/// The same after a request without an answer, each of which ZooKeeper logs.
+/// The interval after a request without an answer. It is longer because ZooKeeper never answers,
+/// and logs each request.
 const RETRY_INTERVAL_MS: u64 = 60_000;
 /// A measurement stays valid for this long after the next one is due.
 const MEASURE_GRACE_MS: u64 = 10_000;
@@ -26,6 +27,7 @@ const MEASURE_GRACE_MS: u64 = 10_000;
 pub(super) struct ClockLog {
     /// Wall clock minus monotonic clock.
     difference_ms: Option<i64>,
+    /// The size of the last jump of the wall clock, and when it was noticed on the monotonic clock.
     jump: Option<(i64, u64)>,
     /// When this server last connected to a leader.
     connected_ms: u64,
@@ -37,9 +39,11 @@ pub(super) struct ClockLog {
 /// What is known since the last change of the leader or of this clock.
 #[derive(Default)]
 struct Delays {
-    /// The start of the current period, followed by its minimum delay and that of the previous one.
+    /// The start of the current period of [`SKEW_PERIOD_MS`].
     period_ms: u64,
+    /// The minimum delay in the current period.
     current_ms: Option<i64>,
+    /// The minimum delay in the previous period.
     before_ms: Option<i64>,
     last: Option<Sample>,
     /// The smallest delay, allowing for drift.
@@ -132,7 +136,9 @@ impl ClockLog {
         }
 
         let ahead_ms = match self.delays.current_ms.into_iter().chain(self.delays.before_ms).min() {
-            // A slow answer makes the measurement too low, so it cannot show a clock to be behind.
+            // A large delay is either skew or lag, so use the measured skew. A slow answer from the
+            // leader makes that measurement too low, so a negative value proves nothing and counts
+            // as 0.
             Some(min_ms) if min_ms > ClockFacts::MAX_DELAY_MS => {
                 self.skew_ms(now.mono_ms).map(|skew_ms| skew_ms.clamp(0, min_ms))
             }

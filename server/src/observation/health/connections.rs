@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 /// A refusal is reported at least this long, so that a count near the limit causes one finding.
 const RETENTION_MS: u64 = 10_000;
 
-/// The last refusal by each of the two options.
+/// The last refusal by `maxClientCnxns` and by `maxCnxns`, keyed by the option's name.
 #[derive(Default)]
 pub(crate) struct RefusedConnections(Mutex<BTreeMap<&'static str, RefusedConnection>>);
 

@@ -8,7 +8,8 @@ const WINDOW_SECONDS: u64 = 60;
 pub(super) struct FsyncMedian {
     /// A ring with one bucket per second.
     buckets: [Bucket; WINDOW_SECONDS as usize],
-    /// The seconds of the first and last slow fsync, with no window free of them in between.
+    /// The first and the last second of the current series of slow fsyncs. A whole window without a
+    /// slow fsync ends a series.
     episode: Option<(u64, u64)>,
 }
 

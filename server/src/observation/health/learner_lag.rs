@@ -10,7 +10,7 @@ use oxkeeper_zab::{LearnerView, LinkId, Sid};
 use std::collections::{BTreeMap, VecDeque};
 
 const SAMPLE_INTERVAL_MS: u64 = 500;
-/// Covers at least an hour. A longer lag is reported too low.
+/// The limit on samples, which cover at least an hour. A longer lag is reported too low.
 const MAX_SAMPLES: usize = 7_200;
 
 #[derive(Default)]
@@ -85,6 +85,8 @@ impl LagTracker {
             .flatten()
             .min()?;
 
+        // Blame the follower's disk, and not the network, if it has received more than it has
+        // acknowledged, and receiving accounts for less than half of its lag.
         let is_log_slow = link.received > confirmed
             && unreceived_ms.is_none_or(|at_ms| at_ms > since_ms.midpoint(now_ms));
         Some(LearnerLag { position, since_ms, is_log_slow })

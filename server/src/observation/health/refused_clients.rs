@@ -1,4 +1,5 @@
-//! Remembers the clients that are refused for an oversized request or a later zxid.
+//! Remembers, for the health checks, the clients that were refused because a request exceeded
+//! `jute.maxbuffer`, or because they are *ahead*: they have seen a later zxid than this server has.
 
 use crate::system::locks::unpoisoned;
 use oxkeeper_monitor::health::{OversizedRequests, SessionAhead};

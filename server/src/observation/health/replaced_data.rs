@@ -17,8 +17,10 @@ impl Replacements {
         *unpoisoned(self.mismatch.lock()) = Some(zxid);
     }
 
-    /// Records that a snapshot has replaced the files. `is_requested` tells this server's request
-    /// from an ordinary SNAP, which may follow a harmless wrong digest of a ZooKeeper leader.
+    /// Records that the leader's snapshot has replaced the files. This is reported only if
+    /// `is_requested`, which means that this server asked for the snapshot because its data had
+    /// diverged. An ordinary SNAP may follow a harmless wrong digest from a ZooKeeper leader.
+    /// `set_aside` names the old files.
     pub(crate) fn record_snapshot(&self, now_ms: u64, is_requested: bool, set_aside: Vec<String>) {
         let mismatch = unpoisoned(self.mismatch.lock()).take();
         if let Some(mismatch) = mismatch.filter(|_| is_requested) {
