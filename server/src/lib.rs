@@ -103,7 +103,7 @@ fn run(
     oxkeeper_net::reserve_descriptors();
     let (reloader, mut inherited_state) = Reloader::begin(launch_context)?;
 
-    // A reload must not stop a server that is already running.
+    // This check is skipped after a reload, where a failure would stop a server that has clients.
     if request.source == args::Source::Defaults && inherited_state.is_none() {
         config::check_no_installed_member()?;
     }

@@ -1,6 +1,9 @@
 //! The server's checks for `oxkeeper preflight`, which predicts whether startup would succeed. They
 //! load the TLS, SASL and Kerberos files, check disk space and briefly bind the ports, without
 //! starting a server.
+//!
+//! The *server to be replaced* is a ZooKeeper or Oxkeeper server that still runs on this machine
+//! during the checks, and may hold the same ports.
 
 use crate::clients::line_ports;
 use crate::dispatch::secure_port::SecurePortFailure;
@@ -44,7 +47,8 @@ pub fn prepare(request: &Request, config: &ServerConfig) {
     config.apply_address_preference();
 }
 
-/// Reads the files for TLS, SASL and Kerberos in startup order. Warnings about them go to the log.
+/// Reads the files for TLS, SASL and Kerberos in startup order. Warnings about their content are
+/// logged, and are not among the findings.
 #[must_use]
 pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
     let mut findings = check_startup_security(config);
@@ -54,6 +58,8 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
         ))),
         Some(Ok(_)) if !config.security.requires_client_tls() => findings
             .push(Finding::Passed("the client port certificate loaded successfully".to_owned())),
+        // The `server.N` line has no TLS port, or `check_startup_security` has already reported on
+        // the same certificate.
         Some(Ok(_)) | None => {}
     }
     findings
@@ -73,12 +79,14 @@ pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
         .requires_client_tls()
         .then(|| load_certificates(config, Family::Client, None));
 
+    // `Ok(None)` means that the configuration does not use the feature, which gives no finding.
     let to_finding = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
         Ok(used) => used.map(|()| Finding::Passed(format!("{part} loaded successfully"))),
         Err(failure) => Some(Finding::Failed(failure)),
     };
     let admin = match to_finding("the AdminServer certificate", load_admin_certificates(config)) {
-        // As in ZooKeeper, a member runs without its AdminServer if necessary.
+        // As in ZooKeeper, an ensemble member starts even if its AdminServer cannot, so this
+        // failure is only a warning.
         Some(Finding::Failed(failure)) if config.ensemble.is_some() => {
             Some(Finding::Warning(failure.message))
         }
@@ -98,6 +106,8 @@ pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
+/// Loads the key store and trust store of one family of `ssl.*` options, and discards them.
+/// `client_auth` overrides the family's own setting.
 fn load_certificates(
     config: &ServerConfig,
     family: Family,
@@ -111,6 +121,8 @@ fn load_certificates(
     tls::open(options, Side::Server).map(drop)
 }
 
+/// Loads the AdminServer's certificates, which come from the `ssl.quorum.*` options. Returns
+/// `Ok(None)` if the AdminServer is disabled or does not use TLS.
 fn load_admin_certificates(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let Some(admin) = &config.operator.admin else { return Ok(None) };
     let client_auth = admin.tls_client_auth()?;
@@ -119,7 +131,8 @@ fn load_admin_certificates(config: &ServerConfig) -> Result<Option<()>, Failure>
         .transpose()
 }
 
-/// Returns `None` if authentication needs no file.
+/// Sets up the client authentication schemes, and discards them. Returns `Ok(None)` if they need
+/// neither a JAAS file nor a session secret file.
 fn check_schemes(config: &ServerConfig) -> Result<Option<()>, Failure> {
     let options = sasl::scheme_options(config, &Metrics::new())?;
     let has_files = options.sasl.is_some() || options.session_secret.is_some();
@@ -140,14 +153,15 @@ pub fn check_disk_space(config: &ServerConfig) -> Vec<Finding> {
         .collect()
 }
 
-/// Binds the ports of the server in startup order, and closes all of them at the end. A port in use
-/// is no error: the server to be replaced may have it.
+/// Binds the ports of the server in startup order, and closes all of them at the end. A port that
+/// is in use is only a warning, because the server to be replaced may hold it.
 #[must_use]
 pub fn check_ports(config: &ServerConfig) -> Vec<Finding> {
     check_ports_replacing(config, &[])
 }
 
-/// As [`check_ports`], but the server to be replaced is known to hold the `released` ports.
+/// As [`check_ports`], but the server to be replaced is known to hold the `released` ports. They
+/// will be free once it has stopped, so they pass the check.
 #[must_use]
 pub fn check_ports_replacing(config: &ServerConfig, released: &[u16]) -> Vec<Finding> {
     let mut ports = Ports { released: released.to_vec(), ..Ports::default() };
@@ -156,7 +170,9 @@ pub fn check_ports_replacing(config: &ServerConfig, released: &[u16]) -> Vec<Fin
     ports.check_clients(config);
     ports.check_election(config);
 
-    // Last, because the server starts without this port if it conflicts with another.
+    // The TLS port of the `server.N` line is optional: if it conflicts with another port, the
+    // server starts without it. It is bound last, so that such a conflict is reported as a warning
+    // about this port, and not as a failure of the other one.
     if let Some(address) = line_ports::configured_address(config) {
         ports.check("secureClientPort", address.port(), None, |_| bind_listener(config, address));
     }
@@ -167,7 +183,8 @@ fn bind_listener(config: &ServerConfig, address: SocketAddr) -> io::Result<Liste
     Listener::bind(address, config.clients.client_port_listen_backlog)
 }
 
-/// Warns if this member would listen on loopback while others are on other machines.
+/// Warns if this member would listen on a loopback address, where members on other machines cannot
+/// reach it.
 #[must_use]
 pub fn check_own_address(config: &ServerConfig) -> Vec<Finding> {
     let ensemble = config.ensemble.as_ref();
@@ -200,12 +217,14 @@ pub fn check_quorum_tls(config: &ServerConfig) -> Vec<Finding> {
         .collect()
 }
 
+/// Binds the server's ports one after another, and collects a finding for each.
 #[derive(Default)]
 struct Ports {
     findings: Vec<Finding>,
-    /// The ports bound so far: option, number and listener. They stay bound to reveal conflicts.
+    /// The ports bound so far. They stay bound, so that a later option with the same port fails as
+    /// it would at startup.
     bound: Vec<(&'static str, u16, Box<dyn Any>)>,
-    /// The ports that the server to be replaced holds.
+    /// The ports that the server to be replaced holds, with one entry for each of its sockets.
     released: Vec<u16>,
 }
 
@@ -220,6 +239,8 @@ impl Ports {
         if tls.is_none_or(|tls| !tls.is_only_port) {
             self.check("metricsProvider.httpPort", port, Some(EXIT_UNEXPECTED_ERROR), bind);
         }
+        // If HTTP and HTTPS have the same port number, they share the socket that was checked
+        // above.
         if let Some(tls) = tls.filter(|tls| tls.is_only_port || tls.port != port) {
             self.check("metricsProvider.httpsPort", tls.port, Some(EXIT_UNEXPECTED_ERROR), bind);
         }
@@ -227,7 +248,8 @@ impl Ports {
 
     fn check_admin(&mut self, config: &ServerConfig) {
         let Some(admin) = &config.operator.admin else { return };
-        // A member starts without its AdminServer.
+        // An ensemble member starts even if its AdminServer cannot, so only a standalone server
+        // fails.
         let exit_code = config.ensemble.is_none().then_some(EXIT_ADMIN_SERVER);
         self.check("admin.serverPort", admin.port, exit_code, |port| {
             http::bind(admin.address, port)
@@ -245,10 +267,13 @@ impl Ports {
         }
     }
 
-    /// The quorum port is left alone: a server that runs here may become the leader and need it at
-    /// this moment.
+    /// Binds the election ports. The quorum port is not tested, because the server to be replaced
+    /// binds it only when it becomes the leader, and that would fail while this check holds the
+    /// port.
     fn check_election(&mut self, config: &ServerConfig) {
         let Some(ensemble) = &config.ensemble else { return };
+        // The server exits only if it can bind none of its election addresses. With several
+        // addresses, one failure is therefore only a warning.
         let has_one_address = ensemble.own_addresses().len() == 1;
         let exit_code = has_one_address.then_some(EXIT_UNABLE_TO_BIND_QUORUM_PORT);
 
@@ -264,7 +289,9 @@ impl Ports {
         }
     }
 
-    /// Binds a port unless it is 0. `exit_code` is set if a failure would abort startup.
+    /// Binds a port and records the finding. Port 0 is skipped, because the system then chooses a
+    /// free one. `exit_code` is that of a server which cannot bind this port, or `None` if the
+    /// server would start without it.
     fn check<L: Any>(
         &mut self,
         option: &'static str,
@@ -291,8 +318,9 @@ impl Ports {
             .iter()
             .find(|(_, bound, _)| *bound == port && error.kind() == io::ErrorKind::AddrInUse);
 
-        // Each socket of the replaced server frees one address. A second option with the same port
-        // would conflict, so it gets the warning.
+        // An entry of `released` excuses only one failure, so it is removed here. If two options
+        // have that port, they will conflict once the old server has stopped. The second option
+        // then finds no entry, and gets a warning.
         let released = self.released.iter().position(|other| *other == port);
         let released = released.map(|index| self.released.swap_remove(index));
 

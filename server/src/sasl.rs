@@ -89,7 +89,8 @@ pub(crate) fn scheme_options_with_registry(
     Ok((options, sasl_registry))
 }
 
-/// Checks that a server without a JAAS section for clients can admit any.
+/// Checks the configuration of a server that has no JAAS section for clients. Fails if SASL is
+/// required, because no client could then connect.
 fn check_sasl_is_optional(config: &ServerConfig) -> Result<(), Failure> {
     let security = &config.security;
     if security.enforced_schemes.iter().flatten().any(|scheme| scheme == "sasl") {
@@ -240,7 +241,8 @@ pub(crate) fn read_jaas(config: &ServerConfig, path: &Path) -> Result<JaasFile, 
 /// It cannot be read, and no properties name realm and KDC in its place.
 pub fn check_kerberos_file(config: &ServerConfig) -> Result<(), Failure> {
     const OPTION: &str = "java.security.krb5.conf";
-    // A snapshot restore repeats this check in a running server.
+    // Skip a file of which the library already has a copy. A snapshot restore repeats this check in
+    // a running server, which works from that copy even if the file has become unreadable.
     let file = config.properties.0.get(OPTION).filter(|file| !kerberos_watch::has_copy_of(file));
     let Some(path) = file.map(Path::new) else { return Ok(()) };
     match std::fs::read(path) {
@@ -272,8 +274,8 @@ impl Acceptor {
 /// `location` prefixes each message.
 ///
 /// # Errors
-/// No login can be opened. The message has the remarks, too, since a misspelled option may be the
-/// cause.
+/// No login module can be opened. The message includes the warnings about options, since a
+/// misspelled option may be the cause.
 pub(crate) fn open_section<T, E: fmt::Display>(
     config: &ServerConfig,
     mut section: Section,
@@ -425,8 +427,9 @@ fn default_realm(config: &ServerConfig, acceptor: Option<&Acceptor>) -> Result<S
     }
 }
 
-/// Decides about Kerberos principals that match no rule. Where authentication by itself grants
-/// access, accepting them would admit all users of every trusted realm.
+/// Decides whether Kerberos principals that match no rule of `security.auth_to_local` are accepted.
+/// By default they are not if authentication by itself grants access, because that would admit all
+/// users of every trusted realm.
 fn unmapped_policy(config: &ServerConfig) -> UnmappedPolicy {
     let options = &config.security.sasl;
     let grants_access =

@@ -65,7 +65,8 @@ pub fn options(config: &ServerConfig, family: Family) -> Result<Options, Failure
 /// are unusable, the previous certificates stay active.
 ///
 /// # Errors
-/// Whatever would make every handshake fail, on one line with option, file, cause and remedy.
+/// The files or options would make every handshake fail. The message is one line with the option,
+/// the file, the cause and the remedy.
 pub fn open(options: Options, side: Side) -> Result<Arc<Context>, Failure> {
     let context = Arc::new(Context::open(options, side).map_err(|error| invalid_option(&error))?);
     log_remarks(&context);
@@ -105,8 +106,8 @@ pub fn certificate_status(context: &Context, is_serving: bool) -> CertificateSta
         (Family::Metrics, _) => "the metrics port",
     };
 
-    // A member that has joined with a certificate that it never trusted itself has peers with other
-    // trust stores.
+    // A member's own trust store may reject its certificate while the trust stores of its peers
+    // accept it. If the member is serving, they evidently do, so that problem is not reported.
     let mut problems = context.problems();
     if is_serving {
         problems.retain(|problem| {

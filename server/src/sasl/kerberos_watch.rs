@@ -19,7 +19,8 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Locked while files are read, so the health checks must not wait for it.
+/// The library's copy of `krb5.conf`. This lock is held while files are read, so the health checks
+/// use only [`WATCHED`].
 static CONFIGURATION: Mutex<Option<Configuration>> = Mutex::new(None);
 static WATCHED: LazyLock<Mutex<Watched>> = LazyLock::new(Mutex::default);
 
@@ -115,7 +116,8 @@ pub(crate) fn check_reload(config: &ServerConfig, running: &Value) -> Result<(),
         .map_err(|cause| KerberosProblem::configuration(&cause).message)?;
 
     for keytab in list("keytabs") {
-        // Optional login modules may name further principals that the keytab never had.
+        // One working login module per keytab is enough, because optional modules may name
+        // principals that the keytab never had.
         let users = logins.iter().filter(|login| login.keytab.as_ref() == Some(&keytab));
         let checks = users.map(|login| open_keytab(login)?.check_keytab());
         if let Some(Err(error)) = checks.reduce(Result::or) {

@@ -2,6 +2,9 @@
 //!
 //! One thread schedules the renewals. Each fetch runs on its own thread, without a lock, because a
 //! hung KDC delays every request.
+//!
+//! The *granting* ticket is the ticket-granting ticket (TGT), with which the service tickets for
+//! the members are fetched.
 
 use super::renewal::{Held, Renewal};
 use super::ticket_versions::TicketVersions;
@@ -16,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::thread::{self, Builder, Thread};
 use std::time::Duration;
 
-/// The host in a service principal that stands for that of the dialled server.
+/// In a service principal, this placeholder stands for the host of the server that is dialled.
 pub(crate) const ANY_HOST: &str = "_HOST";
 
 /// How often the scheduler looks for renewals that are due.

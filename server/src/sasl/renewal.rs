@@ -8,10 +8,11 @@ use oxkeeper_kerberos::FetchError;
 const MAX_AGE_MS: u64 = 300_000;
 /// The minimum interval between fetches, and the first backoff.
 const MIN_INTERVAL_MS: u64 = 1_000;
-/// Short enough that a warning clears within 10 s of the repair.
+/// The longest backoff after a failed fetch. It is short enough that the health warning clears
+/// within 10 s after the cause is fixed.
 const MAX_BACKOFF_MS: u64 = 8_000;
-/// The backoff after the KDC has rejected the key. A few such attempts can lock the account, and a
-/// new keytab is tried at once anyway.
+/// The first backoff after the KDC has rejected the key. It is long because a few such attempts can
+/// lock the account. That delays no fix, since a changed keytab is tried at once.
 const MIN_REJECTED_BACKOFF_MS: u64 = 300_000;
 const MAX_REJECTED_BACKOFF_MS: u64 = 3_600_000;
 /// A renewal that has not succeeded for this long is a problem.
@@ -20,7 +21,7 @@ const OVERDUE_MS: u64 = 5_000;
 const HUNG_MS: u64 = 60_000;
 /// The limit of concurrent background fetches.
 const MAX_RUNNING: u32 = 4;
-/// The library rounds lifetimes to seconds.
+/// A ticket counts as expired this much earlier, because the library rounds lifetimes to seconds.
 const EXPIRY_MARGIN_MS: u64 = 1_000;
 
 /// A ticket and its lifetime in seconds, or why there is none.
@@ -104,7 +105,8 @@ impl<T> Renewal<T> {
     }
 
     pub(super) fn finish(&mut self, fetched: Fetched<T>, started_ms: u64, now_ms: u64) {
-        // A member can be removed and added again during a fetch.
+        // The count may already be 0: if a member is removed and added again during a fetch, it has
+        // a new `Renewal`.
         self.running = self.running.saturating_sub(1);
         if self.held.as_ref().is_some_and(|held| held.requested_ms > started_ms) {
             return;
@@ -114,7 +116,8 @@ impl<T> Renewal<T> {
             Ok((ticket, lifetime_s)) => {
                 let lifetime_ms = u64::from(lifetime_s) * 1_000;
                 self.held = Some(Held::new(ticket, lifetime_s, started_ms, now_ms));
-                // Early enough that several requests can each wait for a hung KDC.
+                // Renew after a third of the lifetime. That leaves time for several attempts before
+                // the ticket expires, even if each of them waits for a hung KDC.
                 self.due_ms = now_ms + (lifetime_ms / 3).clamp(MIN_INTERVAL_MS, MAX_AGE_MS);
                 self.backoff_ms = MIN_INTERVAL_MS;
                 self.pending_since_ms = None;

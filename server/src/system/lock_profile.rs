@@ -20,9 +20,11 @@ pub(crate) enum Lock {
     Turn,
 }
 
+/// The names in the `mntr` keys, indexed by [`Lock`].
 const NAMES: [&str; 3] = ["core_hold", "tree_hold", "turn"];
 
-/// Microseconds, and the line that took the lock.
+/// A CPU time in microseconds, and the source line that took the lock. In a running [`Stopwatch`]
+/// the time is the start of the hold; otherwise it is the duration.
 type Hold = (u64, &'static Location<'static>);
 
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);

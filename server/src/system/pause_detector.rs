@@ -12,8 +12,8 @@ pub(crate) struct PauseDetector {
 }
 
 impl PauseDetector {
-    /// The thread calls [`Self::tick`] at least every `interval_ms`. A delay of half a tick counts
-    /// as a pause.
+    /// The thread must call [`Self::tick`] at least every `interval_ms`. A call that is late by
+    /// more than half of `tick_ms`, the configured tickTime, counts as a pause.
     pub(crate) fn new(now_ms: u64, interval_ms: u64, tick_ms: u64) -> Self {
         Self { last_ms: now_ms, max_gap_ms: interval_ms + tick_ms / 2 }
     }
@@ -39,8 +39,9 @@ pub struct DelegatedTicks {
 }
 
 impl DelegatedTicks {
-    /// Accepts ticks until the planned end of a sleep. A later one would hide a pause, or that the
-    /// sleeping thread is starved.
+    /// Accepts ticks from the other thread until `until_ms`, the planned end of this thread's
+    /// sleep. A later tick is ignored, because it would hide that the process was paused, or that
+    /// the sleeping thread did not get a CPU in time.
     pub fn accept_until(&self, until_ms: u64) {
         self.until_ms.store(until_ms, Ordering::Relaxed);
     }
