@@ -67,21 +67,18 @@ pub fn check_security(config: &ServerConfig) -> Vec<Finding> {
 
 /// Like [`check_security`], but without the optional TLS port of a `server.N` line.
 pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
-    let metrics = config
-        .operator
-        .metrics_tls
-        .as_ref()
-        .filter(|_| matches!(config.operator.metrics, MetricsProvider::Prometheus { .. }));
-    let metrics =
-        metrics.map(|port| load_certificates(config, Family::Metrics, Some(port.client_auth)));
-    let clients = config
+    let uses_prometheus = matches!(config.operator.metrics, MetricsProvider::Prometheus { .. });
+    let metrics_tls = if uses_prometheus { config.operator.metrics_tls.as_ref() } else { None };
+    let metrics_outcome =
+        metrics_tls.map(|port| load_certificates(config, Family::Metrics, Some(port.client_auth)));
+    let client_outcome = config
         .security
         .requires_client_tls()
         .then(|| load_certificates(config, Family::Client, None));
 
     // `Ok(None)` means that the configuration does not use the feature, which gives no finding.
-    let to_finding = |part: &str, outcome: Result<Option<()>, Failure>| match outcome {
-        Ok(used) => used.map(|()| Finding::Passed(format!("{part} loaded successfully"))),
+    let to_finding = |subject: &str, outcome: Result<Option<()>, Failure>| match outcome {
+        Ok(loaded) => loaded.map(|()| Finding::Passed(format!("{subject} loaded successfully"))),
         Err(failure) => Some(Finding::Failed(failure)),
     };
     let admin = match to_finding("the AdminServer certificate", load_admin_certificates(config)) {
@@ -98,9 +95,9 @@ pub(crate) fn check_startup_security(config: &ServerConfig) -> Vec<Finding> {
             "the quorum TLS and SASL settings",
             LinkSecurity::open(config).map(|security| security.map(drop)),
         ),
-        to_finding("the metrics port certificate", metrics.transpose()),
+        to_finding("the metrics port certificate", metrics_outcome.transpose()),
         admin,
-        to_finding("the client port certificate", clients.transpose()),
+        to_finding("the client port certificate", client_outcome.transpose()),
         to_finding("the client authentication files", check_schemes(config)),
     ];
     findings.into_iter().flatten().collect()
@@ -187,10 +184,10 @@ fn bind_listener(config: &ServerConfig, address: SocketAddr) -> io::Result<Liste
 /// reach it.
 #[must_use]
 pub fn check_own_address(config: &ServerConfig) -> Vec<Finding> {
-    let ensemble = config.ensemble.as_ref();
-    let Some(ensemble) = ensemble.filter(|it| !it.options.quorum_listen_on_all_ips) else {
+    let Some(ensemble) = &config.ensemble else { return Vec::new() };
+    if ensemble.options.quorum_listen_on_all_ips {
         return Vec::new();
-    };
+    }
 
     let hosts = hosts_of(&ensemble.config, None);
     let warning = |host| loopback::warning(host, loopback::resolve(host)?, &hosts);
@@ -206,14 +203,17 @@ pub fn check_own_address(config: &ServerConfig) -> Vec<Finding> {
 #[must_use]
 pub fn check_quorum_tls(config: &ServerConfig) -> Vec<Finding> {
     let Some(ensemble) = &config.ensemble else { return Vec::new() };
-    let (dialable, _) = ensemble.dialable_configs();
-    let addresses = |sid| dialable.members[&sid].addresses.iter().map(|it| it.election()).collect();
-    let others = dialable.voters().filter(|sid| *sid != ensemble.my_id);
-    let others = others.map(|sid| (sid, addresses(sid))).collect();
+    let (active, _proposed) = ensemble.dialable_configs();
+    let election_addresses =
+        |sid| active.members[&sid].addresses.iter().map(|it| it.election()).collect();
+    let other_voters = active.voters().filter(|sid| *sid != ensemble.my_id);
+    let targets = other_voters.map(|sid| (sid, election_addresses(sid))).collect();
 
-    tls_probe::find_mismatches(&others, ensemble.options.tls.ssl_quorum)
+    tls_probe::find_mismatches(&targets, ensemble.options.tls.ssl_quorum)
         .into_iter()
-        .map(|(sid, found)| Finding::Warning(format!("{}: {}", found.message(sid), found.remedy())))
+        .map(|(sid, mismatch)| {
+            Finding::Warning(format!("{}: {}", mismatch.message(sid), mismatch.remedy()))
+        })
         .collect()
 }
 
@@ -223,9 +223,17 @@ struct Ports {
     findings: Vec<Finding>,
     /// The ports bound so far. They stay bound, so that a later option with the same port fails as
     /// it would at startup.
-    bound: Vec<(&'static str, u16, Box<dyn Any>)>,
+    bound: Vec<BoundPort>,
     /// The ports that the server to be replaced holds, with one entry for each of its sockets.
     released: Vec<u16>,
+}
+
+struct BoundPort {
+    /// The option that configures the port.
+    option: &'static str,
+    port: u16,
+    /// Keeps the port bound.
+    _listener: Box<dyn Any>,
 }
 
 impl Ports {
@@ -305,7 +313,7 @@ impl Ports {
 
         let error = match bind(port) {
             Ok(listener) => {
-                self.bound.push((option, port, Box::new(listener)));
+                self.bound.push(BoundPort { option, port, _listener: Box::new(listener) });
                 self.findings.push(Finding::Passed(format!("{option} {port} is free")));
                 return;
             }
@@ -316,19 +324,21 @@ impl Ports {
         let conflict = self
             .bound
             .iter()
-            .find(|(_, bound, _)| *bound == port && error.kind() == io::ErrorKind::AddrInUse);
+            .find(|bound| bound.port == port && error.kind() == io::ErrorKind::AddrInUse);
 
         // An entry of `released` excuses only one failure, so it is removed here. If two options
         // have that port, they will conflict once the old server has stopped. The second option
         // then finds no entry, and gets a warning.
-        let released = self.released.iter().position(|other| *other == port);
-        let released = released.map(|index| self.released.swap_remove(index));
+        let released_index = self.released.iter().position(|released| *released == port);
+        if let Some(index) = released_index {
+            self.released.swap_remove(index);
+        }
 
         let (text, exit_code) = match (error.kind(), conflict) {
-            (_, Some((other, ..))) => {
+            (_, Some(BoundPort { option: other, .. })) => {
                 (format!("{option} {port} conflicts with {other}: change one of them"), exit_code)
             }
-            (io::ErrorKind::AddrInUse, None) if released.is_some() => {
+            (io::ErrorKind::AddrInUse, None) if released_index.is_some() => {
                 let text = format!("{option} {port} is in use by the server to be replaced");
                 return self.findings.push(Finding::Passed(text));
             }

@@ -361,9 +361,10 @@ fn open_for_clients(
             let users = Arc::new(users);
             Ok((Acceptor::Digest(users.clone()), CredentialSource::Passwords(users)))
         }
-        Login::Kerberos(own) => {
-            let credentials =
-                CredentialSource::from_keytab(&kerberos_settings(config).with_login_defaults(own));
+        Login::Kerberos(kerberos_login) => {
+            let credentials = CredentialSource::from_keytab(
+                &kerberos_settings(config).with_login_defaults(kerberos_login),
+            );
             Ok((Acceptor::open(config, login)?, credentials))
         }
     }

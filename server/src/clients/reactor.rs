@@ -138,7 +138,7 @@ pub(crate) struct Reactor {
     wakes_by_ms: Option<u64>,
     /// When the thread last woke up more than half a tick after `wakes_by_ms`. It could not read
     /// during that delay, so idle timeouts count from this time at the earliest.
-    delayed_ms: u64,
+    last_late_wakeup_ms: u64,
     tasks: Vec<ReactorTask>,
     scratch: Vec<u8>,
     next_serial: u64,
@@ -192,7 +192,7 @@ impl Reactor {
             front_timer_ms: None,
             lingering: VecDeque::new(),
             wakes_by_ms: None,
-            delayed_ms: 0,
+            last_late_wakeup_ms: 0,
             tasks: Vec::new(),
             scratch: vec![0; SCRATCH_BYTES],
             next_serial: 0,
@@ -227,7 +227,7 @@ impl Reactor {
     ) {
         let late_ms = self.wakes_by_ms.map_or(0, |by_ms| now.mono_ms.saturating_sub(by_ms));
         if late_ms > u64::from(self.services.config.tick_time_ms) / 2 {
-            self.delayed_ms = now.mono_ms;
+            self.last_late_wakeup_ms = now.mono_ms;
         }
         front.sync_budget(&mut self.outputs.account);
         front.refresh_rate_limits(&mut self.outputs);
@@ -434,7 +434,7 @@ impl Reactor {
 
         for id in self.deadlines.take_due(now.mono_ms) {
             let Some(connection) = self.find(id) else { continue };
-            let last_active_ms = connection.times.last_active_ms.max(self.delayed_ms);
+            let last_active_ms = connection.times.last_active_ms.max(self.last_late_wakeup_ms);
             let end_ms = match connection.phase {
                 Phase::Handshake
                 | Phase::FourLetterCommand

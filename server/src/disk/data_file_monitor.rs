@@ -27,7 +27,7 @@ pub(crate) fn run(
     let durable_end = unpoisoned(dispatcher.services.store.lock()).durable_end();
     let writes = &dispatcher.services.health.disk_writes;
     // The last committed transaction as it is recorded in `oxkeeper.epochs`.
-    let mut last = None;
+    let mut recorded = None;
     let mut is_deferred = false;
 
     loop {
@@ -48,7 +48,7 @@ pub(crate) fn run(
         // Another thread may have failed to write `oxkeeper.epochs`. Only a successful write clears
         // that health warning, so force a write even if the zxid has not changed.
         if writes.is_failing(DiskWrite::EpochRecord) {
-            last = None;
+            recorded = None;
         }
 
         writes.set_writing_since(Some(clock::now_ms()));
@@ -58,7 +58,7 @@ pub(crate) fn run(
         // only once: it happens when the server starts serving, or else after the next interval.
         is_deferred = is_periodic && !is_deferred && is_joining(dispatcher);
         if !is_deferred {
-            last = last_committed::record(dispatcher, last);
+            recorded = last_committed::record(dispatcher, recorded);
         }
 
         durable_end.record(MAX_UNRECORDED_BYTES);

@@ -55,7 +55,7 @@ impl IntegrityChecker {
 
         let mut repairs = 0;
         while let Some(corruption) = self.check(depth)?.first() {
-            let found = report(&self.dispatcher, corruption);
+            let reported = report(&self.dispatcher, corruption);
             repairs += 1;
             let outcome = match repairs {
                 ..=MAX_REPAIRS => repair::run(&self.dispatcher, &self.snapshots, None),
@@ -63,7 +63,7 @@ impl IntegrityChecker {
             };
             if let Err(error) = outcome {
                 let repair = Repair::Failed(error.to_string());
-                services.health.set_file_corruption(FileCorruption { repair, ..found });
+                services.health.set_file_corruption(FileCorruption { repair, ..reported });
                 return Err(io::Error::other(format!(
                     "{corruption}, and the repair failed: {error}"
                 )));

@@ -118,13 +118,13 @@ pub(crate) fn recover_after_reload(
     let recorder = metrics.recorder();
     recorder.observe(Summary::StartupSnapLoadTime, started.elapsed().as_millis() as i64);
 
-    let last_zxid = opened.last_zxid;
-    let needs_snapshot = opened.needs_snapshot;
+    let last_zxid_on_disk = opened.last_zxid;
+    let needs_first_snapshot = opened.needs_snapshot;
     let mut recovered = load(config, opened, disk, applied, &recorder)?;
     let tree = &mut recovered.tree;
     // With a tail, replay may have stopped before the end of the log, so the tree keeps the zxid
     // that it has reached.
-    let last_zxid = if recovered.tail.is_some() { tree.last_zxid() } else { last_zxid };
+    let last_zxid = if recovered.tail.is_some() { tree.last_zxid() } else { last_zxid_on_disk };
     tree.set_last_zxid(last_zxid);
     if let Some(ensemble) = &config.ensemble {
         prepare_tree(config, &ensemble.config, tree, now);
@@ -154,12 +154,20 @@ pub(crate) fn recover_after_reload(
     // A member whose data may be wrong has no vote until the leader has replaced its tree by SNAP.
     // That is so after a corrupt snapshot whose state the logs do not cover, and after a digest
     // mismatch, unless the operator has accepted the mismatch with the `initialize` file.
-    let found = recovered.store.startup_findings();
-    let has_lost_vote =
-        config.ensemble.is_some() && recovered.replayed.has_diverged && !found.is_initialized;
-    let awaits_snap = found.corrupt_snapshot.is_some() || has_lost_vote;
-    if needs_snapshot || (!orphaned.is_empty() && !awaits_snap) {
-        write_first_snapshot(config, &mut recovered, &recorder)
+    let findings = recovered.store.startup_findings();
+    let is_diverged_member =
+        config.ensemble.is_some() && recovered.replayed.has_diverged && !findings.is_initialized;
+    let needs_leader_snapshot = findings.corrupt_snapshot.is_some() || is_diverged_member;
+
+    // No transaction records the deletion of the orphans, so only a snapshot makes it durable
+    // (`snapshot-after-unlogged-delete`). A tree that the leader must replace is not saved: the
+    // next start would load that snapshot, and no longer notice that the data is wrong.
+    let must_save_deletions = !orphaned.is_empty() && !needs_leader_snapshot;
+
+    // Neither ZooKeeper nor Oxkeeper starts from a log without a snapshot, so a database that has
+    // none gets one before its next transaction (`snapshot-before-log`).
+    if needs_first_snapshot || must_save_deletions {
+        write_startup_snapshot(config, &mut recovered, &recorder)
             .map_err(Failure::with_context("cannot write the initial snapshot"))?;
     }
     Ok(recovered)
@@ -196,9 +204,9 @@ fn load(
         replayed.txns += 1;
         replayed.bytes += payload.len() as u64;
     };
-    let stop = applied.map(|at| ReplayTarget { at, may_have_tail: config.ensemble.is_some() });
+    let target = applied.map(|at| ReplayTarget { at, may_have_tail: config.ensemble.is_some() });
     let ReplayOutcome { digests_match, tail } =
-        oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, stop, count, report)
+        oxkeeper_ledger::replay_to(&mut tree, &opened.store, &opened.log, target, count, report)
             .map_err(|failure| Failure::unexpected(failure.reason))?;
     replayed.has_diverged = !digests_match;
 
@@ -212,7 +220,7 @@ fn load(
 
 /// Writes a snapshot of the recovered tree on this thread. The replayed transactions then no longer
 /// count towards the next snapshot.
-fn write_first_snapshot(
+fn write_startup_snapshot(
     config: &ServerConfig,
     recovered: &mut Recovered,
     recorder: &Recorder,

@@ -254,8 +254,9 @@ impl SnapshotThread {
         self.state.retry_at_ms.store(clock::now_ms() + pause_ms, Ordering::SeqCst);
         // Two failures are not reported as disk faults: a cancelled snapshot, and an optional one
         // that stopped in order to leave free space for the log.
-        let has_yielded = log_space_bytes.is_some() && written.as_ref().is_err_and(is_no_space);
-        if !has_yielded && !self.state.is_cancelled.load(Ordering::SeqCst) {
+        let has_left_space_to_log =
+            log_space_bytes.is_some() && written.as_ref().is_err_and(is_no_space);
+        if !has_left_space_to_log && !self.state.is_cancelled.load(Ordering::SeqCst) {
             dispatcher.services.health.disk_writes.record(DiskWrite::Snapshot, &written);
         }
 

@@ -238,8 +238,10 @@ impl TransactionWriter {
         // Observers get transactions when they are committed, and acknowledge none.
         let acknowledges =
             status.is_serving() && !self.dispatcher.is_observing.load(Ordering::Relaxed);
-        let ensemble = services.config.ensemble.as_ref().filter(|_| acknowledges);
-        let Some(ensemble) = ensemble else { return };
+        if !acknowledges {
+            return;
+        }
+        let Some(ensemble) = &services.config.ensemble else { return };
 
         record_proposals(&self.recorder, entries, !status.leads_ensemble(), now);
         if self.dispatcher.acks.is_running() {

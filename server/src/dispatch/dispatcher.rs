@@ -478,7 +478,12 @@ impl Dispatcher {
         self.record_service_change(service, leads, now_ms);
 
         let refuses_clients = leads
-            && self.services.config.ensemble.as_ref().is_some_and(|own| !own.options.leader_serves);
+            && self
+                .services
+                .config
+                .ensemble
+                .as_ref()
+                .is_some_and(|ensemble| !ensemble.options.leader_serves);
         self.services.status.set(match service {
             Service::Full { .. } if refuses_clients => Status::LeadingWithoutClients,
             Service::Full { .. } if leads => Status::Leading,

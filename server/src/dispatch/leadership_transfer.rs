@@ -34,11 +34,13 @@ pub(crate) fn request(dispatcher: &Dispatcher, requested: RequestedRole) -> bool
         if dispatcher.links.is_none() || !peer.is_serving() {
             return false;
         }
-        if (requested == RequestedRole::Lead) == (peer.role() == Role::Leading) {
+        let wants_to_lead = requested == RequestedRole::Lead;
+        let is_leading = peer.role() == Role::Leading;
+        if wants_to_lead == is_leading {
             return true;
         }
 
-        let to = (requested == RequestedRole::Lead).then(|| peer.me());
+        let to = wants_to_lead.then(|| peer.me());
         if !peer.can_transfer_leadership(to) {
             return false;
         }

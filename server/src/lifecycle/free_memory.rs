@@ -26,7 +26,10 @@ impl FreeMemory {
     }
 
     pub(super) fn report_if_due(&mut self, dispatcher: &Dispatcher, now_ms: u64) {
-        let Some(limit_bytes) = self.limit_bytes.filter(|_| now_ms >= self.next_ms) else { return };
+        let Some(limit_bytes) = self.limit_bytes else { return };
+        if now_ms < self.next_ms {
+            return;
+        }
         self.next_ms = now_ms + INTERVAL_MS;
 
         let free_bytes = limit_bytes.saturating_sub(tree_bytes(&dispatcher.tree()));

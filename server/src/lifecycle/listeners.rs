@@ -56,7 +56,7 @@ impl Listeners {
             .map(|address| bind(config, sockets, address, &address.to_string(), SECURE_CLIENTS))
             .transpose()?;
         let (secure, secure_failure) = match bind_line_port(config, client_tls, sockets) {
-            Ok(of_line) => (secure.or(of_line), None),
+            Ok(line_listener) => (secure.or(line_listener), None),
             Err(failure) => (secure, Some(failure)),
         };
 

@@ -24,7 +24,7 @@ pub(super) struct MemoryTrimmer {
     shrinking: Option<ShrinkCursor>,
     /// A snapshot was being written at the last trim. It keeps copies of the deleted znodes until
     /// it is finished, so another trim follows then.
-    awaits_snapshot: bool,
+    trims_after_snapshot: bool,
 }
 
 impl MemoryTrimmer {
@@ -34,7 +34,7 @@ impl MemoryTrimmer {
             next_check_ms: 0,
             peak_bytes: Some(0),
             shrinking: None,
-            awaits_snapshot: false,
+            trims_after_snapshot: false,
         }
     }
 
@@ -67,8 +67,8 @@ impl MemoryTrimmer {
         let has_view = tree.has_view();
         drop(tree);
 
-        if self.awaits_snapshot && !has_view {
-            self.awaits_snapshot = false;
+        if self.trims_after_snapshot && !has_view {
+            self.trims_after_snapshot = false;
             self.peak_bytes = None;
             self.next_check_ms = self.next_check_ms.max(now_ms + INTERVAL_MS);
         }
@@ -82,7 +82,7 @@ impl MemoryTrimmer {
         if self.peak_bytes.is_none_or(has_shrunk) {
             self.peak_bytes = Some(bytes);
             self.shrinking = Some(ShrinkCursor::FIRST);
-            self.awaits_snapshot = has_view;
+            self.trims_after_snapshot = has_view;
         }
     }
 

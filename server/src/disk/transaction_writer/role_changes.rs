@@ -35,9 +35,11 @@ impl TransactionWriter {
             unpoisoned(dispatcher.services.store.lock()).check_permissions()?;
         }
 
-        let links =
-            dispatcher.links.as_ref().filter(|_| matches!(step, DiskStep::InstallSnapshot(_)));
-        let received = links.and_then(|links| unpoisoned(links.received_snapshot.lock()).take());
+        let installs_snapshot = matches!(step, DiskStep::InstallSnapshot(_));
+        let received = match &dispatcher.links {
+            Some(links) if installs_snapshot => unpoisoned(links.received_snapshot.lock()).take(),
+            _ => None,
+        };
         if replaces_tree {
             // A snapshot may be reading the old tree.
             self.snapshots.cancel();

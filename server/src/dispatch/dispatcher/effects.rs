@@ -108,7 +108,7 @@ impl Effects for CoreEffects<'_> {
                     .config
                     .ensemble
                     .as_ref()
-                    .and_then(|own| own.options.snapshot_size_factor);
+                    .and_then(|ensemble| ensemble.options.snapshot_size_factor);
                 links.synchronise(link, job, &services.store, snapshot_size_factor);
             }
             PeerStep::Close { link } => links.close(link),

@@ -20,9 +20,10 @@ pub(super) fn active_chains() -> Value {
 /// Verifies the configured certificates against the result of [`active_chains`]. Releases up to
 /// 0.4.0 send none.
 pub(super) fn check(config: &ServerConfig, active: &Value) -> Result<(), String> {
-    let Some(ensemble) = config.ensemble.as_ref().filter(|_| !active.is_null()) else {
+    let Some(ensemble) = &config.ensemble else { return Ok(()) };
+    if active.is_null() {
         return Ok(());
-    };
+    }
     let tls = LinkTls::open(config, ensemble.options.tls).map_err(|failure| failure.message)?;
     let Some(tls) = tls else { return Ok(()) };
 

@@ -328,15 +328,17 @@ fn check_ports(
 
 /// Checks that the audit log can be opened, without creating it.
 fn check_audit_file(config: &ServerConfig) -> Result<(), String> {
-    let file = config.operator.audit_file.as_deref().filter(|_| config.operator.audit);
-    let Some(file) = file else { return Ok(()) };
+    if !config.operator.audit {
+        return Ok(());
+    }
+    let Some(file) = config.operator.audit_file.as_deref() else { return Ok(()) };
 
     // Test the file itself or, if it does not exist yet, its nearest existing ancestor.
-    let found = file.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-    let access = match (found == file, found.is_dir()) {
+    let existing = file.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let access = match (existing == file, existing.is_dir()) {
         (true, true) => Err(rustix::io::Errno::ISDIR),
         (false, false) => Err(rustix::io::Errno::NOTDIR),
-        _ => rustix::fs::access(found, Access::WRITE_OK),
+        _ => rustix::fs::access(existing, Access::WRITE_OK),
     };
     access.map_err(|error| format!("cannot open the audit log {}: {error}", file.display()))
 }

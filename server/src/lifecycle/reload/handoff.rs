@@ -67,8 +67,8 @@ impl HandoffState {
     pub(super) fn descriptors(&self) -> impl Iterator<Item = RawFd> {
         let ports = self.ports.iter().map(|(_, fd)| fd);
         let dropped = self.dropped.iter().map(|dropped| &dropped.fd);
-        let own = self.locks.iter().chain(&self.listener).chain(self.callers.iter().flatten());
-        ports.chain(dropped).chain(own).copied()
+        let others = self.locks.iter().chain(&self.listener).chain(self.callers.iter().flatten());
+        ports.chain(dropped).chain(others).copied()
     }
 
     /// The keys are read by other releases, so they must not be renamed.

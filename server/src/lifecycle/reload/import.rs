@@ -142,8 +142,9 @@ impl InheritedState {
         let ports = handoff_state.ports.iter().map(port).collect::<io::Result<_>>()?;
         let locks = inherit_all(&handoff_state.locks)?.into_iter().map(Arc::new).collect();
         let listener = handoff_state.listener.map(inherit_as).transpose()?;
-        let callers = inherit_all(&handoff_state.callers[0])?;
-        let later_callers = inherit_all(&handoff_state.callers[1])?;
+        let [caller_fds, later_caller_fds] = &handoff_state.callers;
+        let callers = inherit_all(caller_fds)?;
+        let later_callers = inherit_all(later_caller_fds)?;
 
         let http = Pause::begin();
         let watchdog = service_manager::ping_watchdog_while_loading();
@@ -343,8 +344,8 @@ impl InstalledConnections {
             let reload::Connection { session, peer, deadline_ms, .. } = connection;
             let is_late = now.mono_ms >= deadline_ms;
             if admission.is_some() && (is_late || id.is_none()) {
-                let other = "its session cannot be resumed on this server";
-                log_closing(session, peer, if is_late { TOO_LATE } else { other });
+                let not_resumable = "its session cannot be resumed on this server";
+                log_closing(session, peer, if is_late { TOO_LATE } else { not_resumable });
             }
 
             let Some((admission, id)) = admission.zip(id) else {

@@ -142,13 +142,13 @@ impl Executable<'_> {
 
     /// Calls `execve`. Returns only on failure.
     pub(super) fn exec(&self, state_fd: RawFd, kept_fds: &[RawFd]) -> io::Error {
-        let own = [
+        let reload_variables = [
             (STATE_VARIABLE.into(), state_fd.to_string().into()),
             (PATH_VARIABLE.into(), self.path.into()),
         ];
         let assign = |(name, value): &(OsString, OsString)| [&**name, value].join("=".as_ref());
         let variables: Vec<OsString> =
-            self.launch_context.variables.iter().chain(&own).map(assign).collect();
+            self.launch_context.variables.iter().chain(&reload_variables).map(assign).collect();
         let kept_fds = [kept_fds, &[state_fd]].concat();
         exec::execve(&self.runs_as, &self.launch_context.arguments, &variables, &kept_fds)
     }

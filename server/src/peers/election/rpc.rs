@@ -91,7 +91,10 @@ impl RpcState {
         for (from, frame) in links.take_rpc_frames() {
             let reply = unpoisoned(self.state.lock()).handle_frame(from, frame);
             match reply {
-                Some(reply) => drop(links.send_rpc_frame(registry, from, &reply, now_ms)),
+                Some(reply) => {
+                    // If the reply cannot be sent at once, the caller runs into its timeout.
+                    links.send_rpc_frame(registry, from, &reply, now_ms);
+                }
                 None => self.arrived.notify_all(),
             }
         }
@@ -317,7 +320,9 @@ impl PeerRpc {
             let link = links.ensure_connected(registry, member, now_ms);
 
             let ignored = self.state().ignored.get(&member).copied();
-            if ignored.is_some_and(|(then, until_ms)| then == link && until_ms > now_ms) {
+            if ignored
+                .is_some_and(|(ignored_link, until_ms)| ignored_link == link && until_ms > now_ms)
+            {
                 exchange.link = link;
                 exchange.give_up();
             } else if !links.send_rpc_frame(registry, member, &frame, now_ms) {

@@ -83,7 +83,9 @@ impl CatchUpReports {
 
     /// Handles the arrival of a proposal, or of a part of one.
     pub(super) fn report_receipt(&mut self) {
-        if let Some(receipt) = self.receipt.take_if(|_| self.transfer.is_none()) {
+        if self.transfer.is_none()
+            && let Some(receipt) = self.receipt.take()
+        {
             receipt.report_now();
         }
     }

@@ -243,9 +243,10 @@ impl Exec<'_> {
 
     /// Returns a warning for each changed file that only a start script reads.
     fn unread_settings(&self, config: &ServerConfig) -> Vec<String> {
-        let zoo_cfg =
-            config.config_file.as_deref().filter(|_| self.reloader.launch_context.is_from_script());
-        let Some(zoo_cfg) = zoo_cfg else { return Vec::new() };
+        let Some(zoo_cfg) = config.config_file.as_deref() else { return Vec::new() };
+        if !self.reloader.launch_context.is_from_script() {
+            return Vec::new();
+        }
         let started = UNIX_EPOCH + Duration::from_millis(self.reloader.started_ms.unsigned_abs());
         let is_newer = |path: &Path| path.metadata()?.modified().map(|time| time > started);
         let names = args::SCRIPT_ENV_FILES.iter().chain([&args::PACKAGE_ENV_FILE]);

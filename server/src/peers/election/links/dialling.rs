@@ -21,7 +21,10 @@ impl ElectionLinks {
     pub(super) fn dial(&mut self, registry: &Registry, sid: Sid, now_ms: u64) {
         let is_dialling = self.dialer.is_dialling(sid)
             || self.handshakes.as_ref().is_some_and(|handshakes| handshakes.is_dialling(sid));
-        let Some(remote) = self.remotes.get_mut(&sid).filter(|_| !is_dialling) else { return };
+        if is_dialling {
+            return;
+        }
+        let Some(remote) = self.remotes.get_mut(&sid) else { return };
 
         // Announced addresses are not verified, so they come after the configured ones.
         let mut addresses = self.members.get(&sid).cloned().unwrap_or_default();

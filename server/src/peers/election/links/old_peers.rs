@@ -25,7 +25,9 @@ impl ElectionLinks {
         // that also has this server's address. A server that did not connect back may lack that
         // address, so the two formats alternate. 3.4.5 merely logs the newer one.
         let mut sends_address = !self.is_compatible_with_3_4;
-        if let Some(remote) = self.remotes.get_mut(&to).filter(|_| to > self.me) {
+        if to > self.me
+            && let Some(remote) = self.remotes.get_mut(&to)
+        {
             sends_address |= remote.may_need_address;
             remote.may_need_address = !sends_address;
         }
