@@ -1,9 +1,13 @@
 //! Reserves file descriptors, so that a flood of connections cannot keep the server from opening
 //! data files or quorum connections.
 //!
-//! The kernel gives a new socket the lowest free number. So that number tells how many descriptors
-//! are in use at least, and a port that closes each socket above a bound leaves all higher numbers
-//! to others. Nothing has to be counted, and a limit that is changed from outside counts at once.
+//! The *reserve* is the highest descriptor numbers below the limit of open files. The kernel gives
+//! a new socket the lowest free number, so all lower numbers are in use. A listener that closes
+//! each new socket whose number is above some bound therefore leaves the higher numbers to other
+//! uses. Nothing has to be counted, and a limit that another process changes takes effect at once.
+//!
+//! A connection is *unidentified* while the server does not know its peer or purpose, and may close
+//! it to make room for a new one. The table shows which connections may keep which numbers:
 //!
 //! | numbers | clients | four-letter commands | unidentified HTTP and quorum connections |
 //! |---|---|---|---|
@@ -19,22 +23,25 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, io};
 
-/// The reserve is this part of the limit. It is less than a fifth, so that the server's health
-/// warns, at 80 %, before a client is refused.
+/// The reserve is the limit divided by this number. It is less than 20 % of the limit, so that the
+/// health check, which warns at 80 % usage, warns before a client is refused.
 const RESERVE_DIVISOR: u64 = 6;
 const MAX_RESERVE: u64 = 1024;
 /// A port admits this many unidentified connections under any limit, until descriptors run out.
 const MIN_UNIDENTIFIED: u64 = 4;
 
-/// The lowest number that an accepted socket has had: about as many are the server's own.
+/// The lowest number that any accepted socket has had. It approximates how many descriptors the
+/// server needs without any connection.
 static LOWEST_ACCEPTED: AtomicU64 = AtomicU64::new(u64::MAX);
 
 /// How scarce descriptors were when a socket was accepted.
 #[derive(Clone, Copy, Debug)]
 pub struct DescriptorHeadroom {
+    /// The soft limit of open files.
     limit: u64,
+    /// The size of the reserve, in descriptors.
     reserve: u64,
-    /// The numbers from that of the socket up to the limit.
+    /// The limit minus the socket's number: at most this many descriptors were free.
     left: u64,
 }
 
@@ -57,18 +64,18 @@ impl DescriptorHeadroom {
         self.left > self.reserve
     }
 
-    /// Whether it may stay open for a four-letter command whose answer may be long.
+    /// Whether the socket may stay open for a four-letter command whose response may be long.
     pub fn admits_long_command(self) -> bool {
         self.left > self.reserve / 2
     }
 
-    /// Whether only the descriptors for files were left.
+    /// Whether the socket's number is in the last quarter of the reserve, which is kept for files.
     pub fn is_exhausted(self) -> bool {
         self.left <= self.reserve / 4
     }
 
-    /// Returns how many descriptors its port may spend now on connections that it could close for
-    /// a new one: `wanted`, unless the limit is low or the reserve has been reached.
+    /// Returns how many descriptors the listener that accepted the socket may use now for
+    /// unidentified connections: `wanted`, or fewer if the limit is low or the reserve is in use.
     pub fn max_unidentified(self, wanted: usize) -> usize {
         if self.is_exhausted() {
             return 1;
@@ -89,8 +96,8 @@ impl fmt::Display for DescriptorHeadroom {
     }
 }
 
-/// Copies the first bytes that wait in a socket without taking them, and returns their number.
-/// `None` if the connection has ended without any.
+/// Copies the first received bytes of a socket without consuming them, and returns their number,
+/// which is 0 if none has arrived yet. Returns `None` at end of file and after a connection error.
 pub fn peek(socket: impl AsFd, into: &mut [u8]) -> Option<usize> {
     match rustix::net::recv(socket, into, RecvFlags::PEEK | RecvFlags::DONTWAIT) {
         Ok((count, _)) => (count > 0).then_some(count),
@@ -102,25 +109,28 @@ pub fn peek(socket: impl AsFd, into: &mut [u8]) -> Option<usize> {
 /// Makes reads return end of file after the bytes that have arrived, as if the peer had closed its
 /// side.
 pub fn shutdown_read(socket: impl AsFd) {
-    // It fails only if the connection has ended.
+    // The call fails only if the connection is already closed.
     let _ = rustix::net::shutdown(socket, Shutdown::Read);
 }
 
-/// The descriptor table takes 8 bytes of kernel memory for each entry.
+/// The number of entries to which the kernel's descriptor table is grown. Each entry takes 8 bytes
+/// of kernel memory.
 const TABLE_SIZE: u64 = 1 << 16;
 
-/// Grows the table to 65,536 descriptors, or to the hard limit of open files. Call this before the
-/// first thread is started.
+/// Grows the kernel's descriptor table to 65,536 descriptors, or to the hard limit of open files.
+/// Call this before the first thread is started.
 ///
 /// The kernel doubles a full table. In a process with threads that takes an RCU grace period, some
-/// 10 ms, during which the thread that accepts serves nobody. A failure costs only these pauses,
-/// and is ignored.
+/// 10 ms, during which the thread that calls `accept` is blocked and serves no client. Errors are
+/// ignored here, because they cause only those pauses.
 pub fn reserve_descriptors() {
     let limit = getrlimit(Resource::Nofile);
     let count = limit.maximum.map_or(TABLE_SIZE, |max| max.min(TABLE_SIZE));
 
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
-    // The table does not shrink when the descriptor is closed.
+    // Duplicating a descriptor to the highest number grows the table. That number must be below the
+    // soft limit, which is raised for this call. The duplicate is closed at once, but the table
+    // never shrinks.
     let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), count as i32 - 1);
     let _ = setrlimit(Resource::Nofile, limit);
 }

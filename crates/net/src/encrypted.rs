@@ -1,8 +1,11 @@
 //! The encryption layer of a [`Stream`](crate::Stream), used after the TLS handshake.
 //!
-//! Received bytes are decrypted where the caller wants them. What cannot be passed on yet is kept:
-//! an incomplete record, plaintext that does not fit a small buffer, and encrypted bytes that the
-//! socket does not take.
+//! To *seal* is to encrypt plaintext into TLS records, and to *open* is to decrypt records.
+//!
+//! Records are read into the caller's buffer and decrypted in place, if that buffer can hold a
+//! whole record. The layer itself buffers only three things: the beginning of a record whose end
+//! has not arrived, plaintext that did not fit into the caller's buffer, and ciphertext that the
+//! socket has not accepted yet.
 
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
@@ -11,20 +14,21 @@ use std::io::{self, ErrorKind, IoSlice, Read, Write};
 const MAX_RECORD_BYTES: usize = 5 + 16_384 + 2048;
 /// The most plaintext that is encrypted for one write to the socket.
 const MAX_SEALED_BYTES: usize = 256 * 1024;
-/// Data in a full record.
+/// The most plaintext that one TLS record can carry.
 const RECORD_DATA_BYTES: usize = 16_384;
-/// Larger buffers are freed when they are empty.
+/// A buffer with more than this capacity is freed when it becomes empty.
 const KEPT_CAPACITY: usize = 512;
 
 /// Encrypts what a connection sends, and decrypts what it receives.
 pub trait RecordLayer: Send {
-    /// Decrypts the complete records in place, and moves their data to the beginning.
+    /// Decrypts the complete records in `bytes` in place, and moves their plaintext to the
+    /// beginning of `bytes`.
     ///
     /// # Errors
     /// The peer has violated the protocol. The connection must be closed.
     fn open(&mut self, bytes: &mut [u8]) -> io::Result<Decrypted>;
 
-    /// Encrypts data, and appends the records.
+    /// Encrypts `data`, and appends the resulting TLS records to `records`.
     ///
     /// # Errors
     /// The keys have reached their usage limit. The connection must be closed.
@@ -34,29 +38,35 @@ pub trait RecordLayer: Send {
     fn seal_close_notify(&mut self, records: &mut Vec<u8>);
 }
 
-/// What [`RecordLayer::open`] has found.
+/// The result of [`RecordLayer::open`], which describes the buffer after the call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decrypted {
-    /// Bytes of data, now at the beginning.
+    /// The number of plaintext bytes at the beginning of the buffer.
     pub data: usize,
-    /// Bytes of an incomplete record, still at the end. They come again in front of the next ones.
+    /// The number of bytes at the end of the buffer that belong to an incomplete record. The caller
+    /// must pass these bytes to `open` again, followed by the next bytes from the socket.
     pub incomplete: usize,
-    /// The peer sends nothing more.
+    /// Whether the peer has closed its side of the TLS session, so that no more data follows.
     pub has_ended: bool,
 }
 
+/// The record layer and the buffers of one encrypted connection.
 pub(crate) struct Encrypted {
     record_layer: Box<dyn RecordLayer>,
-    /// Received bytes of an incomplete record.
+    /// The received ciphertext of a record whose end has not arrived yet.
     incomplete: Vec<u8>,
-    /// Decrypted bytes for which a caller had no room.
+    /// Plaintext that the caller has not read yet. The next read returns it first.
     ready: Vec<u8>,
-    /// Encrypted bytes, of which the socket has taken the first ones.
+    /// The ciphertext of the current write. `sealed[sent..]` still has to be written to the socket.
     sealed: Vec<u8>,
+    /// The number of bytes at the beginning of `sealed` that the socket has accepted.
     sent: usize,
-    /// The plaintext bytes that `sealed` encrypts. They count as written when the socket has
-    /// taken all of these.
+    /// The length of the plaintext from which `sealed` was made; 0 if no write is in progress.
+    /// [`Self::write`] reports this length to the caller once the socket has accepted all of
+    /// `sealed`.
     pending_plaintext: usize,
+    /// Whether the peer has closed the TLS session or the TCP connection. Reads then return end of
+    /// file, after any buffered plaintext.
     has_ended: bool,
 }
 
@@ -83,17 +93,21 @@ impl Encrypted {
         }
     }
 
-    /// Whether another read would return something although no poll event announces it.
+    /// Whether the next read would return buffered plaintext or end of file. No poll event
+    /// announces either, because this layer has already taken the bytes from the socket.
     pub(crate) fn has_more(&self) -> bool {
         self.has_ended || !self.ready.is_empty()
     }
 
-    /// Reads until the socket is empty or `into` is full, so that a short read means what it does
-    /// without encryption.
+    /// Reads plaintext until the socket is empty or `into` is full. As on a plain socket, a short
+    /// read therefore tells the caller that it can wait for the next poll event.
     pub(crate) fn read(&mut self, socket: &mut impl Read, into: &mut [u8]) -> io::Result<usize> {
         let mut filled = self.take_ready(into);
         while filled < into.len() && !self.has_ended {
             let rest = &mut into[filled..];
+            // A record can only be decrypted as a whole. If the rest of the caller's buffer may be
+            // too small for one, decrypt in a temporary buffer, and keep the plaintext that does
+            // not fit.
             let needs_scratch = rest.len() < MAX_RECORD_BYTES;
             let received = if needs_scratch {
                 let mut scratch = vec![0; MAX_RECORD_BYTES];
@@ -120,6 +134,7 @@ impl Encrypted {
         Ok(filled)
     }
 
+    /// Moves as much buffered plaintext as fits to `into`, and returns its length.
     fn take_ready(&mut self, into: &mut [u8]) -> usize {
         let count = self.ready.len().min(into.len());
         if count > 0 {
@@ -130,12 +145,13 @@ impl Encrypted {
         count
     }
 
-    /// Reads once into a buffer that has room for a record.
+    /// Reads the socket once, and decrypts the complete records. `buffer` must have room for a
+    /// whole record. The plaintext is at its beginning afterwards.
     fn receive(&mut self, socket: &mut impl Read, buffer: &mut [u8]) -> io::Result<Received> {
         let kept = self.incomplete.len();
         buffer[..kept].copy_from_slice(&self.incomplete);
         let count = socket.read(&mut buffer[kept..])?;
-        // Many clients close the connection without a `close_notify`.
+        // End of file counts as a normal close, because many clients send no `close_notify`.
         self.has_ended = count == 0;
 
         let received = &mut buffer[..kept + count];
@@ -150,14 +166,18 @@ impl Encrypted {
         Ok(Received { data, is_drained: kept + count < buffer.len() })
     }
 
-    /// Returns the number of encrypted bytes that the socket has not taken.
+    /// Returns the number of ciphertext bytes that still have to be written to the socket.
     pub(crate) fn sealed_bytes(&self) -> usize {
         self.sealed.len() - self.sent
     }
 
-    /// Encrypts data and sends them. After `WouldBlock` the caller must continue with the same
-    /// bytes: the next call that succeeds returns the number of those that were encrypted before,
-    /// however many it is given.
+    /// Encrypts and sends the beginning of `slices`, and returns the number of plaintext bytes
+    /// sent.
+    ///
+    /// After `WouldBlock`, the plaintext is already encrypted and may be partly sent. The caller
+    /// must therefore pass the same bytes again. The repeated call does not read `slices`: it sends
+    /// the remaining ciphertext, and returns the length of the plaintext that the first call
+    /// encrypted.
     pub(crate) fn write(
         &mut self,
         socket: &mut impl Write,
@@ -169,7 +189,8 @@ impl Encrypted {
         }
 
         if let Err(error) = self.send(socket) {
-            // Thousands of slow connections may wait like this, so each keeps only what is left.
+            // Thousands of slow connections may be blocked at the same time. To save memory, the
+            // first failed attempt replaces the buffer by a copy of its unsent part.
             if is_new {
                 self.sealed = self.sealed[std::mem::take(&mut self.sent)..].to_vec();
             }
@@ -178,8 +199,9 @@ impl Encrypted {
         Ok(std::mem::take(&mut self.pending_plaintext))
     }
 
-    /// Encrypts the first [`MAX_SEALED_BYTES`], and returns their number. The ends of slices are
-    /// joined, so that a header does not take a record of its own.
+    /// Encrypts at most [`MAX_SEALED_BYTES`] of `slices` into `sealed`, and returns the number of
+    /// plaintext bytes. Records are filled across slice boundaries, so that a short slice, such as
+    /// a reply's header, does not become a record of its own.
     fn seal(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         if let [data] = slices {
             let data = &data[..data.len().min(MAX_SEALED_BYTES)];
@@ -187,6 +209,8 @@ impl Encrypted {
         }
 
         let mut count = 0;
+        // `joined` collects plaintext until it fills a record. Whole records within one slice are
+        // encrypted directly from that slice, without this copy.
         let mut joined = Vec::new();
         for slice in slices {
             let mut data = &slice[..slice.len().min(MAX_SEALED_BYTES - count)];
@@ -213,15 +237,17 @@ impl Encrypted {
         Ok(count)
     }
 
-    /// Sends `close_notify`, if the socket takes it without blocking.
+    /// Tries once to send `close_notify`, without blocking. Does nothing while earlier ciphertext
+    /// is unsent.
     pub(crate) fn end(&mut self, socket: &mut impl Write) {
         if self.sealed.is_empty() {
             self.record_layer.seal_close_notify(&mut self.sealed);
-            // The peer learns it from the end of the stream, too.
+            // An error is ignored, because the peer also sees that the TCP connection is closed.
             let _ = self.send(socket);
         }
     }
 
+    /// Writes the unsent ciphertext to the socket, and clears `sealed` once all of it is written.
     fn send(&mut self, socket: &mut impl Write) -> io::Result<()> {
         while self.sent < self.sealed.len() {
             match socket.write(&self.sealed[self.sent..])? {
@@ -237,9 +263,11 @@ impl Encrypted {
     }
 }
 
+/// The result of one read from the socket.
 struct Received {
+    /// The number of plaintext bytes at the beginning of the buffer.
     data: usize,
-    /// The socket had fewer bytes than there was room for.
+    /// Whether the read was short, which means that the socket is empty now.
     is_drained: bool,
 }
 

@@ -23,5 +23,5 @@ pub use read::{Prefix, ReadBuffer, ReadOutcome};
 pub use stream::Stream;
 pub use write::{FlushOutcome, WriteBuffer};
 
-/// For the event loops of callers.
+/// Re-exported, so that callers build their event loops on the same version of mio.
 pub use mio;

@@ -32,9 +32,9 @@ pub struct Admission {
 /// The limit that refuses a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Its address has this many connections.
+    /// `maxClientCnxns`: the client's address already has this many connections.
     PerAddress(usize),
-    /// There are this many in all.
+    /// `maxCnxns`: the server already has this many connections.
     Total(usize),
 }
 
@@ -48,7 +48,7 @@ impl fmt::Display for Refusal {
 }
 
 impl ConnectionLimits {
-    /// `per_address` and `total` are the limits; 0: none.
+    /// Creates the counters for these limits. A limit of 0 means unlimited.
     pub fn new(per_address: usize, total: usize) -> Arc<Self> {
         Arc::new(Self { per_address, total, counts: Mutex::default() })
     }
@@ -62,7 +62,7 @@ impl ConnectionLimits {
         Ok(Admission { limits: Arc::clone(self), address })
     }
 
-    /// Returns the limit that would refuse a connection now, as an error.
+    /// Checks whether [`Self::admit`] would accept a connection now, without counting one.
     pub fn check(&self, address: IpAddr) -> Result<(), Refusal> {
         self.check_counts(&self.lock(), address)
     }

@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The default length of the queue of connections that wait for `accept`: Linux allows no more by
-/// default (`net.core.somaxconn`). After a restart all clients connect at once.
+/// The default length of the queue of connections that wait for `accept`. It is large because all
+/// clients connect at once after a restart. Linux allows no more by default (`net.core.somaxconn`).
 const BACKLOG: i32 = 4096;
 
 /// Whether this process uses IPv4 only.
@@ -28,10 +28,10 @@ pub fn is_ipv4_only() -> bool {
     IS_IPV4_ONLY.load(Ordering::Relaxed)
 }
 
-/// Changes a listener's backlog. -1 is the default, and the system caps a number that is too large.
-/// Connections that are already waiting stay.
+/// Changes a listener's backlog. -1 selects the default, and the system caps a number that is too
+/// large. Connections that are already waiting stay.
 pub fn set_backlog(listener: impl AsFd, backlog: i32) {
-    // It fails only for a socket that does not listen.
+    // The call fails only for a socket that is not listening.
     let _ = SockRef::from(&listener).listen(if backlog < 0 { BACKLOG } else { backlog });
 }
 
@@ -55,7 +55,8 @@ impl Listener {
     pub fn bind(address: SocketAddr, backlog: i32) -> io::Result<Self> {
         let backlog = if backlog < 0 { BACKLOG } else { backlog };
         if !address.ip().is_unspecified() {
-            // An IPv6 address keeps its zone, without which a link-local one has no meaning.
+            // Only an IPv4-mapped address is rebuilt. Rebuilding any other IPv6 address would drop
+            // its zone (scope id), which a link-local address needs.
             let is_mapped = address.ip().to_canonical() != address.ip();
             let address = if is_mapped {
                 SocketAddr::new(address.ip().to_canonical(), address.port())
@@ -89,7 +90,7 @@ impl Listener {
         Ok(Self { socket: mio::net::TcpListener::from_std(socket.into()) })
     }
 
-    /// Takes a socket that listens already.
+    /// Wraps a socket that is already listening, and makes it nonblocking.
     pub fn adopt(listener: TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         Ok(Self { socket: mio::net::TcpListener::from_std(listener) })
@@ -100,8 +101,8 @@ impl Listener {
         self.socket.local_addr()
     }
 
-    /// Returns the next connection and its peer; a mapped IPv4 address becomes a plain one. `None`
-    /// if none is waiting.
+    /// Returns the next connection and its peer; an IPv4-mapped IPv6 address is converted to IPv4.
+    /// `None` if none is waiting.
     ///
     /// # Errors
     /// The process or the machine lacks descriptors or memory. The connection still waits and

@@ -6,7 +6,8 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::{Mutex, PoisonError};
 
-/// An application that uses the client library keeps the resolver's order.
+/// The address order of this process. It is the resolver's until [`AddressOrder::set_for_process`]
+/// is called, so an application that uses the client library keeps the system's order.
 static ORDER: Mutex<AddressOrder> = Mutex::new(AddressOrder::System);
 
 /// The order in which the addresses of a dual-stack host are tried.
@@ -70,7 +71,8 @@ pub fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-/// Returns the address of a host on which to listen: IPv4 if it has one, in every [`AddressOrder`].
+/// Selects which of a host's addresses to listen on: the first IPv4 address, or else the first
+/// address. An IPv4 address is preferred whatever the [`AddressOrder`] is.
 pub fn listen_address(addresses: &[SocketAddr]) -> Option<SocketAddr> {
     addresses.iter().find(|address| address.is_ipv4()).or(addresses.first()).copied()
 }

@@ -1,4 +1,5 @@
-//! Queues between threads, and the waking of the thread that reads them.
+//! Bounded queues between threads ([`Queue`]), and a way to wake the thread that reads them
+//! ([`Wakeup`]).
 
 use mio::{Registry, Token};
 use oxkeeper_base::unpoisoned;
@@ -10,7 +11,8 @@ use std::thread::Thread;
 
 /// Wakes a thread if it sleeps. Waking a busy thread costs no system call.
 ///
-/// Aligned so that two threads share no cache line, which x86 fetches in pairs.
+/// The alignment keeps the flags of two threads out of the same cache line. It is 128 bytes because
+/// x86 fetches 64-byte lines in pairs.
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct Wakeup {
@@ -18,6 +20,7 @@ pub struct Wakeup {
     sleeper: Sleeper,
 }
 
+/// Where the thread sleeps, which determines how to wake it.
 #[derive(Debug)]
 enum Sleeper {
     Poll(mio::Waker),
@@ -25,13 +28,13 @@ enum Sleeper {
 }
 
 impl Wakeup {
-    /// For a thread that sleeps in the poll of this registry. Waking causes an event with this
-    /// token. A poll can have one.
+    /// Creates a `Wakeup` for a thread that sleeps in the poll of this registry. Waking causes an
+    /// event with this token. mio allows only one waker per poll.
     pub fn for_poll(registry: &Registry, token: Token) -> io::Result<Arc<Self>> {
         Ok(Self::new(Sleeper::Poll(mio::Waker::new(registry, token)?)))
     }
 
-    /// For a thread that sleeps in [`std::thread::park`].
+    /// Creates a `Wakeup` for a thread that sleeps in [`std::thread::park`].
     pub fn for_thread(thread: Thread) -> Arc<Self> {
         Self::new(Sleeper::Thread(thread))
     }
@@ -40,10 +43,12 @@ impl Wakeup {
         Arc::new(Self { asleep: AtomicBool::new(false), sleeper })
     }
 
-    /// Wakes the thread if it sleeps or is about to. The work for it must be in its queue already.
+    /// Wakes the thread if it sleeps or is about to. The caller must have put the work into the
+    /// thread's queue before.
     #[inline]
     pub fn wake(&self) {
-        // A plain load first, which leaves the cache line shared while the thread is busy.
+        // The swap writes to the cache line and so takes it away from other CPUs. The load before
+        // it avoids that while the thread is busy.
         if self.asleep.load(Ordering::SeqCst) && self.asleep.swap(false, Ordering::SeqCst) {
             match &self.sleeper {
                 // This fails only when the poll is gone, and then no thread sleeps in it.
@@ -80,7 +85,8 @@ impl Wakeup {
 
 /// A bounded queue with many writers and one reader. Writers never block.
 ///
-/// Aligned so that two queues share no cache line, which x86 fetches in pairs.
+/// The alignment keeps two queues out of the same cache line. It is 128 bytes because x86 fetches
+/// 64-byte lines in pairs.
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct Queue<T> {
@@ -94,7 +100,8 @@ pub struct Queue<T> {
 pub struct Full<T>(pub T);
 
 impl<T> Queue<T> {
-    /// `wakeup` is that of the reader, and may belong to several queues.
+    /// Creates a queue for at most `bound` items. `wakeup` wakes the reader, and may be shared by
+    /// several queues of that reader.
     pub fn new(bound: usize, wakeup: Arc<Wakeup>) -> Arc<Self> {
         Arc::new(Self { items: Mutex::new(Vec::new()), bound, wakeup })
     }
@@ -133,8 +140,8 @@ impl<T> Queue<T> {
         self.wakeup.wake();
     }
 
-    /// Moves all items to `into`, which must be empty. Its memory is used for the next items, so
-    /// that nothing is allocated.
+    /// Moves all items to `into`, which must be empty. The queue takes over the allocation of
+    /// `into` for the next items, so that nothing is allocated.
     pub fn take(&self, into: &mut Vec<T>) {
         assert!(into.is_empty(), "what was taken before has been worked off");
         mem::swap(&mut *self.lock(), into);

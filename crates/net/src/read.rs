@@ -3,24 +3,31 @@
 //! All connections of a reactor are read into one buffer, and complete frames are passed on without
 //! a copy. A connection keeps only the bytes of an incomplete frame, or those left when the caller
 //! pauses. A length that was only announced allocates nothing.
+//!
+//! To *pass on* a frame is to give it to the caller's callback. A *turn* is one iteration of the
+//! reactor's event loop. Polling is edge-triggered: bytes that are already in the socket cause no
+//! further event.
 
 use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
 
-/// Bytes of the length before a frame.
+/// The size of the big-endian length field in front of each frame.
 const LENGTH_BYTES: usize = 4;
 
-/// Larger buffers are freed when they are empty.
+/// A buffer with more than this capacity is freed when it becomes empty.
 const KEPT_CAPACITY: usize = 512;
 
-/// Full buffers that are read of one connection in one turn.
+/// The most reads from one connection in one turn.
 const READS_PER_TURN: usize = 4;
 
-/// The input of one connection. An idle one holds half a kilobyte at most.
+/// The buffered input of one connection. An idle connection holds at most 512 bytes.
 #[derive(Debug, Default)]
 pub struct ReadBuffer {
+    /// Received bytes: an incomplete frame, or all that followed the frame at which the callback
+    /// stopped.
     kept: Vec<u8>,
-    /// Bytes of `kept` that have been passed on. Only greater than 0 after a stop.
+    /// The number of bytes at the beginning of `kept` that have been passed on. It is greater than
+    /// 0 only after the callback has stopped.
     start: usize,
 }
 
@@ -33,20 +40,22 @@ pub enum ReadOutcome {
     More,
     /// The peer has closed its side. An incomplete frame is lost.
     Closed,
-    /// A length that is negative or above the limit. The bytes behind it have no meaning.
+    /// A frame's length field is negative or above the limit. The rest of the stream cannot be
+    /// split into frames.
     BadLength(i32),
-    /// The callback has stopped. Further bytes are kept, and cause no event: call again later.
+    /// The callback has returned `Break`. The remaining bytes are buffered and cause no event, so
+    /// the caller must call again later.
     Stopped,
 }
 
 /// The result of [`ReadBuffer::read_prefix`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prefix {
-    /// All bytes are there. The socket may have more, which cause no event.
+    /// The whole prefix has arrived. The socket may hold more bytes, which cause no new event.
     Ready,
-    /// Some bytes are missing.
+    /// The prefix is incomplete, and the socket is empty.
     WouldBlock,
-    /// The peer has closed its side before that.
+    /// The peer has closed its side before the prefix was complete.
     Closed,
 }
 
@@ -59,7 +68,8 @@ enum Parsed {
 }
 
 impl ReadBuffer {
-    /// Returns a buffer with bytes that another one has received. They are passed on first.
+    /// Creates a buffer that starts with bytes which were already read from the socket, for example
+    /// before a reload. These bytes are passed on first.
     pub fn with(received: Vec<u8>) -> Self {
         Self { kept: received, start: 0 }
     }
@@ -103,12 +113,13 @@ impl ReadBuffer {
         self.start = 0;
     }
 
-    /// Reads the socket and calls `each` for every complete frame, without its length. Frames
-    /// behind an earlier stop come first. `Break` stops behind the current frame.
+    /// Reads the socket and calls `each` for every complete frame, without its length. If `each`
+    /// returns `Break`, reading stops after that frame, and the next call begins with the buffered
+    /// frames that follow it.
     ///
     /// `shared` is scratch memory of 64 KiB or more, and `max_frame` the limit for a frame.
-    /// `peer_closed` must be true after an event with `is_read_closed`: a short read does not show
-    /// the end of the stream, so reading continues then.
+    /// `peer_closed` must be true after an event with `is_read_closed`: no further event will come
+    /// then, so reading must continue after a short read until it reaches end of file.
     pub fn read_frames(
         &mut self,
         stream: &mut impl Read,
@@ -161,7 +172,8 @@ impl ReadBuffer {
             self.start = 0;
             self.clear_or_free();
         } else if matches!(parsed, Parsed::All) && self.start > 0 {
-            // Only an incomplete frame is left, which is short compared with what was kept.
+            // Only an incomplete frame is left. Copy it to a new buffer, which frees the memory of
+            // the frames before it.
             let rest = self.kept[self.start..].to_vec();
             self.kept = rest;
             self.start = 0;
@@ -169,7 +181,8 @@ impl ReadBuffer {
         parsed
     }
 
-    /// Passes on the frames in new bytes. The kept bytes are an incomplete frame, and `start` is 0.
+    /// Passes on the complete frames in newly read bytes, and keeps the rest. On entry, `kept` is
+    /// empty or holds one incomplete frame, and `start` is 0.
     fn take_bytes(
         &mut self,
         mut bytes: &[u8],
@@ -203,7 +216,9 @@ impl ReadBuffer {
         let (used, parsed) = split(bytes, max_frame, each);
         let rest = &bytes[used..];
         if !rest.is_empty() && !matches!(parsed, Parsed::BadLength(_)) {
-            // Room for the next read of a long frame saves copying its beginning again.
+            // Reserve room for the rest of the frame, so that the next read need not reallocate.
+            // Reserve at most twice the received bytes, so that a peer cannot allocate memory by
+            // only announcing a length.
             let frame_length = length_at(rest, max_frame).and_then(Result::ok).unwrap_or(0);
             self.kept
                 .reserve_exact((LENGTH_BYTES + frame_length).clamp(rest.len(), 2 * rest.len()));
@@ -212,14 +227,16 @@ impl ReadBuffer {
         parsed
     }
 
-    /// Moves the missing bytes of the length to the kept ones. Returns the rest.
+    /// If `kept` ends within a length field, completes the field from `bytes`. Returns the unused
+    /// part of `bytes`.
     fn complete_length<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
         let missing = LENGTH_BYTES.saturating_sub(self.kept.len()).min(bytes.len());
         self.kept.extend_from_slice(&bytes[..missing]);
         &bytes[missing..]
     }
 
-    /// Keeps more bytes. The memory doubles, but not beyond the length of the frame.
+    /// Appends `more` to `kept`. The capacity grows by doubling, but not beyond `frame_bytes`, the
+    /// length of the frame with its length field.
     fn keep(&mut self, more: &[u8], frame_bytes: usize) {
         let needed = self.kept.len() + more.len();
         if needed > self.kept.capacity() {
@@ -262,15 +279,15 @@ fn split(
     }
 }
 
-/// Returns the length at the beginning, or the number that is not allowed as one; `None` if it is
-/// incomplete.
+/// Decodes the length field at the beginning of `bytes`. Returns `None` if the field is incomplete,
+/// and its value as an error if that is negative or above `max_frame`.
 #[inline]
 fn length_at(bytes: &[u8], max_frame: usize) -> Option<Result<usize, i32>> {
     let announced = i32::from_be_bytes(*bytes.first_chunk::<LENGTH_BYTES>()?);
     Some(usize::try_from(announced).ok().filter(|length| *length <= max_frame).ok_or(announced))
 }
 
-/// Reads; `None` if the socket would block.
+/// Reads once, and retries after an interruption. Returns `None` if the socket would block.
 fn read_some(stream: &mut impl Read, into: &mut [u8]) -> io::Result<Option<usize>> {
     loop {
         match stream.read(into) {

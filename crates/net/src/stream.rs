@@ -23,8 +23,8 @@ pub struct Stream {
 
 /// The socket of a connection.
 ///
-/// Reads and writes are direct system calls. The wrappers of the C library are thread cancellation
-/// points, which costs as much as some steps of a request.
+/// Reads and writes are direct system calls through rustix. The C library's wrappers are thread
+/// cancellation points, and their bookkeeping for that would add CPU time to every request.
 #[derive(Debug)]
 pub(crate) struct Socket(mio::net::TcpStream);
 
@@ -52,11 +52,11 @@ impl Write for Socket {
     }
 }
 
-/// What happens to bytes between the socket and the caller.
+/// Whether bytes pass through a TLS layer between the socket and the caller.
 #[derive(Debug)]
 enum Stage {
     Plain,
-    /// In a box, so that a plain stream stays small.
+    /// The TLS state is boxed, so that a plaintext `Stream` stays small.
     Encrypted(Box<Encrypted>),
 }
 
@@ -65,8 +65,10 @@ impl Stream {
         Self { socket: Socket(socket), stage: Stage::Plain }
     }
 
-    /// Encrypts the connection from now on. `received` are decrypted bytes that have not been read,
-    /// and `incomplete` are those of a record that has not come completely.
+    /// Encrypts the connection from now on. Call this after the TLS handshake.
+    ///
+    /// The handshake may have read beyond its last message. `received` is the plaintext that it has
+    /// already decrypted, and `incomplete` is the ciphertext of a record whose end has not arrived.
     #[must_use]
     pub fn into_encrypted(
         self,
@@ -85,8 +87,9 @@ impl Stream {
         matches!(self.stage, Stage::Encrypted(_))
     }
 
-    /// Whether there is something to read that causes no event, after a read that was short or
-    /// would have blocked.
+    /// Whether the caller must read again without waiting for a poll event, although the last read
+    /// was short or would have blocked. This happens only with TLS, whose layer may hold plaintext,
+    /// or may have seen the end of the stream, when the socket itself is already empty.
     #[inline]
     pub fn has_more(&self) -> bool {
         match &self.stage {
@@ -95,7 +98,8 @@ impl Stream {
         }
     }
 
-    /// Returns the number of encrypted bytes that the socket has not taken.
+    /// Returns the number of bytes that the TLS layer has encrypted but not yet written to the
+    /// socket; 0 without TLS.
     pub fn sealed_bytes(&self) -> usize {
         match &self.stage {
             Stage::Plain => 0,
@@ -111,14 +115,15 @@ impl Stream {
         }
     }
 
-    /// Begins to connect. After the first writable event, [`Self::take_error`] and
-    /// [`Self::peer_address`] tell the outcome.
+    /// Starts a nonblocking connect. After the first writable event, [`Self::take_error`] returns
+    /// the error of a failed attempt, and [`Self::peer_address`] succeeds if the connection is
+    /// established.
     pub fn connect(address: SocketAddr) -> io::Result<Self> {
         mio::net::TcpStream::connect(address).map(Self::plain)
     }
 
-    /// Sets the options that ZooKeeper sets on connections: no delay, and keep-alive if it is
-    /// configured.
+    /// Sets the socket options that ZooKeeper sets: `TCP_NODELAY`, and `SO_KEEPALIVE` if
+    /// `keep_alive` is true.
     pub fn set_client_options(&self, keep_alive: bool) -> io::Result<()> {
         self.socket.0.set_nodelay(true)?;
         if keep_alive {
@@ -133,36 +138,41 @@ impl Stream {
         SockRef::from(&self.socket.0).set_tcp_keepalive(&keep_alive)
     }
 
-    /// Breaks the connection when sent bytes have not been acknowledged for so long. The system
-    /// would try for a quarter of an hour.
+    /// Sets `TCP_USER_TIMEOUT`: the connection fails when sent bytes stay unacknowledged for
+    /// `timeout`. By default, Linux retransmits for about 15 minutes.
     pub fn set_user_timeout(&self, timeout: Duration) -> io::Result<()> {
         set_tcp_user_timeout(&self.socket.0, timeout)
     }
 
-    /// Makes the connection resume within a second after an outage, where the system supports that.
-    /// TCP's backoff can otherwise double the outage. Call it before [`Self::set_user_timeout`].
+    /// Limits the interval between TCP retransmissions to one second, where the system supports
+    /// that. TCP otherwise doubles the interval after each attempt, so after a network outage the
+    /// connection can stay silent for as long again as the outage lasted.
+    ///
+    /// This also sets the user timeout, so call it before [`Self::set_user_timeout`].
     pub fn limit_backoff(&self) -> io::Result<()> {
         match limit_backoff(&self.socket.0) {
-            // Faster retries must not break the connection sooner than the system's default does.
+            // With the shorter interval, Linux would give up after about 15 s. The user timeout
+            // restores the default of about 15 minutes.
             Ok(()) => self.set_user_timeout(SYSTEM_RETRANSMIT_TIMEOUT),
             Err(_) => Ok(()),
         }
     }
 
-    /// Closes the connection with a reset, which leaves no socket in TIME_WAIT: for refused
-    /// connections.
+    /// Closes the connection with a TCP reset, which leaves no socket in TIME_WAIT. The server uses
+    /// this for connections that it refuses.
     pub fn abort(self) {
         // If this fails, the socket is closed in the ordinary way.
         let _ = SockRef::from(&self.socket.0).set_linger(Some(Duration::ZERO));
     }
 
-    /// Closes our side. Sent bytes are still delivered.
+    /// Closes the sending side, after `close_notify` if the connection is encrypted. Bytes that
+    /// were already written are still delivered.
     pub fn shutdown_write(&mut self) -> io::Result<()> {
         self.end();
         self.socket.0.shutdown(Shutdown::Write)
     }
 
-    /// Closes both sides.
+    /// Shuts the socket down in both directions, without `close_notify`.
     pub fn shutdown(&self) -> io::Result<()> {
         self.socket.0.shutdown(Shutdown::Both)
     }
@@ -178,7 +188,7 @@ impl Stream {
         Ok(SocketAddr::new(peer.ip().to_canonical(), peer.port()))
     }
 
-    /// Returns our own address.
+    /// Returns the local address of the connection.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         let local = self.socket.0.local_addr()?;
         Ok(SocketAddr::new(local.ip().to_canonical(), local.port()))
@@ -186,7 +196,7 @@ impl Stream {
 }
 
 impl From<mio::net::TcpStream> for Stream {
-    /// A plain stream, for callers that open their sockets themselves.
+    /// Wraps a socket that the caller has opened itself, without encryption.
     fn from(socket: mio::net::TcpStream) -> Self {
         Self::plain(socket)
     }

@@ -1,29 +1,31 @@
-//! The output of a connection: encoded bytes that the socket has not taken yet.
+//! Buffers the output of a connection: encoded bytes that have not been written to the socket yet.
 
 use std::io::{self, ErrorKind, Write};
 
-/// Larger buffers are freed when they are empty.
+/// By default, a buffer with more than this capacity is freed when it becomes empty.
 const KEPT_CAPACITY: usize = 4096;
 
-/// Sent bytes are removed when there are this many and they are half of the buffer.
+/// When a flush blocks, the sent bytes are removed from the buffer only if there are at least this
+/// many and they make up at least half of it, because removing them moves all unsent bytes.
 const MIN_COMPACT_BYTES: usize = 64 * 1024;
 
-/// The output of one connection. The caller limits it by [`Self::pending_bytes`].
+/// The output of one connection. The buffer has no limit of its own, so the caller must check
+/// [`Self::pending_bytes`].
 #[derive(Debug, Default)]
 pub struct WriteBuffer {
     bytes: Vec<u8>,
-    /// Bytes at the beginning that have been sent.
+    /// The number of bytes at the beginning of `bytes` that have been sent.
     sent: usize,
-    /// Raises [`KEPT_CAPACITY`].
+    /// The capacity that an empty buffer may keep, if that is more than [`KEPT_CAPACITY`].
     kept_capacity: usize,
 }
 
-/// What [`WriteBuffer::flush`] has left.
+/// The result of [`WriteBuffer::flush`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushOutcome {
-    /// Nothing.
+    /// All bytes were sent.
     Done,
-    /// Some bytes, which have to wait for a writable event.
+    /// Some bytes are unsent. Flush again after the next writable event.
     WouldBlock,
 }
 
@@ -33,13 +35,13 @@ impl WriteBuffer {
         Self { kept_capacity, ..Self::default() }
     }
 
-    /// Returns the buffer, to append only.
+    /// Returns the underlying vector. The caller may only append to it.
     #[inline]
     pub fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
 
-    /// Appends a frame: the output of `encode` behind its length.
+    /// Appends a frame: a four-byte length, followed by the bytes that `encode` appends.
     #[inline]
     pub fn frame<T>(&mut self, encode: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let at = self.bytes.len();
