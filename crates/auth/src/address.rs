@@ -36,13 +36,14 @@ pub(crate) fn matches(client: &str, expression: &str) -> bool {
 /// An address, in the high bits of a 128-bit number.
 struct Address {
     bits: u128,
-    /// 32 or 128.
+    /// The length of the address in bits: 32 for IPv4, 128 for IPv6.
     length: u32,
 }
 
+/// A network in CIDR notation.
 struct Prefix {
     address: Address,
-    /// Number of leading bits that count.
+    /// The prefix length: how many leading bits of a client's address must match.
     bits: u32,
 }
 
@@ -106,6 +107,7 @@ impl Address {
     }
 }
 
+/// Works like [`groups`], but accepts an empty text, which is valid on either side of `::`.
 fn groups_or_none(text: &str) -> Option<(u128, u32)> {
     if text.is_empty() { Some((0, 0)) } else { groups(text) }
 }

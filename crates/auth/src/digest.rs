@@ -12,8 +12,8 @@ use std::str::FromStr;
 /// The length of the longest hash, 64 bytes, in base64.
 const MAX_ENCODED_HASH_BYTES: usize = 88;
 
-/// The hash function of digest ids, with Java's names for `digestAlg` in any case. All servers of
-/// an ensemble must use the same.
+/// The hash function of digest ids. It is parsed from Java's names for `digestAlg`, ignoring case.
+/// All servers of an ensemble must use the same function.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DigestAlgorithm {
     /// `MD5`
@@ -108,6 +108,7 @@ impl DigestAlgorithm {
     }
 }
 
+/// Appends the hash of `text` to `id`, in base64.
 fn append<D: Digest>(text: &str, id: &mut String) {
     STANDARD.encode_string(D::digest(text.as_bytes()), id);
 }
@@ -116,7 +117,8 @@ fn append<D: Digest>(text: &str, id: &mut String) {
 /// ignores empty ones at the end: `:h` and `a:b::` are valid, `a:` and `a:b:c` are not.
 pub(crate) fn is_valid(id: &str) -> bool {
     let trimmed = id.trim_end_matches(':');
-    // A text of colons has no parts at all, and an empty one has one.
+    // In Java, a string of only colons splits into no parts, and an empty string into one. Both are
+    // invalid.
     !trimmed.is_empty() && trimmed.split(':').count() == 2
 }
 

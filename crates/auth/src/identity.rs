@@ -3,12 +3,12 @@
 use crate::address;
 use core::net::IpAddr;
 
-/// Bound on the identities of a connection for `addauth`. Each forwarded write carries all of them,
-/// and a leader takes 10,000.
+/// The most identities that a connection can have through `addauth`. Each write that a learner
+/// forwards carries all of them, so this must stay below the 10,000 that a leader accepts.
 pub const MAX_IDENTITIES: usize = 8192;
-/// Bound on the sum of their lengths.
+/// The limit for the sum of [`Identity::length`] over the identities of a connection.
 pub const MAX_TOTAL_IDENTITY_BYTES: usize = 1 << 20;
-/// Bound on the length of one of them.
+/// The limit for the [`Identity::length`] of a single identity.
 pub const MAX_IDENTITY_BYTES: usize = 64 << 10;
 
 /// An identity that a connection has proven. The connection keeps it until it is closed.
@@ -37,13 +37,15 @@ impl Identity {
         Self::new("super", "")
     }
 
-    /// Returns the bytes that it takes in a packet: scheme and id, each with its length.
+    /// Returns the encoded length of the identity: scheme and id, each with a four-byte length
+    /// field.
     pub fn length(&self) -> usize {
         8 + self.scheme.len() + self.id.len()
     }
 }
 
-/// Returns whether a connection stays within its limits with this identity.
+/// Returns whether a connection that has `ids` stays within the limits above if `identity` is
+/// added. Adding an identity that it already has is always allowed.
 pub(crate) fn is_within_limits(ids: &[Identity], identity: &Identity) -> bool {
     let bytes = ids.iter().chain([identity]).map(Identity::length).sum::<usize>();
     let fits = ids.len() < MAX_IDENTITIES

@@ -36,6 +36,7 @@ pub trait MechanismFactory: fmt::Debug + Send + Sync {
     /// Begins an exchange on a connection.
     fn begin(&self) -> Box<dyn Mechanism>;
 
-    /// Whether a step may wait for files. It then needs a thread of its own.
+    /// Whether [`Mechanism::step`] may block on file I/O. If so, the server must not call it on a
+    /// reactor thread.
     fn may_block(&self) -> bool;
 }

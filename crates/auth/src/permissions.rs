@@ -10,15 +10,17 @@ use oxkeeper_proto::collections::{HashMap, SeededState};
 
 /// Up to this many entries or identities are compared one by one.
 pub(crate) const MAX_LINEAR_SCAN: usize = 8;
-/// An entry with a longer id is costly to evaluate.
+/// A check counts as costly if an ACL entry has an id longer than this.
 const SHORT_ID_BYTES: usize = 256;
 
 /// Remembers costly checks for one list of identities, such as those of the operations of a multi.
 #[derive(Default)]
 pub struct PermissionCache {
+    /// Built at the first costly check.
     index: Option<IdentityIndex>,
-    /// By the address of an ACL and the permission. The value holds the ACL, so that no other one
-    /// gets its address.
+    /// Whether access was granted, by the ACL's memory address and the permission bits. Each value
+    /// also holds a reference to the ACL, so that the ACL is not freed and its address cannot be
+    /// reused by another one.
     verdicts: HashMap<(usize, i32), (AclList, bool)>,
 }
 
@@ -51,12 +53,16 @@ impl PermissionCache {
     }
 }
 
-/// The positions in a list of identities. Only digests can be many: a connection has one address,
-/// one SASL identity and one certificate.
+/// An index into a connection's list of identities. Only `digest` identities need a fast search,
+/// because only they can be numerous: a connection has one address, one SASL identity and one
+/// certificate.
 pub(crate) struct IdentityIndex {
     is_super: bool,
-    /// Sorted by a seeded hash, so that the time of a search tells nothing about a secret.
+    /// For each `digest` identity, the hash of its id and its position in the list. They are sorted
+    /// by this seeded hash rather than by the id, so that the duration of a search reveals nothing
+    /// about a password hash.
     digests: Vec<(u64, usize)>,
+    /// The positions of the identities whose scheme is neither `digest` nor `super`.
     others: Vec<usize>,
     hasher: SeededState,
 }
@@ -81,6 +87,8 @@ impl IdentityIndex {
         index
     }
 
+    /// Returns whether `acl` grants a permission in `perm`. `ids` must be the list from which the
+    /// index was built.
     pub(crate) fn permits(
         &self,
         schemes: &Schemes,

@@ -30,8 +30,8 @@ pub struct SchemeOptions {
     pub external_schemes: Vec<(&'static str, Arc<dyn ExternalScheme>)>,
     /// Set if clients can authenticate by SASL.
     pub sasl: Option<Sasl>,
-    /// Schemes of which every client has to have an identity before its first request
-    /// (`enforce.auth.schemes`). `None`: all are served.
+    /// A client must have an identity of at least one of these schemes before its first request
+    /// (`enforce.auth.schemes`). If `None`, clients need not authenticate.
     pub enforced: Option<Vec<Box<str>>>,
     /// The secret that makes session passwords unpredictable. It must be the same on all members.
     pub session_secret: Option<SessionSecret>,
@@ -45,14 +45,15 @@ pub trait ExternalScheme: fmt::Debug + Send + Sync {
     /// Whether an ACL may have this id.
     fn is_valid(&self, id: &str) -> bool;
 
-    /// Whether an entry of an ACL applies to a client.
+    /// Whether the id `entry` of an ACL entry applies to a client whose identity has the id
+    /// `client`.
     fn matches(&self, client: &str, entry: &str) -> bool;
 }
 
 /// SASL for clients.
 #[derive(Clone, Debug)]
 pub struct Sasl {
-    /// The mechanism.
+    /// Starts the SASL exchange of each connection.
     pub mechanism_factory: Arc<dyn MechanismFactory>,
     /// Whether clients that fail are served, without an identity (`allowSaslFailedClients`).
     pub allows_failed_clients: bool,
@@ -84,12 +85,12 @@ pub struct Ensemble {
     pub observer: Option<Arc<dyn EnsembleNameObserver>>,
 }
 
-/// How the check of an ensemble's name ends.
+/// The result of comparing the name in a client's auth packet with the names of this ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EnsembleNameCheck {
-    /// The client means this ensemble.
+    /// The client has sent one of this ensemble's names.
     Same,
-    /// The client means another one.
+    /// The client has sent a different name.
     Other,
     /// The client gives no name, or this ensemble has none.
     Skipped,
@@ -208,7 +209,7 @@ impl Schemes {
             .is_none_or(|schemes| ids.iter().any(|identity| schemes.contains(&identity.scheme)))
     }
 
-    /// Returns whether clients without an identity of this scheme are not served.
+    /// Returns whether `enforce.auth.schemes` lists this scheme.
     pub fn enforces(&self, scheme: &str) -> bool {
         self.enforced
             .as_ref()
@@ -219,8 +220,9 @@ impl Schemes {
         self.external_schemes.iter().find(|(name, _)| *name == scheme).map(|(_, scheme)| &**scheme)
     }
 
-    /// Handles an auth packet, and adds the identities that it proves to `ids`. Schemes that need
-    /// no proof, or another one (`world`, `auth`, `super`, `sasl`, `x509`), are unknown here.
+    /// Handles an auth packet, and adds the identities that it proves to `ids`. The schemes
+    /// `world`, `auth`, `super`, `sasl` and `x509` cannot be used in an auth packet, and give
+    /// [`AuthOutcome::UnknownScheme`].
     pub fn authenticate(
         &self,
         scheme: &str,
@@ -265,16 +267,16 @@ impl Schemes {
     }
 
     /// Validates the ACL of a request and returns it as it is stored: without repeated entries, and
-    /// with what the client has proven in place of `auth`.
+    /// with each `auth` entry replaced by the client's authenticated identities.
     ///
     /// # Errors
-    /// `INVALID_ACL` if the ACL is null or empty, a scheme is unknown, an id is invalid, or `auth`
-    /// has nothing to stand for. `MARSHALLING_ERROR` for a null id, which raises an exception in
-    /// Java. `BAD_ARGUMENTS` if the result would not fit into a transaction, which is found before
-    /// it is built.
+    /// `INVALID_ACL` if the ACL is null or empty, a scheme is unknown, an id is invalid, or the ACL
+    /// has an `auth` entry and the client has no authenticated identity. `MARSHALLING_ERROR` for a
+    /// null id, which raises an exception in Java. `BAD_ARGUMENTS` if the result would not fit into
+    /// a transaction, which is checked before the result is allocated.
     pub fn fix_acl(&self, acl: Option<&[Acl<'_>]>, ids: &[Identity]) -> Result<AclList, ErrorCode> {
         let acl = acl.unwrap_or_default();
-        // Nearly all clients send this one, which is valid.
+        // Fast path: nearly all clients send the open ACL, which is always valid.
         let open = oxkeeper_proto::acl::open();
         if oxkeeper_proto::acl::is_same(&open, acl) {
             return Ok(open);
@@ -292,6 +294,8 @@ impl Schemes {
         let proven_bytes: usize =
             proven.iter().map(|identity| size_of::<i32>() + identity.length()).sum();
 
+        // Validate the entries, and add up the encoded length of the result. An encoded entry has
+        // three 4-byte fields (the permissions and two lengths), the scheme and the id.
         let mut bytes = 0_usize;
         for entry in &kept {
             let scheme = entry.id.scheme.as_deref().ok_or(ErrorCode::INVALID_ACL)?;
@@ -332,7 +336,8 @@ impl Schemes {
 
     /// Returns the id of an ACL entry if its scheme is known and accepts it.
     fn validate_id<'a>(&self, scheme: &str, id: Option<&'a str>) -> Result<&'a str, ErrorCode> {
-        // As in Java, an unknown scheme is an error before a null id.
+        // As in Java, the scheme is checked first: an unknown scheme gives `INVALID_ACL` even if
+        // the id is null.
         let is_known = match scheme {
             "world" | "ip" => true,
             "digest" => self.digest.is_some(),
@@ -356,7 +361,7 @@ impl Schemes {
     /// `perm`. An empty ACL allows everything, and a superuser may do everything.
     #[inline]
     pub fn permits(&self, acl: &[AclEntry], perm: i32, ids: &[Identity]) -> bool {
-        // Fast path for the usual ACL.
+        // Fast path for the usual ACL, whose first entry is for `world:anyone`.
         let is_open = acl.first().is_some_and(|first| first.perms & perm != 0 && is_anyone(first));
         is_open || self.permits_slowly(acl, perm, ids)
     }
@@ -408,6 +413,8 @@ impl Schemes {
         (scheme == "digest" && self.digest.is_some()) || self.external_scheme(scheme).is_some()
     }
 
+    /// Returns whether an ACL entry names this identity. It does not check the permission bits, and
+    /// does not handle `world:anyone`.
     pub(crate) fn matches(&self, identity: &Identity, entry: &AclEntry) -> bool {
         identity.scheme == entry.scheme
             && match &*entry.scheme {
@@ -447,8 +454,11 @@ fn without_duplicates<'a, 'b>(acl: &'a [Acl<'b>]) -> Result<Vec<&'a Acl<'b>>, Er
     Ok(kept)
 }
 
-/// Adds an entry to the set, and returns whether it was missing. Java compares it with the earlier
-/// ones field by field, and raises an exception if it gets as far as a null field of the new entry.
+/// Adds an entry to the set, and returns whether it was missing.
+///
+/// Java compares the entry with each earlier one in the order permissions, scheme, id, and throws
+/// if the comparison reaches a null field of the new entry. That happens if an earlier entry is
+/// equal in all fields before the null one. This function then returns `MARSHALLING_ERROR`.
 fn is_new<'a>(entry: &'a Acl<'_>, seen: &mut BTreeSet<Key<'a>>) -> Result<bool, ErrorCode> {
     let key = key(entry);
     let throws_in_java = match key {

@@ -5,8 +5,8 @@ use hmac::{Hmac, Mac};
 use oxkeeper_proto::SessionId;
 use sha2::Sha256;
 
-/// Derives passwords from a secret that all members of an ensemble have. Without it whoever knows a
-/// session's id can compute its password, as in ZooKeeper.
+/// Derives passwords from a secret that all members of an ensemble have. Without such a secret, as
+/// in ZooKeeper, anyone who knows a session id can compute its password.
 #[derive(Clone)]
 pub struct SessionSecret(Hmac<Sha256>);
 
