@@ -12,7 +12,8 @@ pub fn precise(ms: u64) -> String {
     }
 }
 
-/// Formats a duration in its largest unit: `12 s`, `4 min`, `3 h`, `2 d`.
+/// Formats a duration as a whole number with a unit of at least seconds: `12 s`, `4 min`, `3 h`,
+/// `2 d`.
 pub fn coarse(ms: u64) -> String {
     match ms / 1000 {
         seconds @ ..10 => format!("{seconds} s"),

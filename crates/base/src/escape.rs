@@ -15,7 +15,7 @@ pub enum Notation {
     Rust,
     /// `\u000a` and `\u001b`, for the command line. JSON text keeps its meaning.
     Json,
-    /// One placeholder, where the length must not grow.
+    /// Replaces each escaped character by this one, for text whose length must not grow.
     Placeholder(char),
 }
 
@@ -40,7 +40,9 @@ impl<T: fmt::Display> Escaped<T> {
         Self { kept, ..self }
     }
 
-    /// If true, escapes only control characters, as the stable output in files and pipes does.
+    /// If `is_controls_only` is true, escapes only control characters, and leaves Unicode line
+    /// separators and bidirectional overrides as they are. Output to files and pipes uses this,
+    /// because its format must stay stable.
     #[must_use]
     pub fn controls_only(self, is_controls_only: bool) -> Self {
         Self { is_controls_only, ..self }
@@ -54,6 +56,7 @@ impl<T: fmt::Display> fmt::Display for Escaped<T> {
     }
 }
 
+/// A writer that escapes the text of an [`Escaped`] value on its way to the formatter.
 struct Escaper<'a, 'b> {
     out: &'a mut fmt::Formatter<'b>,
     notation: Notation,

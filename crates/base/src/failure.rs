@@ -42,8 +42,9 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Converts an error of standard output. If its reader has finished, as in `| head`, the exit code
-/// is 0. Errors of files and sockets need [`Failure::of_file`] or a message of their own.
+/// Converts an error from writing to standard output. A broken pipe, as in `| head`, is not a
+/// failure and gives exit code 0. Do not use this conversion for files and sockets: use
+/// [`Failure::of_file`] or a specific message.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {

@@ -16,8 +16,9 @@ pub fn unpoisoned<R: Poisonable>(result: R) -> R::Guard {
     result.into_guard()
 }
 
-/// A [`LockResult`]. With a plain type parameter, `f(&mut unpoisoned(..))` would infer the guard's
-/// type from the parameter of `f` instead of dereferencing the guard.
+/// Implemented only by [`LockResult`]. The trait exists for type inference: if [`unpoisoned`] took
+/// a `LockResult<T>`, then in `f(&mut unpoisoned(..))` the compiler would infer `T` from the
+/// parameter of `f` instead of dereferencing the guard.
 pub trait Poisonable {
     /// What the lock or the wait returns.
     type Guard;

@@ -2,14 +2,17 @@
 
 use std::fmt;
 
-/// Lets one line pass in each interval, and counts the others.
+/// Allows one log line per `INTERVAL_MS`, and counts the suppressed ones.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogLimiter<const INTERVAL_MS: u64 = 1000> {
+    /// The earliest time at which the next line may be logged.
     next_ms: u64,
+    /// The number of lines that were suppressed since the last logged one.
     suppressed: u64,
 }
 
-/// The end of a line, which says how many were suppressed before it.
+/// The number of suppressed lines. It displays as a suffix for the next logged line, which is empty
+/// if the number is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suppressed(pub u64);
 
@@ -19,7 +22,8 @@ impl<const INTERVAL_MS: u64> LogLimiter<INTERVAL_MS> {
         Self { next_ms: 0, suppressed: 0 }
     }
 
-    /// Returns the end for a line that may be logged now, and `None` for one that may not.
+    /// Decides whether a line may be logged now. If so, returns the suffix to append to it.
+    /// Otherwise counts the line as suppressed, and returns `None`.
     pub fn pass(&mut self, now_ms: u64) -> Option<Suppressed> {
         if now_ms < self.next_ms {
             self.suppressed += 1;
@@ -29,17 +33,18 @@ impl<const INTERVAL_MS: u64> LogLimiter<INTERVAL_MS> {
         Some(self.take_suppressed())
     }
 
-    /// Returns the end for a line that the caller exempts from the limit.
+    /// Returns the suffix for a line that the caller logs regardless of the limit, and resets the
+    /// count.
     pub fn take_suppressed(&mut self) -> Suppressed {
         Suppressed(std::mem::take(&mut self.suppressed))
     }
 
-    /// Returns whether the current interval has had its line.
+    /// Returns whether [`Self::pass`] would suppress a line now.
     pub fn is_suppressing(&self, now_ms: u64) -> bool {
         now_ms < self.next_ms
     }
 
-    /// Counts lines that are suppressed in favour of another one.
+    /// Adds lines that the caller has suppressed itself to the count.
     pub fn add_suppressed(&mut self, count: u64) {
         self.suppressed += count;
     }
