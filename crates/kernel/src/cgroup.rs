@@ -18,7 +18,8 @@ impl Cgroups {
             return Self(Vec::new());
         }
 
-        // Without this file, the cgroup at the mount point may still be a container's.
+        // If this file is missing, the search still reads the cgroup at the mount point, which in a
+        // container may be the container's own.
         let membership = linux_file("/proc/self/cgroup").unwrap_or_default();
         Self::find(Path::new(MOUNT_POINT), &membership)
     }
@@ -35,8 +36,9 @@ impl Cgroups {
         usages.max_by(|one, other| fraction(one).total_cmp(&fraction(other)))
     }
 
-    /// `membership` has a line `NUMBER:CONTROLLERS:PATH` for each hierarchy; that of cgroup v2
-    /// names no controllers.
+    /// Finds the cgroups below the mount point `root`. `membership` is the content of
+    /// `/proc/self/cgroup`, with a line `NUMBER:CONTROLLERS:PATH` for each hierarchy. The line of
+    /// cgroup v2 names no controllers.
     fn find(root: &Path, membership: &str) -> Self {
         let mut v1_path = "";
         let mut v2_path = "";
@@ -61,7 +63,8 @@ impl Cgroups {
 }
 
 /// Returns the path of a cgroup below its mount point. A container without a cgroup namespace is
-/// told the host's path, although only its own subtree is mounted.
+/// told the host's path, although only its own subtree is mounted. The result is therefore the
+/// longest suffix of `path` that exists below `mount`.
 fn visible_path<'a>(mount: &Path, path: &'a str) -> &'a Path {
     let mut suffixes = path.match_indices('/').map(|(at, _)| &path[at + 1..]);
     let existing = suffixes.find(|suffix| mount.join(suffix).is_dir());
@@ -82,18 +85,21 @@ struct Cgroup {
 impl Cgroup {
     fn limit_bytes(&self) -> Option<u64> {
         let limits = match self.version {
-            // The second includes the limits of hidden ancestors, such as an ECS task.
+            // `hierarchical_memory_limit` includes the limits of hidden ancestors, such as an ECS
+            // task.
             Version::V1 => [
                 self.number("memory.limit_in_bytes"),
                 stat_value(&self.read("memory.stat"), "hierarchical_memory_limit"),
             ],
-            // Above `memory.high`, the kernel throttles the process until it misses its heartbeats.
+            // `memory.high` counts as a limit too: above it, the kernel throttles the process so
+            // much that the server misses its heartbeats.
             Version::V2 => [self.number("memory.max"), self.number("memory.high")],
         };
         limits.into_iter().flatten().filter(|bytes| (1..NO_LIMIT_BYTES).contains(bytes)).min()
     }
 
-    /// Cached files do not count, since the kernel drops them before it kills a process.
+    /// Returns the memory usage, if the cgroup has a limit. The page cache and reclaimable slabs do
+    /// not count, because the kernel frees them before it kills a process.
     fn usage(&self) -> Option<ResourceUsage> {
         let max = self.limit_bytes()?;
         let (file, prefix) = match self.version {
@@ -119,6 +125,7 @@ impl Cgroup {
     }
 }
 
+/// Returns the number after `key` in the content of `memory.stat`.
 fn stat_value(stat: &str, key: &str) -> Option<u64> {
     stat.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' ')?.parse().ok())
 }

@@ -16,8 +16,9 @@ use std::path::{Path, PathBuf};
 /// Replaces this process's program, with exactly these arguments and `NAME=value` variables. The
 /// descriptors in `kept` stay open. It returns only if that fails, and has then changed nothing.
 ///
-/// `Command::exec` would not do: it restores the default for SIGPIPE even if it fails, and the
-/// other threads would continue with that.
+/// `Command::exec` is unsuitable. It resets SIGPIPE to its default action, which terminates the
+/// process, and does not undo that if the exec fails. The server would then keep running with that
+/// action.
 pub fn execve(
     program: &Path,
     arguments: &[OsString],
@@ -57,17 +58,19 @@ pub fn execve(
     error
 }
 
+/// Sets the descriptor flags: 0 keeps the descriptor open across an exec, and `FD_CLOEXEC` closes
+/// it.
 fn set_flags(number: RawFd, flags: libc::c_int) -> io::Result<()> {
     // SAFETY: the call takes numbers, and only changes what an exec does with the descriptor.
     let status = unsafe { libc::fcntl(number, libc::F_SETFD, flags) };
     if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Takes a descriptor that [`execve`] has kept. From now on no child inherits it. Call
-/// this before there is another thread.
+/// Takes ownership of a descriptor that the previous program kept open in [`execve`], and sets
+/// `FD_CLOEXEC` so that no child inherits it. Call this before a second thread is started.
 ///
 /// # Errors
-/// It is not open, was not inherited, or has been taken already.
+/// The descriptor is not open, was not inherited, or has been taken already.
 pub fn inherit(number: RawFd) -> io::Result<OwnedFd> {
     // SAFETY: the call takes numbers and changes nothing.
     if number <= libc::STDERR_FILENO || unsafe { libc::fcntl(number, libc::F_GETFD) } != 0 {
@@ -96,7 +99,7 @@ pub fn block_signals(signals: &[libc::c_int], is_blocked: bool) {
 /// Returns an empty file in memory, which has no name in any file system.
 ///
 /// # Errors
-/// Those of the system.
+/// The system call fails.
 pub fn memory_file() -> io::Result<File> {
     #[cfg(linux_calls)]
     return Ok(rustix::fs::memfd_create("oxkeeper-reload", rustix::fs::MemfdFlags::CLOEXEC)?.into());
@@ -105,7 +108,8 @@ pub fn memory_file() -> io::Result<File> {
 }
 
 /// Returns the path by which this program was started, after any search in `PATH`. Unlike
-/// `current_exe`, it has its symbolic links, and does not change when the file is replaced.
+/// `current_exe`, this path has its symbolic links unresolved, and does not change when the file is
+/// replaced.
 pub fn invocation_path() -> Option<PathBuf> {
     #[cfg(linux_calls)]
     return Some(OsStr::from_bytes(rustix::param::linux_execfn().to_bytes()))
@@ -115,14 +119,15 @@ pub fn invocation_path() -> Option<PathBuf> {
     std::env::current_exe().ok()
 }
 
-/// Returns a path by which this process and its children can run an open program, even if its
-/// name has been given to another file since. `None` if the system has no such paths.
+/// Returns a path below `/proc/self/fd` by which this process and its children can execute an open
+/// binary, even if another file has replaced it under its name. `None` if the system has no such
+/// paths.
 pub fn proc_fd_path(file: &File) -> Option<PathBuf> {
     let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
     (cfg!(linux_calls) && path.exists()).then_some(path)
 }
 
-/// Returns whether [`proc_fd_path`] has made a path.
+/// Returns whether a path has the form that [`proc_fd_path`] returns.
 pub fn is_proc_fd_path(path: &Path) -> bool {
     path.starts_with("/proc/self/fd")
 }
@@ -134,8 +139,9 @@ pub fn set_process_name(name: &OsStr) {
     }
 }
 
-/// Returns the address of a process for [`bind_control_socket`]. It is in no file system, so it
-/// ends with the process. The start time tells apart containers that share a network.
+/// Returns the address of a process's control socket. It is an abstract Unix address, which has no
+/// file and disappears when the process exits. It includes the process's start time, because
+/// containers that share a network namespace share these addresses and may use the same process id.
 #[cfg(linux_calls)]
 fn address_of(process: u32) -> io::Result<SocketAddr> {
     use std::os::linux::net::SocketAddrExt as _;
@@ -156,7 +162,7 @@ fn address_of(_process: u32) -> io::Result<SocketAddr> {
 /// Listens at an address that [`connect_control_socket`] finds by the id of this process.
 ///
 /// # Errors
-/// Those of the system.
+/// The system call fails.
 pub fn bind_control_socket() -> io::Result<UnixListener> {
     UnixListener::bind_addr(&address_of(std::process::id())?)
 }
@@ -164,7 +170,8 @@ pub fn bind_control_socket() -> io::Result<UnixListener> {
 /// Connects to a process that has called [`bind_control_socket`].
 ///
 /// # Errors
-/// `ConnectionRefused` if it has not, even if another process listens at its address.
+/// `ConnectionRefused` if that process is not listening, or if another process listens at its
+/// address.
 pub fn connect_control_socket(process: u32) -> io::Result<UnixStream> {
     let stream = UnixStream::connect_addr(&address_of(process)?)?;
     if peer_credentials(&stream)?.process != process {
@@ -173,19 +180,19 @@ pub fn connect_control_socket(process: u32) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// Who is at the other end of a socket, as the kernel knows it.
+/// The credentials of the process at the other end of a Unix socket (`SO_PEERCRED`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its process id; 0 if it is in another namespace.
+    /// The process id; 0 if the process is not visible in this PID namespace.
     pub process: u32,
-    /// Its effective user id.
+    /// The effective user id.
     pub user: u32,
 }
 
-/// Returns who is at the other end of a socket.
+/// Returns the credentials of the process at the other end of a Unix socket.
 ///
 /// # Errors
-/// Those of the system.
+/// The system call fails.
 #[cfg(linux_calls)]
 pub fn peer_credentials(stream: &UnixStream) -> io::Result<Peer> {
     let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
@@ -202,7 +209,7 @@ pub fn peer_credentials(stream: &UnixStream) -> io::Result<Peer> {
     Ok(Peer { process: peer.pid.unsigned_abs(), user: peer.uid })
 }
 
-/// Returns who is at the other end of a socket.
+/// Returns the credentials of the process at the other end of a Unix socket.
 ///
 /// # Errors
 /// Always `Unsupported`.

@@ -26,11 +26,13 @@ mod calls {
     use std::path::PathBuf;
     use std::sync::LazyLock;
 
-    /// `libc` does not define it for all targets.
+    /// The `fcntl` command that selects the signal for a broken lease. `libc` does not define it
+    /// for all targets.
     const F_SETSIG: libc::c_int = 10;
 
     /// Returns the first offset from `offset` on that is not in a hole; `None` if only a hole
-    /// follows. Where holes are unknown, this is `offset` itself, also behind the end of the file.
+    /// follows. If the file system cannot report holes, the result is `offset` itself, even beyond
+    /// the end of the file.
     #[inline]
     pub fn next_data(file: &File, offset: u64) -> Option<u64> {
         match rustix::fs::seek(file, SeekFrom::Data(offset)) {
@@ -41,7 +43,8 @@ mod calls {
     }
 
     /// Returns when a file was created, in nanoseconds since 1970, if its file system knows that.
-    /// The standard library does not ask for it when it is linked with musl.
+    /// This calls `statx` directly, because the standard library does not when it is linked with
+    /// musl.
     pub fn birth_time(file: &File) -> Option<u64> {
         let found = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME).ok()?;
         if found.stx_mask & StatxFlags::BTIME.bits() == 0 {
@@ -51,11 +54,11 @@ mod calls {
         seconds.checked_mul(1_000_000_000)?.checked_add(found.stx_btime.tv_nsec.into())
     }
 
-    /// Drops the clean pages of a range from the system's cache. No `length` means the rest of
-    /// the file.
+    /// Drops the clean pages of a range from the page cache. No `length` means the rest of the
+    /// file.
     ///
     /// # Errors
-    /// The system or the file system takes no such advice.
+    /// The system or the file system does not support `POSIX_FADV_DONTNEED`.
     pub fn evict(file: &File, start: u64, length: Option<NonZeroU64>) -> io::Result<()> {
         Ok(rustix::fs::fadvise(file, start, length, Advice::DontNeed)?)
     }
@@ -64,7 +67,7 @@ mod calls {
     /// nothing durable: it commits no metadata and does not flush the drive's cache.
     ///
     /// # Errors
-    /// Those of `sync_file_range`. A later fsync of this handle does not report them again.
+    /// `sync_file_range` fails. A later fsync of this handle does not report the same error again.
     pub fn write_back(file: &File, range: Range<u64>, waits: bool) -> io::Result<()> {
         const WAIT: u32 = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
         // A length of 0 would mean the rest of the file.
@@ -113,7 +116,9 @@ mod calls {
     /// Whether a process on this machine has a file open for writing. `file` must be read-only.
     /// Also `false` if that is unknown, as for [`is_only_open_handle`].
     pub fn is_open_for_writing(file: &File) -> bool {
-        // NFS, CIFS and SMB2 give the same error whenever their server has not delegated the file.
+        // The system refuses a read lease with `EAGAIN` while the file is open for writing. NFS,
+        // CIFS and SMB2, whose magic numbers these are, also return `EAGAIN` whenever their server
+        // has not delegated the file, so the error proves nothing there.
         const NETWORK_FILE_SYSTEMS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
         let is_local = rustix::fs::fstatfs(file)
             .is_ok_and(|found| !NETWORK_FILE_SYSTEMS.contains(&(found.f_type as u32)));
@@ -123,12 +128,14 @@ mod calls {
                 .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    /// Takes a lease, and releases it at once.
+    /// Tests whether the system grants a file lease (`F_SETLEASE`) of this kind, and releases it at
+    /// once.
     fn probe_lease(file: &File, kind: libc::c_int) -> io::Result<()> {
         // SAFETY: the calls take a descriptor, which `file` keeps open, and numbers.
         unsafe {
             // If somebody opens the file while the lease is held, the system sends a signal. By
-            // default that is SIGIO, which ends the process. SIGURG is ignored.
+            // default that is SIGIO, which terminates the process. So select SIGURG, whose default
+            // action is to ignore it.
             if libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG) != 0
                 || libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, kind) != 0
             {
@@ -196,7 +203,7 @@ mod calls {
         Ok(())
     }
 
-    /// Returns `false`, since the system does not promise it.
+    /// Returns `false`, because the system does not promise to report a write error to each handle.
     pub fn reports_errors_per_handle() -> bool {
         false
     }
@@ -216,7 +223,8 @@ mod calls {
         None
     }
 
-    /// Creates nothing. `/dev/fd/N` is no substitute: on macOS all who open it share one offset.
+    /// Creates nothing. `/dev/fd/N` is no substitute: on macOS, all handles opened through that
+    /// path share one file offset.
     ///
     /// # Errors
     /// Always `Unsupported`.

@@ -1,6 +1,9 @@
-//! Moves the memory of a large tree into huge pages, a block at a time. That saves TLB misses, and
-//! the kernel frees a killed process sooner. Its connections end only then, so the other members
-//! notice the death of a leader sooner. `docs/internals/tuning.md` has the figure.
+//! Moves the memory of a large tree into huge pages, one *block* at a time. A block is an aligned
+//! range of addresses with the size of one huge page.
+//!
+//! Huge pages save TLB misses, and the kernel frees the memory of a killed process sooner. The
+//! kernel closes the process's connections only after that, so the other members also notice sooner
+//! that a leader has died. `docs/internals/tuning.md` has the measurements.
 //!
 //! Only blocks whose small pages are all in memory are moved, so the process does not grow.
 
@@ -18,9 +21,12 @@ const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 const SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
 /// Smaller processes keep their small pages.
 const MIN_RESIDENT_BYTES: u64 = 128 << 20;
-/// Threads wait for the copy of a huge page. Where small pages have 16 or 64 KiB, huge ones have 32
-/// or 512 MiB, and that pause would be too long.
+/// The largest huge page that is used. While the kernel copies a block, threads that access the
+/// block are paused. On systems with small pages of 16 or 64 KiB, a huge page has 32 or 512 MiB,
+/// and that pause would be too long.
 const MAX_BLOCK_BYTES: usize = 4 << 20;
+/// The time between two rounds. It doubles, up to [`MAX_INTERVAL`], while the kernel has no free
+/// huge page.
 const INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INTERVAL: Duration = Duration::from_secs(16);
 /// The sleep after each block, as a multiple of the time that the block took.
@@ -30,8 +36,8 @@ const RETRY_ROUNDS: u32 = 300;
 /// The size of an entry of `/proc/self/pagemap`, which describes one page.
 const PAGEMAP_ENTRY_BYTES: usize = 8;
 
-/// Runs until the other end of the channel has been dropped. Returns at once on a system without
-/// suitable huge pages.
+/// Moves memory periodically, until the sender of `end` is dropped. Returns at once on a system
+/// without suitable huge pages.
 pub fn run(end: &Receiver<()>) {
     let Some(block_bytes) = block_bytes() else { return };
     let mut collapsed = HashSet::new();
@@ -82,6 +88,8 @@ fn block_bytes() -> Option<usize> {
     (bytes.is_power_of_two() && bytes > page_size() && bytes <= MAX_BLOCK_BYTES).then_some(bytes)
 }
 
+/// Runs one round: moves each fully resident block whose address is not in `collapsed`, and adds
+/// that address.
 fn move_all(
     block_bytes: usize,
     collapsed: &mut HashSet<usize>,
@@ -102,7 +110,9 @@ fn move_all(
                 Ok(()) => {
                     collapsed.insert(block);
                 }
-                // Some kinds of memory cannot be moved.
+                // `EINVAL` means either that this memory cannot be moved, or that the kernel lacks
+                // `MADV_COLLAPSE`. An earlier success rules out the second cause, so only this
+                // block is skipped.
                 Err(error) if error.kind() == ErrorKind::InvalidInput && !collapsed.is_empty() => {}
                 Err(error) => return Err(error),
             }
@@ -115,7 +125,8 @@ fn move_all(
     Ok(())
 }
 
-/// Returns the bounds of a line of `maps` if it describes private, writable memory.
+/// Returns the start and end address in a line of `/proc/self/maps`, if the mapping is private,
+/// writable and anonymous (inode 0).
 fn writable_memory(line: &str) -> Option<(usize, usize)> {
     let mut fields = line.split_ascii_whitespace();
     let bounds = fields.next()?;

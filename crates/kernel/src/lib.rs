@@ -1,9 +1,10 @@
 //! The platform layer: OS-specific code, and system calls for which no library has a safe wrapper.
 //!
 //! Each function exists on every Unix. Where it needs a call or a file that only Linux has, it does
-//! so under `cfg(linux_calls)`, and otherwise falls back to what POSIX offers, or says that it does
-//! not know. No code here is for macOS alone, so the feature `portable` runs on Linux all that a
-//! Mac would run. `docs/reference/platforms.md` lists what the fallbacks lack.
+//! so under `cfg(linux_calls)`, and otherwise falls back to what POSIX offers, or returns an empty
+//! or `Unsupported` result. No code here is for macOS alone, so a Linux build with the feature
+//! `portable` runs the same code as a macOS build. `docs/reference/platforms.md` lists what the
+//! fallbacks lack.
 
 mod cgroup;
 pub mod exec;
@@ -24,13 +25,14 @@ pub use memory::{
 use std::fs;
 use std::path::Path;
 
-/// Reads a file below `/proc` or `/sys`. `None` if it is missing, and always for the fallbacks.
+/// Reads a file below `/proc` or `/sys`. `None` if it is missing, and always without
+/// `cfg(linux_calls)`.
 fn linux_file(path: impl AsRef<Path>) -> Option<String> {
     cfg!(linux_calls).then(|| fs::read_to_string(path).ok())?
 }
 
 /// Returns the ids of processes, threads or descriptors in a directory of `/proc`, in ascending
-/// order. There are none for the fallbacks.
+/// order. The list is empty without `cfg(linux_calls)`.
 fn linux_ids(directory: &str) -> Vec<u32> {
     let entries = cfg!(linux_calls).then(|| fs::read_dir(directory).ok()).flatten();
     let names = entries.into_iter().flatten().flatten().map(|entry| entry.file_name());

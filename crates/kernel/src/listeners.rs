@@ -14,7 +14,8 @@ const LISTEN: &str = "0A";
 pub struct Listener {
     /// The address to which it is bound. An IPv4-mapped one is given as IPv4.
     pub address: SocketAddr,
-    /// Whether the given process holds it. False if that process may not be inspected.
+    /// Whether the process that was passed to [`list`] has this socket open. False if that process
+    /// may not be inspected.
     pub is_held: bool,
 }
 
@@ -33,7 +34,8 @@ pub fn list(holder: &Process) -> Vec<Listener> {
     listeners
 }
 
-/// Returns the address and inode in the line of a listening socket.
+/// Parses a line of `/proc/net/tcp` or `tcp6`. Returns the local address and the inode, if the
+/// socket is listening.
 fn parse(line: &str) -> Option<(SocketAddr, &str)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [_, local, _, LISTEN, _, _, _, _, _, inode, ..] = fields[..] else { return None };

@@ -4,7 +4,8 @@
 use std::io;
 use std::ops::Range;
 
-/// Since Linux 6.1. `libc` defines it for glibc only.
+/// The `madvise` advice that moves memory into huge pages, since Linux 6.1. `libc` defines it for
+/// glibc only.
 const MADV_COLLAPSE: libc::c_int = 25;
 
 /// Moves a range of this process's memory into huge pages. Its content does not change. Threads
@@ -12,8 +13,8 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// and end at the bounds of huge pages.
 ///
 /// # Errors
-/// `InvalidInput`: the kernel is older than 6.1, or the range cannot be moved. Others are
-/// temporary, for instance that there is no free huge page.
+/// `InvalidInput`: the kernel is older than 6.1, or the range cannot be moved. Other errors are
+/// temporary, for example when no huge page is free.
 pub(crate) fn collapse_to_huge_pages(start: usize, bytes: usize) -> io::Result<()> {
     // SAFETY: the kernel checks the range, and changes neither its content nor its permissions.
     let status =
@@ -40,7 +41,7 @@ pub fn prefault_pages(part: &Range<usize>, allocation: &Range<usize>) {
     advise(part, libc::MADV_POPULATE_WRITE);
 }
 
-/// Does nothing: the first use of each page waits for it.
+/// Does nothing: each page is faulted in at its first use.
 #[cfg(not(linux_calls))]
 pub fn prefault_pages(_part: &Range<usize>, _allocation: &Range<usize>) {}
 

@@ -32,11 +32,13 @@ pub fn virtual_bytes() -> Option<u64> {
     bytes_in_statm(0)
 }
 
-/// Returns how much of this process is in memory, if the system tells it.
+/// Returns the resident set size of this process, if the system tells it.
 pub fn resident_bytes() -> Option<u64> {
     bytes_in_statm(1)
 }
 
+/// Returns a field of `/proc/self/statm` in bytes. Field 0 is the virtual size, and field 1 the
+/// resident size.
 fn bytes_in_statm(field: usize) -> Option<u64> {
     let pages: u64 = linux_file("/proc/self/statm")?.split(' ').nth(field)?.parse().ok()?;
     Some(pages * page_size() as u64)
@@ -77,10 +79,12 @@ pub struct Process {
 }
 
 impl Process {
-    /// Returns when a multi-threaded program began to run in it, as the time since 1970. The value
-    /// may be up to a second early.
+    /// Returns when the process began to run its current program, as the time since 1970. This is
+    /// the start time of the oldest thread other than the main thread, or of the main thread if
+    /// there is no other. The value may be up to a second early.
     pub fn start_time(&self) -> Option<Duration> {
-        // An `exec`, such as that of a reload, keeps the start time of the main thread only.
+        // An `exec`, such as that of a reload, keeps the main thread and its start time, but ends
+        // all other threads. Those were therefore started by the current program.
         let threads = linux_ids(&format!("/proc/{}/task", self.id));
         let others = threads.into_iter().filter(|thread| *thread != self.id);
         let times =
@@ -88,23 +92,23 @@ impl Process {
         times.min().or_else(|| start_time_of(&self.id.to_string()))
     }
 
-    /// Returns whether it is known to have this file open.
+    /// Returns whether the process is known to have this file open.
     pub fn has_open(&self, file: &Path) -> bool {
         let identity = |path: &Path| std::fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
         let wanted = identity(file);
         wanted.is_some() && self.descriptors().any(|descriptor| identity(&descriptor) == wanted)
     }
 
-    /// Returns the links to its open files; none if it belongs to another user.
+    /// Returns the entries of `/proc/PID/fd`; none if the process belongs to another user.
     pub(crate) fn descriptors(&self) -> impl Iterator<Item = PathBuf> {
         let directory = format!("/proc/{}/fd", self.id);
         linux_ids(&directory).into_iter().map(move |fd| format!("{directory}/{fd}").into())
     }
 
-    /// Returns the environment with which it was started.
+    /// Returns the environment with which the process was started.
     ///
     /// # Errors
-    /// It belongs to another user, or has exited.
+    /// The process belongs to another user, or has exited.
     pub fn environment(&self) -> std::io::Result<BTreeMap<String, String>> {
         let bytes = std::fs::read(format!("/proc/{}/environ", self.id))?;
         let text = String::from_utf8_lossy(&bytes);
@@ -112,7 +116,8 @@ impl Process {
         Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
-    /// Returns a path to the file that it knows by this name, also if it runs in a container.
+    /// Converts a path as that process sees it into a path that the calling process can open, even
+    /// if that process runs in a container.
     pub fn resolve(&self, name: &Path) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.id));
         match name.strip_prefix("/") {
@@ -121,7 +126,8 @@ impl Process {
         }
     }
 
-    /// Returns whether it is known to be in another network namespace than this process.
+    /// Returns whether that process is known to be in a different network namespace from the
+    /// calling process.
     pub fn has_other_network(&self) -> bool {
         // This file has one inode per namespace. Unlike `ns/net`, every user may inspect it.
         let namespace = |process: &str| {
@@ -156,7 +162,7 @@ impl<'a> Stat<'a> {
     const START_TIME: usize = 22;
 
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
-        // The name is in parentheses, and may contain some itself, and blanks.
+        // The name is enclosed in parentheses, and may itself contain parentheses and spaces.
         let (head, rest) = text.rsplit_once(')')?;
         Some(Self { name: head.split_once('(')?.1, rest })
     }

@@ -8,15 +8,15 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// The constant of macOS: a limit of open files that every Mac honours.
+/// `OPEN_MAX` of macOS: a limit of open files that every macOS version honours.
 const OPEN_MAX: u64 = 10_240;
 
-/// A part of a limited resource.
+/// The usage and the limit of a resource, in the same unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResourceUsage {
-    /// What is in use.
+    /// The amount in use.
     pub used: u64,
-    /// What can be used at most. It is never 0.
+    /// The limit. It is never 0.
     pub max: u64,
 }
 
@@ -31,9 +31,10 @@ impl ResourceUsage {
 pub struct Disk {
     /// The number of its device.
     pub device: u64,
-    /// Its bytes, if it tells them. Those that only root may use are left out, as by `df`.
+    /// The disk space in bytes, if the file system reports it. As in `df`, space that is reserved
+    /// for root is left out.
     pub bytes: Option<ResourceUsage>,
-    /// Its inodes, if their number is limited.
+    /// The inodes, if the file system limits their number.
     pub inodes: Option<ResourceUsage>,
 }
 
@@ -63,7 +64,8 @@ pub fn descriptors() -> Option<ResourceUsage> {
 /// Returns the number of open descriptors, if the system lists them.
 pub fn open_descriptors() -> Option<u64> {
     const DIRECTORY: &str = if cfg!(linux_calls) { "/proc/self/fd" } else { "/dev/fd" };
-    // Since Linux 6.2 the size of the directory is their number, which saves listing it.
+    // Since Linux 6.2 the size of the directory is the number of open descriptors, which saves
+    // listing it.
     let size = if cfg!(linux_calls) { fs::metadata(DIRECTORY).ok()?.len() } else { 0 };
     if size > 0 {
         return Some(size);
@@ -82,9 +84,11 @@ pub fn open_descriptors() -> Option<u64> {
 /// Returns the highest soft limit of open files that this process should ask for; `None` is no
 /// limit. On Linux that is the hard limit.
 ///
-/// On macOS the hard limit is usually infinite, but the kernel has a bound of its own: it refuses
-/// a higher soft limit, or does not honour it. The process would stay at 256 files, or run out of
-/// descriptors while it believes that it has a reserve.
+/// On macOS the hard limit is usually infinite, but the kernel has a bound of its own: it refuses a
+/// higher soft limit, or does not honour it. If the kernel refused, the process would keep the
+/// default of 256 files. If it did not honour the limit, the process would run out of descriptors
+/// before it reached its reserve. So the result there is `OPEN_MAX` or the hard limit, whichever is
+/// lower, unless the soft limit is already higher.
 pub fn max_open_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     if cfg!(linux_calls) {

@@ -18,10 +18,11 @@ mod calls {
     /// SIGPIPE.
     pub const SEND_FLAGS: SendFlags = SendFlags::NOSIGNAL;
 
-    /// Breaks a TCP connection when sent bytes have not been acknowledged for so long.
+    /// Sets `TCP_USER_TIMEOUT`: the connection fails when sent bytes stay unacknowledged for
+    /// `limit`.
     ///
     /// # Errors
-    /// The descriptor is no TCP socket.
+    /// The descriptor is not a TCP socket.
     pub fn set_tcp_user_timeout(socket: impl AsFd, limit: Duration) -> io::Result<()> {
         // The kernel takes a signed number.
         let limit_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX).cast_unsigned();
@@ -32,17 +33,17 @@ mod calls {
     /// runs out of retries after about 15 s, unless [`set_tcp_user_timeout`] sets another time.
     ///
     /// # Errors
-    /// Linux is older than 6.15, or the descriptor is no TCP socket.
+    /// Linux is older than 6.15, or the descriptor is not a TCP socket.
     pub fn limit_backoff(socket: impl AsFd) -> io::Result<()> {
         const TCP_RTO_MAX_MS: libc::c_int = 44;
         set_tcp_option(socket, TCP_RTO_MAX_MS, 1000)
     }
 
-    /// Makes writes block while the kernel holds so many bytes that it has not sent yet
+    /// Makes writes block while the kernel holds at least `bytes` unsent bytes
     /// (`TCP_NOTSENT_LOWAT`). Unlike `SO_SNDBUF`, this does not limit the bytes in flight.
     ///
     /// # Errors
-    /// The descriptor is no TCP socket, or the kernel lacks the option.
+    /// The descriptor is not a TCP socket, or the kernel lacks the option.
     pub fn limit_unsent(socket: impl AsFd, bytes: u32) -> io::Result<()> {
         set_tcp_option(socket, libc::TCP_NOTSENT_LOWAT, bytes)
     }
@@ -72,7 +73,7 @@ mod calls {
         (micros > 0).then(|| Duration::from_micros(micros.into()))
     }
 
-    /// Returns the address of a local socket that has a name, but no file.
+    /// Returns an abstract Unix socket address, which has a name but no file.
     ///
     /// # Errors
     /// The name is too long.
@@ -93,7 +94,7 @@ mod calls {
     /// `socket2` also set `SO_NOSIGPIPE` on the sockets that they create.
     pub const SEND_FLAGS: SendFlags = SendFlags::empty();
 
-    /// Leaves it to the system when it gives up sending.
+    /// Does nothing: the system's default retransmission timeout applies.
     ///
     /// # Errors
     /// None.
@@ -109,7 +110,7 @@ mod calls {
         Err(ErrorKind::Unsupported.into())
     }
 
-    /// Leaves the limit to the size of the send buffer.
+    /// Does nothing: only the size of the send buffer limits the unsent bytes.
     ///
     /// # Errors
     /// None.
@@ -117,12 +118,12 @@ mod calls {
         Ok(())
     }
 
-    /// Returns no time.
+    /// Returns `None`: the round-trip time is not available.
     pub fn round_trip_time(_socket: impl AsFd) -> Option<Duration> {
         None
     }
 
-    /// Returns no address, since local sockets need a file.
+    /// Fails, because only Linux has abstract Unix sockets.
     ///
     /// # Errors
     /// Always `Unsupported`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 const DIRECTORY: &str = "/proc/self/task";
 
-/// The purpose of system calls.
+/// System call numbers, each with the text that a thread dump shows for a thread in that call.
 #[cfg(linux_calls)]
 const CALLS: &[(libc::c_long, &str)] = &[
     (libc::SYS_futex, "waiting for work or a lock"),
@@ -53,7 +53,7 @@ pub struct Thread {
 pub fn all() -> Vec<Thread> {
     let thread = |id| {
         let file = |name| linux_file(format!("{DIRECTORY}/{id}/{name}"));
-        // A thread that has ended meanwhile is left out.
+        // A thread that has exited meanwhile is left out.
         parse(id, &file("stat")?, &file("syscall").unwrap_or_default())
     };
     linux_ids(DIRECTORY).into_iter().filter_map(thread).collect()
@@ -76,7 +76,7 @@ pub fn lower_priority(steps: i32) -> io::Result<()> {
     Ok(rustix::process::nice(steps).map(drop)?)
 }
 
-/// Reads the files `stat` and `syscall` of a thread.
+/// Parses the contents of a thread's `stat` and `syscall` files in `/proc`.
 fn parse(id: u32, stat: &str, call: &str) -> Option<Thread> {
     let stat = Stat::parse(stat)?;
     let state = match stat.field(Stat::STATE)? {
