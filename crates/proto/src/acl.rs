@@ -31,16 +31,17 @@ pub fn from_records(acl: &[Acl<'_>]) -> AclList {
         .collect()
 }
 
-/// [`open`] as it is encoded.
+/// The jute encoding of the ACL that [`open`] returns.
 pub(crate) const ENCODED_OPEN: &[u8] = b"\0\0\0\x01\0\0\0\x1f\0\0\0\x05world\0\0\0\x06anyone";
 
-/// The same as records.
+/// The ACL that [`open`] returns, as jute records.
 static OPEN_RECORDS: [Acl<'static>; 1] = [Acl {
     perms: crate::perms::ALL,
     id: Id { scheme: Some(Cow::Borrowed("world")), id: Some(Cow::Borrowed("anyone")) },
 }];
 
-/// Decodes a list of records. The one that nearly all clients send is recognised as a whole.
+/// Decodes a list of records. The open ACL, which nearly all clients send, is recognised by its
+/// bytes and needs no allocation.
 ///
 /// # Errors
 /// An element cannot be decoded.
@@ -95,8 +96,8 @@ pub fn open() -> AclList {
     OPEN.clone()
 }
 
-/// Returns whether this is the very list that [`open`] returns. Another one may still allow the
-/// same.
+/// Returns whether `acl` is the same allocation as the one that [`open`] returns. An equal list in
+/// another allocation gives `false`.
 #[inline]
 pub fn is_open(acl: &AclList) -> bool {
     Arc::ptr_eq(acl, &OPEN)

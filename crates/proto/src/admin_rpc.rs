@@ -2,11 +2,13 @@
 //! its TLS and authentication apply.
 //!
 //! An admin request is a `whoAmI` request with a body: [`MAGIC`], then a JSON object. The reply has
-//! the same form. An operation of our own would make other servers close the connection, whereas
-//! they ignore this body and list the caller's identities, which never begin with [`MAGIC`].
+//! the same form. A new opcode would make a server without admin RPC, such as ZooKeeper, close the
+//! connection. Such a server ignores the body of `whoAmI` instead, and replies with the caller's
+//! identities. That reply never begins with [`MAGIC`], so the client can tell that admin RPC is not
+//! supported.
 //!
-//! Until the reply has come, the client sends nothing but pings. The reply to a later write could
-//! overtake it.
+//! Until the reply has arrived, the client must send nothing but pings, because the reply to a
+//! later write could overtake the admin reply.
 
 /// The beginning of an admin request and of its reply.
 pub const MAGIC: &[u8] = b"oxkeeper?";

@@ -1,7 +1,8 @@
 //! The formats that ClickHouse Keeper adds to ZooKeeper's protocol: its feature flags, and the
 //! records of its operations. Their codes are rows of [`crate::op`].
 //!
-//! The records are not in `zookeeper.jute`, from which the C library's structures are made too.
+//! The records are written by hand and not added to `zookeeper.jute`, because the C library's
+//! structures are generated from that file too.
 
 use crate::jute::{JuteError, Reader, Record, Write};
 use std::borrow::Cow;
@@ -10,8 +11,8 @@ use std::ops::{BitAnd, BitOr};
 /// The znode from which ClickHouse learns the [`Features`] of a server.
 pub const FLAGS_PATH: &str = "/keeper/feature_flags";
 
-/// A set of Keeper's feature flags, as the data of [`FLAGS_PATH`] have it: flag 0 is the highest
-/// bit. Oxkeeper offers none beyond the first byte.
+/// A set of Keeper's feature flags, encoded as in the data of [`FLAGS_PATH`]: flag 0 is the highest
+/// bit. Oxkeeper supports no flag beyond the first byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Features(pub u8);
 
@@ -36,7 +37,7 @@ const NAMES: [&str; 16] = [
 ];
 
 impl Features {
-    /// ZooKeeper's protocol.
+    /// No extensions: only ZooKeeper's protocol.
     pub const NONE: Self = Self(0);
     /// Lists of only the ephemeral or only the persistent children.
     pub const FILTERED_LIST: Self = Self(0x80);
@@ -57,7 +58,7 @@ impl Features {
     /// The features that need a leader which supports them.
     pub const WRITES: Self =
         Self(Self::CHECK_NOT_EXISTS.0 | Self::CREATE_IF_NOT_EXISTS.0 | Self::REMOVE_RECURSIVE.0);
-    /// All that Oxkeeper has.
+    /// All features that Oxkeeper supports.
     pub const ALL: Self = Self(Self::READS.0 | Self::WRITES.0);
 
     /// Returns whether no flag is set.
@@ -99,9 +100,9 @@ impl BitAnd for Features {
 pub mod list_kind {
     /// All children.
     pub const ALL: u8 = 0;
-    /// Those that belong to no session.
+    /// Only children that are not ephemeral.
     pub const PERSISTENT: u8 = 1;
-    /// Those that belong to a session.
+    /// Only ephemeral children.
     pub const EPHEMERAL: u8 = 2;
 }
 

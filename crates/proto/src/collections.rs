@@ -44,7 +44,7 @@ impl BuildHasher for SeededState {
     }
 }
 
-/// A hasher that processes eight bytes with one multiplication of 64 by 64 bits.
+/// A fast hasher that needs one 64-bit by 64-bit multiplication for each eight bytes of input.
 #[derive(Clone, Copy, Debug)]
 pub struct SeededHasher {
     state: u64,

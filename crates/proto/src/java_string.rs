@@ -1,8 +1,8 @@
 //! Decodes and encodes strings as Java does.
 //!
-//! Malformed UTF-8 becomes U+FFFD, as often as Java's decoder does it, which differs from Rust's.
-//! ZooKeeper encodes each UTF-16 code unit by itself (CESU-8), so that a character beyond U+FFFF
-//! takes two sequences of three bytes.
+//! Malformed UTF-8 becomes U+FFFD, with as many replacement characters as Java's decoder produces.
+//! Rust's decoder can produce a different number. ZooKeeper encodes each UTF-16 code unit by itself
+//! (CESU-8), so that a character beyond U+FFFF takes two sequences of three bytes.
 
 use ascii::AsAsciiStr as _;
 use std::borrow::Cow;
@@ -25,7 +25,8 @@ pub fn is_ascii(bytes: &[u8]) -> bool {
     const HIGH: u64 = 0x8080_8080_8080_8080;
     let Some(last) = bytes.last_chunk::<8>() else { return bytes.is_ascii() };
 
-    // The last word may contain bytes of the one before it.
+    // `last` covers the bytes after the last whole 8-byte word. It may overlap that word, which
+    // does not change the result.
     let (words, _) = bytes.as_chunks::<8>();
     let all_bits =
         words.iter().fold(u64::from_ne_bytes(*last), |all, word| all | u64::from_ne_bytes(*word));
@@ -57,7 +58,7 @@ pub fn encode(text: &str) -> Cow<'_, [u8]> {
     Cow::Owned(out)
 }
 
-/// The next sequence of bytes.
+/// The result of decoding one UTF-8 sequence. Lengths are in bytes.
 enum Step {
     /// A character, and its length.
     Character(char, usize),
@@ -107,6 +108,7 @@ fn second_of_four_is_wrong(first: u8, second: u8) -> bool {
         || !is_continuation(second)
 }
 
+/// Decodes the first sequence of `bytes`, which must not be empty.
 fn step(bytes: &[u8]) -> Step {
     let first = bytes[0];
     match first {

@@ -23,7 +23,7 @@ pub const DEFAULT_MAX_LENGTH: i32 = 2 * DEFAULT_MAX_BUFFER;
 
 /// A record with a jute encoding.
 pub trait Record<'a>: Sized {
-    /// Decodes a record, and leaves the bytes behind it.
+    /// Decodes a record, and leaves the bytes that follow it in the reader.
     ///
     /// # Errors
     /// The bytes are not such a record.
@@ -77,7 +77,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// Takes these bytes if they are next, and returns whether they were.
+    /// Consumes `prefix` if the remaining bytes begin with it, and returns whether they did.
     #[inline]
     pub fn skip(&mut self, prefix: &[u8]) -> bool {
         let rest = self.rest.strip_prefix(prefix);
@@ -249,7 +249,8 @@ impl Write for Vec<u8> {
     }
 }
 
-/// Converts a length. All parts of records come from frames and nodes, whose size is limited.
+/// Converts a length for encoding. It cannot overflow, because all fields of records come from
+/// frames or znodes, whose size is limited.
 #[inline]
 fn length(n: usize) -> i32 {
     i32::try_from(n).expect("parts of records are shorter than 2 GiB")

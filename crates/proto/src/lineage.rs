@@ -10,17 +10,18 @@
 use crate::txn::HEADER_LENGTH;
 use crate::zxid::Zxid;
 
-/// A hash of a transaction's header (session, cxid, zxid, time, type), which all members log alike,
-/// Java's too.
+/// A hash of a transaction's header (session, cxid, zxid, time, type). All members log the same
+/// header, ZooKeeper servers too, so they all have the same mark for a transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Mark(pub u64);
 
 impl Mark {
-    /// Stands for a transaction that is known from a snapshot only.
+    /// The mark of a transaction whose header is not available, because the server has only a
+    /// snapshot that includes it.
     pub const UNKNOWN: Mark = Mark(0);
 
-    /// Computes the mark of a logged transaction. It takes four multiplications, since commits may
-    /// need it.
+    /// Computes the mark of a logged transaction. The hash is cheap (four multiplications), because
+    /// it may be computed on the commit path.
     pub fn of(payload: &[u8]) -> Self {
         let Some(header) = payload.get(..HEADER_LENGTH) else { return Self::UNKNOWN };
         let words = header
@@ -30,6 +31,7 @@ impl Mark {
             let sum = (sum ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             sum ^ (sum >> 32)
         });
+        // 0 is reserved for `UNKNOWN`.
         Self(mixed.max(1))
     }
 
@@ -65,27 +67,27 @@ impl Milestone {
     }
 }
 
-/// What a member may have forgotten, which decides whether its vote counts.
+/// Whether a member may have lost data, which decides whether its vote counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
-    /// As far as it can tell it has forgotten nothing, so it votes.
+    /// The member has no evidence of lost data, so it votes normally.
     #[default]
     Whole,
-    /// Its files are empty or restored, or the server has run alone. It may be a member that has
-    /// lost its disk, so its vote counts only if no voter with a later history can be missing
-    /// (`newcomer-waits`).
+    /// The server's data directory is empty or restored from a backup, or the server has run
+    /// standalone. It may be a member that has lost its disk, so its vote counts only if no voter
+    /// with a later history can be missing (`newcomer-waits`).
     New,
-    /// Its files prove that transactions are missing from them. It has no vote until it has caught
-    /// up with a leader (`gap-has-no-vote`).
+    /// The server's files prove that transactions are missing from them. The server has no vote
+    /// until it has caught up with a leader (`gap-has-no-vote`).
     Gap,
 }
 
 /// The first transaction of each epoch from some epoch on, oldest first.
 ///
-/// Logs are purged, and this list is not. Two members can therefore compare their histories in an
+/// This list is kept when logs are purged. Two members can therefore compare their histories in an
 /// epoch of which one of them has only a snapshot. An entry with zxid 0 says that the history began
-/// empty, so that no epoch is missing from the list. A first entry with another zxid and no
-/// mark says that it began with a restored snapshot.
+/// empty, so that no epoch is missing from the list. A first entry with another zxid and no mark
+/// says that it began with a restored snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EpochStarts(Vec<Milestone>);
 
@@ -136,10 +138,11 @@ impl EpochStarts {
         &self.0
     }
 
-    /// Adds a transaction that follows `last`, if it is the first of its epoch.
+    /// Records the transaction `zxid` if it is the first of its epoch. `last` is the zxid of the
+    /// transaction before it.
     pub fn note(&mut self, last: Zxid, zxid: Zxid, payload: &[u8]) {
-        // A standalone server begins in epoch 0, where no change of the epoch shows its first
-        // transaction.
+        // A standalone server writes its first transaction in epoch 0, which is also the epoch of
+        // the empty history. Comparing epochs would miss that transaction.
         let is_very_first =
             || last == Zxid::ZERO && self.0.last().is_some_and(|known| known.zxid == last);
         if zxid.epoch() != last.epoch() || is_very_first() {
@@ -158,9 +161,10 @@ impl EpochStarts {
         let is_origin = |start: &Milestone| start.zxid == Zxid::ZERO;
         let is_log_complete = log.0.first().is_some_and(is_origin);
 
-        // If the record ends before the snapshot's epoch, other software has written the epochs in
-        // between. A joined list would report them as absent, and a leader would turn away every
-        // learner that has one of them.
+        // If the recorded list ends before the snapshot's epoch, other software, such as ZooKeeper,
+        // has written the epochs in between. A joined list would report those epochs as absent, and
+        // a leader would then reject every learner that has one of them. So only the log's list is
+        // used.
         let reaches_snapshot = self
             .0
             .last()
@@ -171,10 +175,12 @@ impl EpochStarts {
         self.extended(&log)
     }
 
-    /// Returns the first transaction of this list, up to `through`, that the log behind a snapshot
-    /// should contain and does not. A log file is missing then.
+    /// Returns the first epoch start in this list that is after `snapshot` and not after `through`,
+    /// but is not in `log`, the list that was read from the log files. A result means that a log
+    /// file is missing.
     pub fn missing_in(&self, snapshot: Zxid, log: &Self, through: Zxid) -> Option<Zxid> {
-        // A full list of the log may have lost its oldest epochs, so it proves nothing.
+        // A list that has reached its maximum length may have dropped its oldest epochs, so a
+        // missing entry proves nothing.
         if log.0.len() >= Self::MAX_ENTRIES {
             return None;
         }
@@ -184,7 +190,7 @@ impl EpochStarts {
         self.0.iter().map(|start| start.zxid).find(|zxid| is_expected(*zxid) && !is_in_log(*zxid))
     }
 
-    /// Adds the epochs of another list that are later than all here.
+    /// Appends the entries of `later` that come after the last entry of this list.
     #[must_use]
     pub fn extended(mut self, later: &Self) -> Self {
         let known = self.0.last().map_or(Zxid(-1), |last| last.zxid);
@@ -194,7 +200,7 @@ impl EpochStarts {
         self
     }
 
-    /// Removes what is behind this zxid, since the history was truncated there.
+    /// Removes the entries after `zxid`, for a history that was truncated there.
     pub fn cut(&mut self, zxid: Zxid) {
         self.0.retain(|start| start.zxid <= zxid);
     }

@@ -1,20 +1,25 @@
 //! Derives the holders and waiters of a distributed lock from the names of its znodes, following
 //! the lock recipes of Curator, kazoo, Hive, Accumulo, the Go client and ZooKeeper's examples.
 //!
-//! Their names begin with a random part and end with the sequence number, so the order of the names
-//! says nothing: `_c_6f1d...-lock-0000000007`, `9b2e...__lock__0000000008`.
+//! The names of lock znodes begin with a random part and end with the sequence number, so their
+//! alphabetical order is not the order of the lock: `_c_6f1d...-lock-0000000007`,
+//! `9b2e...__lock__0000000008`.
 //!
 //! A znode does not record that it was created as sequential. So ten digits count as a sequence
 //! number only if the parent's counter has passed them, and only the names of known recipes get a
 //! role in the lock.
+//!
+//! The *stem* of a name is the part before the sequence number. A *contender* is a znode that holds
+//! the lock or waits for it.
 
 use crate::SessionId;
 use crate::records::Stat;
 
 /// The number of digits that the server appends to the name of a sequential znode.
 const DIGITS: usize = 10;
-/// The last words before the number in the names of known recipes.
+/// The words with which the stem of an exclusive lock ends in known recipes.
 const EXCLUSIVE: [&str; 5] = ["lock", "latch", "write", "writ", "lock-exclusive"];
+/// The words with which the stem of a shared (read) lock ends in known recipes.
 const SHARED: [&str; 3] = ["read", "rlock", "lock-shared"];
 /// The words that only locks use. Queues also have entries named `write-`, `read-` or `n_`.
 const UNAMBIGUOUS: [&str; 7] =
@@ -31,6 +36,7 @@ enum Mode {
 pub struct LockNodeName {
     /// The sequence number, if the server can have appended it.
     pub sequence: Option<u64>,
+    /// `None` if the name belongs to no known recipe.
     mode: Option<Mode>,
     is_unambiguous: bool,
 }
@@ -40,7 +46,8 @@ impl LockNodeName {
     pub fn of(name: &str, parent: &Stat) -> Self {
         let Some((stem, number)) = split(name) else { return Self::default() };
 
-        // Clients see a `cversion` of twice the counter, less the children.
+        // The parent's sequence counter is the number of children ever created. Clients see
+        // `cversion = 2 * counter - num_children`, which is solved for the counter here.
         let counter = parent.cversion.wrapping_add(parent.num_children).cast_unsigned() / 2;
         // The counter stops at its maximum. Later names have that number, or the one after it.
         let end = if counter == i32::MAX.cast_unsigned() { counter + 2 } else { counter };
@@ -57,8 +64,8 @@ impl LockNodeName {
         self.mode.is_some()
     }
 
-    /// Returns whether the name alone proves a lock. Any other persistent child contends only
-    /// beside an ephemeral contender.
+    /// Returns whether only lock recipes use such a name. A persistent child with an ambiguous name
+    /// counts as a contender only if an ephemeral sibling is a contender too.
     pub fn is_unambiguous(self) -> bool {
         self.is_unambiguous
     }
@@ -70,13 +77,14 @@ impl LockNodeName {
     }
 }
 
-/// Splits a name into its beginning and its last ten digits.
+/// Splits a name into its stem and the number in its last ten digits.
 fn split(name: &str) -> Option<(&str, u64)> {
     let (stem, digits) = name.split_at_checked(name.len().checked_sub(DIGITS)?)?;
     digits.bytes().all(|byte| byte.is_ascii_digit()).then_some((stem, digits.parse().ok()?))
 }
 
-/// Whole words only: ClickHouse's `block-` is no lock, and a `thread-` is no reader.
+/// Returns whether `text` ends with the whole word `word`, ignoring case. ClickHouse's `block-`
+/// must not match `lock`, and `thread-` must not match `read`.
 fn ends_with_word(text: &str, word: &str) -> bool {
     let parts = text.len().checked_sub(word.len()).and_then(|at| text.split_at_checked(at));
     parts.is_some_and(|(before, end)| {
@@ -85,6 +93,7 @@ fn ends_with_word(text: &str, word: &str) -> bool {
     })
 }
 
+/// Returns whether the stem, without trailing `-` and `_`, ends with one of the words.
 fn has_word(stem: &str, words: &[&str]) -> bool {
     words.iter().any(|word| ends_with_word(stem.trim_end_matches(['-', '_']), word))
 }
@@ -113,22 +122,28 @@ fn mode_of(stem: &str) -> Option<Mode> {
 /// Assigns roles to the children of a lock, which it gets in the order of [`LockNodeName::rank`].
 #[derive(Debug, Default)]
 pub struct LockRoles {
+    /// Whether an earlier child is a shared contender.
     has_reader: bool,
+    /// Whether an earlier child is an exclusive contender.
     has_writer: bool,
+    /// Whether an earlier child has a name of no known recipe.
     has_unknown: bool,
-    /// The sequence number and owner of the first writer, unless it waits.
+    /// The sequence number and the owning session of the exclusive contender that does not wait, if
+    /// there is one.
     writer: Option<(Option<u64>, Option<SessionId>)>,
 }
 
 impl LockRoles {
-    /// Returns `holder` or `waiter`, or `owner` if the names support neither.
+    /// Returns the role of the next child: `holder`, `waiter`, or the neutral `owner` if the names
+    /// do not show whether it holds the lock.
     pub fn next(&mut self, name: LockNodeName, owner: Option<SessionId>) -> &'static str {
         let Some(mode) = name.mode else {
             self.has_unknown = true;
             return "owner";
         };
 
-        // Curator downgrades a lock with a reader that has the number of its own writer.
+        // To downgrade a write lock, Curator creates a read znode with the sequence number of the
+        // same session's write znode. That reader does not wait for the writer.
         let place = Some((name.sequence, owner));
         let waits = match mode {
             Mode::Shared => self.has_writer && self.writer != place,

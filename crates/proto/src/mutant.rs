@@ -1,10 +1,10 @@
 //! Mutation testing: switches that reintroduce known bugs, one at a time, to check that the
 //! simulator detects them.
 //!
-//! A mutant is the smallest change that brings its bug back. It stands beside the rule that keeps
-//! the bug out, as one use of [`mutant!`](crate::mutant!), and a reader of that rule can ignore it.
-//! Mutants exist only in builds with debug assertions, and only in the thread that selects one.
-//! The simulator's tests read the tables below.
+//! A mutant is the smallest change that brings its bug back. It is one use of
+//! [`mutant!`](crate::mutant!) in the code that prevents the bug, and a reader of that code can
+//! assume that it is `false`. Mutants exist only in builds with debug assertions, and only in the
+//! thread that selects one. The simulator's tests read the tables below.
 
 /// Returns whether a test has selected this [`Mutant`]. Without debug assertions it is the constant
 /// `false`, so the broken branch is not in the binary.
@@ -23,7 +23,7 @@ macro_rules! mutant {
     };
 }
 
-/// A bug that can be put back.
+/// A bug that a test can reintroduce. Each variant's comment describes the faulty behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// A learner with a diverged tail gets DIFF instead of TRUNC.
@@ -36,9 +36,9 @@ pub enum Mutant {
     SnapshotNotSynced,
     /// A promise of an epoch that was given to another leader counts again.
     PromiseCountedTwice,
-    /// What a SNAP brought stays in memory when the catch-up ends early.
+    /// The tree received in a SNAP stays in memory when the synchronisation is aborted.
     SnapKeptInMemory,
-    /// What a DIFF brought is logged only after UPTODATE.
+    /// The transactions received in a DIFF are logged only after UPTODATE.
     LoggedAfterUpToDate,
     /// NEWLEADER is acknowledged without waiting for the disk.
     NewLeaderNotAwaited,
@@ -46,7 +46,8 @@ pub enum Mutant {
     EpochBeforeHistory,
     /// A durability report from an earlier role counts for what is rewritten after a truncation.
     StaleReportCounts,
-    /// What is committed at the end of a catch-up is left out of the memory for learners.
+    /// The transactions that are committed at the end of a synchronisation are left out of the
+    /// in-memory history from which learners are synchronised.
     HoleInMemory,
     /// The tree stays ahead of a truncated log.
     TreeNotCut,
@@ -54,7 +55,7 @@ pub enum Mutant {
     SnapshotNotCut,
     /// Proposals that are not committed are sent to a learner as if they were.
     UncommittedServed,
-    /// An empty learner gets what memory holds instead of a snapshot.
+    /// An empty learner gets a DIFF from the in-memory history instead of a snapshot.
     EmptyGetsDiff,
     /// A failed truncation is treated as successful.
     FailedCutIgnored,
@@ -62,9 +63,9 @@ pub enum Mutant {
     OldFilesStay,
     /// A failed fsync is tried again.
     SyncRetried,
-    /// A start trusts what the page cache says.
+    /// Recovery treats data that may be only in the page cache as durable.
     PageCacheTrusted,
-    /// A start rewrites only half of the records that are not proven durable.
+    /// Recovery rewrites only half of the records that are not proven durable.
     TailPartlyRewritten,
     /// A repair does not fsync the files that it writes back.
     RepairNotSynced,
@@ -80,7 +81,7 @@ pub enum Mutant {
     PendingEphemeralsOverlooked,
     /// Groups and weights are read and shown, and more than half of the voters decide.
     WeightsIgnored,
-    /// A follower brings observers to the end of its log, and not to the end of what is committed.
+    /// A follower sends observers its whole log, including transactions that are not committed.
     FedUncommitted,
     /// A leader answers a sync without having a quorum confirm that it leads.
     SyncNotConfirmed,
@@ -108,13 +109,13 @@ pub enum Mutant {
     SyncTrustsClock,
     /// An expired TTL node or container is deleted although it was set or recreated since.
     DueNotAskedAgain,
-    /// A new member's promise counts whoever is missing (`newcomer-waits`).
+    /// A new member's promise counts regardless of which voters are missing (`newcomer-waits`).
     NewcomerCounts,
     /// A member whose history has a gap votes (`gap-has-no-vote`).
     GapVotes,
-    /// A learner gives up what it knows to be committed (`committed-stays`).
+    /// A learner discards transactions that it knows to be committed (`committed-stays`).
     CommittedGivenUp,
-    /// A zxid is taken for a transaction, whatever its mark (`one-history`).
+    /// Transactions with equal zxids count as the same even if their marks differ (`one-history`).
     HistoriesMixed,
     /// An established leader resigns for every later promise (`foreign-server-forces-no-election`).
     StrangerDeposes,
@@ -142,14 +143,15 @@ pub enum Mutant {
     HandedOnThoughCommitted,
     /// Requests are resubmitted while the last leader may still execute them.
     SettledEarly,
-    /// What a client wrote before it left for another server is executed behind what it has
-    /// written there.
+    /// A write that a client sent before it moved to another server is executed after the writes
+    /// that it sent to the new server.
     StrayedClientWrites,
-    /// Only what comes in on a link is a heartbeat, although data and work delay it there.
+    /// Only packets on the quorum connection count as heartbeats, although data and work delay them
+    /// there.
     HeartbeatsQueue,
     /// A leader grants a fresh lease although no quorum has confirmed it lately.
     GrantWithoutQuorum,
-    /// A leader ends a session while a member that it no longer hears may still answer the client.
+    /// A leader expires a session while a member that it cannot reach may still answer the client.
     LeaseNotAwaited,
     /// A member keeps connections open when its lease has run out.
     ServedWithoutLease,
@@ -215,8 +217,9 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// All of them, each with the rule that it breaks (see `docs/internals`) and ZooKeeper's issue
-    /// where there is one.
+    /// The mutants that the simulator detects, each with the rule that it breaks (see
+    /// `docs/internals`) and ZooKeeper's issue where there is one. The tables below list the
+    /// remaining mutants.
     pub const ALL: &[(Self, &str)] = &[
         (Self::TailNotCut, "common-prefix-decides (ZOOKEEPER-1154, 1156)"),
         (Self::CutNotSynced, "truncated-everywhere (ZOOKEEPER-1489)"),

@@ -1,8 +1,8 @@
 //! The table of operations: one row for each code that ZooKeeper knows, and for those of ClickHouse
 //! Keeper's extensions that Oxkeeper has.
 //!
-//! Code that treats operations differently matches on [`OpKind`] without a `_` arm. The compiler
-//! then names each place that a new row needs.
+//! Code that treats operations differently matches on [`OpKind`] without a `_` arm. When a row is
+//! added, the compiler then reports each place that must handle it.
 
 /// The number of an operation in requests, and of its transaction in logs. It may be an unknown
 /// one.
@@ -42,7 +42,8 @@ const MIN_CODE: i32 = -11;
 const MAX_CODE: i32 = 503;
 const CODES: usize = (MAX_CODE - MIN_CODE + 1) as usize;
 
-/// The kinds of all codes between those two. Each request looks its code up several times.
+/// The kind of each code from [`MIN_CODE`] to [`MAX_CODE`]. It is a table because each request
+/// looks its code up several times.
 const KINDS: [Option<OpKind>; CODES] = {
     let mut kinds = [None; CODES];
     let mut index = 0;

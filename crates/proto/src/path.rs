@@ -26,7 +26,7 @@ pub enum PathError {
 /// Checks a path by the rules for new nodes.
 ///
 /// # Errors
-/// The path breaks one of them.
+/// The path breaks one of those rules.
 #[inline]
 pub fn validate(path: &str) -> Result<(), PathError> {
     if is_plain(path.as_bytes()) { Ok(()) } else { validate_by_character(path) }
@@ -95,17 +95,23 @@ const ONES: u64 = 0x0101_0101_0101_0101;
 /// The high bit of each byte.
 const HIGH: u64 = 0x80 * ONES;
 
-/// Sets no high bit if eight bytes may be in a plain path: they are printable ASCII, and no slash
-/// comes before another one or a dot. The other bits have no meaning.
+/// Checks eight bytes of a path at once. They are acceptable if all are printable ASCII, and no
+/// slash is followed by a slash or a dot. In that case no bit of [`HIGH`] is set in the result. The
+/// other bits of the result have no meaning.
 #[inline]
 fn invalid_bits(bytes: [u8; 8]) -> u64 {
     let word = u64::from_le_bytes(bytes);
-    // If all bytes are ASCII, no sum reaches the next byte. Otherwise `word` has a high bit.
+    // Each value below holds one flag per byte, in that byte's high bit. Adding 0x60 sets the flag
+    // for bytes from 0x20 (space) on, adding 1 sets it for 0x7f (DEL), and adding 0x7f sets it for
+    // all but 0. If all bytes are ASCII, no addition carries into the next byte. Otherwise `word`
+    // itself has a high bit, and the result is invalid anyway.
     let is_visible = word.wrapping_add(0x60 * ONES);
     let is_delete = word.wrapping_add(ONES);
     let is_nonzero = |difference: u64| difference.wrapping_add(0x7f * ONES);
 
-    // A dot is a slash but for the last bit.
+    // After the XOR, a slash is 0 and a dot is 1, because they differ only in the lowest bit. A
+    // byte is allowed if the byte before it is not a slash, or if it is neither a slash nor a dot.
+    // The first byte has no predecessor in this word, so `0x80` allows it.
     let from_slash = word ^ (u64::from(b'/') * ONES);
     let is_allowed_pair = is_nonzero(from_slash) << 8 | is_nonzero(from_slash & !ONES) | 0x80;
     word | is_delete | !(is_visible & is_allowed_pair)

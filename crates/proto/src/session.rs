@@ -13,10 +13,11 @@ impl SessionId {
     pub const NONE: SessionId = SessionId(0);
 
     /// Returns the first id of a server that starts at `time_ms` (since 1970). The top byte is the
-    /// number of the server, the time follows, and the last 16 bits count.
+    /// server id, the next 40 bits are the low bits of the time, and the last 16 bits are a
+    /// counter.
     pub const fn first(server_id: u8, time_ms: u64) -> Self {
         let id = (((time_ms << 24) >> 8) | ((server_id as u64) << 56)) as i64;
-        // As `ephemeralOwner`, the smallest number marks containers.
+        // `i64::MIN` is not a valid session id, because that `ephemeralOwner` marks a container.
         if id == i64::MIN { Self(id + 1) } else { Self(id) }
     }
 
@@ -56,8 +57,8 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// Reads an id as any tool prints it: hexadecimal as in logs and the Stat, or decimal as below
-/// `/commands`. Without `0x`, digits alone are decimal.
+/// Reads an id as any tool prints it: hexadecimal as in logs and the Stat, or decimal as in the
+/// AdminServer's `/commands`. Without `0x`, digits alone are decimal.
 impl FromStr for SessionId {
     type Err = ParseIntError;
 

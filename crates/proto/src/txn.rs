@@ -1,8 +1,10 @@
 //! Transactions as log records and PROPOSAL packets contain them: a `TxnHeader`, a body and an
 //! optional `TxnDigest`.
 //!
-//! Matches on [`Txn`] and [`Effect`] have no `_` arm, so that the compiler names each place that a
-//! new write needs.
+//! Matches on [`Txn`] and [`Effect`] have no `_` arm, so that the compiler reports each place that
+//! must handle a new kind of write.
+//!
+//! A *part* is one operation of a multi. Any other transaction has exactly one part.
 
 use crate::acl::ENCODED_OPEN;
 use crate::jute::{JuteError, Reader, Record, Write};
@@ -231,7 +233,7 @@ pub enum Effect {
     Reconfig,
     /// Sets its ACL.
     SetAcl,
-    /// Nothing, or something else.
+    /// Changes no single named node: a check, an error, or the opening or closing of a session.
     Other,
 }
 
@@ -246,8 +248,8 @@ impl Effect {
     }
 }
 
-/// What can be read of a transaction, or of a part of a multi, without decoding its strings and
-/// ACLs.
+/// The fields of a transaction, or of a part of a multi, that can be read without decoding its
+/// strings and ACLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpSummary<'a> {
     /// Type of the transaction.
@@ -258,7 +260,7 @@ pub struct OpSummary<'a> {
     pub path: &'a [u8],
     /// New data of the node.
     pub data: Option<&'a [u8]>,
-    /// What is behind path and data.
+    /// The undecoded bytes after the path and the data.
     rest: &'a [u8],
 }
 
@@ -319,7 +321,7 @@ impl<'a> OpSummary<'a> {
     /// Reads the new version of a setData.
     ///
     /// # Errors
-    /// The transaction has none.
+    /// The bytes after the data are too short for a version.
     #[inline]
     pub fn version(&self) -> Result<i32, JuteError> {
         Reader::new(self.rest).int()
@@ -328,7 +330,7 @@ impl<'a> OpSummary<'a> {
     /// Reads the other fields of a create.
     ///
     /// # Errors
-    /// The transaction has others.
+    /// The bytes after the data are not the fields of a create.
     pub fn creation(&self) -> Result<Creation<'a>, JuteError> {
         let open = self.rest.strip_prefix(ENCODED_OPEN);
         let mut r = Reader::with_max_length(open.unwrap_or(self.rest), i32::MAX);
@@ -405,6 +407,7 @@ pub struct OpSummaries<'a> {
     /// Type of the transaction.
     op: OpCode,
     r: Reader<'a>,
+    /// The number of parts that have not been returned yet.
     left: i32,
 }
 
@@ -418,7 +421,8 @@ impl OpSummaries<'_> {
 impl<'a> Iterator for OpSummaries<'a> {
     type Item = Result<OpSummary<'a>, JuteError>;
 
-    // A result that is returned through memory stalls the processor when the caller copies it.
+    // Always inlined: otherwise the result is returned through memory, and the CPU stalls when the
+    // caller copies it right after it was stored.
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.left <= 0 {
@@ -494,10 +498,11 @@ pub fn write_digest(out: &mut Vec<u8>, digest: Option<u64>) {
     }
 }
 
-/// Length of the type and the length in front of a part of a multi.
+/// The size of the header of a multi's part: a 4-byte type and a 4-byte length.
 const PART_HEADER_BYTES: usize = 8;
 
-/// Begins a part of a multi. Its body follows.
+/// Appends the header of a multi's part, with a length of 0. The caller appends the body, and then
+/// calls [`end_part`] to fill in the length.
 #[inline]
 pub fn begin_part(out: &mut Vec<u8>, op: OpCode) {
     out.long(i64::from(op.0) << 32);
@@ -523,7 +528,7 @@ fn read_create<'a>(r: &mut Reader<'a>) -> Result<CreateTxn<'a>, JuteError> {
 }
 
 /// Decodes the body of a `closeSession`. The body may be missing, and a digest may follow in both
-/// cases, so the length decides.
+/// cases, so the number of remaining bytes decides whether there is a body.
 fn read_close_session<'a>(r: &mut Reader<'a>) -> Option<CloseSessionTxn<'a>> {
     let mut attempt = r.clone();
     let body = CloseSessionTxn::read(&mut attempt).ok()?;
@@ -532,7 +537,8 @@ fn read_close_session<'a>(r: &mut Reader<'a>) -> Option<CloseSessionTxn<'a>> {
             *r = attempt;
             Some(body)
         }
-        // A digest alone also looks like a list: its version 2 as the count, and then two strings.
+        // The bytes are a digest without a body. A digest can be decoded as a list by accident: its
+        // version, 2, as the count, and its value as two strings.
         _ if r.rest().len() == DIGEST_LENGTH => None,
         _ => {
             *r = attempt;

@@ -57,8 +57,9 @@ impl ZooKeeperVersion {
         self >= Self::V3_5 || !since_3_5.contains(&op)
     }
 
-    /// Returns the same for a part of a multi. 3.7.2 and 3.8.4 know `create2` there, but 3.8.0 does
-    /// not. A server that lacks it skips the rest of the multi without an error, and diverges.
+    /// Returns whether every release of this line knows this type as a part of a multi. 3.7.2 and
+    /// 3.8.4 know `create2` there, but 3.8.0 does not. A server that lacks it skips the rest of the
+    /// multi without an error, and diverges.
     pub fn has_multi_part(self, op: OpCode) -> bool {
         if op == OpCode::CREATE2 { self >= Self::V3_9 } else { self.has_txn(op) }
     }
