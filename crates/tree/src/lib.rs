@@ -2,8 +2,8 @@
 //!
 //! [`Tree`] is what all servers of an ensemble have in common. It applies transactions, answers
 //! reads, keeps the digest, and reads and writes the bodies of snapshots. [`watches::Watches`]
-//! belong to one server only. `replica` makes the transactions and checks permissions, and `store`
-//! has the files.
+//! belong to one server only. The crate `replica` creates the transactions and checks permissions,
+//! and the crate `store` reads and writes the files.
 //!
 //! The modules are layers. Each uses only those before it, which a test enforces:
 //!

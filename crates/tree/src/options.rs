@@ -8,10 +8,10 @@ pub const LONG_REPLY_BYTES: usize = CLIENT_LIMIT_BYTES / 5 * 4;
 /// Options of a tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeOptions {
-    /// Whether an owner whose top byte is 0xff contains a time to live
+    /// Whether an `ephemeralOwner` whose top byte is 0xff contains a time to live
     /// (`zookeeper.extendedTypesEnabled`).
     pub extended_types: bool,
-    /// Whether a negative owner contains a time to live, as in release 3.5.3
+    /// Whether a negative `ephemeralOwner` contains a time to live, as in release 3.5.3
     /// (`zookeeper.emulate353TTLNodes`).
     pub emulate_353_ttl: bool,
     /// Whether to keep a digest, and to compare it with those of transactions

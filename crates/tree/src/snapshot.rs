@@ -1,9 +1,10 @@
 //! Reads the body of a snapshot: sessions, ACLs, nodes and a terminator. `view` writes it; `store`
 //! handles the header before it and the checksums after it.
 //!
-//! A [`Decoder`] does what needs no tree: it decodes, checks and sums up, and stores the contents.
-//! A [`Builder`] puts the nodes into the tree. They may run on two threads. [`load`] alternates
-//! between them.
+//! Loading has two stages. A [`Decoder`] does the work that needs no tree: it decodes and validates
+//! the records, computes their digests, and stores their data. It passes batches of nodes, called
+//! [`Piece`]s, to a [`Builder`], which inserts them into the tree. The stages may run on two
+//! threads. [`load`] alternates between them on one thread.
 //!
 //! The index that finds a node by parent and name (the tree's hash table) is built last, in
 //! [`Builder::finish`]. Inserting nodes as they come would touch a random bucket for each, which is

@@ -1,6 +1,8 @@
 //! The in-memory data tree (ZooKeeper's `DataTree`): znode storage and lookups.
 //!
-//! Nodes are in slots (`slots`). A hash table finds a slot by the slot of the parent and the name.
+//! Each znode occupies a numbered *slot* (see `znode::slots`). A hash table maps the parent's slot
+//! and the child's name to the child's slot. The tree's digest is the sum of a checksum for each
+//! node, which is called that node's *share*.
 //!
 //! The slot of a child is always greater than that of its parent. A scan of the slots therefore
 //! reaches parents first, as a snapshot requires. Transactions are applied in `txn`.
@@ -50,7 +52,7 @@ pub(crate) struct NewNode<'a> {
     pub path_bytes: usize,
     pub data: Option<&'a [u8]>,
     pub digest: NodeDigest,
-    /// Number of an acquired ACL.
+    /// The index of the node's ACL in the ACL table. The caller has already counted this use.
     pub acl: u32,
     pub owner_kind: OwnerKind,
     pub stat: StatPersisted,
@@ -78,10 +80,12 @@ pub struct Tree {
     pub(crate) data_size: i64,
     /// See [`Tree::digest_history`].
     pub(crate) history: VecDeque<(Zxid, u64)>,
-    /// See [`Tree::expect_digest_at`].
+    /// While transactions are replayed over a fuzzy snapshot: the last zxid that the snapshot may
+    /// contain, and the digest expected there. See [`Tree::expect_digest_at`].
     pub(crate) fuzzy_until: Option<(Zxid, Option<u64>)>,
     pub(crate) charset: CharsetEvidence,
     pub(crate) quotas: QuotaRoots,
+    /// The state of each snapshot that is being written.
     pub(crate) views: Vec<ActiveView>,
     /// Identifies this tree within the process, so that no plan is applied to another one.
     pub(crate) number: u64,
@@ -176,8 +180,8 @@ impl Tree {
         })
     }
 
-    /// Adds `/zookeeper/config` if it is missing, as in snapshots of releases before 3.5. Everybody
-    /// may read it.
+    /// Adds `/zookeeper/config`, readable by everybody, if it is missing. Snapshots of releases
+    /// before 3.5 lack this node.
     pub fn ensure_config_node(&mut self) {
         let Some(parent) = self.find("/zookeeper") else { return };
         if self.find("/zookeeper/config").is_some() {
@@ -199,7 +203,7 @@ impl Tree {
         stat: &StatPersisted,
     ) {
         assert!(self.slots.len() == 0, "the root is the first node");
-        // Java counts the root under both of its names.
+        // ZooKeeper stores the root under both "" and "/". This adds the path and data for "/".
         self.data_size += 1 + data.map_or(0, <[u8]>::len) as i64;
 
         let digest = self.digest_of("", data, stat);
@@ -251,14 +255,14 @@ impl Tree {
         self.charset.utf8_epoch
     }
 
-    /// Sets the [`Tree::utf8_epoch`] of an earlier run. No mismatch with a transaction of that
-    /// epoch is excusable.
+    /// Sets the [`Tree::utf8_epoch`] of an earlier run. A digest mismatch in a transaction of that
+    /// epoch is then never attributed to a JVM's charset.
     pub fn set_recorded_utf8_epoch(&mut self, epoch: Option<u32>) {
         self.charset.recorded_utf8_epoch = epoch;
     }
 
-    /// Returns the first zxid of an epoch if no digest has matched since it began. Transactions may
-    /// be missing before it.
+    /// Returns the first zxid of an epoch if no digest has matched since it began. Without a match,
+    /// nothing proves that the log before that zxid is complete.
     pub fn unverified_epoch_start(&self) -> Option<Zxid> {
         self.charset.unverified_epoch_start
     }
@@ -403,6 +407,7 @@ impl Tree {
         self.slots.extra(node.0)?.children.shared()
     }
 
+    /// Returns the slot of the node at a path.
     pub(crate) fn find(&self, path: &str) -> Option<u32> {
         if path.len() <= 1 {
             return (path.is_empty() || path == "/").then_some(ROOT);
@@ -433,7 +438,8 @@ impl Tree {
         hash(&self.hasher, parent, name)
     }
 
-    /// Returns the place in the table for a new child. The error is the slot of an existing one.
+    /// Returns the place in the table for a new child. If the child exists already, returns its
+    /// slot as the error.
     pub(crate) fn vacancy(&mut self, parent: u32, name: &[u8]) -> Result<Vacancy, u32> {
         let slots = &self.slots;
         let hasher = &self.hasher;
@@ -563,7 +569,8 @@ impl Tree {
 
         self.acls.release(record.acl);
         self.owners.remove(owner, slot, path_bytes);
-        // Only nodes with extra fields can be in a parent cache.
+        // A parent cache may hold this slot, which is about to be reused. A new generation
+        // invalidates all caches. They hold only nodes with extra fields, so other nodes need none.
         if record.extra != NONE {
             self.generation = parent_cache::next_generation();
         }
@@ -588,7 +595,8 @@ impl Tree {
         }
     }
 
-    /// Computes the share of a node in the digest; 0 if there is none.
+    /// Computes the share of a node in the digest; 0 if digests are disabled or do not cover the
+    /// node.
     #[inline]
     pub fn digest_of(&self, path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> NodeDigest {
         if self.options.digest_enabled {
@@ -628,7 +636,7 @@ impl Tree {
         }
     }
 
-    /// Changes those fields of a node's Stat that do not come with its data.
+    /// Lets `change` modify a node's `pzxid`, `cversion` or `aversion`, and updates the digest.
     pub(crate) fn change_stat(
         &mut self,
         slot: u32,

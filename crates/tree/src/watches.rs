@@ -1,12 +1,14 @@
 //! The watch table for the client connections of one I/O thread (a *front*), like ZooKeeper's
 //! `WatchManager`.
 //!
-//! A watcher is the slot of a connection. Each watched path is stored once, with compact sets of
-//! its watchers. [`Watches::fire`] turns a [`Change`] into events. The front checks whether a
-//! watcher may read the node.
+//! A *watcher* is a connection, identified by its slot number in the front. Slots are reused, and a
+//! *generation* distinguishes the successive connections of one slot. Each watched path is stored
+//! once, under a numeric *id*, with compact sets of its watchers. [`Watches::fire`] turns a
+//! [`Change`] into events. The front checks whether a watcher may read the node.
 //!
-//! The caller holds a lock that blocks requests, so no call may take longer with more paths. Counts
-//! are kept up to date, and `reports` and [`Watches::remove_batch`] work in batches.
+//! The caller holds a lock that blocks requests, so the duration of a call must not grow with the
+//! number of watched paths. Counts are kept up to date, and `reports` and [`Watches::remove_batch`]
+//! work in batches.
 
 mod index;
 mod reload;
@@ -115,6 +117,7 @@ struct Persistent {
 }
 
 impl WatchedPath {
+    /// Returns the watchers that have a watch of this mode in this table.
     fn set(&self, table: Table, mode: Mode) -> Option<&IdSet> {
         match (mode, table) {
             (Mode::Standard, Table::Data) => Some(&self.data),
@@ -162,7 +165,7 @@ impl WatchedPath {
         self.is_in(Table::Data, watcher) || self.is_in(Table::Child, watcher)
     }
 
-    /// Returns whether the path has watchers, by [`Kind`].
+    /// Returns for each [`Kind`] whether the path has such watchers: `[data, child, descendants]`.
     #[inline]
     fn kinds(&self) -> [bool; 3] {
         let data = !self.data.is_empty();
@@ -206,12 +209,13 @@ fn sort_and_dedup(watchers: &mut Vec<u32>) {
 /// The paths of a watcher.
 #[derive(Debug, Default)]
 struct WatcherPaths {
-    /// May contain paths whose watch has fired. An event with ten thousand watchers would otherwise
-    /// change as many sets.
+    /// The ids of the watched paths. An id is not removed when its watch fires, because an event
+    /// with ten thousand watchers would then have to change ten thousand sets. [`Watches::sweep`]
+    /// removes such stale ids later.
     ids: IdSet,
-    /// Size of `ids`, which a bitmap would have to add up.
+    /// The size of `ids`. It is stored because a bitmap does not know its size in constant time.
     id_count: u32,
-    /// Where the removal of fired paths from `ids` continues.
+    /// The id at which the next sweep of `ids` begins.
     sweep_from: u32,
     /// Numbers of its watched paths, by [`Table`].
     counts: [u32; 2],
@@ -229,16 +233,21 @@ impl WatcherPaths {
     }
 }
 
-/// A watcher's set is swept while it has this many more paths than twice its watches.
+/// A watcher's stale ids are swept while its set has more ids than twice its number of watches plus
+/// this margin.
 const UNSWEPT_PATHS: u32 = 64;
-/// Paths that are checked for each new watch. On average half of them or more are removed.
+/// The number of ids that one sweep checks. More than half of the set is stale then, so a sweep
+/// removes at least half of these on average.
 const SWEEP_BATCH: usize = 32;
 
 /// The watches of one front's connections.
 #[derive(Debug, Default)]
 pub struct Watches {
+    /// The watched paths by id.
     paths: Slab<WatchedPath>,
+    /// The ids of the unused entries in `paths`.
     free: Vec<u32>,
+    /// Finds the id of a path by its hash.
     table: IdTable,
     hasher: SeededState,
     /// Paths of each watcher, in both tables.
@@ -255,8 +264,9 @@ pub struct Watches {
     index: Option<(Arc<WatchIndex>, u8)>,
     /// See [`WatchSummary::connections`].
     listed_watchers: usize,
-    /// Watchers of the current event, and those already notified. Their memory is reused.
+    /// The watchers of the current event. It is a field so that its allocation is reused.
     fired: Vec<u32>,
+    /// During a deletion, the watchers that have already got the event from the data table.
     notified: Vec<u32>,
 }
 
@@ -269,7 +279,8 @@ impl Watches {
         Self::default()
     }
 
-    /// Lists all future paths in an index, under the number of this front.
+    /// Connects this table to the index that all fronts share. Watched paths are registered there
+    /// under the number `front`.
     ///
     /// # Panics
     /// If there are watches already, or the number is above 63.
@@ -518,7 +529,7 @@ impl Watches {
         }
     }
 
-    /// Does [`Self::mark_closed`], and removes all watches of the connection at once.
+    /// Calls [`Self::mark_closed`], and removes all watches of the connection at once.
     pub fn close(&mut self, watcher: u32, generation: u32) {
         self.mark_closed(watcher, generation);
         self.remove_batch(watcher, usize::MAX);

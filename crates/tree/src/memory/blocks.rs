@@ -1,6 +1,9 @@
 //! Allocates memory in large blocks while a snapshot is loaded. Blocks need fewer system calls than
 //! single pages, can be backed by huge pages, and can be faulted in by another thread
 //! ([`PrefaultRange`]).
+//!
+//! A *page* here is a page of cells (see `znode::contents`), not a page of the operating system. A
+//! *block* is one allocation that is divided into such pages.
 
 use bytes::BytesMut;
 use std::ops::Range;
@@ -15,7 +18,7 @@ const PREFAULT_PAGES: usize = 32;
 pub struct PrefaultRange {
     /// The bytes to fault in.
     pub next: Range<usize>,
-    /// The allocation that they belong to.
+    /// The addresses of the whole block that contains `next`.
     pub block: Range<usize>,
 }
 
@@ -33,13 +36,15 @@ pub(crate) struct Blocks {
 struct Block {
     /// Address of the first page.
     start: usize,
+    /// The unused pages. The block's memory is freed when this list and all used pages are dropped.
     free: Vec<BytesMut>,
+    /// The number of pages in use.
     used: usize,
 }
 
 impl Blocks {
-    /// Takes a page, and returns it with the number of its block. `None` if there is none, and no
-    /// further block is allowed.
+    /// Takes a page, and returns it with the number of its block. Returns `None` if no page is free
+    /// and `may_grow` is false.
     pub(crate) fn take(&mut self, page_bytes: usize) -> Option<(BytesMut, u16)> {
         let number = match self.blocks.iter().rposition(|block| !block.free.is_empty()) {
             Some(number) => number,
@@ -49,7 +54,8 @@ impl Blocks {
         let block = &mut self.blocks[number];
         let page = block.free.pop()?;
 
-        // Prefaulting stays one range ahead of the pages in use.
+        // Whenever the loader begins a range, request the range after it, so that prefaulting stays
+        // one range ahead. The first request of a block covers the first two ranges.
         if self.may_grow && block.used.is_multiple_of(PREFAULT_PAGES) {
             let address_of = |page: usize| block.start + page.min(PAGES) * page_bytes;
             let first = if block.used == 0 { 0 } else { block.used + PREFAULT_PAGES };
@@ -63,6 +69,7 @@ impl Blocks {
         Some((page, number as u16))
     }
 
+    /// Allocates a block, and returns its number.
     fn add(&mut self, page_bytes: usize) -> usize {
         let mut memory = BytesMut::with_capacity(PAGES * page_bytes);
         let start = memory.as_ptr().addr();

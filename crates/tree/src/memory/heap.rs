@@ -3,6 +3,10 @@
 //! glibc's allocator does not suit these values. It reuses freed memory only within an arena, so a
 //! value that one thread loads and another rewrites leaves a hole. `malloc_trim` returns the holes,
 //! but visits all of them under the arena's lock, so its pause grows with the tree.
+//!
+//! A *region* is one large allocation from the global allocator. An *extent* is a part of a region
+//! that holds a value, and a *hole* is a part that was freed. The *tail* is the end of the newest
+//! region, which was never used.
 
 use bytes::BytesMut;
 use oxkeeper_base::unpoisoned;
@@ -13,12 +17,14 @@ use std::{fmt, mem};
 
 /// The first region is small, because most trees have few large values.
 const FIRST_REGION_BYTES: usize = 112 << 10;
-/// From this size, glibc maps and unmaps an allocation without adjusting its own thresholds.
+/// The size of later regions. glibc serves an allocation of 32 MiB or more directly with `mmap`,
+/// and does not raise its dynamic thresholds when that allocation is freed.
 const REGION_BYTES: usize = if cfg!(test) { 1 << 20 } else { 32 << 20 };
-/// Pages are returned after this much has been freed. Until then they are reused without a fault.
+/// The pages of holes are returned to the system each time this many bytes have been freed. Until
+/// then, a hole can be reused without a page fault.
 const DISCARD_INTERVAL_BYTES: usize = 4 << 20;
-/// A smaller hole takes only a value that nearly fills it, since the rest would be too short both
-/// for another value and for a whole page.
+/// A hole below this size is used only for a value that nearly fills it. Otherwise the remainder
+/// would be wasted: too short for another value, and too short to return a whole page.
 const MIN_SPLIT_BYTES: usize = 16 << 10;
 
 /// Owned bytes of a fixed length.
@@ -74,8 +80,10 @@ impl Drop for Extent {
 #[derive(Clone)]
 pub(crate) struct Heap {
     regions: Arc<Mutex<Regions>>,
-    /// `RLIMIT_DATA` also counts returned pages, so a hole must be reusable by the whole process.
-    /// Buffers then come from the global allocator, which has only one arena under that limit.
+    /// Whether `RLIMIT_DATA` is set. That limit also counts pages that were returned to the system,
+    /// so a hole in a region would use up the limit while the rest of the process cannot reuse it.
+    /// Buffers then come from the global allocator instead, which has only one arena under that
+    /// limit.
     has_data_limit: bool,
 }
 
@@ -156,6 +164,8 @@ impl Regions {
         (position, bytes)
     }
 
+    /// Returns the smallest hole that fits with at most an eighth of `length` to spare, or else the
+    /// smallest hole that fits and has at least [`MIN_SPLIT_BYTES`].
     fn find_hole(&self, length: usize) -> Option<Position> {
         let smallest = |min| self.holes_by_length.range((min, Position::default())..).next();
         let close_fit = smallest(length).filter(|(found, _)| *found <= length + length / 8);
@@ -165,7 +175,7 @@ impl Regions {
 
     fn allocate_at_tail(&mut self, length: usize) -> (Position, BytesMut) {
         if self.tail.capacity() < length {
-            // The rest of the old tail is not resident, so abandoning it costs only addresses.
+            // The rest of the old tail is not resident, so abandoning it wastes only address space.
             let end = self.tail_position;
             let region_bytes = if end.region == 0 { FIRST_REGION_BYTES } else { REGION_BYTES };
             self.tail = BytesMut::with_capacity(region_bytes.max(length));
@@ -181,7 +191,8 @@ impl Regions {
     }
 
     fn free(&mut self, mut position: Position, mut bytes: BytesMut) {
-        // This spares the new hole, which a rewrite is about to use again.
+        // Return pages before the new hole is added, so that its pages stay resident. If the value
+        // is being rewritten, the next allocation reuses them at once.
         if self.freed_bytes >= DISCARD_INTERVAL_BYTES {
             self.discard_dirty_holes();
         }

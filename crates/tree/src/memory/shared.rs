@@ -10,16 +10,18 @@ use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 use std::sync::atomic::{AtomicU8, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 
-/// The flags of a [`Block`]. They are set in either order, and it counts once it has both.
+/// The flags of a [`Block`]. They can be set in either order. The block counts in its account once
+/// both are set.
 const NOT_IN_TREE: u8 = 1;
 const HAS_ACCOUNT: u8 = 2;
 const CHARGED: u8 = NOT_IN_TREE | HAS_ACCOUNT;
 
-/// Counts the memory that queued replies hold. It has cache lines of its own, since all reactors
-/// read it in each iteration of their event loops.
+/// Counts the memory that queued replies hold. All reactors read it in each iteration of their
+/// event loops, so it is aligned to share no cache line with other data.
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct MemoryAccount {
+    /// The counted memory, in which each block counts for at most `max_block_bytes`.
     bytes: AtomicUsize,
     /// The bytes by which single blocks exceed `max_block_bytes`.
     oversize_bytes: AtomicUsize,
@@ -32,7 +34,7 @@ impl MemoryAccount {
         Self { bytes: 0.into(), oversize_bytes: 0.into(), max_block_bytes }
     }
 
-    /// Returns the sum.
+    /// Returns all counted memory, without the cap for single blocks.
     pub fn bytes(&self) -> usize {
         self.capped_bytes() + self.oversize_bytes.load(Relaxed)
     }
@@ -43,7 +45,7 @@ impl MemoryAccount {
         self.bytes.load(Relaxed)
     }
 
-    /// Replaces an amount of unshared memory.
+    /// Changes the counted size of some unshared memory from `old_bytes` to `new_bytes`.
     pub fn replace(&self, old_bytes: usize, new_bytes: usize) {
         self.bytes.fetch_add(new_bytes.wrapping_sub(old_bytes), Relaxed);
     }
@@ -56,9 +58,11 @@ impl MemoryAccount {
     }
 }
 
+/// The shared bytes, with the state that decides whether they count in an account.
 #[derive(Debug)]
 struct Block {
-    /// A separate allocation, since a weak reference keeps that of its `Arc`.
+    /// The bytes are a separate allocation. If they were inline in the `Arc`, the weak reference in
+    /// a [`SharedCache`] would keep their memory allocated after the last reply is sent.
     bytes: Buffer,
     account: OnceLock<Arc<MemoryAccount>>,
     flags: AtomicU8,
@@ -78,6 +82,7 @@ impl Block {
         }
     }
 
+    /// Returns the account in which the block counts now, if any.
     fn charged_to(&self) -> Option<&Arc<MemoryAccount>> {
         self.account.get().filter(|_| self.flags.load(Acquire) == CHARGED)
     }
@@ -112,7 +117,7 @@ impl Shared {
         }
     }
 
-    /// Returns what the bytes count in [`MemoryAccount::capped_bytes`] now.
+    /// Returns how much these bytes currently contribute to [`MemoryAccount::capped_bytes`].
     pub fn charged_bytes(&self) -> usize {
         self.block
             .charged_to()
@@ -152,7 +157,7 @@ impl Deref for Shared {
     }
 }
 
-/// Finds shared bytes again while a reply holds them.
+/// A weak cache for shared bytes: it returns them only as long as some reply still holds them.
 #[derive(Debug, Default)]
 pub struct SharedCache(Weak<Block>);
 
@@ -175,7 +180,8 @@ impl SharedCache {
 pub(crate) struct Allocation(Arc<Block>);
 
 impl Allocation {
-    /// The caller must overwrite all bytes.
+    /// Allocates `length` bytes. They may contain older values, so the caller must overwrite all of
+    /// them.
     pub(crate) fn new(heap: &Heap, length: usize) -> Self {
         Self(Block::new(heap.allocate(length), 0))
     }

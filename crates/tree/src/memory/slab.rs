@@ -33,7 +33,8 @@ impl<T> Slab<T> {
         }
         self.segments[segment].push(item);
 
-        // The highest number stands for "none".
+        // Users of the slab reserve the highest numbers as sentinels, such as `u32::MAX` for
+        // "none".
         assert!(number < u32::MAX - 1, "the slab is full");
         self.length = number + 1;
         number
@@ -48,7 +49,8 @@ impl<T> Slab<T> {
         }
     }
 
-    /// Replaces an item. If its segment was released, `unused` makes the segment's other items.
+    /// Replaces an item. If its segment was released, the segment is allocated again, and `unused`
+    /// creates its other items.
     #[inline]
     pub(crate) fn put(&mut self, number: u32, item: T, unused: impl FnMut() -> T) {
         let items = &mut self.segments[(number >> SHIFT) as usize];

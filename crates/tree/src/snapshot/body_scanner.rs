@@ -1,7 +1,8 @@
 //! Finds the end of a snapshot's body while it arrives, since leaders send it without its length.
 //! [`crate::snapshot`] reads the content.
 
-/// The parts of the body. Numbers count the items that are left, including the current one.
+/// The part of the body that the scanner expects next. The numbers in the variants count the ACLs
+/// and ACL entries that are left, including the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     /// Number of sessions.
@@ -22,7 +23,7 @@ enum Part {
     PathLength,
     /// Path that may be the terminator.
     Path,
-    /// Length of a node's data. A path may come before it.
+    /// Length of a node's data, after skipping the path if that cannot be the terminator.
     DataLength,
     /// Data, id of the ACL, and Stat.
     Data,
@@ -33,7 +34,7 @@ enum Part {
 #[error("malformed snapshot data")]
 pub struct MalformedBody;
 
-/// Length of a count or a length.
+/// The size of a count or length field.
 const INT_BYTES: usize = 4;
 const SESSION_BYTES: u64 = 8 + 4;
 const ACL_ID_BYTES: u64 = 8;
@@ -46,9 +47,9 @@ const END: &[u8] = b"/";
 /// Finds the end of a body.
 pub struct BodyScanner {
     part: Part,
-    /// Bytes of the part that are skipped first.
+    /// The number of bytes that must still be skipped before gathering begins.
     skip: u64,
-    /// Bytes after them that the next step needs, as far as they have arrived.
+    /// The bytes that the next step decodes, as far as they have arrived.
     gathered: Vec<u8>,
     /// Number of bytes that the next step needs.
     wanted: usize,
@@ -61,7 +62,8 @@ impl Default for BodyScanner {
 }
 
 impl BodyScanner {
-    /// Scans the next piece. `Some(n)` means that the body ends with its first n bytes.
+    /// Scans the next piece. Returns `Some(n)` if the body ends after the first `n` bytes of
+    /// `piece`, and `None` if it continues.
     ///
     /// # Errors
     /// A count or length is negative.

@@ -1,4 +1,7 @@
 //! The second stage of loading a snapshot: puts the decoded nodes into a tree.
+//!
+//! While loading, the tree's hash table is a *provisional index*, which contains only the nodes
+//! that may be looked up as parents. The header of the parent module explains why.
 
 use super::LoadError;
 use super::piece::{DecodedNode, Parent, Piece, RareFields};
@@ -17,7 +20,7 @@ const CACHED_PARENTS: usize = 1024;
 #[derive(Debug)]
 pub struct Builder {
     tree: Tree,
-    /// Indexes of the ACLs by their ids.
+    /// Maps an ACL's id in the snapshot to its index in the tree's ACL table.
     acls: HashMap<i64, u32>,
     /// The id and index of the ACL that was looked up last.
     last_acl: (i64, u32),
@@ -27,14 +30,16 @@ pub struct Builder {
     index: TableBuilder,
     /// All nodes before this slot are in the provisional index.
     indexed_until: u32,
-    /// Addresses of contents with their owners' numbers, to be set when the contents arrive with
-    /// the last piece.
+    /// For each node with an `ephemeralOwner`: the address of its content, and the number of its
+    /// owner. The decoder keeps the contents until the last piece, so the numbers can only be
+    /// written into them then.
     owned: Vec<(u32, u32)>,
 }
 
-/// Guesses from its Stat whether a node has children. A wrong guess only costs time. It misses the
-/// parent in a fuzzy snapshot whose child was created after the parent was written. Nodes with
-/// czxid 0, such as `/zookeeper`, get children without a change of their Stat.
+/// Guesses from its Stat whether a node has children. A wrong guess only costs time. In a fuzzy
+/// snapshot, the guess misses a parent whose first child was created after the parent was written.
+/// Nodes with czxid 0, such as `/zookeeper`, always count as parents, because they get children
+/// without a change of their Stat.
 fn is_likely_parent(stat: &StatPersisted) -> bool {
     stat.czxid == 0 || stat.pzxid != stat.czxid || stat.cversion != 0
 }
@@ -81,8 +86,9 @@ impl Builder {
         Ok(())
     }
 
-    /// Builds the index, and returns the tree. For a large tree `run_on_threads` gets the work. It
-    /// must call it at least once, and may call it on several threads at the same time.
+    /// Builds the index, and returns the tree. For a large tree, `run_on_threads` receives a
+    /// function that builds the index. It must call that function at least once, and may call it on
+    /// several threads at the same time.
     ///
     /// # Errors
     /// There is no node, or a path occurs twice.
@@ -168,6 +174,7 @@ impl Builder {
         Ok(Some(self.parents[entry].1))
     }
 
+    /// Returns the slot of an already loaded node, and extends the provisional index if necessary.
     fn find(&mut self, path: &str) -> Result<Option<u32>, LoadError> {
         // In a snapshot only "" is the root.
         if path == "/" {

@@ -17,14 +17,18 @@ use std::io;
 /// A piece is full when it has this many bytes of node records.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// Stands for a node's owner until the builder has given the owner a number.
+/// The placeholder for the owner's number in a content. The builder assigns the real number, and
+/// overwrites this one.
 const UNNUMBERED: u32 = u32::MAX;
 
 /// Decodes a body, piece by piece.
 pub struct Decoder<A> {
     pub(super) options: TreeOptions,
+    /// If false, only the data of nodes whose path begins with `/zookeeper` is stored.
     pub(super) keeps_data: bool,
+    /// Whether the sessions and ACLs have been read.
     has_begun: bool,
+    /// Whether the terminator has been read.
     has_ended: bool,
     /// An error after the nodes of the last piece. The next call returns it, so that the builder
     /// can first report an earlier error among those nodes.
@@ -35,13 +39,14 @@ pub struct Decoder<A> {
     prefault: A,
     /// Path of the last node.
     last_path: String,
-    /// The last node and its ancestors, each with the length of its path. The parent of the next
-    /// node is usually one of them.
+    /// The last node and its known ancestors, from the root down: the length of each one's path,
+    /// and how a child refers to it. The parent of the next node is usually one of them.
     branch: Vec<(usize, Parent)>,
 }
 
 impl<A: FnMut(PrefaultRange)> Decoder<A> {
-    /// Begins a body. `prefault` is told which memory a large tree uses next.
+    /// Creates a decoder. For a large tree, it calls `prefault` with each range of memory that it
+    /// will write soon, so that another thread can fault the pages in.
     pub fn new(options: TreeOptions, prefault: A) -> Self {
         Self {
             options,
@@ -57,8 +62,8 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         }
     }
 
-    /// Replaces a piece by the next one. Returns false after the last one, when the terminator has
-    /// been read.
+    /// Overwrites `piece` with the next part of the body, and returns true. Returns false if the
+    /// previous piece was the last one.
     ///
     /// # Errors
     /// As [`load`](super::load).
@@ -202,7 +207,9 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         Ok(())
     }
 
-    /// Returns what is known of a parent, and truncates `branch` and `last_path` to it.
+    /// Identifies the parent with this path, if it is in `branch`, and removes the deeper entries
+    /// from `branch`. Otherwise restarts `branch` and `last_path` at this parent, and returns
+    /// [`Parent::Unknown`].
     fn find_parent(&mut self, path: &str) -> Parent {
         if self.last_path.starts_with(path) {
             while let Some((length, parent)) = self.branch.last().copied() {
@@ -232,7 +239,7 @@ fn add_to_totals(piece: &mut Piece, path: &str, data_length: i64, digest: NodeDi
 
     let path_length = utf16_length(path);
     piece.non_ascii_paths += usize::from(charset::affects_digest(path.as_bytes(), path_length));
-    // Java counts the root under both of its names.
+    // ZooKeeper stores the root under both "" and "/", and counts its path and data for each.
     piece.data_size +=
         path_length + data_length + if path.is_empty() { 1 + data_length } else { 0 };
 }

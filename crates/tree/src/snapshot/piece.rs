@@ -1,4 +1,5 @@
-//! What the decoder of a snapshot passes to the builder of the tree.
+//! The batches of decoded records that the first stage of loading a snapshot (the decoder) passes
+//! to the second (the builder).
 
 use crate::tree::outliers::OutlierKind;
 use crate::znode::contents::Contents;
@@ -10,7 +11,9 @@ use oxkeeper_proto::records::StatPersisted;
 /// A decoded part of a body.
 #[derive(Debug, Default)]
 pub struct Piece {
+    /// The id of each session, and its timeout in milliseconds. Only in the first piece.
     pub(super) sessions: Vec<(i64, i32)>,
+    /// The snapshot's ACL table: each id with its list. Only in the first piece.
     pub(super) acls: Vec<(i64, AclList)>,
     pub(super) nodes: Vec<DecodedNode>,
     /// One entry for each node with `has_rare_fields`, in the same order.
@@ -23,7 +26,7 @@ pub struct Piece {
     pub(super) digest: u64,
     /// What these nodes add to [`crate::Tree::approximate_data_size`].
     pub(super) data_size: i64,
-    /// How many of them count for [`crate::Tree::has_non_ascii_path`].
+    /// How many of these nodes count for [`crate::Tree::has_non_ascii_path`].
     pub(super) non_ascii_paths: usize,
     /// The numbers of those nodes whose data or version is near its limit.
     pub(super) outliers: Vec<(OutlierKind, u32)>,
@@ -58,12 +61,13 @@ impl Piece {
     }
 }
 
-/// A node in a [`Piece`]. It is small, since each of its cache lines has to move to the processor
-/// that builds the tree.
+/// A node in a [`Piece`]. It is kept small, because the builder may run on another CPU, to which
+/// each cache line of the piece must be transferred.
 #[derive(Debug)]
 pub(super) struct DecodedNode {
     pub czxid: i64,
     pub ctime: i64,
+    /// The ACL's id in the snapshot.
     pub acl: i64,
     pub parent: Parent,
     pub name_length: u32,
@@ -83,6 +87,7 @@ pub(super) struct RareFields {
     pub aversion: i32,
     pub owner: i64,
     pub owner_kind: OwnerKind,
+    /// The length of the node's path, which is added to the total of its owner.
     pub path_bytes: usize,
 }
 
@@ -123,6 +128,7 @@ pub(super) enum Parent {
     Node(u32),
     /// The same parent as that of the node with this number.
     OfNode(u32),
-    /// The builder must look it up. Its path has this length, and is in [`Piece::names`].
+    /// The builder must look the parent up by its path. The number is the length of that path,
+    /// which is the beginning of the node's path in [`Piece::names`].
     Unknown(u32),
 }

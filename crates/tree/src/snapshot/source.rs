@@ -55,7 +55,8 @@ impl<R: io::BufRead> Source<'_, R> {
         u32::try_from(count).map_err(|_| LoadError::Length(what, count))
     }
 
-    /// Reads a length; -1 stands for null.
+    /// Reads a length. Returns `None` for -1, which stands for null. `what` names the field in an
+    /// error.
     pub(super) fn length(&mut self, what: &'static str) -> Result<Option<usize>, LoadError> {
         match i32::from_be_bytes(self.array()?) {
             -1 => Ok(None),
@@ -82,6 +83,7 @@ impl<R: io::BufRead> Source<'_, R> {
         Ok(&self.scratch)
     }
 
+    /// Reads the first two sections of the body into `piece`.
     pub(super) fn sessions_and_acls(&mut self, piece: &mut Piece) -> Result<(), LoadError> {
         for _ in 0..self.count("number of sessions")? {
             let id = i64::from_be_bytes(self.array()?);

@@ -1,8 +1,9 @@
 //! Writes the state at one zxid as the body of a snapshot, while transactions continue.
 //!
-//! A view scans the slots of the tree, parents before their children. Before a transaction changes
-//! a slot that the scan has not reached, the old bytes are saved and written later (copy on write).
-//! No step under the tree's lock takes longer than writing or saving these bytes.
+//! A *view* is the state of the tree at the moment when a snapshot begins. It scans the slots of
+//! the tree, parents before their children. Before a transaction changes a slot that the scan has
+//! not reached, the old bytes are saved and written later (copy on write). No step under the tree's
+//! lock takes longer than writing or saving these bytes.
 //!
 //! Views are independent of each other, so a slow reader delays no other snapshot.
 
@@ -21,19 +22,23 @@ pub struct SavedBytes {
     _view: Option<ActiveView>,
 }
 
-/// The reader's part of a view.
+/// The snapshot writer's handle to a view. The tree holds the view's progress and its saved
+/// records.
 #[derive(Debug)]
 pub struct View {
     identity: Arc<()>,
     zxid: Zxid,
     digest: u64,
+    /// Whether the number of sessions, with which the body begins, has been written.
     has_begun: bool,
-    /// Cache of parents' slots and paths, by the low bits of the slot.
+    /// A cache of recent parents, each as its slot and its path, indexed by the slot modulo
+    /// [`CACHED_PATHS`]. An unused entry has the slot `u32::MAX`.
     paths: Vec<(u32, String)>,
 }
 
 const CACHED_PATHS: usize = 64;
-/// One call may skip a vacant slot for each byte that it may write, and at least this many.
+/// Limits how long one call holds the tree's lock without writing anything. A call may skip as many
+/// vacant slots as it may write bytes, but at least this many.
 const MIN_VACANT: usize = 4096;
 
 impl View {
@@ -56,8 +61,9 @@ impl View {
         tree.views.iter().position(|active| Arc::ptr_eq(&active.identity, &self.identity))
     }
 
-    /// Appends the next bytes of the body to `out`: `max_bytes`, and the rest of the last record.
-    /// It appends fewer, or none, where many slots are vacant. Returns true at the end of the body.
+    /// Appends the next bytes of the body to `out`: about `max_bytes`, because it always completes
+    /// the last record. It may append fewer bytes, or none, where many slots are vacant. Returns
+    /// true at the end of the body.
     ///
     /// `tree` must be the tree of this view. A read lock during each call is enough.
     pub fn next_chunk(&mut self, tree: &Tree, out: &mut Vec<u8>, max_bytes: usize) -> bool {
@@ -80,6 +86,7 @@ impl View {
         if active.section.load(Ordering::Relaxed) == NODES
             && self.write_nodes(active, tree, out, end)
         {
+            // The path "/" terminates the body. The root itself is written as "".
             out.ustring(Some("/"));
             active.section.store(DONE, Ordering::Relaxed);
         }
@@ -141,7 +148,9 @@ impl ActiveView {
         let after =
             if written == i64::MIN { Bound::Included(i64::MIN) } else { Bound::Excluded(written) };
 
-        // Merges the current sessions with the saved ones, which take precedence.
+        // Walk the current sessions and the saved ones together, in the order of their ids. A saved
+        // entry takes precedence, because it is the state at the beginning of the view. A saved
+        // `None` means that the session was created later, and is left out.
         let mut now = tree.sessions.range((after, Bound::Unbounded)).peekable();
         let mut before = self.sessions_before.range((after, Bound::Unbounded)).peekable();
         while out.len() < end {

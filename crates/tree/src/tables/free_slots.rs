@@ -8,7 +8,8 @@ const LEVELS: usize = 3;
 /// A set of numbers with a fast search for the successor of a number.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FreeSlots {
-    /// Bit i of a level is set if word i of the level below is not 0.
+    /// Level 0 has one bit for each number. In each higher level, bit i is set if word i of the
+    /// level below is not 0.
     levels: [Vec<u64>; LEVELS],
 }
 

@@ -1,9 +1,13 @@
 //! A hash table of 4-byte ids. The keys are stored elsewhere, and found by id.
 //!
-//! The table grows by splitting one segment at a time (extendible hashing), so that the cost of an
-//! insert does not depend on its size. A bucket of ten ids is one cache line. It has 16 bits of
-//! each hash as a tag, so that a search seldom reads the key of a wrong id, and a split hardly any
-//! key.
+//! The table consists of *segments* of 64 *buckets*. The leading bits of a hash select the segment,
+//! through the *directory*. The lowest bits select the *home* bucket. If that bucket is full, the
+//! id is *displaced* to the next one with room. The table grows by splitting one segment at a time
+//! (extendible hashing), so the cost of an insert does not depend on the table's size.
+//!
+//! A bucket holds ten ids in one cache line. With each id it stores a *tag*: 16 bits of the hash. A
+//! search compares tags first, so it seldom reads the key of a wrong id. A split usually finds its
+//! bit of the hash in the tag, so it reads few keys.
 //!
 //! If all ids are known in advance, a [`TableBuilder`] fills the table with fewer cache misses.
 
@@ -20,15 +24,16 @@ const MAX_LIVE: u16 = (BUCKETS * PLACES / 8 * 7) as u16;
 
 /// Tag of an empty place.
 const EMPTY: u16 = 0;
-/// A split reads its bit of the hash from the tags. After at most this many splits, it computes the
-/// hashes again, and new tags.
+/// Each split uses up one bit of the tags, which is then equal for all ids of a segment. After at
+/// most this many splits, the hashes are computed again, and the tags are taken from later bits.
 const SPLITS_PER_TAG: u8 = 8;
 
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 struct Bucket {
     tags: [u16; PLACES],
-    /// Number of ids that are in a later bucket since this one was full.
+    /// The number of ids that were displaced past this bucket because it was full. If it is 0, a
+    /// search can stop here.
     overflow_count: u16,
     /// A bit for each place whose id belongs to an earlier bucket.
     displaced: u16,
@@ -42,7 +47,8 @@ impl Bucket {
     /// Finds the id with this tag that `is_match` accepts.
     #[inline(always)]
     fn find(&self, tag: u16, mut is_match: impl FnMut(u32) -> bool) -> Option<u32> {
-        // The compiler unrolls this search only if it does nothing else.
+        // The first matching tag is searched for in a separate loop, because the compiler unrolls
+        // that loop only if it does nothing but compare tags.
         let mut place = self.tags.iter().position(|t| *t == tag)?;
         while place < PLACES {
             if self.tags[place] == tag && is_match(self.ids[place]) {
@@ -61,7 +67,7 @@ struct Segment {
     buckets: Box<[Bucket; BUCKETS]>,
     /// Number of leading bits of the hash that all ids have in common.
     depth: u8,
-    /// Position of the tag's 16 bits in the hash.
+    /// The number of leading bits of the hash that come before the tag's 16 bits.
     tags_from: u8,
     /// Number of ids.
     live: u16,
@@ -80,8 +86,8 @@ impl Segment {
         (hash << self.tags_from >> 48) as u16 | 1
     }
 
-    /// Returns the first bucket with room for a new id. The error is an id with this hash that
-    /// `is_match` accepts. The segment must have room.
+    /// Returns the first bucket with room for a new id. If the table already has an id with this
+    /// hash that `is_match` accepts, returns that id as the error. The segment must have room.
     #[inline]
     fn vacancy(&self, hash: u64, mut is_match: impl FnMut(u32) -> bool) -> Result<usize, u32> {
         let tag = self.tag(hash);
@@ -161,7 +167,8 @@ impl Segment {
             halves[1].live += counts[1] as u16;
         }
 
-        // Only its hash tells where a displaced id belongs.
+        // The tag does not contain the bits that select the home bucket, so the hash of a displaced
+        // id must be computed again.
         for bucket in self.buckets.iter().filter(|bucket| bucket.displaced != 0) {
             for place in (0..PLACES).filter(|place| bucket.displaced >> place & 1 != 0) {
                 let hash = hash_of(bucket.ids[place]);
@@ -194,6 +201,7 @@ pub(crate) struct Vacancy {
     bucket: u32,
 }
 
+/// The hash table. Callers pass hashes, and closures that compare or hash the key of an id.
 #[derive(Clone)]
 pub(crate) struct IdTable {
     /// Segment numbers by the leading `depth` bits of the hash.
@@ -242,8 +250,8 @@ impl IdTable {
         }
     }
 
-    /// Returns a place for a new id. The error is an id with this hash that `is_match` accepts.
-    /// `hash_of` computes the hash of any id in the table.
+    /// Returns a place for a new id. If the table already has an id with this hash that `is_match`
+    /// accepts, returns that id as the error. `hash_of` computes the hash of any id in the table.
     #[inline]
     pub(crate) fn vacancy(
         &mut self,
@@ -317,8 +325,9 @@ impl IdTable {
             self.depth += 1;
         }
 
-        // All segments are full at nearly the same size of the table, and new tags are most of a
-        // split's cost. So some get them earlier.
+        // Computing new tags is most of a split's cost. All segments fill up at nearly the same
+        // table size, so they would all pay that cost at the same time. To spread it, segments
+        // renew their tags 0 to 3 splits early, depending on their number.
         let old = &self.segments[number];
         let keeps_tags = depth - old.tags_from < SPLITS_PER_TAG - (number % 4) as u8;
         let [lower, upper] = old.split(keeps_tags, hash_of);

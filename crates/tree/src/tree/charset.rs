@@ -4,10 +4,13 @@
 //! files do not name that charset. But one leader computes all digests of an epoch, so a single
 //! match with a non-ASCII path in the tree proves that the epoch uses UTF-8.
 //!
-//! Any epoch may follow any zxid, so a log that is missing before an election looks like a leader
-//! with another charset. Two signs of such a gap hold in every charset: a znode's version skips a
-//! number, or the digests differ by more than the non-ASCII paths can contribute. No digest matches
-//! after such a gap, so a member also records the last proven epoch for its next start.
+//! A new epoch may follow any zxid, so the zxids do not reveal that the last transactions before an
+//! election are missing. Such a *gap* causes digest mismatches from the start of the epoch, just as
+//! a leader with another charset does. Two signs distinguish a gap in every charset: a znode's
+//! version skips a number, or the digests differ by more than the non-ASCII paths can contribute.
+//!
+//! After a gap no digest matches, so the replay cannot prove again that an epoch uses UTF-8. A
+//! member therefore records the last proven epoch, and reads it at its next start.
 
 use crate::znode::digest::is_excluded;
 use oxkeeper_proto::Zxid;
@@ -17,23 +20,24 @@ use oxkeeper_proto::txn::Txn;
 pub const CHARSET_EXPLANATION: &str = "the tree has a non-ASCII path, which ZooKeeper may have \
                                        hashed in a charset other than UTF-8";
 
+/// What the applied transactions have shown about the leader's charset and about gaps.
 #[derive(Default)]
 pub(crate) struct CharsetEvidence {
     /// Number of nodes whose share in the digest depends on the charset.
     pub paths: usize,
     /// The last epoch in which a transaction's digest has matched with such a node present.
     pub utf8_epoch: Option<u32>,
-    /// The same, as an earlier run has recorded it.
+    /// The `utf8_epoch` that an earlier run of the server has recorded.
     pub recorded_utf8_epoch: Option<u32>,
     /// The first transaction of the earliest epoch that has begun since the last match.
     pub unverified_epoch_start: Option<Zxid>,
-    /// Whether there has been a sign of missing transactions since then.
+    /// Whether there has been a sign of missing transactions since `unverified_epoch_start`.
     has_gap: bool,
 }
 
 impl CharsetEvidence {
-    /// Notes that a transaction's digest has matched. A snapshot's proves nothing about its epoch,
-    /// because each member computes its own.
+    /// Notes that a transaction's digest has matched. Do not call this for a snapshot's digest:
+    /// each member computes that itself, so it proves nothing about the leader's charset.
     #[inline]
     pub(crate) fn record_match(&mut self, zxid: Zxid) {
         self.unverified_epoch_start = None;
@@ -46,7 +50,8 @@ impl CharsetEvidence {
     /// Notes that a transaction changes a znode's `version` or `cversion`.
     #[inline]
     pub(crate) fn record_version(&mut self, before: i32, after: i32) {
-        // After an overflow, ZooKeeper skips -1.
+        // Negative versions are not checked: after an overflow, ZooKeeper skips the version -1,
+        // which would look like a gap.
         if self.unverified_epoch_start.is_some() && before >= 0 {
             self.has_gap |= after > before.saturating_add(1);
         }
@@ -63,8 +68,10 @@ impl CharsetEvidence {
             _ => 1,
         };
 
-        // Each znode contributes less than 2^32. ZooKeeper's rare wrong digests err in the znodes
-        // that the transaction writes, and in their parents.
+        // Each znode contributes less than 2^32 to the digest, so n wrong znodes explain a
+        // difference of less than n * 2^32. A znode may be wrong without a gap if its path is not
+        // ASCII. ZooKeeper also, rarely, computes a wrong digest for a znode that the transaction
+        // writes or for its parent, which adds two znodes per write.
         let uncertain_nodes = (self.paths + 2 * writes) as u64;
         self.has_gap |= difference >> 32 >= uncertain_nodes;
     }

@@ -57,7 +57,8 @@ impl<'a> Node<'a> {
         self.persisted_after(self.modified_stat())
     }
 
-    /// Returns what [`Node::persisted`] returns after a change of the data.
+    /// Returns the persisted Stat that the node would have with this `mzxid`, `mtime` and
+    /// `version`.
     #[inline]
     pub(crate) fn persisted_after(
         &self,
@@ -207,7 +208,8 @@ pub(crate) fn stat_of(
         ctime: persisted.ctime,
         mtime: persisted.mtime,
         version: persisted.version,
-        // The stored counter counts creates only. Clients see creates and deletes.
+        // The stored counter counts creates only, while clients see creates plus deletes. The
+        // number of deletes is the number of creates minus the current children.
         cversion: persisted.cversion.wrapping_mul(2).wrapping_sub(num_children),
         aversion: persisted.aversion,
         ephemeral_owner: match owner_kind {

@@ -9,7 +9,8 @@ use crate::tree::Tree;
 use crate::tree::node::Node;
 use std::collections::BTreeSet;
 
-/// The rest of a reply that lists children: its header, their number, and a Stat.
+/// The bytes of a `getChildren2` reply besides the names: the header, the number of children, and
+/// the Stat.
 pub(crate) const CHILD_LIST_OVERHEAD_BYTES: usize = 16 + 4 + 68;
 /// 90 % of the range of a counter.
 const NEAR_OVERFLOW: u32 = (1 << 31) / 10 * 9;
@@ -65,7 +66,8 @@ pub(crate) struct OutlierSlots {
     slots: BTreeSet<u32>,
     /// The slot that was recorded last. It saves the search while one node is written repeatedly.
     last: Option<u32>,
-    /// Number of slots that found no room since the last clean-up.
+    /// The number of slots that were not recorded because the set was full, since the last
+    /// clean-up.
     refused: usize,
 }
 
@@ -82,8 +84,12 @@ impl Tree {
     fn add_outlier(&mut self, kind: OutlierKind, slot: u32) {
         let mut candidates = std::mem::take(&mut self.outliers[kind as usize]);
         if candidates.slots.len() >= MAX_CANDIDATES {
-            // A clean-up visits every slot, so one that frees nothing is repeated only after as
-            // many refusals. While a snapshot is loaded, no data is readable and nothing is stale.
+            // The set is full, so remove the slots that are no longer outliers. This clean-up
+            // visits every recorded slot. If it frees nothing, it is therefore repeated only after
+            // `MAX_CANDIDATES` more refusals.
+            //
+            // It is skipped while a snapshot is loaded: the nodes' data is not readable yet, and no
+            // recorded node can have changed.
             if candidates.refused == 0 && !self.is_loading {
                 candidates.slots.retain(|slot| self.outlier(kind, *slot).is_some());
                 candidates.last = None;

@@ -7,7 +7,8 @@ use crate::znode::slots::NONE;
 use oxkeeper_proto::java_string::is_ascii;
 use oxkeeper_proto::{SessionId, Write as _};
 
-/// A path of this length counts as one more node in the work of a search.
+/// A search counts its work in nodes. Building a path counts as one more node for each this many
+/// bytes.
 const PATH_BYTES_PER_NODE: usize = 16;
 
 /// The position of a search for containers and TTL nodes. The tree may change between two steps: a
@@ -23,6 +24,7 @@ impl ReapCursor {
     pub const FIRST: Self = Self { owner: i64::MIN, slot: 0 };
 }
 
+/// Builds a path from the parent's path, which ends with a slash, and a name.
 fn joined(parent_path: &str, name: &[u8]) -> String {
     [parent_path, std::str::from_utf8(name).expect("names are UTF-8")].concat()
 }
@@ -39,7 +41,7 @@ impl Tree {
     }
 
     /// Returns those of a session's ephemeral nodes whose path begins with `prefix`, which may end
-    /// within a name. A blank prefix or "/" selects all.
+    /// within a name. A prefix that is empty or "/", apart from whitespace, selects all of them.
     pub fn ephemerals_with_prefix(&self, session: SessionId, prefix: &str) -> Vec<String> {
         let mut paths = Vec::new();
         self.visit_ephemerals(session, prefix, |parent_path, name| {
@@ -84,7 +86,8 @@ impl Tree {
         // Most ephemerals have the same parent as the one before, whose path is then reused.
         let mut parent = NONE;
         let mut parent_path = String::new();
-        // The parent's names, and how a wanted one begins. `None` if the prefix excludes them all.
+        // The parent's child list, and the prefix that a child's name must have. `None` if no child
+        // of this parent can match `prefix`.
         let mut wanted = None;
         for slot in owner.nodes.iter() {
             let record = self.slots.get(slot);
@@ -143,7 +146,8 @@ impl Tree {
                 }
                 work += 1;
 
-                // The sessions of servers with a high id have negative ids, too.
+                // The search covers all negative `ephemeralOwner` values. These include the
+                // sessions of servers with an id from 128, whose nodes are skipped.
                 if matches!(owner.kind, OwnerKind::Ephemeral(_)) {
                     break;
                 }

@@ -8,13 +8,15 @@ use crate::znode::slots::NONE;
 use oxkeeper_proto::path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The parent of the node that a caller has found last, in any tree. Each thread has its own.
+/// Remembers the parent of the node that was looked up last. Each thread has its own cache. It is
+/// safe to use with any tree, because no two trees have the same generation.
 #[derive(Clone, Debug, Default)]
 pub struct ParentCache {
     /// The parent's path, without a trailing slash.
     path: String,
     slot: u32,
-    /// The nodes from below the root to the parent: where each one's path ends, and its slot.
+    /// The parent and its ancestors, from the top down and without the root. Each entry is the
+    /// length of that node's path, and its slot.
     ancestors: Vec<(u32, u32)>,
     /// The slots are valid while the tree has this generation.
     generation: u64,
@@ -42,7 +44,8 @@ pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
     Some((&path[..at], &path[at + 1..]))
 }
 
-/// Compares eight bytes at a time, and then the rest.
+/// Returns the length of the common prefix. It compares eight bytes at a time, and then single
+/// bytes.
 fn common_prefix_length(a: &[u8], b: &[u8]) -> usize {
     let words = a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0);
     let at = 8 * words.take_while(|(a, b)| a == b).count();
@@ -87,7 +90,8 @@ impl Tree {
             };
 
             let found = self.find_child(parent_cache.slot, name);
-            // A name that was found has no slash, so only a miss needs the search for one.
+            // `name` may still contain slashes, if the path is deeper below the cached parent. No
+            // child has such a name, so the search for a slash is needed only after a miss.
             if found.is_some() || path::last_slash(name).is_none() {
                 return found;
             }
@@ -97,7 +101,8 @@ impl Tree {
 
     fn find_on_cache_miss(&self, path: &str, parent_cache: &mut ParentCache) -> Option<u32> {
         let (parent_path, name) = split(path)?;
-        // "/" names the root, but no path begins with it and another slash.
+        // The parent's path is "/" only for a path such as "//a", which is invalid. It must not be
+        // resolved to a child of the root.
         let parent =
             if parent_path == "/" { None } else { self.descend(parent_path, parent_cache) }?;
         self.find_child(parent, name.as_bytes())
@@ -134,7 +139,8 @@ impl Tree {
                 let Some(child) = self.find_child(slot, name) else { return false };
                 slot = child;
                 end += 1 + name.len();
-                // Deleting a node without extra fields does not change the generation.
+                // Cache only nodes with extra fields. Deleting any other node does not change the
+                // generation, so its cached slot would not be invalidated.
                 if self.slots.get(child).extra != NONE {
                     parent_cache.ancestors.push((end as u32, child));
                 }

@@ -1,9 +1,11 @@
-//! The stand-in for a tree that was freed to make room for the next one.
+//! An empty placeholder tree. A server holds it after freeing its tree to make room for loading
+//! another one.
 
 use super::{ROOT, Tree};
 use oxkeeper_proto::Zxid;
 
-/// Before every history, including a lost one, so that no wait for a zxid ends at a placeholder.
+/// The zxid that marks a placeholder. It is lower than the zxid of any real state, even of one
+/// whose data was lost, so a placeholder never satisfies a wait for a zxid.
 const PLACEHOLDER_ZXID: Zxid = Zxid(-2);
 
 impl Tree {

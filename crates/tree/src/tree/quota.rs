@@ -49,7 +49,7 @@ impl StatsTrack {
         let parts = has_empty_first.then_some("").into_iter().chain(parts);
 
         for part in parts {
-            // For the same reason "a=" has no value at all.
+            // Java's `split` drops empty parts at the end here too, so "a=" has no value at all.
             let part = part.trim_end_matches('=');
             let mut pieces = part.split('=');
             let key = pieces.next().unwrap_or_default();
@@ -116,7 +116,8 @@ impl fmt::Display for StatsTrack {
         let mut others =
             self.values.iter().filter(|(key, _)| *key != COUNT && *key != BYTES).peekable();
         if others.peek().is_some() {
-            // Older releases, which know only the first two keys, can then still read these.
+            // Older releases know only the first two keys, and split each field at "=". This "="
+            // ends the value of `bytes` for them, so they ignore the further keys.
             f.write_str("=")?;
         }
         for (key, value) in others {
@@ -143,7 +144,7 @@ pub(crate) struct QuotaRoots {
     roots: BTreeSet<String>,
 }
 
-/// Removes blank names from a path, which ZooKeeper's `PathTrie` ignores.
+/// Removes the components that are empty or only whitespace, as ZooKeeper's `PathTrie` does.
 fn canonical(path: &str) -> String {
     let mut canonical = String::with_capacity(path.len());
     for name in path.split('/').filter(|name| !name.trim_matches(|c| c <= ' ').is_empty()) {
@@ -242,20 +243,22 @@ impl Tree {
         }
     }
 
-    /// Updates the usage of the quota that applies to a path.
+    /// Adds `bytes` and `count`, which may be negative, to the usage of the quota that applies to a
+    /// path.
     pub(crate) fn quota_changed(&mut self, path: &str, bytes: i64, count: i64) {
         let Some(root) = self.quotas.nearest_root(path) else { return };
         let path = stats_path(root);
         let Some(slot) = self.find(&path) else { return };
 
-        // A client may have overwritten the usage with another text, which then stays.
+        // A client may have overwritten `zookeeper_stats` with text that cannot be parsed. That
+        // text is left unchanged.
         let Ok(mut usage) = StatsTrack::from_data(self.node(slot).data()) else { return };
         usage.set_count(usage.count().wrapping_add(count));
         usage.set_bytes(usage.bytes().wrapping_add(bytes));
         self.write_quota_stats(slot, &path, usage.to_string().as_bytes());
     }
 
-    /// Computes the usage of a subtree.
+    /// Computes the usage of a subtree, and stores it in the quota's `zookeeper_stats` node.
     fn recount(&mut self, root: &str) {
         let (count, bytes) = self.get(root).map_or((0, 0), |node| {
             (node.descendant_count() as i64 + 1, node.subtree_data_bytes() as i64)

@@ -44,6 +44,8 @@ impl Tree {
                 if *budget == 0 {
                     return Some(EphemeralCursor { owner: owner.raw, slot });
                 }
+                // Skip containers and TTL nodes. That costs budget too, so that a long run of such
+                // owners cannot hold the lock for long.
                 let OwnerKind::Ephemeral(session) = owner.kind else {
                     *budget -= 1;
                     break;

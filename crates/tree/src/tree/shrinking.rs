@@ -1,23 +1,28 @@
 //! Releases the memory of deleted znodes incrementally, so that transactions can run in between.
 //!
 //! Nodes keep their slots, since plans and views refer to them. So a segment of 4,096 slots stays
-//! while one of them is in use. Everything else shrinks with the number of nodes.
+//! allocated while one of its slots is in use. Everything else shrinks with the number of nodes.
 
 use crate::tree::Tree;
 
 /// Segments of the hash table that one step looks at.
 const SEGMENTS_IN_STEP: usize = 16;
 
-/// The next step in shrinking a tree. Any value is harmless for any tree.
+/// The next step in shrinking a tree. A cursor stays safe to use after the tree has changed or was
+/// replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShrinkCursor(Step);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
+    /// Compacts the data of this segment of slots, and frees the segment if it is empty.
     Records(usize),
+    /// Frees this segment of extra fields if it is unused.
     Extras(usize),
+    /// Frees this block of pages if less than half of it is used.
     Block(usize),
-    /// The segments below this number are left.
+    /// Merges segments of the hash table, from the last one down. Those below this number remain to
+    /// be visited.
     Table(usize),
 }
 

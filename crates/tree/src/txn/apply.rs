@@ -79,10 +79,11 @@ fn split(path: &str) -> Option<(&str, &str)> {
     Some((if parent.is_empty() { "/" } else { parent }, name))
 }
 
-/// The path of a node in a transaction. Its text is decoded only where it is needed.
+/// The path of a node in a transaction. It is decoded to a string only where that is needed.
 #[derive(Clone, Copy)]
 pub(crate) struct NodePath<'a> {
     bytes: &'a [u8],
+    /// The same path as a string, if the caller had already decoded it.
     text: Option<&'a str>,
 }
 
@@ -136,9 +137,9 @@ pub(crate) struct NewChild<'a> {
     /// `None` unless a plan has established that the node does not exist.
     pub key: Option<ChildKey>,
     pub data: Option<&'a [u8]>,
-    /// `None` if it has to be computed.
+    /// The node's new share in the digest, from a plan; `None` if it has to be computed.
     pub digest: Option<NodeDigest>,
-    /// Number of an acquired ACL.
+    /// The index of the node's ACL in the ACL table. The caller has already counted this use.
     pub acl: u32,
     pub owner: i64,
     pub owner_kind: OwnerKind,
@@ -149,7 +150,7 @@ pub(crate) struct NewChild<'a> {
 pub(crate) struct NewData<'a> {
     pub path: NodePath<'a>,
     pub data: Option<&'a [u8]>,
-    /// `None` if it has to be computed.
+    /// The node's new share in the digest, from a plan; `None` if it has to be computed.
     pub digest: Option<NodeDigest>,
     pub version: i32,
 }
@@ -216,12 +217,15 @@ impl Tree {
             && self.fuzzy_until.is_none_or(|(target, _)| target < zxid)
     }
 
-    /// Ends a transaction. Returns both digests if the tree's is not the announced one.
+    /// Completes a transaction: advances the last zxid, and compares the tree's digest with
+    /// `announced`, the digest in the transaction. Returns the mismatch if they differ.
     pub(crate) fn finish(&mut self, zxid: Zxid, announced: Option<u64>) -> Option<DigestMismatch> {
         self.last_zxid = self.last_zxid.max(zxid);
         let actual = self.digest;
 
-        // A fuzzy snapshot may be ahead of the transactions before its end, and of their digests.
+        // A fuzzy snapshot may already contain the effects of transactions up to `target`, so the
+        // digests of earlier transactions cannot be compared. At `target`, the digest that the
+        // snapshot recorded is compared instead.
         if let Some((target, expected)) = self.fuzzy_until {
             if zxid < target {
                 return None;
@@ -370,8 +374,8 @@ impl Tree {
     ) -> Result<Stat, ErrorCode> {
         let path = new.path;
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        // Only a faulty leader creates nodes without a name. In a snapshot such a node would look
-        // like the terminator.
+        // Reject paths with an empty name, which only a faulty leader sends. In a snapshot, a child
+        // of the root with an empty name would have the path "/", which is the terminator.
         if path.starts_with("//") || name.is_empty() && path.len() > 1 {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
@@ -467,7 +471,8 @@ impl Tree {
         Ok(created)
     }
 
-    /// Updates a parent's `cversion` and `pzxid` for a new child. -1 stands for the next version.
+    /// Updates a parent's `cversion` and `pzxid` for a new child. A `cversion` of -1, which logs
+    /// from before ZooKeeper 3.4 give, stands for the parent's current value plus one.
     fn count_creation(&mut self, parent: u32, parent_path: &[u8], cversion: i32, zxid: i64) {
         let updates_digest = self.updates_digest;
         let extra = self.slots.extra_mut(parent);
@@ -491,7 +496,8 @@ impl Tree {
         }
     }
 
-    /// Counts a child whose node existed before its `create` was replayed.
+    /// Updates the parent's `cversion` and `pzxid` for a replayed `create` whose node already
+    /// exists.
     fn count_replayed_creation(&mut self, path: &str, cversion: i32, zxid: i64) {
         let Some((parent_path, _)) = split(path) else { return };
         let Some(parent) = self.find(parent_path) else { return };
@@ -508,8 +514,8 @@ impl Tree {
         let (parent_path, name) = split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
         let parent = self.find_parent_for_write(parent_path).ok_or(ErrorCode::NO_NODE)?;
 
-        // Also if the node is gone: a fuzzy snapshot may contain its deletion without the effect on
-        // the parent.
+        // Update the parent even if the node does not exist: a fuzzy snapshot may contain the
+        // deletion without its effect on the parent.
         self.count_deletion(parent, parent_path.as_bytes(), zxid);
 
         let slot = self.find_child(parent, name.as_bytes()).ok_or(ErrorCode::NO_NODE)?;
@@ -527,7 +533,7 @@ impl Tree {
         }
     }
 
-    /// Deletes a node and counts that in its parent.
+    /// Deletes a node, and updates its parent's `pzxid`.
     pub(crate) fn delete_and_update_parent(
         &mut self,
         slot: u32,
@@ -573,7 +579,8 @@ impl Tree {
         }
     }
 
-    /// Returns the length of the removed data.
+    /// Removes a node without children, and updates the tree's counters. Returns the length of the
+    /// node's data.
     fn remove_and_update_totals(&mut self, slot: u32, path: NodePath<'_>) -> i64 {
         let data_length = self.node(slot).data().map_or(0, <[u8]>::len) as i64;
         let path_length = path.length();
@@ -642,8 +649,8 @@ impl Tree {
     ) {
         self.ensure_config_node();
         let stamp = TxnStamp { zxid: version.0, time: time_ms };
-        // This fails if the tree of another server lacks /zookeeper, and then shows no
-        // configuration.
+        // This fails only if the tree, which may have come from another server, has no
+        // `/zookeeper`. The configuration is then not published.
         let _ = self.set_data(path::CONFIG, Some(config.as_bytes()), -1, stamp, sink);
     }
 
@@ -665,7 +672,8 @@ impl Tree {
         Ok(self.set_data_at(slot, &new, stamp, sink))
     }
 
-    // A Stat that is returned through memory stalls the processor when the caller copies it.
+    // Always inlined: otherwise the Stat is returned through memory, and the CPU stalls when the
+    // caller copies it right after it was stored.
     #[inline(always)]
     pub(crate) fn set_data_at(
         &mut self,
@@ -729,6 +737,8 @@ impl Tree {
         let old = std::mem::replace(&mut self.slots.get_mut(slot).acl, acl);
         self.acls.release(old);
 
+        // A node without extra fields has `aversion` 0 already, and need not get them for that
+        // value.
         if version != 0 || self.slots.extra(slot).is_some() {
             self.change_stat(slot, path.as_bytes(), |extra| extra.aversion = version);
         }
@@ -765,8 +775,8 @@ impl Tree {
     }
 }
 
-/// Returns the path of a transaction. Leaders write no null paths, so these become one that no node
-/// has.
+/// Returns the path of a transaction. Leaders never write a null path. If one occurs, it becomes
+/// "\0", which no node has.
 fn text<'a>(path: &'a Option<Cow<'a, str>>) -> &'a str {
     path.as_deref().unwrap_or("\0")
 }

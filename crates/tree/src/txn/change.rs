@@ -44,8 +44,8 @@ pub trait ChangeSink {
         false
     }
 
-    /// Handles a part of a transaction that [`crate::Tree::apply_planned`] has applied. `stat` is that of
-    /// a node which was created or set.
+    /// Called for each operation that [`crate::Tree::apply_planned`] has applied. `stat` is the
+    /// node's new Stat after a create or setData.
     fn part_applied(&mut self, _part: &OpSummary<'_>, _stat: Option<&Stat>) {}
 }
 

@@ -1,9 +1,11 @@
 //! The leader's fast path for applying a transaction, which reuses the work of preparing it.
 //!
 //! To check a write, a leader finds the node and computes its new digest. [`Plan`] carries both to
-//! the tree, so that [`Tree::apply_planned`] does neither again. Learners, replay and one of
-//! [`FULL_APPLY_INTERVAL`] transactions take [`Tree::apply`], which repeats the lookups and
-//! computes the digest from the tree.
+//! the tree, so that [`Tree::apply_planned`] does neither again. Learners, log replay, and one in
+//! every [`FULL_APPLY_INTERVAL`] transactions on the leader use [`Tree::apply`], which repeats the
+//! lookups and computes the digest from the tree.
+//!
+//! A *part* is one operation of a multi, or the only operation of any other transaction.
 
 use crate::tree::Tree;
 use crate::tree::node::NodeId;
@@ -19,8 +21,9 @@ use oxkeeper_proto::{ErrorCode, OpCode, Reader, Record, Zxid};
 use std::slice;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// One of this many transactions is applied without its plan, so that the announced digest remains
-/// a check of the tree.
+/// One in this many transactions is applied without its plan. A plan supplies the new digest
+/// itself, so comparing that with the transaction's digest does not check the tree. A full apply
+/// computes the changed nodes' digests from the tree.
 const FULL_APPLY_INTERVAL: i64 = 1024;
 
 static VERIFIES_PLANS: AtomicBool = AtomicBool::new(cfg!(debug_assertions));
@@ -44,15 +47,16 @@ pub struct ChildKey {
 /// The lookups and digests that the leader has computed for one operation of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedOp {
-    /// Hash and slash of a [`ChildKey`], for a create whose parent is in `slot`.
+    /// For a create whose parent is in `slot`, this field and `slash` are those of the child's
+    /// [`ChildKey`]. Otherwise both are 0.
     hash: u64,
     slash: u32,
-    /// Slot of the node, or of the parent for a create. `NONE` if that is to be found by its path,
-    /// since it did not exist yet.
+    /// Slot of the node, or of the parent for a create. `NONE` if that node did not exist when the
+    /// plan was made, so that it must be looked up by its path.
     slot: u32,
     /// Digest of the node after this part.
     digest: NodeDigest,
-    /// Digest of its parent, if it is created or deleted.
+    /// Digest of the parent after this part, if the node is created or deleted.
     parent_digest: NodeDigest,
 }
 
@@ -136,15 +140,16 @@ impl Tree {
         self.has_child_at(key.hash, key.parent, &path.as_bytes()[key.slash as usize + 1..])
     }
 
-    /// Returns whether a transaction can be executed as planned. [`Tree::apply`] has to do it
-    /// for a plan of another tree, and now and then for a check of the digest.
+    /// Returns whether a transaction can be executed as planned. If not, the caller must use
+    /// [`Tree::apply`]. That is the case if the plan was made for another tree, and for one in
+    /// every 1,024 transactions, to check the digest.
     #[inline]
     pub fn can_apply_plan(&self, plan: &Plan, zxid: Zxid) -> bool {
         plan.tree == self.number && zxid.0 % FULL_APPLY_INTERVAL != 0
     }
 
-    /// Applies a transaction as planned, and passes each change and each part to `sink`. `payload`
-    /// has this header and these parts.
+    /// Applies a transaction as planned, and passes each change and each part to `sink`. `header`
+    /// and `parts` must have been read from `payload`.
     ///
     /// # Panics
     /// The tree is not the one of the plan.
@@ -301,7 +306,8 @@ impl Tree {
         }
     }
 
-    /// Compares the digests of a node and its parent with what their fields say.
+    /// Asserts that the stored digests of a node and its parent equal those computed from their
+    /// data and Stat.
     fn verify_digests(&self, part: &OpSummary<'_>) {
         let text = NodePath::encoded(part.path).text();
         let parent = parent_cache::split(&text).map(|(parent, _)| parent);

@@ -8,8 +8,9 @@
 //! fronts watch it. A collision makes `wchs` count one path less, and causes a needless search of a
 //! front. It never hides a watch.
 //!
-//! Watches are added under the tree's read lock and fired under its write lock, which orders the
-//! relaxed accesses here. Removals may race with a lookup; that too only costs a search.
+//! Relaxed atomics are sufficient here: watches are added under the tree's read lock and fired
+//! under its write lock, so that lock orders an addition before the lookup. A removal may race with
+//! a lookup, which only causes a needless search of a front.
 
 use super::{hash, parent};
 use crate::txn::change::Change;
@@ -20,14 +21,16 @@ use std::hash::{Hash, Hasher};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard};
 
-/// Smaller tables do not shrink.
+/// A hash table with at most this capacity is never shrunk.
 const MIN_CAPACITY: usize = 64;
 /// Replaces a front's number if several watch the path: see [`Paths::sets`].
 const SEVERAL: u8 = u8::MAX;
-/// Path lengths are counted modulo this number.
+/// The number of counters in [`WatchIndex::recursive_lengths`]. A path uses the counter at its
+/// length modulo this number.
 const LENGTH_CLASSES: usize = 128;
 
-/// Which changes concern a path. A recursive watch lists its path under `Data`, too.
+/// The kind of changes for which a path is watched. The path of a recursive watch is registered
+/// under both `Descendants` and `Data`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Data,
@@ -39,8 +42,8 @@ impl Kind {
     pub(super) const ALL: [Self; 3] = [Self::Data, Self::Child, Self::Descendants];
 }
 
-/// The paths of up to 64 [`Watches`](super::Watches). A set of fronts has one bit for each. The
-/// locks of the index are taken last.
+/// The watched paths of up to 64 [`Watches`](super::Watches). A set of fronts is a `u64` with one
+/// bit for each front. No other lock may be taken while a lock of the index is held.
 #[derive(Debug)]
 pub struct WatchIndex {
     pub(super) hasher: SeededState,
@@ -49,8 +52,8 @@ pub struct WatchIndex {
     /// Numbers of recursively watched paths by their length, which rules out most ancestors of a
     /// changed znode without hashing them.
     recursive_lengths: [AtomicU32; LENGTH_CLASSES],
-    /// One for each value of a hash's first byte, so that fronts seldom wait for each other, and a
-    /// table that grows moves only a small part of the paths.
+    /// The paths, divided into 256 shards by eight bits of their hash. Fronts therefore seldom wait
+    /// for the same lock, and a growing hash table moves only a small part of the paths.
     shards: Box<[Shard]>,
 }
 
@@ -62,15 +65,19 @@ struct Shard(Mutex<Paths>);
 struct Paths {
     /// The front that watches each path, or [`SEVERAL`].
     fronts: HashMap<Key, u8>,
-    /// The fronts of the paths that have had several.
+    /// The set of fronts for each key that is marked [`SEVERAL`]. A key stays here until no front
+    /// watches it.
     sets: HashMap<Key, u64>,
-    /// One entry for each further path that a front has under the same key.
+    /// Hash collisions within one front: a key and the front's number for each path after the first
+    /// that the front has under this key. The front stays registered until all these paths are
+    /// removed.
     collisions: Vec<(Key, u8)>,
     /// Number of keys of [`Kind::Data`].
     data_count: usize,
 }
 
-/// The rest of a hash, and the [`Kind`]. With a front's number it makes an entry of eight bytes.
+/// The 54 bits of a path's hash that do not select the shard, and two bits for the [`Kind`]. With a
+/// front's number, a table entry takes eight bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Key([u8; 7]);
 
@@ -112,7 +119,8 @@ impl WatchIndex {
         };
         fronts |= self.find(Kind::Data, path);
 
-        // The ancestors matter only while a front with recursive watches is not in the result.
+        // Look up the ancestors, but stop as soon as every front with a recursive watch is in the
+        // result.
         let recursive = self.active(Kind::Descendants);
         while path.len() > 1 && recursive & !fronts != 0 {
             path = parent(path);
@@ -128,7 +136,8 @@ impl WatchIndex {
         self.shards.iter().map(|shard| shard.lock().data_count).sum()
     }
 
-    /// `is_first`: the front has no other path of this kind.
+    /// Registers that a front watches a path. `is_first` says that the front had no path of this
+    /// kind before.
     pub(super) fn add(&self, front: u8, kind: Kind, path: &str, hash: u64, is_first: bool) {
         if is_first {
             self.active[kind as usize].fetch_or(1 << front, Relaxed);
@@ -142,7 +151,7 @@ impl WatchIndex {
         }
     }
 
-    /// `is_last`: the front has no other path of this kind.
+    /// Unregisters a front's path. `is_last` says that the front has no other path of this kind.
     pub(super) fn remove(&self, front: u8, kind: Kind, path: &str, hash: u64, is_last: bool) {
         if is_last {
             self.active[kind as usize].fetch_and(!(1 << front), Relaxed);

@@ -3,7 +3,8 @@
 
 use super::{Mode, Table, Watches};
 
-/// Each kind of watch, by its bit in [`WatchKinds`]. The order is part of the format of a reload.
+/// Each kind of watch, by its bit in [`WatchKinds`]. The order must not change, because the old
+/// binary passes these bits to the new one in a reload.
 const KINDS: [(Table, Mode); 5] = [
     (Table::Data, Mode::Standard),
     (Table::Child, Mode::Standard),

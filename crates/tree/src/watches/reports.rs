@@ -78,7 +78,8 @@ impl Watches {
     }
 
     /// Visits the paths of a watcher in the data table (`wchc`) until `budget` is used up. `from`
-    /// is 0, or what the last call has returned; `None` is the end.
+    /// is 0 in the first call, and then the result of the previous call. Returns `None` when all
+    /// paths have been visited.
     ///
     /// A watch that lasts for the whole walk is visited once. One that fires and is set again
     /// meanwhile may be missed, or visited twice.

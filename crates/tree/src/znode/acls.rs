@@ -1,6 +1,10 @@
 //! The table of ACLs. Each is stored once, with the id that it has in snapshots.
 //!
 //! Nodes refer to an ACL by its index in the table.
+//!
+//! Entries are reference-counted by the nodes that use them. While a view (a snapshot in progress)
+//! is open, the table is *frozen*: existing entries are neither freed nor reused, because the view
+//! still has to write them. The end of the last view *thaws* the table.
 
 use crate::tables::id_table::IdTable;
 use oxkeeper_proto::collections::SeededState;
@@ -8,10 +12,12 @@ use oxkeeper_proto::{AclEntry, AclList, acl};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-/// Index and id of the ACL that allows everything to everybody.
+/// The table index of the open ACL, which allows everything to everybody.
 pub(crate) const OPEN: u32 = 0;
+/// The id of the open ACL in snapshots.
 pub(crate) const OPEN_ID: i64 = -1;
-/// The most ACLs that the end of a view frees. Each later release frees one more.
+/// The most unused entries that [`Acls::thaw`] frees at once, which bounds its duration. The others
+/// are freed later, one with each further ACL that loses its last use.
 const FREED_AT_THAW: usize = 4096;
 
 #[derive(Clone, Debug)]
@@ -21,6 +27,7 @@ pub(crate) struct Entry {
     /// False if a node in a snapshot refers to this id, but the snapshot's table does not contain
     /// it.
     pub is_known: bool,
+    /// The number of nodes that have this ACL. It is not maintained for the open ACL.
     uses: u32,
 }
 
@@ -30,12 +37,14 @@ pub(crate) struct Acls {
     /// `None` marks a free entry.
     entries: Vec<Option<Entry>>,
     free: Vec<u32>,
-    /// Indexes by the hash of their lists. Each node may have an ACL of its own, so the table must
-    /// grow in parts.
+    /// Finds the index of an entry by the hash of its list. Each node may have an ACL of its own,
+    /// so this table can be as large as the tree, and must grow without rehashing everything at
+    /// once.
     by_list: IdTable,
     hasher: SeededState,
     /// Index of the last acquired ACL. Most nodes have the same one as the node before.
     recent: u32,
+    /// The highest snapshot id so far. A new ACL gets the next one.
     last_id: i64,
     /// Number of entries with `is_known`, without the open ACL.
     known: u32,
@@ -116,6 +125,7 @@ impl Acls {
         by_list.fill(vacancy, index);
     }
 
+    /// Adds a use of the ACL at `index`.
     pub(crate) fn retain(&mut self, index: u32) {
         if index != OPEN {
             self.entries[index as usize].as_mut().expect("a used ACL is in the table").uses += 1;
@@ -145,7 +155,8 @@ impl Acls {
     fn put(&mut self, entry: Entry) -> u32 {
         self.known += u32::from(entry.is_known);
 
-        // A view must not find a new ACL among the entries that it has counted.
+        // Free entries are not reused while the table is frozen. A view has already counted the
+        // ACLs below the frozen index, and must write exactly that many.
         let free = if self.frozen.is_none() { self.free.pop() } else { None };
         match free {
             Some(index) => {
@@ -159,6 +170,7 @@ impl Acls {
         }
     }
 
+    /// Frees the entry at `index`, unless it is in use or already free.
     fn drop_unused(&mut self, index: u32) {
         let Some(entry) = self.entries[index as usize].take_if(|entry| entry.uses == 0) else {
             return;

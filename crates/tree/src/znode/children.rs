@@ -1,16 +1,18 @@
 //! The names of a node's children, stored as the bytes of the reply that lists them: chunks of
 //! names with their lengths. Listing them copies the chunks.
 //!
-//! A name is stored only here. A child knows its position, which stays the same until its chunk is
-//! compacted: a removed name is only marked at first.
+//! A name is stored only here. The child's record holds the name's *position*: the number of the
+//! chunk and the offset in it. Removing a name only marks it, so positions stay valid until their
+//! chunk is compacted.
 //!
 //! ZooKeeper lists children in the order of a Java `HashSet`: a table of 2^n buckets that doubles
 //! when it is three quarters full and never shrinks, listed by bucket, and within a bucket by age.
 //! Up to [`MAX_SORTED`] names are sorted into that order when they are listed. Sorting more would
 //! cost more than sending them.
 //!
-//! A long list is encoded once for all replies that wait to be sent at the same time.
-//! Once it has been sorted it keeps its order, since a lock lists its contenders after each change.
+//! A long list is encoded once for all replies that wait to be sent at the same time. Its sort
+//! order is cached and updated incrementally, because the clients of a lock recipe list the
+//! children again after each change.
 
 use crate::memory::shared::{Shared, SharedCache};
 use oxkeeper_base::unpoisoned;
@@ -38,19 +40,19 @@ const SINGLES_IN_PART: usize = 256;
 
 /// Number of names up to which a list is sorted.
 const MAX_SORTED: usize = 1024;
-/// A list with more names keeps its order even if it has one chunk, because each watcher of a
-/// directory lists it after each change.
+/// A list with more names caches its sort order even if it fits into one chunk, because each
+/// watcher of a directory lists it after each change.
 const MAX_UNCACHED: u32 = 64;
 /// Up to this many sort keys are kept on the stack.
 const MAX_INLINE_KEYS: usize = 32;
-/// Size of Java's table at the beginning, as a power of two.
+/// The initial value of [`ChildNames::bits`].
 const MIN_BITS: u8 = 3;
 
 /// The names of a node's children.
 #[derive(Clone, Debug)]
 pub(crate) struct ChildNames {
     count: u32,
-    /// Size of Java's table, as a power of two.
+    /// The binary logarithm of the number of buckets that Java's `HashSet` would have.
     bits: u8,
     /// Whether there was a name with characters beyond U+FFFF since the list was last empty.
     /// Replies encode these differently.
@@ -66,7 +68,9 @@ impl Default for ChildNames {
 
 #[derive(Clone, Debug)]
 enum Names {
+    /// A short list, without caches.
     One(Chunk),
+    /// A list that has outgrown one chunk or [`MAX_UNCACHED`] names.
     Many(Box<Many>),
 }
 
@@ -88,7 +92,8 @@ struct Many {
     order: Cached<Vec<u64>>,
 }
 
-/// A value that readers compute and keep. They share the tree, so it needs a lock of its own.
+/// A value that readers compute and keep. Readers hold only the tree's read lock, so the value
+/// needs a lock of its own.
 #[derive(Debug, Default)]
 struct Cached<T>(Mutex<T>);
 
@@ -140,7 +145,8 @@ impl Chunk {
         let at = self.bytes.len();
         let end = at + LENGTH_BYTES + name.len();
         if end > self.bytes.capacity() {
-            // Most lists are short, and have little room to spare.
+            // Grow by half instead of doubling: most lists are short, and spare capacity in each of
+            // them would waste memory.
             let capacity = (at + at / 2).min(CHUNK_BYTES).max(end);
             self.bytes.reserve_exact(capacity - at);
         }
@@ -227,7 +233,8 @@ impl ChildNames {
         self.count += 1;
         self.has_wide |= is_wide(name);
 
-        // Four times the count may not fit into 32 bits.
+        // Java's table doubles when it is more than three quarters full. The comparison uses `u64`,
+        // because four times the count may not fit into 32 bits.
         let doubles = u64::from(self.count) * 4 > 3 << self.bits;
         self.bits += u8::from(doubles);
 
@@ -244,7 +251,8 @@ impl ChildNames {
             Names::Many(many) => {
                 let at = many.insert(name);
 
-                // Doubling Java's table moves names to other buckets.
+                // Update the cached order. It is dropped if Java's table has doubled, which moves
+                // names to other buckets, or if the list is now too long to be sorted.
                 let order = many.order.get_mut();
                 if doubles || order.len() == MAX_SORTED {
                     *order = Vec::new();
@@ -436,7 +444,8 @@ impl ChildNames {
     /// Returns what [`ChildNames::write`] appends, if the list is long enough to be cached.
     pub(crate) fn shared(&self) -> Option<Shared> {
         let Names::Many(many) = &self.names else { return None };
-        // Other reactors wait here for the list, which takes no longer than to encode their own.
+        // The lock is held while the list is encoded. Other reactors wait for it, but no longer
+        // than they would need to encode the list themselves.
         Some(many.encoded.lock().get_or_insert_with(|| {
             let mut bytes = Vec::new();
             self.write(&mut bytes);

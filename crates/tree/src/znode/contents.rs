@@ -1,9 +1,10 @@
 //! A size-class allocator for the variable-length part of a znode (its *content*): the data, and
 //! fields that few znodes need.
 //!
-//! A content is a cell in a page of cells of equal size. A node refers to it by 4 bytes, and it has
-//! neither the header nor the rounding of an allocation. Memory is taken a page at a time, so no
-//! step costs more in a larger tree.
+//! A content is stored in a *cell*, and a 64 KiB *page* holds cells of one size class. A node
+//! refers to its content by a 4-byte *address*: the page's number and the cell's offset. Unlike an
+//! allocation from `malloc`, a cell has no allocator header. Memory is taken a page at a time, so
+//! no step costs more in a larger tree.
 //!
 //! A long content has an allocation of its own, which replies share until they are sent. It is
 //! never changed while one of them holds it.
@@ -32,15 +33,17 @@ const SIZES: usize = 64;
 
 /// Address of the content that has empty data and no further fields. All such nodes share it.
 const EMPTY: u32 = 0;
-/// The same for null data. The first page has only these two cells.
+/// Address of the content that has null data and no further fields. The first page has only this
+/// cell and that of [`EMPTY`].
 const NULL: u32 = 1;
-/// From here on, an address is the number of an allocation. That leaves 28 GiB to the cells; what
-/// does not fit is allocated.
+/// An address from this value on is not a cell: it is this value plus the number of a separate
+/// allocation. The lower addresses cover 28 GiB of cells. Once they are used up, short contents get
+/// separate allocations too.
 const ALLOCATED: u32 = 7 << 29;
 /// Address without a content.
 pub(crate) const NO_ADDRESS: u32 = u32::MAX;
 
-/// Flags in the first byte of a content.
+/// The data is null. This and the next three constants are the flags in a content's first byte.
 const IS_NULL: u8 = 1;
 /// The length of the data has four bytes instead of one.
 const IS_LONG: u8 = 2;
@@ -106,9 +109,11 @@ fn fields_bytes(flags: u8) -> usize {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Content<'a> {
     flags: u8,
+    /// The optional fields: the [`ModifiedStat`], then the owner's number.
     fields: &'a [u8],
+    /// The node's data.
     bytes: &'a [u8],
-    /// Holds the content, unless that is a cell.
+    /// The separate allocation that holds the content; `None` for a cell.
     allocation: Option<&'a Allocation>,
 }
 
@@ -164,16 +169,16 @@ impl<'a> Content<'a> {
     }
 }
 
-/// The metadata of a page. Reads need only [`Contents::bytes`], which is separate so that more of
-/// it fits into the CPU cache.
+/// The metadata of a page. It is stored apart from [`Contents::bytes`], which is all that reads
+/// need, so that more of that vector fits into the CPU cache.
 #[derive(Clone, Copy, Debug)]
 struct Page {
     /// Its size class.
     size: u8,
     /// Whether the page is in [`Size::open`].
     is_open: bool,
-    /// Whether it is the first one of its size, which grows by doubling, so that a small tree stays
-    /// small.
+    /// Whether this is the first page of its size class. Such a page starts small and grows by
+    /// doubling, so that a small tree uses little memory.
     is_first: bool,
     /// Number of used cells.
     used: u16,
@@ -361,7 +366,9 @@ impl Contents {
             open.push(number as u32);
         }
 
-        // One empty page stays, since a single node may change its size again and again.
+        // Free the memory of an empty page, unless it is the only open page of its size class.
+        // Otherwise a single node that keeps changing its size would allocate and free a page each
+        // time.
         if page.used == 0 && open.len() > 1 {
             let bytes = std::mem::take(bytes);
             page.free = 0;

@@ -2,7 +2,7 @@
 //! its path, data and Stat.
 //!
 //! Each node stores its CRC. A change of the Stat alone does not read the data again: CRCs are
-//! linear, so that of the difference is the difference of the CRCs.
+//! linear, so the new CRC is the old one XOR the CRC of the changed bits.
 
 use oxkeeper_proto::records::StatPersisted;
 use std::sync::LazyLock;
@@ -14,7 +14,7 @@ pub struct NodeDigest(pub u32);
 
 impl NodeDigest {
     /// Returns the digest after a change of the Stat alone. `path` is that of the node.
-    // The compiler then leaves out the fields that a caller does not change.
+    // Always inlined, so that the compiler can omit the fields that a caller does not change.
     #[inline(always)]
     pub fn after_stat_change(
         self,
@@ -26,8 +26,9 @@ impl NodeDigest {
             return self;
         }
 
-        // The first four bytes cancel the CRC's initial value, and pad the Stat to 64 bytes, a
-        // length that needs no special treatment.
+        // The difference needs a CRC without the initial and the final inversion. Four 0xff bytes
+        // cancel the initial value, and `!` below cancels the final one. The four bytes also pad
+        // the Stat to 64 bytes, so that no remainder has to be processed separately.
         let mut bytes = [0xff; 4 + STAT_BYTES];
         bytes[4..].copy_from_slice(&encode(&difference(before, after)));
         let mut crc = EMPTY.clone();
@@ -57,7 +58,8 @@ pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> Nod
     let length = path.len() + data.len();
 
     if length <= MAX_COPIED_BYTES {
-        // One update costs less than three, because the last bytes of each are slow.
+        // One update of a joined buffer is faster than three updates, because each update processes
+        // its last bytes slowly.
         let mut bytes = [0; MAX_COPIED_BYTES + STAT_BYTES];
         bytes[..path.len()].copy_from_slice(path);
         bytes[path.len()..length].copy_from_slice(data);
@@ -87,8 +89,8 @@ fn difference(a: &StatPersisted, b: &StatPersisted) -> StatPersisted {
     }
 }
 
-/// Returns whether a node does not belong to the digest. Below `/zookeeper`, servers may differ for
-/// a while.
+/// Returns whether a node does not belong to the digest. The nodes below `/zookeeper` are excluded
+/// because they may temporarily differ between servers.
 #[inline]
 pub(crate) fn is_excluded(path: &[u8]) -> bool {
     path.starts_with(b"/zookeeper/")

@@ -1,4 +1,8 @@
 //! The owners of nodes: what `ephemeralOwner` means, and which nodes an owner has.
+//!
+//! An *owner* is a distinct value of `ephemeralOwner`: a session, a time to live, or the container
+//! marker. A node stores the owner's 4-byte *number*, which is its index in [`Owners`], instead of
+//! the 8-byte value.
 
 use crate::options::TreeOptions;
 use crate::tables::id_set::IdSet;
@@ -91,9 +95,13 @@ pub struct TtlChanges {
 /// All owners of nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Owners {
+    /// The owners by number.
     slots: Vec<Owner>,
+    /// The numbers of unused entries.
     free: Vec<u32>,
+    /// Maps an `ephemeralOwner` to the owner's number.
     by_raw: BTreeMap<i64, u32>,
+    /// The number of ephemeral nodes of all sessions.
     ephemerals: usize,
     pub ttl_changes: TtlChanges,
 }
@@ -154,7 +162,9 @@ impl Owners {
 
         let Owner { raw, kind, nodes, path_bytes: all_bytes } = &mut self.slots[owner as usize];
         nodes.remove(node);
-        // A path with characters beyond U+FFFF, from another program's history, has two encodings.
+        // The subtraction saturates, because the length may differ from the one that was added: a
+        // path with characters beyond U+FFFF, which only another program can have logged, has
+        // different lengths in UTF-8 and in ZooKeeper's encoding.
         *all_bytes = all_bytes.saturating_sub(path_bytes);
         self.ephemerals -= usize::from(matches!(kind, OwnerKind::Ephemeral(_)));
         self.ttl_changes.deleted += u64::from(matches!(kind, OwnerKind::Ttl(_)));

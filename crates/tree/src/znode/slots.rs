@@ -2,7 +2,7 @@
 //!
 //! A node has 40 bytes here, its data in [`Contents`], and its name only in the list of its
 //! parent's children. Fields that most nodes do not need (children, a changed ACL, a `pzxid` of its
-//! own) are in a second table.
+//! own) are in a second table, whose entries are called *extras* ([`ExtraFields`]).
 
 use crate::memory::slab::{SEGMENT, Slab};
 use crate::tables::free_slots::FreeSlots;
@@ -23,7 +23,8 @@ pub(crate) struct Record {
     pub parent: u32,
     /// Position of the name in [`ExtraFields::children`] of the parent.
     pub name: u32,
-    /// Share in the digest of the tree; 0 without one.
+    /// The node's share in the digest of the tree; 0 if digests are disabled or do not cover the
+    /// node.
     pub digest: NodeDigest,
     /// Number of the ACL in [`crate::znode::acls::Acls`].
     pub acl: u32,
@@ -167,7 +168,8 @@ impl Slots {
         }
     }
 
-    /// Counts a loaded node in its parent alone. [`Slots::propagate_totals`] does the rest.
+    /// Adds a loaded node to the totals of its parent only. [`Slots::propagate_totals`] updates the
+    /// other ancestors when loading is complete.
     #[inline]
     pub(crate) fn add_to_parent_totals(&mut self, parent: u32, bytes: u32) {
         let extra = self.extra_mut(parent);
@@ -175,8 +177,9 @@ impl Slots {
         extra.descendant_bytes += u64::from(bytes);
     }
 
-    /// Adds the counts of each loaded node to its ancestors. One pass is enough: no extra was freed
-    /// yet, so that of a parent has a lower number than those of its children.
+    /// Adds the totals of each loaded node to its ancestors. While loading, no extra is freed and
+    /// reused, so a parent's extra has a lower number than those of its children. One pass from the
+    /// highest number down therefore completes each total before adding it to the parent.
     pub(crate) fn propagate_totals(&mut self) {
         for number in (0..self.extras.len()).rev() {
             let &ExtraFields { parent_extra, descendants, descendant_bytes, .. } =
@@ -257,7 +260,8 @@ impl Slots {
     }
 }
 
-/// Steps that free memory ([`crate::ShrinkCursor`]). Each returns false past its last part.
+/// Steps that free memory ([`crate::ShrinkCursor`]). Each returns false if its segment or block
+/// number is beyond the last one.
 impl Slots {
     /// Moves the contents of a segment's nodes out of sparse pages, and frees the segment if it has
     /// no node.

@@ -4,8 +4,8 @@ use super::{IdTable, MAX_LIVE, Segment, home, leading_bits};
 use oxkeeper_base::unpoisoned;
 use std::sync::{Mutex, OnceLock};
 
-/// The most ids that the segments of a new table have on average. Few of them then get more than
-/// [`MAX_LIVE`].
+/// The limit for the average number of ids per segment in a new table. It is far enough below
+/// [`MAX_LIVE`] that few segments overflow.
 const MAX_INITIAL_LOAD: usize = 500;
 /// Number of leading bits of the hash by which a [`TableBuilder`] groups its ids.
 const GROUP_BITS: u32 = 6;
@@ -18,7 +18,8 @@ pub(crate) struct TableBuilder {
     count: usize,
 }
 
-/// An id with the halves of its hash, which together need no padding.
+/// An id with its hash. The hash is stored as its high and its low half, because a `u64` field
+/// would pad the entry from 12 to 16 bytes.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     hash: [u32; 2],
@@ -47,9 +48,10 @@ impl TableBuilder {
             .push(Entry { hash: [(hash >> 32) as u32, hash as u32], id });
     }
 
-    /// Builds the table. The error is an id that is the same as an earlier one. `hash_of` computes
-    /// the hash of any id. A large table is built in parts by `run_on_threads`, which calls its
-    /// argument once or, on several threads, at the same time.
+    /// Builds the table. If `is_same` finds that two ids have the same key, returns the later one
+    /// as the error. `hash_of` computes the hash of any id. A large table is built in parts by
+    /// `run_on_threads`, which must call its argument at least once, and may call it on several
+    /// threads at the same time.
     pub(crate) fn build(
         mut self,
         is_same: impl Fn(u32, u32) -> bool + Sync,
@@ -99,7 +101,8 @@ impl TableBuilder {
 
         let queue = Mutex::new(self.groups.chunks_mut(groups_in_part).zip(&parts));
         let work = || {
-            // The lock is free again while a part is built.
+            // The closure drops the guard when it returns, so the lock is not held while a part is
+            // built.
             let take = || unpoisoned(queue.lock()).next();
             while let Some((groups, part)) = take() {
                 part.get_or_init(|| Part::build(groups, depth, (1 << depth) / count, is_same));

@@ -4,12 +4,12 @@
 use super::{ALLOCATED, Contents, NO_BLOCK, NULL, PAGE_BYTES, size_bytes, split_address};
 use bytes::BytesMut;
 
-/// A block with fewer pages in use, which is half of them, is freed.
+/// A block with fewer pages in use than this, which is half of a block, is freed.
 const MIN_PAGES_IN_BLOCK: usize = 256;
 
 impl Contents {
-    /// Moves a content to the page that is being filled, if its own is less than half full. Returns
-    /// its address afterwards.
+    /// Moves a content to the page that is being filled, if its current page is less than half
+    /// full. Returns its address afterwards.
     pub(crate) fn compact_cell(&mut self, at: u32) -> u32 {
         if at <= NULL || at >= ALLOCATED {
             return at;
