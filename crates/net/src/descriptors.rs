@@ -49,13 +49,15 @@ impl DescriptorHeadroom {
     /// Derives the headroom from the number of a socket that has just been accepted.
     pub fn at(socket: impl AsFd) -> Self {
         let number = u64::from(socket.as_fd().as_raw_fd().unsigned_abs());
-        let own = LOWEST_ACCEPTED.fetch_min(number, Ordering::Relaxed).min(number);
-        Self::new(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX), own, number)
+        let baseline = LOWEST_ACCEPTED.fetch_min(number, Ordering::Relaxed).min(number);
+        Self::new(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX), baseline, number)
     }
 
-    fn new(limit: u64, own: u64, number: u64) -> Self {
+    /// `baseline` is the number of descriptors that the server needs without any connection.
+    fn new(limit: u64, baseline: u64, number: u64) -> Self {
         // Under a limit that is hardly enough to start, clients still get half of what is left.
-        let reserve = (limit / RESERVE_DIVISOR).min(MAX_RESERVE).min(limit.saturating_sub(own) / 2);
+        let reserve =
+            (limit / RESERVE_DIVISOR).min(MAX_RESERVE).min(limit.saturating_sub(baseline) / 2);
         Self { limit, reserve, left: limit.saturating_sub(number) }
     }
 

@@ -56,7 +56,7 @@ pub(crate) struct Encrypted {
     /// The received ciphertext of a record whose end has not arrived yet.
     incomplete: Vec<u8>,
     /// Plaintext that the caller has not read yet. The next read returns it first.
-    ready: Vec<u8>,
+    unread_plaintext: Vec<u8>,
     /// The ciphertext of the current write. `sealed[sent..]` still has to be written to the socket.
     sealed: Vec<u8>,
     /// The number of bytes at the beginning of `sealed` that the socket has accepted.
@@ -79,13 +79,13 @@ impl fmt::Debug for Encrypted {
 impl Encrypted {
     pub(crate) fn new(
         record_layer: Box<dyn RecordLayer>,
-        ready: Vec<u8>,
+        unread_plaintext: Vec<u8>,
         incomplete: Vec<u8>,
     ) -> Self {
         Self {
             record_layer,
             incomplete,
-            ready,
+            unread_plaintext,
             sealed: Vec::new(),
             sent: 0,
             pending_plaintext: 0,
@@ -96,13 +96,13 @@ impl Encrypted {
     /// Whether the next read would return buffered plaintext or end of file. No poll event
     /// announces either, because this layer has already taken the bytes from the socket.
     pub(crate) fn has_more(&self) -> bool {
-        self.has_ended || !self.ready.is_empty()
+        self.has_ended || !self.unread_plaintext.is_empty()
     }
 
     /// Reads plaintext until the socket is empty or `into` is full. As on a plain socket, a short
     /// read therefore tells the caller that it can wait for the next poll event.
     pub(crate) fn read(&mut self, socket: &mut impl Read, into: &mut [u8]) -> io::Result<usize> {
-        let mut filled = self.take_ready(into);
+        let mut filled = self.take_unread_plaintext(into);
         while filled < into.len() && !self.has_ended {
             let rest = &mut into[filled..];
             // A record can only be decrypted as a whole. If the rest of the caller's buffer may be
@@ -112,9 +112,9 @@ impl Encrypted {
             let received = if needs_scratch {
                 let mut scratch = vec![0; MAX_RECORD_BYTES];
                 let received = self.receive(socket, &mut scratch);
-                self.ready.extend_from_slice(
-                    &scratch[..received.as_ref().map_or(0, |received| received.data)],
-                );
+                if let Ok(Received { data, .. }) = &received {
+                    self.unread_plaintext.extend_from_slice(&scratch[..*data]);
+                }
                 received
             } else {
                 self.receive(socket, rest)
@@ -126,7 +126,8 @@ impl Encrypted {
                 Err(error) => return Err(error),
             };
 
-            filled += if needs_scratch { self.take_ready(&mut into[filled..]) } else { data };
+            filled +=
+                if needs_scratch { self.take_unread_plaintext(&mut into[filled..]) } else { data };
             if is_drained && filled > 0 {
                 break;
             }
@@ -135,12 +136,12 @@ impl Encrypted {
     }
 
     /// Moves as much buffered plaintext as fits to `into`, and returns its length.
-    fn take_ready(&mut self, into: &mut [u8]) -> usize {
-        let count = self.ready.len().min(into.len());
+    fn take_unread_plaintext(&mut self, into: &mut [u8]) -> usize {
+        let count = self.unread_plaintext.len().min(into.len());
         if count > 0 {
-            into[..count].copy_from_slice(&self.ready[..count]);
-            self.ready.drain(..count);
-            release(&mut self.ready);
+            into[..count].copy_from_slice(&self.unread_plaintext[..count]);
+            self.unread_plaintext.drain(..count);
+            free_if_empty(&mut self.unread_plaintext);
         }
         count
     }
@@ -148,13 +149,13 @@ impl Encrypted {
     /// Reads the socket once, and decrypts the complete records. `buffer` must have room for a
     /// whole record. The plaintext is at its beginning afterwards.
     fn receive(&mut self, socket: &mut impl Read, buffer: &mut [u8]) -> io::Result<Received> {
-        let kept = self.incomplete.len();
-        buffer[..kept].copy_from_slice(&self.incomplete);
-        let count = socket.read(&mut buffer[kept..])?;
+        let incomplete_bytes = self.incomplete.len();
+        buffer[..incomplete_bytes].copy_from_slice(&self.incomplete);
+        let count = socket.read(&mut buffer[incomplete_bytes..])?;
         // End of file counts as a normal close, because many clients send no `close_notify`.
         self.has_ended = count == 0;
 
-        let received = &mut buffer[..kept + count];
+        let received = &mut buffer[..incomplete_bytes + count];
         let Decrypted { data, incomplete, has_ended } = self.record_layer.open(received)?;
         self.has_ended |= has_ended;
 
@@ -162,8 +163,8 @@ impl Encrypted {
         if incomplete > 0 {
             self.incomplete.extend_from_slice(&received[received.len() - incomplete..]);
         }
-        release(&mut self.incomplete);
-        Ok(Received { data, is_drained: kept + count < buffer.len() })
+        free_if_empty(&mut self.incomplete);
+        Ok(Received { data, is_drained: incomplete_bytes + count < buffer.len() })
     }
 
     /// Returns the number of ciphertext bytes that still have to be written to the socket.
@@ -183,16 +184,17 @@ impl Encrypted {
         socket: &mut impl Write,
         slices: &[IoSlice<'_>],
     ) -> io::Result<usize> {
-        let is_new = self.pending_plaintext == 0;
-        if is_new {
+        let is_first_attempt = self.pending_plaintext == 0;
+        if is_first_attempt {
             self.pending_plaintext = self.seal(slices)?;
         }
 
         if let Err(error) = self.send(socket) {
             // Thousands of slow connections may be blocked at the same time. To save memory, the
             // first failed attempt replaces the buffer by a copy of its unsent part.
-            if is_new {
-                self.sealed = self.sealed[std::mem::take(&mut self.sent)..].to_vec();
+            if is_first_attempt {
+                self.sealed = self.sealed[self.sent..].to_vec();
+                self.sent = 0;
             }
             return Err(error);
         }
@@ -205,7 +207,8 @@ impl Encrypted {
     fn seal(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         if let [data] = slices {
             let data = &data[..data.len().min(MAX_SEALED_BYTES)];
-            return self.record_layer.seal(data, &mut self.sealed).map(|()| data.len());
+            self.record_layer.seal(data, &mut self.sealed)?;
+            return Ok(data.len());
         }
 
         let mut count = 0;
@@ -221,8 +224,8 @@ impl Encrypted {
                 self.record_layer.seal(&joined, &mut self.sealed)?;
                 joined.clear();
 
-                let (records, rest) =
-                    rest.split_at(rest.len() / RECORD_DATA_BYTES * RECORD_DATA_BYTES);
+                let whole_record_bytes = rest.len() / RECORD_DATA_BYTES * RECORD_DATA_BYTES;
+                let (records, rest) = rest.split_at(whole_record_bytes);
                 if !records.is_empty() {
                     self.record_layer.seal(records, &mut self.sealed)?;
                 }
@@ -258,7 +261,7 @@ impl Encrypted {
 
         self.sent = 0;
         self.sealed.clear();
-        release(&mut self.sealed);
+        free_if_empty(&mut self.sealed);
         Ok(())
     }
 }
@@ -272,7 +275,7 @@ struct Received {
 }
 
 /// Frees the memory of a large buffer if it is empty.
-fn release(buffer: &mut Vec<u8>) {
+fn free_if_empty(buffer: &mut Vec<u8>) {
     if buffer.is_empty() && buffer.capacity() > KEPT_CAPACITY {
         *buffer = Vec::new();
     }

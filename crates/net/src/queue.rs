@@ -51,8 +51,10 @@ impl Wakeup {
         // it avoids that while the thread is busy.
         if self.asleep.load(Ordering::SeqCst) && self.asleep.swap(false, Ordering::SeqCst) {
             match &self.sleeper {
-                // This fails only when the poll is gone, and then no thread sleeps in it.
-                Sleeper::Poll(waker) => drop(waker.wake()),
+                Sleeper::Poll(waker) => {
+                    // This fails only when the poll is gone, and then no thread sleeps in it.
+                    let _ = waker.wake();
+                }
                 Sleeper::Thread(thread) => thread.unpark(),
             }
         }

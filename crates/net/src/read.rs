@@ -128,7 +128,7 @@ impl ReadBuffer {
         peer_closed: bool,
         mut each: impl FnMut(&[u8]) -> ControlFlow<()>,
     ) -> io::Result<ReadOutcome> {
-        match self.take_kept(max_frame, &mut each) {
+        match self.pass_on_kept_frames(max_frame, &mut each) {
             Parsed::All => {}
             Parsed::Stopped => return Ok(ReadOutcome::Stopped),
             Parsed::BadLength(length) => return Ok(ReadOutcome::BadLength(length)),
@@ -141,7 +141,7 @@ impl ReadBuffer {
                 Some(count) => count,
             };
 
-            match self.take_bytes(&shared[..count], max_frame, &mut each) {
+            match self.pass_on_new_frames(&shared[..count], max_frame, &mut each) {
                 Parsed::All => {}
                 Parsed::Stopped => return Ok(ReadOutcome::Stopped),
                 Parsed::BadLength(length) => return Ok(ReadOutcome::BadLength(length)),
@@ -157,7 +157,7 @@ impl ReadBuffer {
     }
 
     /// Passes on the complete frames among the kept bytes.
-    fn take_kept(
+    fn pass_on_kept_frames(
         &mut self,
         max_frame: usize,
         each: &mut impl FnMut(&[u8]) -> ControlFlow<()>,
@@ -183,7 +183,7 @@ impl ReadBuffer {
 
     /// Passes on the complete frames in newly read bytes, and keeps the rest. On entry, `kept` is
     /// empty or holds one incomplete frame, and `start` is 0.
-    fn take_bytes(
+    fn pass_on_new_frames(
         &mut self,
         mut bytes: &[u8],
         max_frame: usize,

@@ -154,6 +154,7 @@ impl Stream {
             // With the shorter interval, Linux would give up after about 15 s. The user timeout
             // restores the default of about 15 minutes.
             Ok(()) => self.set_user_timeout(SYSTEM_RETRANSMIT_TIMEOUT),
+            // The system lacks the option, so its default backoff applies.
             Err(_) => Ok(()),
         }
     }
