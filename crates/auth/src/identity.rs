@@ -68,8 +68,8 @@ pub fn add_identity(ids: &mut Vec<Identity>, identity: Identity) {
         // The sort is stable, and keeps identities of the same bin in order.
         ids.sort_by_cached_key(|known| bin(known, bins));
     }
-    let own = bin(&identity, bins);
-    ids.insert(ids.partition_point(|known| bin(known, bins) <= own), identity);
+    let new_bin = bin(&identity, bins);
+    ids.insert(ids.partition_point(|known| bin(known, bins) <= new_bin), identity);
 }
 
 /// Returns the size of Java's table, which starts with 16 bins and doubles when it is three

@@ -46,10 +46,11 @@ impl PermissionCache {
             return schemes.permits(acl, perm, ids);
         }
         let index = self.index.get_or_insert_with(|| IdentityIndex::new(ids));
-        self.verdicts
+        let (_, is_permitted) = self
+            .verdicts
             .entry((acl.as_ptr().addr(), perm))
-            .or_insert_with(|| (acl.clone(), index.permits(schemes, acl, perm, ids)))
-            .1
+            .or_insert_with(|| (acl.clone(), index.permits(schemes, acl, perm, ids)));
+        *is_permitted
     }
 }
 
