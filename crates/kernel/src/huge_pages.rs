@@ -17,8 +17,8 @@ use std::os::unix::fs::FileExt;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
-const SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
+const THP_SETTING_PATH: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
+const HUGE_PAGE_SIZE_PATH: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size";
 /// Smaller processes keep their small pages.
 const MIN_RESIDENT_BYTES: u64 = 128 << 20;
 /// The largest huge page that is used. While the kernel copies a block, threads that access the
@@ -81,10 +81,10 @@ fn sleep_or_stop(end: &Receiver<()>, time: Duration) -> bool {
 
 /// Returns the size of a huge page, if the system allows them and they are not too large.
 fn block_bytes() -> Option<usize> {
-    if linux_file(SETTING)?.contains("[never]") {
+    if linux_file(THP_SETTING_PATH)?.contains("[never]") {
         return None;
     }
-    let bytes: usize = linux_file(SIZE)?.trim().parse().ok()?;
+    let bytes: usize = linux_file(HUGE_PAGE_SIZE_PATH)?.trim().parse().ok()?;
     (bytes.is_power_of_two() && bytes > page_size() && bytes <= MAX_BLOCK_BYTES).then_some(bytes)
 }
 

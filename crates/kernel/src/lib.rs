@@ -28,13 +28,13 @@ use std::path::Path;
 /// Reads a file below `/proc` or `/sys`. `None` if it is missing, and always without
 /// `cfg(linux_calls)`.
 fn linux_file(path: impl AsRef<Path>) -> Option<String> {
-    cfg!(linux_calls).then(|| fs::read_to_string(path).ok())?
+    if cfg!(linux_calls) { fs::read_to_string(path).ok() } else { None }
 }
 
 /// Returns the ids of processes, threads or descriptors in a directory of `/proc`, in ascending
 /// order. The list is empty without `cfg(linux_calls)`.
 fn linux_ids(directory: &str) -> Vec<u32> {
-    let entries = cfg!(linux_calls).then(|| fs::read_dir(directory).ok()).flatten();
+    let entries = if cfg!(linux_calls) { fs::read_dir(directory).ok() } else { None };
     let names = entries.into_iter().flatten().flatten().map(|entry| entry.file_name());
     let mut ids: Vec<u32> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
     ids.sort_unstable();

@@ -133,7 +133,9 @@ impl Process {
         let namespace = |process: &str| {
             std::fs::metadata(format!("/proc/{process}/net/dev")).ok().map(|file| file.ino())
         };
-        namespace("self").zip(namespace(&self.id.to_string())).is_some_and(|(own, its)| own != its)
+        namespace("self")
+            .zip(namespace(&self.id.to_string()))
+            .is_some_and(|(caller, process)| caller != process)
     }
 }
 
