@@ -225,7 +225,7 @@ struct WatcherPaths {
 
 impl WatcherPaths {
     fn count(&self) -> u32 {
-        self.counts[0] + self.counts[1]
+        self.counts[Table::Data as usize] + self.counts[Table::Child as usize]
     }
 
     fn forget(&mut self, id: u32) {
@@ -265,7 +265,7 @@ pub struct Watches {
     /// See [`WatchSummary::connections`].
     listed_watchers: usize,
     /// The watchers of the current event. It is a field so that its allocation is reused.
-    fired: Vec<u32>,
+    event_watchers: Vec<u32>,
     /// During a deletion, the watchers that have already got the event from the data table.
     notified: Vec<u32>,
 }
@@ -594,16 +594,16 @@ impl Watches {
                 self.fire_at(Table::Data, EventType::NodeDeleted, path, acl, fired);
 
                 // Watchers in both tables get this event once.
-                std::mem::swap(&mut self.fired, &mut self.notified);
+                std::mem::swap(&mut self.event_watchers, &mut self.notified);
                 self.consume(Table::Child, path);
                 let notified = &self.notified;
-                self.fired.retain(|watcher| notified.binary_search(watcher).is_err());
-                if !self.fired.is_empty() {
+                self.event_watchers.retain(|watcher| notified.binary_search(watcher).is_err());
+                if !self.event_watchers.is_empty() {
                     fired(FiredEvent {
                         kind: EventType::NodeDeleted,
                         path,
                         acl,
-                        watchers: &self.fired,
+                        watchers: &self.event_watchers,
                     });
                 }
 
@@ -631,14 +631,14 @@ impl Watches {
         fired: &mut dyn FnMut(FiredEvent<'_>),
     ) {
         self.consume(table, path);
-        if !self.fired.is_empty() {
-            fired(FiredEvent { kind, path, acl, watchers: &self.fired });
+        if !self.event_watchers.is_empty() {
+            fired(FiredEvent { kind, path, acl, watchers: &self.event_watchers });
         }
     }
 
-    /// Collects the watchers of an event in `self.fired`, and removes standard watches.
+    /// Collects the watchers of an event in `self.event_watchers`, and removes standard watches.
     fn consume(&mut self, table: Table, path: &str) {
-        self.fired.clear();
+        self.event_watchers.clear();
         if *self.count_mut(table) == 0 {
             return;
         }
@@ -656,7 +656,7 @@ impl Watches {
     #[inline]
     fn consume_path(&mut self, table: Table, id: u32, hash: u64) {
         let watched = self.paths.get_mut(id);
-        watched.watchers(table, &mut self.fired);
+        watched.watchers(table, &mut self.event_watchers);
         let before = watched.kinds();
         let standard = std::mem::take(watched.set_mut(table, Mode::Standard));
         if standard.is_empty() {
@@ -675,7 +675,7 @@ impl Watches {
         self.update_path(id, hash, before);
     }
 
-    /// Adds the recursive watchers of a path's ancestors to `self.fired`.
+    /// Adds the recursive watchers of a path's ancestors to `self.event_watchers`.
     #[inline]
     fn collect_recursive_watchers(&mut self, path: &str) {
         let mut ancestor = path;
@@ -684,10 +684,10 @@ impl Watches {
             if let Some(id) = self.find(ancestor)
                 && let Some(persistent) = &self.paths.get(id).persistent
             {
-                self.fired.extend(persistent.recursive.iter());
+                self.event_watchers.extend(persistent.recursive.iter());
             }
         }
-        sort_and_dedup(&mut self.fired);
+        sort_and_dedup(&mut self.event_watchers);
     }
 
     /// Registers the watches of a reconnected client, and returns the events that it has missed

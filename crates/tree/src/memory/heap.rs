@@ -168,7 +168,8 @@ impl Regions {
     /// smallest hole that fits and has at least [`MIN_SPLIT_BYTES`].
     fn find_hole(&self, length: usize) -> Option<Position> {
         let smallest = |min| self.holes_by_length.range((min, Position::default())..).next();
-        let close_fit = smallest(length).filter(|(found, _)| *found <= length + length / 8);
+        let close_fit =
+            smallest(length).filter(|(hole_length, _)| *hole_length <= length + length / 8);
         let (_, position) = close_fit.or_else(|| smallest(length.max(MIN_SPLIT_BYTES)))?;
         Some(*position)
     }

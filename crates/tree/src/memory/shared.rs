@@ -84,7 +84,8 @@ impl Block {
 
     /// Returns the account in which the block counts now, if any.
     fn charged_to(&self) -> Option<&Arc<MemoryAccount>> {
-        self.account.get().filter(|_| self.flags.load(Acquire) == CHARGED)
+        let account = self.account.get()?;
+        if self.flags.load(Acquire) == CHARGED { Some(account) } else { None }
     }
 }
 

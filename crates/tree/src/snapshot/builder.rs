@@ -33,7 +33,7 @@ pub struct Builder {
     /// For each node with an `ephemeralOwner`: the address of its content, and the number of its
     /// owner. The decoder keeps the contents until the last piece, so the numbers can only be
     /// written into them then.
-    owned: Vec<(u32, u32)>,
+    pending_owners: Vec<(u32, u32)>,
 }
 
 /// Guesses from its Stat whether a node has children. A wrong guess only costs time. In a fuzzy
@@ -54,7 +54,7 @@ impl Builder {
             parents: vec![(String::new(), ROOT); CACHED_PARENTS],
             index: TableBuilder::default(),
             indexed_until: 1,
-            owned: Vec::new(),
+            pending_owners: Vec::new(),
         }
     }
 
@@ -78,7 +78,7 @@ impl Builder {
         }
 
         if let Some(mut contents) = piece.contents.take() {
-            for (content, owner) in self.owned.drain(..) {
+            for (content, owner) in self.pending_owners.drain(..) {
                 contents.set_owner(content, owner);
             }
             self.tree.slots.set_contents(contents);
@@ -156,22 +156,27 @@ impl Builder {
         }
 
         let tree = &mut self.tree;
-        if self.last_acl.0 != id {
+        let (last_id, _) = self.last_acl;
+        if last_id != id {
             self.last_acl =
                 (id, *self.acls.entry(id).or_insert_with(|| tree.acls.load_unknown(id)));
         }
-        tree.acls.retain(self.last_acl.1);
-        self.last_acl.1
+        let (_, index) = self.last_acl;
+        tree.acls.retain(index);
+        index
     }
 
     /// Works like [`Builder::find`], with a cache.
     fn find_parent(&mut self, path: &str) -> Result<Option<u32>, LoadError> {
         let entry = self.tree.hash(0, path.as_bytes()) as usize % CACHED_PARENTS;
-        if self.parents[entry].0 != path {
-            let Some(slot) = self.find(path)? else { return Ok(None) };
-            self.parents[entry] = (path.to_owned(), slot);
+        let (cached_path, cached_slot) = &self.parents[entry];
+        if cached_path == path {
+            return Ok(Some(*cached_slot));
         }
-        Ok(Some(self.parents[entry].1))
+
+        let Some(slot) = self.find(path)? else { return Ok(None) };
+        self.parents[entry] = (path.to_owned(), slot);
+        Ok(Some(slot))
     }
 
     /// Returns the slot of an already loaded node, and extends the provisional index if necessary.
@@ -229,7 +234,8 @@ impl Builder {
         let acl = self.acquire_acl(node.acl);
         let slot = self.tree.slots.next_slot(parent);
         if owner != 0 {
-            self.owned.push((content, self.tree.owners.add(owner, owner_kind, slot, path_bytes)));
+            self.pending_owners
+                .push((content, self.tree.owners.add(owner, owner_kind, slot, path_bytes)));
         }
 
         let new = NewNode {

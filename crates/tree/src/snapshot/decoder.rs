@@ -172,7 +172,8 @@ impl<A: FnMut(PrefaultRange)> Decoder<A> {
         let data_length = node.data.map_or(0, <[u8]>::len);
         add_to_totals(piece, &path, data_length as i64, digest);
 
-        let data = node.data.filter(|_| self.keeps_data || path.starts_with("/zookeeper"));
+        let keeps_data = self.keeps_data || path.starts_with("/zookeeper");
+        let data = if keeps_data { node.data } else { None };
         let owner = if stat.ephemeral_owner == 0 { NO_OWNER } else { UNNUMBERED };
         let content = self.contents.put(NO_ADDRESS, &NewContent::of(data, &stat, owner));
 

@@ -7,7 +7,9 @@
 //!
 //! Views are independent of each other, so a slow reader delays no other snapshot.
 
-use crate::tree::views::{ACLS, ActiveView, DONE, NODES, SESSIONS, SavedNodes, write_after_path};
+use crate::tree::views::{
+    ACLS, ActiveView, DONE, NO_SESSION_SCANNED, NODES, SESSIONS, SavedNodes, write_after_path,
+};
 use crate::tree::{ROOT, Tree};
 use oxkeeper_proto::{Record as _, Write as _, Zxid, acl};
 use std::collections::BTreeMap;
@@ -39,7 +41,7 @@ pub struct View {
 const CACHED_PATHS: usize = 64;
 /// Limits how long one call holds the tree's lock without writing anything. A call may skip as many
 /// vacant slots as it may write bytes, but at least this many.
-const MIN_VACANT: usize = 4096;
+const MIN_SKIPPED_VACANT_SLOTS: usize = 4096;
 
 impl View {
     /// Returns the zxid of the state.
@@ -102,9 +104,9 @@ impl View {
         out: &mut Vec<u8>,
         end: usize,
     ) -> bool {
-        let mut slot = active.slot.load(Ordering::Relaxed);
+        let mut slot = active.next_slot.load(Ordering::Relaxed);
         // Vacant slots add no bytes, and there may be millions in a row after a mass deletion.
-        let mut vacant_left = end.saturating_sub(out.len()).max(MIN_VACANT);
+        let mut vacant_left = end.saturating_sub(out.len()).max(MIN_SKIPPED_VACANT_SLOTS);
 
         while slot < active.slots_end && out.len() < end && vacant_left > 0 {
             match active.nodes_before.get(slot) {
@@ -113,7 +115,7 @@ impl View {
                 None => self.write_node(tree, slot, out),
             }
             slot += 1;
-            active.slot.store(slot, Ordering::Relaxed);
+            active.next_slot.store(slot, Ordering::Relaxed);
         }
         slot == active.slots_end
     }
@@ -144,9 +146,12 @@ impl View {
 impl ActiveView {
     /// Appends sessions until `out` has the length `end`. Returns true after the last one.
     fn write_sessions(&self, tree: &Tree, out: &mut Vec<u8>, end: usize) -> bool {
-        let written = self.session.load(Ordering::Relaxed);
-        let after =
-            if written == i64::MIN { Bound::Included(i64::MIN) } else { Bound::Excluded(written) };
+        let last_session = self.last_session.load(Ordering::Relaxed);
+        let after = if last_session == NO_SESSION_SCANNED {
+            Bound::Included(i64::MIN)
+        } else {
+            Bound::Excluded(last_session)
+        };
 
         // Walk the current sessions and the saved ones together, in the order of their ids. A saved
         // entry takes precedence, because it is the state at the beginning of the view. A saved
@@ -167,14 +172,14 @@ impl ActiveView {
                 out.long(id);
                 out.int(timeout_ms);
             }
-            self.session.store(id, Ordering::Relaxed);
+            self.last_session.store(id, Ordering::Relaxed);
         }
         now.peek().is_none() && before.peek().is_none()
     }
 
     /// Appends ACLs until `out` has the length `end`. Returns true after the last one.
     fn write_acls(&self, tree: &Tree, out: &mut Vec<u8>, end: usize) -> bool {
-        let mut index = self.acl.load(Ordering::Relaxed);
+        let mut index = self.next_acl.load(Ordering::Relaxed);
         while index < self.acls_end && out.len() < end {
             if let Some(entry) = tree.acls.snapshot_entry(index) {
                 out.long(entry.id);
@@ -182,7 +187,7 @@ impl ActiveView {
             }
             index += 1;
         }
-        self.acl.store(index, Ordering::Relaxed);
+        self.next_acl.store(index, Ordering::Relaxed);
         index == self.acls_end
     }
 }
@@ -195,9 +200,9 @@ impl Tree {
         self.views.push(ActiveView {
             identity: identity.clone(),
             section: AtomicU8::new(SESSIONS),
-            session: AtomicI64::new(i64::MIN),
-            acl: AtomicU32::new(0),
-            slot: AtomicU32::new(0),
+            last_session: AtomicI64::new(NO_SESSION_SCANNED),
+            next_acl: AtomicU32::new(0),
+            next_slot: AtomicU32::new(0),
             session_count: self.sessions.len(),
             acl_count,
             acls_end: self.acls.freeze(),

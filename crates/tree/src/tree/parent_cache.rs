@@ -103,8 +103,10 @@ impl Tree {
         let (parent_path, name) = split(path)?;
         // The parent's path is "/" only for a path such as "//a", which is invalid. It must not be
         // resolved to a child of the root.
-        let parent =
-            if parent_path == "/" { None } else { self.descend(parent_path, parent_cache) }?;
+        if parent_path == "/" {
+            return None;
+        }
+        let parent = self.descend(parent_path, parent_cache)?;
         self.find_child(parent, name.as_bytes())
     }
 

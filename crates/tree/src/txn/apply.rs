@@ -171,7 +171,9 @@ impl Tree {
             .digest
             .filter(|digest| digest.version == DIGEST_VERSION)
             .map(|digest| digest.tree_digest as u64);
-        let first_digest = announced.filter(|_| self.begins_epoch(zxid));
+        // The digest of an epoch's first transaction can reveal a gap: see `tree::charset`.
+        let first_digest =
+            if announced.is_some() && self.begins_epoch(zxid) { announced } else { None };
         if first_digest.is_some() {
             self.charset.unverified_epoch_start.get_or_insert(zxid);
         }
@@ -232,7 +234,10 @@ impl Tree {
             }
             self.fuzzy_until = None;
             if zxid == target {
-                let announced = expected.filter(|_| self.options.digest_enabled)?;
+                if !self.options.digest_enabled {
+                    return None;
+                }
+                let announced = expected?;
                 let is_excusable = self.charset.may_explain_snapshot_mismatch(zxid);
                 let mismatch = DigestMismatch { zxid, announced, actual, is_excusable };
                 return (announced != actual).then_some(mismatch);
@@ -246,7 +251,10 @@ impl Tree {
             self.history.push_back((zxid, actual));
         }
 
-        let announced = announced.filter(|_| self.options.digest_enabled)?;
+        if !self.options.digest_enabled {
+            return None;
+        }
+        let announced = announced?;
         if announced == actual {
             self.charset.record_match(zxid);
             return None;
@@ -411,6 +419,7 @@ impl Tree {
         let vacancy = match vacancy {
             Ok(vacancy) => Some(vacancy),
             Err(existing) => {
+                // A create that is replayed over an existing node still sets that node's ACL.
                 self.preserve(existing);
                 let old = std::mem::replace(&mut self.slots.get_mut(existing).acl, new.acl);
                 self.acls.release(old);
@@ -541,7 +550,9 @@ impl Tree {
         zxid: i64,
         sink: &mut impl ChangeSink,
     ) {
-        self.count_deletion(self.slots.get(slot).parent, path.split().0, zxid);
+        let parent = self.slots.get(slot).parent;
+        let (parent_path, _) = path.split();
+        self.count_deletion(parent, parent_path, zxid);
         self.delete_child(slot, path, zxid, sink);
     }
 
@@ -762,8 +773,8 @@ impl Tree {
         for path in listed {
             let _ = self.delete(text(path), zxid, sink);
         }
-        let own: Vec<String> = self.ephemerals(session).collect();
-        for path in own {
+        let remaining: Vec<String> = self.ephemerals(session).collect();
+        for path in remaining {
             let _ = self.delete(&path, zxid, sink);
         }
     }

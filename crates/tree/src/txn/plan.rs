@@ -167,17 +167,17 @@ impl Tree {
         self.updates_digest = self.options.digest_enabled && verifies;
 
         let stamp = TxnStamp { zxid: header.zxid, time: header.time };
-        let known = match &plan.parts {
-            Parts::One(known) => slice::from_ref(known),
-            Parts::Many(known) => known,
+        let planned_ops = match &plan.parts {
+            Parts::One(planned) => slice::from_ref(planned),
+            Parts::Many(planned_ops) => planned_ops,
         };
-        for (known, part) in known.iter().zip(parts) {
+        for (planned, part) in planned_ops.iter().zip(parts) {
             let part = part.as_ref().expect("a planned transaction is readable");
             if verifies {
-                self.verify_slot(known, part);
+                self.verify_slot(planned, part);
             }
 
-            let stat = self.apply_planned_op(known, part, (header.client_id, stamp), sink);
+            let stat = self.apply_planned_op(planned, part, (header.client_id, stamp), sink);
             let stat = stat.as_ref().unwrap_or_else(|err| {
                 panic!("{} is planned and fails: {err:?}", Zxid(header.zxid))
             });

@@ -29,7 +29,8 @@ struct Entry {
 impl Entry {
     #[inline]
     fn hash(&self) -> u64 {
-        u64::from(self.hash[0]) << 32 | u64::from(self.hash[1])
+        let [high, low] = self.hash;
+        u64::from(high) << 32 | u64::from(low)
     }
 }
 
