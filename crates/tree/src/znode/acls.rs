@@ -234,6 +234,9 @@ impl Acls {
     /// Adds an entry for an id that is missing in the table of the snapshot. It allows nothing,
     /// except to a superuser. (Java fails when a client accesses such a node.)
     pub(crate) fn load_unknown(&mut self, id: i64) -> u32 {
+        // A new ACL with this id would apply to the node after the next snapshot and restart.
+        self.last_id = self.last_id.max(id);
+
         let nothing: AclList =
             Arc::new([AclEntry { perms: 0, scheme: "world".into(), id: "anyone".into() }]);
         self.put(Entry { id, list: nothing, is_known: false, uses: 0 })

@@ -611,7 +611,7 @@ fn acls_keep_their_ids_and_unknown_ones_grant_nothing() {
     let mut tree = load(&whole).unwrap();
     assert_eq!(**tree.get("/a").unwrap().acl(), *acl::read_only());
     assert_eq!(tree.get("/b").unwrap().acl()[0].perms, 0);
-    // Entry 4 is unused and dropped, 77 has no ACL, and the next new entry is 10.
+    // Entry 4 is unused and dropped, 77 has no ACL, and the next new entry is 78.
     let list = vec![Acl { perms: 3, id: Id { scheme: Some("ip".into()), id: Some("::1".into()) } }];
     apply(
         &mut tree,
@@ -627,7 +627,7 @@ fn acls_keep_their_ids_and_unknown_ones_grant_nothing() {
         r.vector(Acl::read).unwrap();
     }
     ids.sort_unstable();
-    assert_eq!(ids, [9, 10]);
+    assert_eq!(ids, [9, 78]);
     let mut nodes = Vec::new();
     loop {
         let path = r.ustring().unwrap().unwrap();
@@ -639,10 +639,22 @@ fn acls_keep_their_ids_and_unknown_ones_grant_nothing() {
         StatPersisted::read(&mut r).unwrap();
     }
     nodes.sort();
-    let expected = [("", -1), ("/a", 9), ("/b", 77), ("/b/c", 9), ("/d", 10)]
+    let expected = [("", -1), ("/a", 9), ("/b", 77), ("/b/c", 9), ("/d", 78)]
         .map(|(p, id)| (p.to_string(), id));
     assert_eq!(nodes, expected);
     assert!(r.rest().is_empty());
+}
+
+#[test]
+fn a_node_with_an_unknown_acl_does_not_get_the_next_new_acl_after_a_restart() {
+    let mut tree = load(&raw_body(&[("", -1, 0), ("/a", 9, 0), ("/b", 10, 0)])).unwrap();
+    let list = vec![Acl { perms: 3, id: Id { scheme: Some("ip".into()), id: Some("::1".into()) } }];
+    let set_acl = SetAclTxn { path: Some("/a".into()), acl: Some(list), version: 1 };
+    apply(&mut tree, 1, Txn::SetAcl(set_acl));
+
+    let restarted = load(&body(&mut tree)).unwrap();
+    assert_eq!(restarted.get("/a").unwrap().acl()[0].perms, 3);
+    assert_eq!(restarted.get("/b").unwrap().acl()[0].perms, 0);
 }
 
 #[test]
