@@ -2,10 +2,11 @@
 //! lists the wanted servers, and the record in the data directory ([`MembershipRecord`]) lists the
 //! actual voters.
 //!
-//! A server without the option, for example after a chart rollback, does not update the record. A
-//! leader that does not reconfigure would then reject its stale version. So the server saves its
-//! accepted epoch at shutdown. If that differs at the next start, another server has used the
-//! directory and the record is discarded.
+//! A server that runs without the option, for example after a rollback of the Helm chart, does not
+//! update the record, so the record becomes stale. If this server started with the stale version, a
+//! leader that does not reconfigure would reject it. To detect this case, the server saves its
+//! accepted epoch at shutdown. If the accepted epoch differs at the next start, another server
+//! process has used the directory in between, and the record is discarded.
 
 use crate::dynamic::read_recorded_membership;
 use oxkeeper_store::disk::{Disk, OpenMode};
@@ -23,7 +24,7 @@ const EPOCH_AT_STOP: &str = "oxkeeper.members.epoch";
 /// before the member takes part in an election.
 ///
 /// # Errors
-/// Those of the file system.
+/// A file operation fails.
 pub fn record_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
     let remove = |name: &str| match data.remove(&snap_dir.join(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -35,15 +36,17 @@ pub fn record_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
     remove(EPOCH_AT_STOP)
 }
 
-/// Records the accepted epoch, which must not change any more.
+/// Saves a copy of the accepted epoch for the next start. Call it at shutdown, when the accepted
+/// epoch can no longer change.
 ///
 /// # Errors
-/// Those of the file system.
+/// A file operation fails.
 pub fn record_stop(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
     let epoch = data.read(&snap_dir.join(ACCEPTED_EPOCH))?;
     data.open(&snap_dir.join(EPOCH_AT_STOP), OpenMode::Create)?.write_all_at(&epoch, 0)
 }
 
+/// Whether the accepted epoch has changed since [`record_stop`] saved it.
 fn was_used_by_another(snap_dir: &Path) -> bool {
     let recorded = fs::read(snap_dir.join(EPOCH_AT_STOP)).ok();
     let accepted = fs::read(snap_dir.join(ACCEPTED_EPOCH)).ok();
@@ -52,8 +55,8 @@ fn was_used_by_another(snap_dir: &Path) -> bool {
     recorded.is_some_and(|recorded| !recorded.is_empty() && Some(recorded) != accepted)
 }
 
-/// Returns the record that overrides the `listed` members, or `None` if those apply.
-/// `discarded` is `oxkeeper.discardMembership`.
+/// Returns the record that overrides the members `listed` in zoo.cfg, or `None` if the listed
+/// members apply. `discarded` is the configuration version in `oxkeeper.discardMembership`.
 pub(crate) fn load_membership(
     me: Sid,
     listed: &Config,

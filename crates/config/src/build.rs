@@ -4,6 +4,11 @@
 //! [`crate::rows`]. The other modules each handle the options of one subject that depend on other
 //! options, on files or on host names. All errors are collected and reported together, in the order
 //! in which [`Loader::build`] finds them.
+//!
+//! A *setting* is an option that the operator has set, still as text, and a *value* is a parsed
+//! setting. A *row* is the definition of an option. A *problem* is an error that prevents startup,
+//! and a *notice* is a message that is only logged. The *own line* is this server's `server.N`
+//! line.
 
 mod addresses;
 mod certificate_ids;
@@ -79,7 +84,8 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, Failure>
     }
     loader.reject_ineffective_security();
 
-    // Warnings about the text of the file often explain an error, and the log has not started yet.
+    // Warnings about the text of the file often explain an error. After an error they would never
+    // be logged, because logging has not started yet, so they are appended to the error message.
     let warnings: Vec<String> = loader
         .notices
         .iter()
@@ -109,7 +115,8 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, Failure>
 enum Origin {
     /// A line of a file.
     File { path: PathBuf, line: usize },
-    /// `-D` on the command line or in a variable.
+    /// A `-D` flag. The text says where it was given: on the command line or in an environment
+    /// variable.
     Definition(&'static str),
     /// A command-line argument.
     Argument,
@@ -128,7 +135,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A setting whose value has not been read yet.
+/// An option that is set, with its unparsed text.
 #[derive(Debug)]
 struct Setting {
     row: &'static OptionRow,
@@ -143,30 +150,33 @@ struct Setting {
 struct Loader {
     /// The zoo.cfg, for messages about missing settings.
     file: PathBuf,
-    /// By the name of the option in zoo.cfg.
+    /// The options that are set, validly or not, by their names in zoo.cfg.
     settings: BTreeMap<String, Setting>,
-    /// The values of the settings that are valid, by the same names.
+    /// The parsed values of the valid settings, by their names in zoo.cfg.
     values: BTreeMap<String, Value>,
-    /// The properties, by their names for `-D`.
+    /// The Java system properties as text, by their names for `-D`.
     raw: BTreeMap<String, String>,
-    /// `server.N`, `group.N` and `weight.N` lines: key, text, origin.
+    /// The `server.N`, `group.N` and `weight.N` lines. Maps each key to its text and origin.
     quorum_lines: BTreeMap<String, (String, Origin)>,
-    /// dynamicConfigFile.
+    /// The path in `dynamicConfigFile`.
     dynamic_file: Option<PathBuf>,
     /// The configuration in `<zoo.cfg>.dynamic.next`.
     last_seen: Option<Config>,
-    /// Both configurations, after a comparison with the copy in the data directory.
+    /// The active and the proposed configuration, after the files next to zoo.cfg have been
+    /// compared with the membership record in the data directory.
     known: Option<KnownConfigs>,
-    /// An error that Java notices after reading the configuration, with another exit code.
+    /// An error that ZooKeeper detects only after it has read the configuration. It gives the exit
+    /// code 1 instead of 2, and is reported only if `problems` is empty.
     unexpected: Option<String>,
-    /// Security options that an ineffective key was meant to enable, with the message about that
-    /// key.
+    /// One entry for each misspelled or misplaced key that was meant to enable a security option:
+    /// the name of that option, and the message about the key.
     intended_security_options: Vec<(String, String)>,
     /// The security settings that zoo.cfg and `-D` flags request, including by ineffective keys.
     security_settings: Vec<SecuritySetting>,
     /// Paths that messages show as they are, even if they look like misread UTF-8.
     verbatim: Vec<String>,
     notices: Vec<Notice>,
+    /// The errors that prevent startup, one message each.
     problems: Vec<String>,
 }
 
@@ -228,7 +238,8 @@ impl Loader {
         self.reject_equal_client_ports(client_port, client_port_address, secure_client_address);
 
         let (mut config, member) = self.apply_setters();
-        // As in Java, a standalone server does not start with it either.
+        // Only members use `quorum.auth.*`. As in Java, a conflict between these options still
+        // prevents a standalone server from starting.
         if let Some(conflict_reason) = member.sasl.conflict_reason() {
             self.problems.push(format!("{}: {conflict_reason}", self.file.display()));
         }
@@ -285,7 +296,8 @@ impl Loader {
                 self.file.display()
             ));
         } else if has_valid_members || self.quorum_lines.is_empty() {
-            // An invalid server.N line may contain the port, and has been reported already.
+            // This error is omitted if a `server.N` line is invalid: that line may contain the
+            // port, and has been reported already.
             self.report_missing("clientPort is not set", "add the line clientPort=2181");
         }
     }
@@ -308,7 +320,7 @@ impl Loader {
         key.read(self.values.get(key.name))
     }
 
-    /// Returns a number if it is above 0.
+    /// Returns the value of an integer option, or `None` if it is 0 or less.
     fn positive(&self, key: Key<i64>) -> Option<u32> {
         Value::Int(self.get(key)).positive()
     }

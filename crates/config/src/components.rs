@@ -22,9 +22,9 @@ use oxkeeper_zab::PeerOptions;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The server's number in the session ids of a standalone server.
+/// The server id that a standalone server puts into its session ids.
 const STANDALONE_SID: u8 = 1;
-/// Java's shortest time without a leader before a member serves reads only.
+/// The minimum time without a leader before a member enters read-only mode, as in Java.
 const MIN_READ_ONLY_MS: u64 = 2000;
 
 impl ServerConfig {
@@ -33,6 +33,7 @@ impl ServerConfig {
             extended_types: self.nodes.extended_types_enabled,
             emulate_353_ttl: self.nodes.emulate_353_ttl_nodes,
             digest_enabled: self.nodes.digest_enabled,
+            // Data counts as large from 80 % of `jute.maxbuffer`.
             large_data_bytes: self.jute_max_buffer_bytes as usize / 5 * 4,
         }
     }
@@ -80,7 +81,8 @@ impl ServerConfig {
             .unwrap_or(i32::MAX)
     }
 
-    /// Returns the limit for the transactions that this server makes, in bytes.
+    /// Returns the size limit of the transactions that this server creates, in bytes. With
+    /// `oxkeeper.compatibleWith` before 3.6, it is the largest size that such a version can read.
     fn max_txn_length(&self) -> i32 {
         // Before `jute.maxbuffer.extrasize` (3.6), the extra size was fixed.
         const OLD_EXTRA_BYTES: u32 = 1024;
@@ -142,7 +144,8 @@ impl ServerConfig {
     }
 
     pub fn front_options(&self, now: Now) -> FrontOptions {
-        // As in Java, the members share the limit, since all their writes meet at the leader.
+        // The writes of all servers queue up at the leader. So, as in Java,
+        // `globalOutstandingLimit` is divided by the number of followers.
         let sharing_servers = self
             .ensemble
             .as_ref()
@@ -212,7 +215,7 @@ impl ServerConfig {
         limits
     }
 
-    /// `seed` is for the random delays of observers.
+    /// Returns the options of the Zab peer. `seed` seeds the random delays of observers.
     pub fn peer_options(&self, ensemble: &EnsembleConfig, seed: u64) -> PeerOptions {
         let options = &ensemble.options;
         PeerOptions {
@@ -253,8 +256,8 @@ impl ServerConfig {
         }
     }
 
-    /// Returns the files that hold the members of a configuration that may change while the server
-    /// runs.
+    /// Opens the files in which reconfigurations are saved. Returns `None` on a standalone server,
+    /// if reconfiguration is disabled, or if there is no zoo.cfg.
     pub fn dynamic_files(&self, data: oxkeeper_store::DiskRef) -> Option<DynamicFiles> {
         let ensemble = self.ensemble.as_ref().filter(|_| self.reconfig_enabled)?;
         let files = DynamicFiles::new(

@@ -25,13 +25,19 @@ use std::path::{Path, PathBuf};
 /// The suffix of temporary files.
 const TEMPORARY_SUFFIX: &str = ".oxkeeper-new";
 
-/// The files of one member.
+/// Saves the active and the proposed configuration of one member.
 pub struct DynamicFiles {
+    /// The path of zoo.cfg.
     config_file: PathBuf,
+    /// Decides which files next to zoo.cfg have to change, and in which order.
     config_dir_files: DynamicConfigFiles,
+    /// The disk of the data directory.
     data: DiskRef,
+    /// The path of the copy in the data directory.
     copy_file: PathBuf,
+    /// The content of that copy.
     copy: MembershipRecord,
+    /// Whether only the copy is written, as under `oxkeeper.autoReconfig`.
     is_data_dir_only: bool,
 }
 
@@ -59,7 +65,7 @@ impl DynamicFiles {
             warn!("Cannot remove leftover temporary files next to zoo.cfg: {failure}");
         }
         if let Some(Err(failure)) = initial_steps.map(|step| files.execute(step)) {
-            // The file has no effect.
+            // The outdated file has no effect, so the server can start despite it.
             warn!("Cannot remove an outdated dynamic configuration file: {failure}");
         }
 
@@ -67,8 +73,11 @@ impl DynamicFiles {
             files.set_next_aside();
         }
         if is_from_record && files.copy.was_active(&active) {
-            // A warning with the reason was logged when the configuration was read. If the record
-            // has closed the plaintext port, `clientPort` must not open it at the next start.
+            // The copy is newer than zoo.cfg, so zoo.cfg is brought up to date. An error is
+            // ignored: `load` has already warned if the directory is not writable.
+            //
+            // If the copy has closed the plaintext port, `clientPort` is removed from zoo.cfg,
+            // because it would reopen the port at the next start.
             let _ = files.activate_in_config_dir(&active, !has_plain_port);
         }
         files
@@ -82,7 +91,7 @@ impl DynamicFiles {
     /// Stores a proposed configuration. If it is the active one, an earlier proposal is deleted.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The configuration could be saved neither in the data directory nor next to zoo.cfg.
     pub fn propose(&mut self, config: &Config) -> io::Result<()> {
         self.copy.propose(config);
         let copied = self.write_copy();
@@ -96,7 +105,7 @@ impl DynamicFiles {
     /// Stores the active configuration in a file of its own, and then names that file in zoo.cfg.
     ///
     /// # Errors
-    /// Those of the file system.
+    /// The configuration could be saved neither in the data directory nor next to zoo.cfg.
     pub fn activate(&mut self, config: &Config) -> io::Result<()> {
         self.copy.activate(config);
         let copied = self.write_copy();
@@ -112,7 +121,8 @@ impl DynamicFiles {
         write_atomically(&self.data, directory_of(&self.copy_file), MEMBERS, text.as_bytes())
     }
 
-    /// Succeeds if one of the two places could be written.
+    /// Succeeds if the copy in the data directory (`copied`) or the files next to zoo.cfg
+    /// (`written`) were saved, and warns if only one of them was.
     fn require_either(&self, copied: io::Result<()>, written: io::Result<()>) -> io::Result<()> {
         let config_file = self.config_file.display();
         let copy_file = self.copy_file.display();
@@ -159,6 +169,9 @@ impl DynamicFiles {
         }
     }
 
+    /// Writes the dynamic file of `config`, and points zoo.cfg to it. With `removes_port`,
+    /// `clientPort` is removed from zoo.cfg even if the server's `server.N` line has no client
+    /// port.
     fn activate_in_config_dir(&mut self, config: &Config, removes_port: bool) -> io::Result<()> {
         for mut step in self.config_dir_files.activate(config) {
             if let ConfigFileStep::Point { has_client_port, .. } = &mut step {
@@ -182,7 +195,8 @@ impl DynamicFiles {
             }
             ConfigFileStep::Point { suffix, has_client_port } => {
                 let dynamic = fs::canonicalize(sibling_path(&self.config_file, &suffix))?;
-                // Follows a link, so that it stays one.
+                // If zoo.cfg is a symlink, its target is replaced, so that the symlink is
+                // preserved.
                 let config_file = fs::canonicalize(&self.config_file)?;
                 let text =
                     rewrite_static_config(&fs::read(&config_file)?, &dynamic, has_client_port);
@@ -190,7 +204,7 @@ impl DynamicFiles {
             }
             ConfigFileStep::RemoveNext => {
                 let next = sibling_path(&self.config_file, DynamicConfigFiles::NEXT);
-                // On a read-only file system this fails even if there is no file.
+                // On a read-only file system, `remove_file` fails even if the file does not exist.
                 if next.exists() { fs::remove_file(next) } else { Ok(()) }
             }
         }
@@ -209,8 +223,8 @@ impl DynamicFiles {
     }
 }
 
-/// Copies a zoo.cfg that lists the members itself before a reconfiguration removes them, as Java
-/// does.
+/// Copies zoo.cfg to `<zoo.cfg>.bak`, as Java does. Call it for a zoo.cfg with `server.N` lines,
+/// before a reconfiguration removes these lines from it.
 pub fn back_up_static_config(config_file: &Path) {
     let copied =
         fs::read(config_file).and_then(|text| replace(&sibling_path(config_file, ".bak"), &text));
@@ -219,14 +233,16 @@ pub fn back_up_static_config(config_file: &Path) {
     }
 }
 
+/// Returns the path of `config_file` with `suffix` appended to its name.
 pub(super) fn sibling_path(config_file: &Path, suffix: &str) -> PathBuf {
     let mut name = config_file.as_os_str().to_owned();
     name.push(suffix);
     PathBuf::from(name)
 }
 
-/// Returns a zoo.cfg without the entries of the dynamic file and with the name of that file. Unlike
-/// in Java, comments, order and escapes stay.
+/// Returns the text of zoo.cfg without the entries that have moved to the file `dynamic`, and with
+/// a `dynamicConfigFile` line that names that file. With `has_client_port`, `clientPort` and
+/// `clientPortAddress` count as moved. Unlike in Java, comments, order and escapes are preserved.
 fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> Vec<u8> {
     let has_moved = |key: &str| {
         let is_member = is_quorum_key(key)
@@ -236,7 +252,7 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
             [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name].contains(&key);
         is_member || has_client_port && is_client_port
     };
-    // The file was valid at the start. If it has been corrupted since, it stays as it is.
+    // zoo.cfg was valid at startup. If it can no longer be parsed, no entry is removed.
     let entries = properties::parse(text).unwrap_or_default();
     let moved: BTreeSet<usize> = entries
         .iter()
@@ -245,6 +261,7 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
         .collect();
 
     let mut edited = Vec::with_capacity(text.len());
+    // Whether the previous line ended with a backslash, so that this line belongs to its entry.
     let mut continues = false;
     let mut is_moved = false;
     for (index, line) in physical_lines(text).into_iter().enumerate() {
@@ -272,8 +289,9 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
         edited.push(b'\n');
     }
     if continues {
-        // Without the empty line, a trailing backslash would continue with our line. Its first byte
-        // may complete a CR LF.
+        // The last line ends with a backslash, which would join it with the line appended below. An
+        // empty line ends the entry. Two LFs are needed because the first may only complete a CR
+        // LF.
         edited.extend_from_slice(b"\n\n");
     }
 
@@ -307,7 +325,9 @@ fn physical_lines(text: &[u8]) -> Vec<&[u8]> {
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = sibling_path(path, TEMPORARY_SUFFIX);
 
-    // A server that runs as root must not follow a link of the service user.
+    // The service user could have placed a symlink at this path, and a server that runs as root
+    // must not write through it. So the path is removed, and `create_new` refuses any file that
+    // reappears.
     let _ = fs::remove_file(&temporary);
     let mut file = File::create_new(&temporary)?;
     if let Ok(before) = fs::metadata(path) {

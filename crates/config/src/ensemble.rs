@@ -18,9 +18,9 @@ pub struct EnsembleConfig {
     pub config: Config,
     /// The configuration that was proposed before the last stop.
     pub last_seen: Option<Config>,
-    /// The copy of both in the data directory.
+    /// The copy of the active and the proposed configuration in the data directory.
     pub copy: MembershipRecord,
-    /// Whether the copy was later than the files next to zoo.cfg.
+    /// Whether `copy` was newer than the files next to zoo.cfg.
     pub is_from_record: bool,
     /// Whether `config` is from files that an operator has edited.
     pub is_edited: bool,
@@ -28,8 +28,8 @@ pub struct EnsembleConfig {
     pub dynamic_config_file: Option<PathBuf>,
     /// Whether this server has no vote in `config`.
     pub is_observer: bool,
-    /// Whether there is a client port. Without clientPort and without one on its own line a member
-    /// has none, and `ServerConfig::client_port` has no meaning.
+    /// Whether this server has a plaintext client port, from `clientPort` or its own `server.N`
+    /// line. If it has none, `ClientOptions::client_port` has no meaning.
     pub has_client_port: bool,
     /// With `oxkeeper.autoReconfig`, the members in zoo.cfg.
     pub static_config: Option<Config>,
@@ -54,14 +54,14 @@ pub struct MemberOptions {
     pub quorum_listen_on_all_ips: bool,
     /// electionPortBindRetry; 0: no limit.
     pub election_port_bind_retry: u32,
-    /// cnxTimeout: limit for the connect of an election connection.
+    /// cnxTimeout: the TCP connect timeout of an election connection.
     pub cnx_timeout_ms: u32,
-    /// quorumCnxnTimeoutMs, by default tickTime times syncLimit: limit for the opening of an
-    /// election connection.
+    /// quorumCnxnTimeoutMs: how long a peer that connects to the election port may take to identify
+    /// itself. Defaults to tickTime times syncLimit.
     pub quorum_cnxn_timeout_ms: u32,
     /// tcpKeepAlive, for connections between servers.
     pub tcp_keep_alive: bool,
-    /// fastleader.*, and Java's 200 ms without a better vote before an election ends.
+    /// fastleader.*, and the time that an election waits for a better vote (200 ms, as in Java).
     pub election: ElectionOptions,
     /// enableEagerACLCheck.
     pub eager_acl_check: bool,
@@ -69,7 +69,8 @@ pub struct MemberOptions {
     pub leader_serves: bool,
     /// oxkeeper.keepClientsMs; `None`: as long as a follower may be out of touch with its leader.
     pub keep_clients_ms: Option<u64>,
-    /// oxkeeper.leaderSilenceMs; 0: as ZooKeeper.
+    /// oxkeeper.leaderSilenceMs: the leader heartbeat timeout. With 0, syncLimit applies, as in
+    /// ZooKeeper.
     pub leader_silence_ms: u64,
     /// localSessionsEnabled.
     pub local_sessions_enabled: bool,
@@ -94,17 +95,16 @@ pub struct MemberOptions {
     pub max_concurrent_diff_syncs: u32,
     /// leader.maxTimeToWaitForEpoch; `None`: off.
     pub max_time_to_wait_for_epoch_ms: Option<u32>,
-    /// leader.ackLoggingFrequency: one proposal of so many is timed; 0: none.
+    /// leader.ackLoggingFrequency: one in this many proposals is timed; 0: none.
     pub ack_logging_frequency: i64,
-    /// messageTracker.BufferSize, if messageTracker.Enabled is set: packets in the history of each
-    /// link.
+    /// messageTracker.BufferSize: how many recent packets of each quorum connection are kept for
+    /// the log. `None` unless messageTracker.Enabled is set.
     pub message_tracker_size: Option<u32>,
     /// leaderConnectDelayDuringRetryMs.
     pub leader_connect_delay_ms: u32,
     /// multiAddress.enabled.
     pub multi_address_enabled: bool,
-    /// The lower half of testingonly.initialZxid, as in Java: unused counters at the end of each
-    /// epoch.
+    /// The lower 32 bits of testingonly.initialZxid. Each epoch ends this many transactions early.
     pub unused_zxid_counters: u32,
     /// oxkeeper.bootstrapTimeoutMs; `None` for no limit.
     pub bootstrap_timeout_ms: Option<u64>,
@@ -122,9 +122,9 @@ pub struct MemberOptions {
 /// `ssl.quorum.*`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LinkTlsOptions {
-    /// sslQuorum: this server uses TLS where it connects, and on its own ports.
+    /// sslQuorum: this server uses TLS for outgoing connections and on its own ports.
     pub ssl_quorum: bool,
-    /// portUnification: its ports take TLS and plain connections.
+    /// portUnification: this server's ports accept both TLS and plaintext connections.
     pub port_unification: bool,
 }
 
@@ -133,7 +133,7 @@ pub struct LinkTlsOptions {
 pub struct QuorumSaslOptions {
     /// quorum.auth.enableSasl: the JAAS file is read, and servers that connect may authenticate.
     pub enabled: bool,
-    /// quorum.auth.learnerRequireSasl: this server authenticates where it connects.
+    /// quorum.auth.learnerRequireSasl: this server authenticates on outgoing connections.
     pub learner_requires_sasl: bool,
     /// quorum.auth.serverRequireSasl: servers that connect must authenticate.
     pub server_requires_sasl: bool,
@@ -173,7 +173,7 @@ impl EnsembleConfig {
         self.static_config.as_ref().unwrap_or(&self.config).members.get(&self.my_id)
     }
 
-    /// Returns the configurations in the files.
+    /// Returns the active and the proposed configuration, with their copy in the data directory.
     #[must_use]
     pub fn known_configs(&self) -> KnownConfigs {
         KnownConfigs {
@@ -202,9 +202,10 @@ impl EnsembleConfig {
     /// Returns the committed and the proposed configuration with the addresses at which this server
     /// connects to the others.
     ///
-    /// A wildcard for which no host is known leads to this machine. It stays only where it has
-    /// other ports than ours, since members on one machine reach each other in that way, as in
-    /// Java.
+    /// A wildcard address is replaced with the member's real host, if that is known. A remaining
+    /// wildcard connects to this machine. It is removed if it has this server's election port,
+    /// because the server would connect to itself. Otherwise it is kept, as in Java, because
+    /// members on one machine reach each other in that way.
     #[must_use]
     pub fn dialable_configs(&self) -> (Config, Option<Config>) {
         let is_own = |address: &MemberAddress| {
@@ -212,14 +213,15 @@ impl EnsembleConfig {
         };
 
         let make_dialable = |config: &Config| {
-            // The record forgets the host of a server that has left.
+            // The record forgets the host of a server that has left, so the hosts in zoo.cfg are
+            // used too.
             let listed: Vec<&Config> = self.static_config.iter().collect();
             let mut dialable = self.copy.with_known_hosts(config).with_hosts_from(&listed);
             for member in dialable.members.values_mut() {
                 member.addresses.retain(|address| !(address.is_wildcard() && is_own(address)));
             }
 
-            // This server listens where its line says.
+            // This server's own line is restored unchanged, because it gives the listen addresses.
             if let Some(own) = config.members.get(&self.my_id) {
                 dialable.members.insert(self.my_id, own.clone());
             }
@@ -271,7 +273,7 @@ impl EnsembleConfig {
     fn port(&self, address: &MemberAddress, port: LearnerPort) -> u16 {
         match port {
             LearnerPort::Quorum => address.quorum_port,
-            // The same port on all members.
+            // All members use the same `observerMasterPort`, so the local value applies to others.
             LearnerPort::Observers => self.options.observer_master_port.unwrap_or(0),
         }
     }

@@ -9,7 +9,7 @@ use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Commands that assign nothing.
+/// Shell commands that set no variable. Their lines are skipped.
 const IGNORED_COMMANDS: &[&str] = &["echo", "ulimit", "umask", "set", "true", ":", "unalias"];
 /// The maximum length of the rest of a word in an error message.
 const MAX_EXCERPT_CHARS: usize = 20;
@@ -19,7 +19,7 @@ const MAX_EXCERPT_CHARS: usize = 20;
 pub struct UnsupportedSyntax {
     /// Number of its line, from 1.
     pub line: usize,
-    /// Its beginning, without a value that may be a secret.
+    /// The beginning of the command. It excludes any value, which may be a secret.
     pub excerpt: String,
 }
 
@@ -34,8 +34,8 @@ impl fmt::Display for UnsupportedSyntax {
     }
 }
 
-/// Executes the assignments of a script, and adds them to `assignments`. `outer` has the variables
-/// from outside.
+/// Evaluates the assignments of a script, and adds them to `assignments`. `outer` looks up the
+/// variables that the script has not assigned.
 ///
 /// # Errors
 /// The first command that is not an assignment.
@@ -57,6 +57,7 @@ pub fn read(
     Ok(())
 }
 
+/// A parser of the supported shell syntax, which evaluates assignments as it reads them.
 struct Reader<'a> {
     rest: Peekable<Chars<'a>>,
     line: usize,
@@ -83,6 +84,7 @@ impl Reader<'_> {
 
     /// Reads one command and its end. Returns false at the end of the text.
     fn command(&mut self) -> Result<bool, UnsupportedSyntax> {
+        // Only the first word of a command can be `export` or an ignored command.
         let mut is_first = true;
         let mut exports = false;
         self.command_start_line = self.line;
@@ -155,7 +157,8 @@ impl Reader<'_> {
         name
     }
 
-    /// Reads the rest of a word, up to a value or a blank, for messages.
+    /// Returns `prefix` and the rest of the current word, up to whitespace, `=` or `;`. It consumes
+    /// no input.
     fn rest_of_word(&self, prefix: &str) -> String {
         let rest = self
             .rest
@@ -165,7 +168,7 @@ impl Reader<'_> {
         prefix.chars().chain(rest).collect()
     }
 
-    /// Reads a value with quoted and plain parts, up to a blank or the end of the command.
+    /// Reads a value with quoted and unquoted parts, up to whitespace or the end of the command.
     fn word(&mut self) -> Result<String, UnsupportedSyntax> {
         let mut word = String::new();
         while let Some(&character) = self.rest.peek() {
@@ -186,7 +189,7 @@ impl Reader<'_> {
                 }
                 '\\' => {
                     self.next();
-                    // Before the end of a line it joins the lines.
+                    // A backslash escapes the next character. Before a newline, it joins the lines.
                     word.extend(self.next().filter(|character| *character != '\n'));
                 }
                 '$' => {

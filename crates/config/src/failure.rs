@@ -14,8 +14,8 @@ pub const EXIT_UNABLE_TO_BIND_QUORUM_PORT: i32 = 14;
 
 /// The reason why the server does not start, or has to stop.
 ///
-/// The tools have a type of their own, in `oxkeeper_base`. It converts a broken pipe to the exit
-/// code 0, which must not happen to a server.
+/// The tools use a separate error type, in `oxkeeper_base`. That type converts a broken pipe to the
+/// exit code 0, which would make a failed server look successful.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {

@@ -1,4 +1,7 @@
 //! Defines the four-letter commands and their whitelist. `oxkeeper-monitor` renders the responses.
+//!
+//! A `ServerView`, defined in that crate, is the server state from which a response is rendered.
+//! Each command declares the parts of it that it needs ([`ViewParts`]).
 
 macro_rules! commands {
     ($($(#[doc = $description:literal])+ $variant:ident $name:literal [$($part:ident),*];)*) => {
@@ -97,8 +100,8 @@ commands! {
 }
 
 impl Command {
-    /// What telnet sends when it is closed (`IAC IP IAC DO`). It would otherwise count as the
-    /// length of a request.
+    /// The bytes that telnet sends when it is closed (`IAC IP IAC DO`). If they were not a command,
+    /// the server would read them as the length of a request.
     const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
     /// Returns the command in the first four bytes of a connection. It must be lower case.
@@ -114,7 +117,8 @@ impl Command {
         Self::ALL.into_iter().find(|command| command.name() == name)
     }
 
-    /// Whether the command changes the ensemble, so that the whitelist has to name it.
+    /// Whether the command transfers leadership. The whitelist must list such a command by name;
+    /// `*` does not allow it.
     pub const fn transfers_leadership(self) -> bool {
         matches!(self, Command::Rqld | Command::Ydld)
     }
@@ -125,7 +129,8 @@ impl Command {
     }
 }
 
-/// Parts of a `ServerView`.
+/// Selects the parts of a `ServerView` that a command needs. The comment of each flag names the
+/// fields of the view that it selects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ViewParts {
     /// `connections`.
@@ -180,13 +185,17 @@ impl ViewParts {
 /// The allowed commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Whitelist {
+    /// Indexed by `Command as usize`.
     allowed: [bool; Command::ALL.len()],
 }
 
 impl Whitelist {
-    /// Reads `zookeeper.4lw.commands.whitelist`: names separated by commas, or `*` for all that
-    /// change nothing. `srvr` is always allowed, since zkServer.sh needs it, `hlth`, since
-    /// `oxkeeper status` does, and `isro` if `readonlymode.enabled` is set, since clients need it.
+    /// Parses `zookeeper.4lw.commands.whitelist`: names separated by commas, or `*` for all
+    /// commands except those that transfer leadership.
+    ///
+    /// `srvr` is always allowed because zkServer.sh needs it, and `hlth` because `oxkeeper status`
+    /// needs it. `isro` is allowed in `read_only_mode`, because clients use it to find a read-write
+    /// server.
     pub fn new(property: Option<&str>, read_only_mode: bool) -> Self {
         let mut allowed = [false; Command::ALL.len()];
         let mut allow = |name: &str| {
@@ -203,7 +212,7 @@ impl Whitelist {
         }
 
         for name in property.unwrap_or_default().split(',') {
-            // Java's `trim` removes all characters up to the blank.
+            // Java's `trim` removes the space and all characters below it (U+0000 to U+0020).
             allow(name.trim_matches(|character| character <= ' '));
         }
         Self { allowed }

@@ -25,7 +25,8 @@ impl<T> Clone for Key<T> {
 impl<T> Copy for Key<T> {}
 
 impl<T: FromValue> Key<T> {
-    /// Returns the key of a row. In a constant, a `T` that does not fit is a compile error.
+    /// Returns the key of a row. Keys are constants, so the assertions below turn a `T` that does
+    /// not match the row into a compile error.
     pub(crate) const fn from_row(row: OptionRow) -> Self {
         assert!(
             ValueType::from_row(row.kind) as u8 == T::VALUE_TYPE as u8,

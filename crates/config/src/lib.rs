@@ -8,20 +8,21 @@
 //! | `rows`, `key` | the definition of each option, and the constants by which code names it |
 //! | `manual` | renders `docs/reference/configuration.md` |
 //! | `build` | reads and checks the values: [`load`]; [`PartialConfig`] for scripts and tools |
-//! | `message_text` | shows text of zoo.cfg that is not ASCII in messages |
+//! | `message_text` | makes non-ASCII text of zoo.cfg readable in messages |
 //! | `components` | the options of other crates, made from the configuration |
-//! | [`ensemble`], `operator` | the options of members, and those for operators |
+//! | [`ensemble`], `operator` | the options of members; those of the AdminServer, metrics and logs |
 //! | `failure` | the fatal error of a server, and its exit codes |
-//! | `secrets` | what is shown as `***` |
-//! | [`dynamic`] | members that may change while the server runs |
-//! | [`auto_reconfig`] | the files of members that change the configuration by themselves |
+//! | `secrets` | masks secrets as `***` |
+//! | [`security_settings`] | finds the security settings that the operator has requested |
+//! | [`dynamic`] | writes the dynamic configuration files |
+//! | [`auto_reconfig`] | validates the recorded membership under `oxkeeper.autoReconfig` |
 //! | [`four_letter`] | the four-letter commands and their whitelist |
 //! | [`environment`] | files of variables that scripts source |
 //! | [`rate_limits`] | the file of rate limits |
 //!
-//! As in Java, a key of zoo.cfg that is no option there becomes the property `zookeeper.<key>` and
-//! overrides `-D`. Errors have Java's exit codes. Warnings are returned as [`Notice`]s, since the
-//! log starts later.
+//! As in Java, a key in zoo.cfg that is not a file-only option becomes the system property
+//! `zookeeper.<key>`, and overrides a `-D` flag. Errors have Java's exit codes. Warnings are
+//! returned as [`Notice`]s, because logging starts after the configuration has been read.
 
 #![forbid(unsafe_code)]
 
@@ -77,7 +78,7 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// Logs it.
+    /// Writes the notice to the log.
     pub fn log(&self) {
         log::log!(self.level, "{}", self.message);
     }
@@ -88,7 +89,7 @@ impl Notice {
 pub struct LoadedConfig {
     /// The configuration.
     pub config: ServerConfig,
-    /// To be logged as soon as the log is there.
+    /// The messages to log once logging has started.
     pub notices: Vec<Notice>,
 }
 
@@ -97,7 +98,7 @@ pub struct LoadedConfig {
 pub struct Secret(String);
 
 impl Secret {
-    /// The text itself.
+    /// Returns the unmasked text.
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
@@ -139,19 +140,19 @@ pub struct ConnectionThrottle {
     pub fill_count: u32,
     /// Time between changes of the drop probability; `None`: off.
     pub freeze_time_ms: Option<u32>,
-    /// Step upwards of that probability.
+    /// The step by which the drop probability rises.
     pub drop_increase: f64,
-    /// Step downwards.
+    /// The step by which the drop probability falls.
     pub drop_decrease: f64,
-    /// Share of free tokens above which it goes downwards.
+    /// The drop probability falls while the share of free tokens is above this.
     pub decrease_ratio: f64,
-    /// Connections cost tokens by their kind.
+    /// Whether the cost of a connection depends on its kind of session, by the weights below.
     pub weight_enabled: bool,
     /// Tokens for a new session.
     pub global_session_weight: u32,
     /// Tokens for a new local session.
     pub local_session_weight: u32,
-    /// Tokens for a session that comes back.
+    /// Tokens for reconnecting to an existing session.
     pub renew_session_weight: u32,
 }
 
@@ -169,7 +170,7 @@ pub struct LargeRequests {
 pub struct ContainerReaping {
     /// Interval between searches.
     pub check_interval_ms: u32,
-    /// Bound on deletions.
+    /// The maximum number of deletions per minute.
     pub max_per_minute: u32,
     /// Age at which a container that never had a child is deleted; `None`: never.
     pub max_never_used_interval_ms: Option<u64>,
@@ -206,7 +207,7 @@ pub struct ClientOptions {
     pub client_port: u16,
     /// clientPortAddress; `None` means all addresses.
     pub client_port_address: Option<IpAddr>,
-    /// The number of the zone in clientPortAddress (`fe80::1%eth0`); 0 without one.
+    /// The IPv6 scope id of the zone in clientPortAddress (`fe80::1%eth0`); 0 without a zone.
     pub client_port_zone: u32,
     /// clientPortListenBacklog; -1 if not set.
     pub client_port_listen_backlog: i32,
@@ -224,8 +225,8 @@ pub struct ClientOptions {
     pub sessionless_cnxn_timeout_ms: u32,
     /// globalOutstandingLimit.
     pub global_outstanding_limit: i32,
-    /// request_throttle_max_requests: outstanding requests beyond which waiting connections are not
-    /// read; `None`: off.
+    /// request_throttle_max_requests: above this many requests in progress, the server stops
+    /// reading from connections that have a request outstanding; `None`: off.
     pub request_throttle_max_requests: Option<u32>,
     /// connection_throttle_*.
     pub connection_throttle: ConnectionThrottle,
@@ -233,7 +234,7 @@ pub struct ClientOptions {
     pub large_requests: LargeRequests,
     /// oxkeeper.reactors; `None`: one for each CPU, up to 8.
     pub reactors: Option<usize>,
-    /// oxkeeper.maxUnsentBytes; `None`: by the memory of the container.
+    /// oxkeeper.maxUnsentBytes; `None`: derived from the container's memory limit.
     pub max_unsent_bytes: Option<usize>,
     /// oxkeeper.clickhouse.enabled.
     pub clickhouse_enabled: bool,
@@ -288,7 +289,8 @@ pub struct NodeOptions {
     pub digest_enabled: bool,
     /// closeSessionTxn.enabled.
     pub close_session_txn_enabled: bool,
-    /// Only `oxkeeper.compatibleWith` disables closeSessionTxn.enabled.
+    /// Whether closeSessionTxn.enabled is off only because of `oxkeeper.compatibleWith`. Its limit
+    /// on a session's ephemeral nodes is then measured, but not yet enforced.
     pub is_close_session_txn_deferred: bool,
     /// extendedTypesEnabled.
     pub extended_types_enabled: bool,
@@ -313,12 +315,13 @@ pub struct AccessOptions {
     pub super_digest: Option<Secret>,
 }
 
-/// The classes in authProvider.*, apart from those that are always there.
+/// The providers enabled by authProvider.*. The built-in `digest` and `ip` are not listed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AuthProviders {
     /// SASLAuthenticationProvider: ACLs may have the scheme `sasl`.
     pub sasl: bool,
-    /// X509AuthenticationProvider: ACLs may have the scheme `x509`. A port for TLS brings it along.
+    /// X509AuthenticationProvider: ACLs may have the scheme `x509`. A TLS client port enables it
+    /// automatically.
     pub x509: bool,
     /// EnsembleAuthenticationProvider.
     pub ensemble: bool,
@@ -355,17 +358,17 @@ pub struct SaslOptions {
 /// [`table::rows`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecurityOptions {
-    /// secureClientPort with secureClientPortAddress: the client port that takes TLS alone.
+    /// secureClientPort with secureClientPortAddress: the client port that accepts only TLS.
     pub secure_client_address: Option<SocketAddr>,
     /// The TLS port of this server's `server.N` line at startup, unless secureClientPort is set.
     pub secure_line_address: Option<oxkeeper_zab::HostPort>,
-    /// Why these options do not allow serving the TLS port of a `server.N` line.
+    /// The reason why this server cannot open a TLS port of its `server.N` line; `None` if it can.
     pub secure_line_refusal: Option<String>,
-    /// clientPort is not set, and clients have only the port for TLS.
+    /// Whether the server has a TLS client port and no plaintext one.
     pub is_secure_only: bool,
     /// client.portUnification: clientPort takes TLS, too.
     pub client_port_unification: bool,
-    /// netty.server.outstandingHandshake.limit; `None`: our own.
+    /// netty.server.outstandingHandshake.limit; `None`: Oxkeeper's built-in limit.
     pub max_handshakes: Option<u32>,
     /// X509AuthenticationProvider.superUser.
     pub x509_super_user: Option<String>,
@@ -405,13 +408,13 @@ impl SecurityOptions {
     }
 }
 
-/// The options of a server, most of them set by the rows of [`table::rows`]. `Default` has nothing
-/// set, not even defaults.
+/// The options of a server, most of them set by the rows of [`table::rows`]. `Default` gives zeros
+/// and empty values, not the defaults of the options; use [`load`] to get those.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ServerConfig {
     /// The zoo.cfg that was read.
     pub config_file: Option<PathBuf>,
-    /// Its text, for the AdminServer. Secrets are masked.
+    /// The text of zoo.cfg, for the AdminServer. Secrets are masked.
     pub initial_config: Option<Secret>,
     /// The number in `<dataDir>/myid`, if there is one.
     pub my_id: Option<i64>,
@@ -458,8 +461,9 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// Returns the id in `myid` if this is a standalone server on the data directory of a member.
-    /// `myid` alone proves nothing, since container images write it for every server.
+    /// Returns the id in `myid` if this is a standalone server on the data directory of an ensemble
+    /// member. Such a directory is recognised by its `currentEpoch` file. `myid` is not enough,
+    /// because container images also write it for standalone servers.
     #[must_use]
     pub fn former_member_id(&self) -> Option<i64> {
         self.my_id
@@ -580,6 +584,7 @@ impl ServerConfig {
         Ok(())
     }
 
+    /// Returns both `version-2` directories, each after the name of the option that sets it.
     fn named_directories(&self) -> [(&'static str, PathBuf); 2] {
         [("dataLogDir", self.log_dir()), ("dataDir", self.snap_dir())]
     }
@@ -592,8 +597,8 @@ fn unusable(message: &str) -> Failure {
     }
 }
 
-/// Checks that files can be created here. Only a missing permission counts: on a full disk the
-/// server starts and serves reads.
+/// Checks that this process is permitted to create files in the directory. It writes no test file,
+/// because the server must be able to start and serve reads on a full disk.
 fn probe_writable(directory: &Path) -> io::Result<()> {
     if !directory.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());

@@ -86,7 +86,9 @@ const COMMANDS: &str = "\
 struct Appendix {
     title: &'static str,
     introduction: &'static str,
+    /// Selects the options of this section by their status.
     has: fn(Status) -> bool,
+    /// Renders the selected options.
     write: fn(&mut String, &[&OptionRow]) -> fmt::Result,
 }
 
@@ -131,6 +133,7 @@ fn write_page(page: &mut String) -> fmt::Result {
 
     writeln!(page, "{HEAD}")?;
     let mut titles: Vec<&str> = sections().map(|section| section.title).collect();
+    // The syntax section is written after the first section, see below.
     titles.insert(1, SYNTAX_TITLE);
     titles.push(COMMANDS_TITLE);
     titles.extend(APPENDICES.iter().map(|appendix| appendix.title));
@@ -226,6 +229,7 @@ fn scope_note(row: &OptionRow) -> String {
     }
 }
 
+/// Describes the allowed values of an option, with their unit.
 fn values(row: &OptionRow) -> String {
     let allowed = match row.kind {
         Kind::JavaInt { min, max } => format!("integer{}", range(min, max)),

@@ -28,9 +28,9 @@ pub(crate) fn repair_utf8(text: &str) -> String {
     output
 }
 
-/// Returns a message with [repaired](repair_utf8) text and escaped control characters. The
-/// `verbatim` parts are not decoded: they are paths on the disk, and the decoded text would name
-/// another place.
+/// Returns a message with [repaired](repair_utf8) text and escaped control characters. Occurrences
+/// of the `verbatim` strings are not repaired: they are paths on the disk, and the repaired text
+/// would name a different path.
 pub(crate) fn sanitize_message(text: &str, verbatim: &[String]) -> String {
     Escaped::new(repair_utf8_except(text, verbatim), Notation::Rust)
         .except(&['\n', '\t'])

@@ -5,7 +5,8 @@ use oxkeeper_tls::ClientAuth;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-/// Everything for operators. Each field is an option of [`super::table::rows`].
+/// The options of the AdminServer, metrics and logs. Each field is an option of
+/// [`super::table::rows`].
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct OperatorConfig {
     /// admin.*; `None`: there is no AdminServer.
@@ -16,7 +17,7 @@ pub struct OperatorConfig {
     pub metrics_tls: Option<MetricsTls>,
     /// audit.enable.
     pub audit: bool,
-    /// auditlog.file in log.dir; `None`: the audit log goes into the log.
+    /// auditlog.file in log.dir; `None`: audit lines go to the server log.
     pub audit_file: Option<PathBuf>,
     /// log.file in log.dir.
     pub log_file: PathBuf,
@@ -35,8 +36,8 @@ pub struct OperatorConfig {
 }
 
 impl OperatorConfig {
-    /// Returns the options of the AdminServer for their setters, before it is known whether there
-    /// is one.
+    /// Returns the AdminServer's options for a setter, and creates them if necessary. Setters run
+    /// even if the AdminServer is disabled; the loader then resets `admin` to `None`.
     pub(super) fn admin_mut(&mut self) -> &mut AdminConfig {
         self.admin.get_or_insert_default()
     }
@@ -59,7 +60,8 @@ pub struct AdminConfig {
     pub need_client_auth: bool,
     /// admin.commandURL: begins with a slash and does not end with one.
     pub command_url: String,
-    /// admin.rateLimiterIntervalInMS, as it is written.
+    /// admin.rateLimiterIntervalInMS. As in ZooKeeper, the unit is milliseconds for `restore`, but
+    /// microseconds for `snapshot`.
     pub rate_limiter_interval: u64,
     /// admin.snapshot.enabled.
     pub snapshot_enabled: bool,

@@ -15,13 +15,14 @@ use std::net::IpAddr;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
-/// Each request is compared with all rules for paths.
+/// The number of rules is limited because each request is compared with every path rule.
 const MAX_RULES: usize = 1000;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Longer tokens are truncated in messages.
 const MAX_SHOWN_CHARS: usize = 80;
 /// The length of the prefix `::ffff:0:0/96`.
 const IPV4_MAPPED_PREFIX_BITS: u8 = 96;
+/// The suffixes of a `bytes` rate in lower case, each with its number of bytes.
 const UNITS: [(&str, u64); 7] = [
     ("b", 1),
     ("kb", 1000),
@@ -36,7 +37,7 @@ const UNITS: [(&str, u64); 7] = [
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct RateLimitsError {
     path: PathBuf,
-    /// From 1; `None` if the whole file is at fault.
+    /// The line number, counted from 1; `None` if the error concerns the whole file.
     line: Option<usize>,
     /// The cause and the remedy.
     problem: String,
@@ -71,6 +72,7 @@ pub fn read(path: &Path) -> Result<Vec<Rule>, RateLimitsError> {
     parse(&encoding::decode(&bytes)).map_err(|(line, problem)| error(Some(line), problem))
 }
 
+/// Parses the rules. An error consists of the line number and the message.
 fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
     let mut rules: Vec<Rule> = Vec::new();
     for (line, number) in text.replace("\r\n", "\n").split(['\n', '\r']).zip(1..) {
@@ -99,8 +101,11 @@ fn parse(text: &str) -> Result<Vec<Rule>, (usize, String)> {
     Ok(rules)
 }
 
-/// Splits a line at blanks outside of double quotes, and around `=`. A word that begins with `#`
-/// ends it. The subject is the second word, and may contain `=`.
+/// Splits a line into words at whitespace outside double quotes. A word that begins with `#` starts
+/// a comment.
+///
+/// The first two words are the rule type and the subject, which may contain `=`. After them, `=` is
+/// a word of its own, so that each setting is three words: key, `=` and value.
 fn words(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -125,6 +130,7 @@ fn words(line: &str) -> Result<Vec<String>, String> {
     }
 }
 
+/// Parses a rule from the result of [`words`], which must not be empty.
 fn rule(words: &[String]) -> Result<Rule, String> {
     let name = words.get(1).map_or("", String::as_str);
     let subject = match &*words[0].to_ascii_lowercase() {
@@ -179,7 +185,7 @@ fn identity(text: &str) -> Result<Subject, String> {
     let (scheme, name) = text.split_once(':').unwrap_or_default();
     match &*scheme.to_ascii_lowercase() {
         "ip" => address(name),
-        // The word is not repeated, since it may contain a password.
+        // The message does not quote the identity, because it may contain a password.
         "digest" if name.contains(':') => {
             Err("a digest identity takes only the user name, as in digest:alice".to_owned())
         }

@@ -15,8 +15,10 @@
 //! configuration, and have a setter: `Supported(Set(|c, v| ...))`. Code that needs an option for
 //! more than that names its [`Key`], the constant after `as`.
 //!
-//! The compiler checks the link between the two. `ByKey` without a key is an error, and so is a key
+//! The compiler checks that rows and keys match. `ByKey` without a key is an error, and so is a key
 //! whose type does not fit the row. A key that no code uses is reported as dead code.
+//!
+//! In a setter, `c` is the `ServerConfig`, `m` the `MemberOptions`, and `v` the parsed value.
 
 /// Defines the `SECTION` of a file, and a constant for each key.
 macro_rules! options {
@@ -122,14 +124,14 @@ pub(crate) static SECTIONS: &[Section] = &[
     java::SECTION,
 ];
 
-/// The path of the JAAS file. Java takes a URL, too, and a second `=` in front says that no other
-/// file counts.
+/// Returns the path in `java.security.auth.login.config`. Java also accepts a `file:` URL, and a
+/// leading `=` (as in `-Dname==path`), which tells it to read no other JAAS file.
 fn jaas_path(text: &str) -> PathBuf {
     let text = text.strip_prefix('=').unwrap_or(text);
     text.strip_prefix("file://").or_else(|| text.strip_prefix("file:")).unwrap_or(text).into()
 }
 
-/// `Integer` of Java: zoo.cfg keys, decimal only.
+/// An integer that Java reads with `Integer.parseInt`, as it does for zoo.cfg keys: decimal only.
 const fn int(min: i64, max: i64) -> Kind {
     Int { min, max }
 }
@@ -146,7 +148,7 @@ const COUNT: Kind = java_int(0, i32::MAX as i64);
 const POSITIVE: Kind = java_int(1, i32::MAX as i64);
 const LONG: Kind = java_int(i64::MIN, i64::MAX);
 
-// Reasons that several options share.
+// Explanations of why an option is ignored or unsupported, for the manual and the log.
 const OBSERVERS_SYNC: &str = "Observers always write logs and snapshots, so that they can sync \
                               incrementally after a restart.";
 const NO_DELAY: &str = "TCP_NODELAY is always on.";

@@ -2,6 +2,8 @@
 //!
 //! An unknown key may be a misspelled password option, so its value is masked too, unless its name
 //! is clearly harmless.
+//!
+//! The *family* of an option is its name up to the last dot, such as `ssl.keyStore`.
 
 use super::table::{self, OptionRow};
 use super::value::Kind;
@@ -22,8 +24,11 @@ pub fn mask_value<'a>(key: &str, value: &'a str) -> &'a str {
     if is_secret(key) { MASK } else { value }
 }
 
-/// Whether the value of an option may be a secret: an option of the table says so, and for other
-/// names the nearest option.
+/// Whether the value of a key may be a secret.
+///
+/// For a known option, its row decides. An unknown key is a secret if it contains a word such as
+/// `pass`. Any other unknown key is a secret too, unless it is a JVM property or resembles a
+/// harmless option.
 #[must_use]
 pub fn is_secret(key: &str) -> bool {
     let name = key.strip_prefix("zookeeper.").unwrap_or(key);
@@ -33,7 +38,9 @@ pub fn is_secret(key: &str) -> bool {
 
     let lower = name.to_ascii_lowercase();
     let is_jvm_property = || JVM_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
-    // Options beside a secret differ from it by a few letters.
+    // Options of one family differ by only a few letters, so a misspelled secret may be closest to
+    // another option of its family. The closest option must therefore be in a family without
+    // secrets.
     let is_harmless = || {
         table::closest_option(name)
             .is_some_and(|near| secrets().all(|secret| family(secret.name) != family(near)))
@@ -41,8 +48,9 @@ pub fn is_secret(key: &str) -> bool {
     SECRET_KEYWORDS.iter().any(|word| lower.contains(word)) || !(is_jvm_property() || is_harmless())
 }
 
-/// Returns the part of a key that is no secret. On a line without `=` the value is a part of the
-/// key.
+/// Returns the part of a key that is safe to show. If the operator forgot the `=`, as in
+/// `ssl.keyStore.passwordhunter2`, the secret is parsed as a part of the key. Such a key is
+/// truncated to the prefix that it shares with a secret option.
 #[must_use]
 pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
     let start = if key.starts_with("zookeeper.") { "zookeeper.".len() } else { 0 };
@@ -61,7 +69,8 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
     };
     let (same, whole) = secrets().map(common).max().unwrap_or_default();
 
-    // The secret may end with `=`, as Base64 does.
+    // If a secret in the key ends with Base64 padding, the parser takes the first `=` for the
+    // separator and the rest for the value. So a value of only `=` characters does not count.
     let has_value = !value.trim_start_matches('=').is_empty();
     match same {
         _ if has_value && same < whole => key,
@@ -88,7 +97,7 @@ pub(crate) fn mask_config(text: &str) -> String {
     out
 }
 
-/// Returns the length of the first line, with those that continue it.
+/// Returns the length of the first line and its continuation lines, including the line endings.
 fn end_of_entry(text: &str) -> usize {
     let is_comment = text.trim_start().starts_with(['#', '!']);
     let mut end = 0;
@@ -105,8 +114,8 @@ fn end_of_entry(text: &str) -> usize {
     }
 }
 
-/// Returns a setting with a masked value, or a comment up to the secret that it names; `None` if
-/// there is no secret.
+/// Returns the entry with its secret masked, or `None` if it has no secret. A comment is truncated
+/// after the key of the secret.
 fn masked_entry(entry: &str) -> Option<String> {
     let mask = |begin: &str, text: &str, is_meant: &dyn Fn(&str) -> bool| {
         let Ok(entries) = properties::parse(text.as_bytes()) else {
@@ -121,7 +130,8 @@ fn masked_entry(entry: &str) -> Option<String> {
         return mask("", entry, &|_| true);
     }
 
-    // Most words of a comment are no keys.
+    // A comment may contain a setting at any word. Most words are prose, though, so a word counts
+    // as a key only if it looks like the name of a secret or is followed by `=`.
     let begins_word = |at: usize| {
         entry[..at].ends_with([' ', '\t', '#', '!'])
             && !entry[at..].starts_with([' ', '\t', '#', '!'])

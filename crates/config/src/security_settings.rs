@@ -31,10 +31,11 @@ const FLAG_VARIABLES: [&str; 8] = [
     "KAFKA_OPTS",
     "EXTRA_ARGS",
 ];
-/// Beginnings of the variables of images. The rest of a name often spells an option, as in
-/// `ZOOKEEPER_SSL_QUORUM`.
+/// Prefixes of the environment variables of ZooKeeper container images. The rest of such a name
+/// often spells an option, as in `ZOOKEEPER_SSL_QUORUM`.
 const VARIABLE_PREFIXES: [&str; 4] = ["ZOOKEEPER_", "ZOO_CFG_", "ZOO_", "ZK_"];
-/// Variables that do not spell their option.
+/// Variables of container images whose names do not spell an option, each with the option that it
+/// stands for.
 const ALIASES: [(&str, &str); 8] = [
     ("ZOO_ADMINSERVER_ENABLED", rows::ADMIN_ENABLE_SERVER.name),
     ("ZOO_ENABLE_ADMIN_SERVER", rows::ADMIN_ENABLE_SERVER.name),
@@ -51,7 +52,7 @@ const ALIASES: [(&str, &str); 8] = [
 pub struct SecuritySetting {
     /// The option that would enforce it, or a JVM property.
     pub option: &'static str,
-    /// Where it was asked for.
+    /// Where the setting was requested, such as a line of a file or an environment variable.
     pub location: String,
 }
 
@@ -60,7 +61,8 @@ impl SecuritySetting {
     /// `zookeeper.`.
     pub(super) fn from_option(key: &str, text: &str, location: &str) -> Option<Self> {
         let name = key.strip_prefix("zookeeper.").unwrap_or(key);
-        // Many guides have this key, which no ZooKeeper reads.
+        // Many guides recommend `requireClientAuthScheme` to require SASL, but no ZooKeeper version
+        // reads it. It counts as a request for the option that does require SASL.
         let name =
             if name == "requireClientAuthScheme" { rows::REQUIRE_CLIENT_SASL.name } else { name };
         let option = options().find(|option| *option == name)?;
@@ -114,7 +116,8 @@ impl SecuritySetting {
         let default = row.kind.parse(row.default);
         match value.or(default.as_ref()) {
             _ if row.secure_when == Some(SecureWhen::Present) => value.is_some(),
-            // Between members the default is weaker than the same value written out.
+            // Host name verification between members is enforced only if it is set explicitly. With
+            // the default, a certificate for the wrong host may be accepted.
             _ if value.is_none()
                 && self.option.starts_with("ssl.quorum.")
                 && self.option.ends_with("Verification") =>
@@ -144,7 +147,8 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
 
     let mut security_settings = Vec::new();
 
-    // Bitnami's image does not start with this unless clients log in.
+    // With this value, Bitnami's image starts only if client authentication is enabled. So it
+    // counts as a request for a JAAS file.
     if variable("ALLOW_ANONYMOUS_LOGIN")
         .is_some_and(|value| matches!(value.as_str(), "no" | "false"))
     {
@@ -173,6 +177,7 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
         let mut words = split_flags(&name, &value);
         words.extend(words_in_files(&words));
         for word in words {
+            // `ZOO_CFG_EXTRA` contains zoo.cfg entries, which have no `-D`.
             let setting = word.strip_prefix("-D").or((name == "ZOO_CFG_EXTRA").then_some(&word));
             security_settings.extend(
                 setting
@@ -184,7 +189,8 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
     security_settings
 }
 
-/// Returns the words in the files from which these flags make a JVM read further ones.
+/// Returns the flags in the JVM argument files that `words` name with `@file` or
+/// `-XX:VMOptionsFile=file`.
 fn words_in_files(words: &[String]) -> Vec<String> {
     let files = words.iter().filter_map(|word| {
         word.strip_prefix('@').or_else(|| word.strip_prefix("-XX:VMOptionsFile="))

@@ -13,8 +13,8 @@ pub use crate::manual::render_markdown;
 /// One option.
 #[derive(Debug, Clone, Copy)]
 pub struct OptionRow {
-    /// The key in zoo.cfg, or the name of a property without `zookeeper.`. A final `*` stands for
-    /// any ending.
+    /// The key in zoo.cfg, or the name of a property without `zookeeper.`. A final `*` matches any
+    /// suffix.
     pub name: &'static str,
     /// Where it may be set.
     pub scope: Scope,
@@ -28,15 +28,15 @@ pub struct OptionRow {
     pub effect: &'static str,
     /// Whether this version supports it.
     pub status: Status,
-    /// The heading in ZooKeeper's administrator's guide, if it looks like a name but is another
-    /// one.
+    /// The option's heading in the ZooKeeper Administrator's Guide, if it differs from `name`. Such
+    /// a heading looks like an option name, so [`closest_option`] maps it to the real one.
     pub guide_title: Option<&'static str>,
     /// For a security setting, the values that enable it.
     pub secure_when: Option<SecureWhen>,
 }
 
-/// Where an option may be set. A zoo.cfg key that is no option of its own there becomes the
-/// property `zookeeper.<key>`, and overrides one given with `-D`.
+/// Where an option may be set. A key in zoo.cfg that is not a file-only option becomes the property
+/// `zookeeper.<key>`, and overrides one given with `-D`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// zoo.cfg only.
@@ -83,15 +83,17 @@ pub enum Reader<S> {
 /// Whether this version supports an option.
 #[derive(Debug, Clone, Copy)]
 pub enum Status {
-    /// Yes.
+    /// The option is supported on every server.
     Supported(Reader<Setter<ServerConfig>>),
-    /// Yes, on a member of an ensemble. A standalone server ignores it, as in Java.
+    /// The option is supported on an ensemble member. A standalone server ignores it, as in Java.
     EnsembleOnly(Reader<Setter<MemberOptions>>),
-    /// No. Setting it causes a warning with this text, and the server runs without it.
+    /// The option is not supported. Setting it causes a warning with this text, and the server runs
+    /// without it.
     Unsupported(&'static str),
-    /// No, and it is a security setting, so the server refuses to start with it.
+    /// The option is an unsupported security setting. If it is enabled, the server refuses to
+    /// start, with this text.
     UnsupportedSecurity(&'static str),
-    /// It has no effect here, for this reason.
+    /// The option is accepted but has no effect in Oxkeeper. The text gives the reason.
     Ignored(&'static str),
 }
 
@@ -141,7 +143,8 @@ pub fn rows() -> impl Iterator<Item = &'static OptionRow> {
     SECTIONS.iter().flat_map(|section| section.rows)
 }
 
-/// Returns the row of an option, by its name in zoo.cfg. A complete name counts before a pattern.
+/// Returns the row of an option, by its name in zoo.cfg. An exact match takes precedence over a
+/// pattern with `*`.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static OptionRow> {
     rows().find(|row| row.name == name).or_else(|| rows().find(|row| row.matches(name)))
@@ -171,6 +174,7 @@ pub fn closest_match(
 ) -> Option<&'static str> {
     let lower = name.to_ascii_lowercase();
     let length = name.chars().count();
+    // One edit is tolerated for every four characters, but at least one and at most four.
     let allowed = (length / 4).clamp(1, 4);
     let letters = |name: &str| {
         let mut letters: Vec<char> = name.to_ascii_lowercase().chars().collect();

@@ -3,7 +3,7 @@
 use oxkeeper_java_text::number::decode;
 use oxkeeper_java_text::properties::trim;
 
-/// The texts that an option accepts.
+/// The type of an option, which determines the texts that it accepts.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Kind {
     /// `Integer.parseInt` or `Long.parseLong`: decimal, from `min` to `max`.
@@ -72,7 +72,7 @@ pub enum Value {
     DurationMs(i64),
     /// From `List`: trimmed, empty ones left out.
     List(Vec<String>),
-    /// From the rest; a choice as the row spells it.
+    /// From all other kinds. A `Choice` has the spelling of its row, not that of the operator.
     Text(String),
 }
 
@@ -90,9 +90,10 @@ impl Value {
     }
 }
 
-/// Conversions for setters. They panic at every start if the kind of the row does not fit.
+/// Conversions for setters. Each panics if the kind or range of the row does not match it, which is
+/// a mistake in the option table.
 impl Value {
-    /// Of the kinds for true and false.
+    /// Returns the value of a `Bool`, `StrictBool` or `YesNo` option.
     #[must_use]
     pub fn bool(&self) -> bool {
         match self {
@@ -101,7 +102,7 @@ impl Value {
         }
     }
 
-    /// Of the kinds for whole numbers.
+    /// Returns the value of an integer option.
     #[must_use]
     pub fn int(&self) -> i64 {
         match self {
@@ -110,44 +111,44 @@ impl Value {
         }
     }
 
-    /// Of a row whose range is Java's int.
+    /// Returns the value of an integer option whose range fits an `i32`.
     #[must_use]
     pub fn i32(&self) -> i32 {
         i32::try_from(self.int()).expect("a row whose range is Java's int")
     }
 
-    /// Of a row whose range begins at 0.
+    /// Returns the value of an integer option whose range fits a `u32`.
     #[must_use]
     pub fn u32(&self) -> u32 {
         u32::try_from(self.int()).expect("a row whose range begins at 0")
     }
 
-    /// Less than 0 becomes 0.
+    /// Returns the value of an integer option, or 0 if it is negative.
     #[must_use]
     pub fn u64(&self) -> u64 {
         u64::try_from(self.int()).unwrap_or(0)
     }
 
-    /// Of a row whose range is that of ports.
+    /// Returns the value of an integer option whose range is 0 to 65535.
     #[must_use]
     pub fn port(&self) -> u16 {
         u16::try_from(self.int()).expect("a row whose range is that of ports")
     }
 
-    /// A number above 0; 0 and less mean off.
+    /// Returns the value of an integer option, or `None` (off) if it is 0 or less.
     #[must_use]
     pub fn positive(&self) -> Option<u32> {
         Some(clamp(self.int())).filter(|&value| value > 0)
     }
 
-    /// A time above 0; 0 and less mean never.
+    /// Returns a duration or an integer in milliseconds, or `None` (never) if it is 0 or less.
     #[must_use]
     pub fn positive_ms(&self) -> Option<u64> {
         let ms = if let Value::DurationMs(ms) = self { *ms } else { self.int() };
         u64::try_from(ms).ok().filter(|&ms| ms > 0)
     }
 
-    /// A number of kilobytes as bytes; 0 and less mean off.
+    /// Converts a number of kilobytes to bytes. Returns `None` (off) if it is 0 or less.
     #[must_use]
     pub fn kb_to_bytes(&self) -> Option<u64> {
         u64::try_from(self.int())
@@ -156,7 +157,7 @@ impl Value {
             .map(|kilobytes| kilobytes.saturating_mul(1024))
     }
 
-    /// Of the kind for fractions.
+    /// Returns the value of a `Real` option.
     #[must_use]
     pub fn f64(&self) -> f64 {
         match self {
@@ -165,19 +166,19 @@ impl Value {
         }
     }
 
-    /// A text; an empty one is none.
+    /// Returns the text, or `None` if it is empty.
     #[must_use]
     pub fn non_empty_text(&self) -> Option<String> {
         Some(self.text().to_owned()).filter(|text| !text.is_empty())
     }
 
-    /// A secret; an empty one is none.
+    /// Returns the text as a secret, or `None` if it is empty.
     #[must_use]
     pub fn secret(&self) -> Option<super::Secret> {
         self.non_empty_text().map(super::Secret)
     }
 
-    /// Of all kinds that are texts.
+    /// Returns the value of a text option, such as a path, host or choice.
     #[must_use]
     pub fn text(&self) -> &str {
         match self {
@@ -241,8 +242,9 @@ impl Kind {
         }
     }
 
-    /// Returns the text that Java uses, without a message, in place of one that is not allowed.
-    /// `None` if Java refuses it, too, or accepts the number.
+    /// Returns the text that Java silently uses in place of the invalid `text`. Returns `None` if
+    /// Java has no fallback: it either rejects the text too, or uses a number that is out of range
+    /// here.
     #[must_use]
     pub fn java_fallback(self, text: &str, default: &'static str) -> Option<&'static str> {
         match self {
@@ -280,8 +282,10 @@ impl Kind {
         }
     }
 
-    /// Whether a tail ` # comment` may be ignored. With yes and no it may not: Java takes
-    /// `skipACL=yes # x` for no, and ignoring the tail would open the server.
+    /// Whether a trailing ` # comment` may be removed from a value of this kind.
+    ///
+    /// It may not for `YesNo`. Java reads `skipACL=yes # x` as `no`, so removing the comment would
+    /// turn off ACL checks that ZooKeeper performs with the same file.
     #[must_use]
     pub fn allows_inline_comment(self) -> bool {
         matches!(
@@ -297,7 +301,8 @@ impl Kind {
     }
 }
 
-/// Returns the text before a blank and `#`; `None` without such a tail.
+/// Returns the text before the first `#` that follows whitespace, or `None` if there is no such
+/// `#`.
 #[must_use]
 pub fn strip_inline_comment(text: &str) -> Option<&str> {
     let tail =
@@ -305,10 +310,12 @@ pub fn strip_inline_comment(text: &str) -> Option<&str> {
     Some(trim(&text[..tail]))
 }
 
+/// Describes a range, such as " from 1 to 64". Bounds at or beyond those of Java's `int` are
+/// omitted.
 pub(crate) fn range(min: i64, max: i64) -> String {
     let low = min <= i64::from(i32::MIN);
     match max {
-        // Rows without bounds of their own use Java's.
+        // A row without a range of its own has the range of Java's `int` or `long`.
         _ if low && max >= i64::from(i32::MAX) => String::new(),
         _ if max >= i64::from(i32::MAX) => format!(" from {min}"),
         _ if low => format!(" up to {max}"),
@@ -319,11 +326,12 @@ pub(crate) fn range(min: i64, max: i64) -> String {
 /// Reads an optional sign and ASCII digits, as `Long.parseLong` does.
 fn decimal(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
-    // Java also accepts digits of other scripts.
+    // Unlike Java, this rejects non-ASCII digits.
     digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
-/// Reads autopurge.purgeInterval by the rule of ZooKeeper 3.10. In 3.9 it is a number of hours.
+/// Parses `autopurge.purgeInterval` to milliseconds. A bare number means hours, as in ZooKeeper
+/// 3.9. A suffix `ms`, `s`, `m`, `h` or `d` gives the unit, as in 3.10.
 fn duration_ms(text: &str) -> Option<i64> {
     const HOUR_MS: i64 = 3_600_000;
     if let Some(hours) = decimal(text) {

@@ -10,8 +10,10 @@ use crate::key::Key;
 use crate::rows;
 
 impl Loader {
-    /// Returns the port and address for clients, from zoo.cfg or from this server's own line.
-    /// Without a port there are no clients.
+    /// Returns the plaintext client port and its listen address. They come from this server's
+    /// `server.N` line if it has a client port, and otherwise from `clientPort` and
+    /// `clientPortAddress`. A port of `None` means no plaintext port, and an address of `None`
+    /// means all addresses.
     pub(super) fn client_address(
         &mut self,
         own: Option<&Member>,
@@ -40,7 +42,8 @@ impl Loader {
         let origin = line.map_or(Origin::Default, |(_, (_, origin))| origin.clone());
         let own_address = self.resolve(&origin, &key, own_host);
 
-        // The remaining part of Java's check: an address in the file must be that of the line.
+        // As in Java, `clientPort` and `clientPortAddress` must agree with the `server.N` line if
+        // they are set.
         if port.is_some_and(|port| port != *own_port)
             || (address.is_some() && address != own_address)
         {
@@ -74,7 +77,8 @@ impl Loader {
         Some(address)
     }
 
-    /// Rejects a `secureClientPort` equal to `clientPort`. Java fails to bind the second one.
+    /// Rejects a `secureClientPort` that equals `clientPort` on the same address. Java notices this
+    /// only when it fails to bind the second port, so it is a startup error with exit code 1.
     pub(super) fn reject_equal_client_ports(
         &mut self,
         port: Option<u16>,
@@ -124,9 +128,11 @@ impl Loader {
     }
 }
 
-/// Reads an IPv6 address with the name of a zone, such as `::1%lo`. Java accepts zones behind any
-/// address, the system only behind link-local ones; so the number of the zone is read from such an
-/// address.
+/// Parses an IPv6 address with a zone name, such as `::1%lo`.
+///
+/// Java accepts a zone name after any address, but the system's resolver only after a link-local
+/// address. So this resolves the link-local `fe80::1%<zone>`, and takes the scope id from the
+/// result.
 fn parse_with_zone(host: &str) -> Option<SocketAddr> {
     let (address, zone) = host.split_once('%')?;
     let address: Ipv6Addr = address.parse().ok()?;

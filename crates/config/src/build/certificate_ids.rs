@@ -43,6 +43,7 @@ impl Loader {
         Some(SanIdentity { kind: kind?, match_pattern: match_pattern?, extract_pattern, group })
     }
 
+    /// Compiles the regular expression in an option. Returns `None` after reporting an invalid one.
     fn pattern(&mut self, key: Key<String>) -> Option<Pattern> {
         let text = self.get(key);
         let report = |error: &_| {
@@ -52,7 +53,8 @@ impl Loader {
         Pattern::new(&text).inspect_err(report).ok()
     }
 
-    /// Reports options that choose an alternative name while the subject is the identity.
+    /// Warns about the first SAN option that is set although the identity is the certificate's
+    /// subject, and records `clientCertIdType` as a requested security setting.
     fn warn_of_unused_names(&mut self) {
         let option = rows::CERTIFICATE_ID_TYPE.name;
         let mut names = [

@@ -6,8 +6,9 @@ use crate::ZooKeeperVersion::{V3_5, V3_6, V3_9};
 use crate::{ServerConfig, SnapshotCompression, rows};
 
 impl Loader {
-    /// Turns off what the named version lacks. An option is an error instead if the server could
-    /// not do its job without it. No security setting is changed.
+    /// Disables the features that the version in `oxkeeper.compatibleWith` lacks. If the server
+    /// could not work without such a feature (`oxkeeper.autoReconfig`, `multiAddress.enabled`), its
+    /// option is reported as an error instead. Security settings are never disabled.
     pub(super) fn restrict_to_version(&mut self, config: &mut ServerConfig) {
         let Some(version) = config.compatible_with else { return };
 
@@ -18,14 +19,17 @@ impl Loader {
         };
 
         if version < V3_9 && !config.nodes.digest_enabled {
-            // Older versions take the first trailer of a snapshot for the digest, and reject the
-            // snapshot if it is another one.
+            // A snapshot ends with two optional trailers: the digest, and then the last processed
+            // zxid. Without a digest, versions before 3.9 would read the zxid trailer as the
+            // digest, and reject the snapshot.
             let is_on = &mut storage.serialize_last_processed_zxid;
             disable("serializeLastProcessedZxid.enabled", is_on);
         }
         if version < V3_6 {
             config.nodes.is_close_session_txn_deferred = config.nodes.close_session_txn_enabled;
-            // These versions ignore the list of paths, but only if it is within their limit.
+            // This option adds the paths of a session's ephemeral nodes to its `closeSession`
+            // transaction. Versions before 3.6 ignore the paths, but cannot read the transaction if
+            // the paths make it exceed their size limit.
             disable("closeSessionTxn.enabled", &mut config.nodes.close_session_txn_enabled);
             let method = std::mem::take(&mut storage.snapshot_compression);
             disable("snapshot.compression.method", &mut (method != SnapshotCompression::None));

@@ -38,6 +38,7 @@ pub fn check_no_installed_member() -> Result<(), Failure> {
     }
 }
 
+/// A tarball or package installation that may exist on this host.
 struct Installation {
     zoo_cfg: PathBuf,
     /// The script or service that starts the server with its flags and its user, if there is one.
@@ -69,6 +70,7 @@ impl Installation {
         Self { zoo_cfg: PACKAGE_ZOO_CFG.into(), start_command }
     }
 
+    /// Returns the error that tells the operator how to start the installed member instead.
     fn refusal(&self) -> Failure {
         let file = self.zoo_cfg.display();
         let mut start = format!("oxkeeper {file}");
@@ -87,9 +89,11 @@ impl Installation {
     }
 }
 
-/// Errors that concern neither the client port nor `dataDir` do not matter, since they may be why
-/// the member is stopped. If zoo.cfg describes an ensemble but a file that it names cannot be read,
-/// the answer is yes in doubt.
+/// Whether this zoo.cfg makes the host an ensemble member with a client port of [`DEFAULT_PORT`].
+///
+/// Errors that concern neither the client port nor `dataDir` are ignored, because they may be the
+/// reason why the member is stopped. If zoo.cfg describes an ensemble but the port cannot be
+/// determined, because a file that it names is unreadable, the result is true.
 fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
     let Some(config) = PartialConfig::read(zoo_cfg).ok().filter(|it| it.is_member) else {
         return false;
@@ -106,7 +110,8 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
         return false;
     }
 
-    // Hadoop's managers also install zoo.cfg on hosts that run only clients.
+    // Hadoop's cluster managers also install zoo.cfg on hosts that run only clients. Such a host
+    // has no `myid`, and is not a member.
     if config.my_id.is_none() && !config.data_dir.as_deref().is_some_and(may_hide_my_id) {
         return false;
     }
@@ -119,7 +124,8 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
         return has_default_port || port.is_none() && members.members.values().any(lists_port);
     };
     match members.members.get(&Sid(my_id)) {
-        // The membership in the data directory may be later than the files.
+        // The port may come from the membership record in the data directory, which can be newer
+        // than `members`. So the ports in `members` are not checked.
         _ if config.client_port.is_some_and(|it| it.source == PortSource::DynamicLine) => {
             has_default_port
         }

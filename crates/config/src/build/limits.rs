@@ -5,7 +5,8 @@ use crate::key::Key;
 use crate::value::clamp;
 use crate::{ServerConfig, rate_limits, rows};
 
-// ZooKeeper raises smaller values to these.
+// The minimums of `snapCount`, `autopurge.snapRetainCount` and `jute.maxbuffer.extrasize`.
+// ZooKeeper raises a smaller value to the minimum.
 const MIN_SNAP_COUNT: u32 = 2;
 const MIN_SNAP_RETAIN_COUNT: u32 = 3;
 const MIN_EXTRA_BYTES: u32 = 1024;
@@ -63,7 +64,8 @@ impl Loader {
         }
     }
 
-    /// Returns both limits; the defaults are 2 and 20 ticks.
+    /// Returns the minimum and the maximum session timeout in ms. A value of -1 selects the
+    /// default, which is 2 ticks for the minimum and 20 ticks for the maximum.
     fn session_timeouts(&mut self) -> (u32, u32) {
         let tick = self.get(rows::TICK_TIME);
         let min =

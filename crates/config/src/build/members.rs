@@ -1,4 +1,8 @@
 //! Reads and validates the `server.N` lines, `myid`, and the options that an ensemble requires.
+//!
+//! The *record* ([`MembershipRecord`]) is a copy of the dynamic configuration in the data
+//! directory. It is newer than the files next to zoo.cfg if those could not be written, or have
+//! been reset.
 
 use std::path::Path;
 
@@ -11,7 +15,9 @@ use crate::key::Key;
 use crate::value::clamp;
 use crate::{EnsembleConfig, MemberOptions, dynamic, ensemble, rows};
 
-/// Session ids begin with the server's id. 255 marks the owners of TTL nodes.
+/// The largest server id with `extendedTypesEnabled`. The highest byte of a session id is the
+/// server id, and the session id is the `ephemeralOwner` of its ephemeral nodes. An
+/// `ephemeralOwner` whose highest byte is 255 marks a TTL node.
 const MAX_EXTENDED_ID: i64 = 254;
 /// ZooKeeper raises a smaller `commitLogCount` to this.
 const MIN_COMMIT_LOG_COUNT: u32 = 500;
@@ -34,7 +40,8 @@ impl Loader {
                 Some(Config { version, ..config })
             }
             Err(error) => {
-                // Groups and weights are checked together, so the last of their lines is named.
+                // The `server.N` lines are valid, so the error concerns the groups and weights.
+                // These are validated as a whole, so the message points to the last of their lines.
                 let last_line =
                     self.quorum_lines.iter().rfind(|(key, _)| !rows::SERVERS.matches_prefix(key));
                 let problem = match last_line {
@@ -71,8 +78,8 @@ impl Loader {
         problems
     }
 
-    /// Returns the members in the files next to zoo.cfg, or in the copy in the data directory if
-    /// that is later.
+    /// Returns the members to start with: those of the record if it is newer, and otherwise
+    /// `files`, the members in zoo.cfg or its dynamic file.
     pub(super) fn latest_members(
         &mut self,
         files: Config,
@@ -124,15 +131,18 @@ impl Loader {
         let is_port_replaced =
             |own: &Member| own.client.is_some() || (had_client_port && own.secure_client.is_some());
         if known.is_from_record && active.members.get(&me).is_some_and(is_port_replaced) {
-            // A reconfiguration has moved them to the server's own line, as in a zoo.cfg that could
-            // be written. They must not reopen a port that a later line has closed.
+            // A reconfiguration moves `clientPort` and `clientPortAddress` from zoo.cfg to this
+            // server's `server.N` line. This zoo.cfg is outdated and may still contain them, so
+            // they are dropped here. Otherwise they could reopen a plaintext port that a later
+            // reconfiguration has closed.
             for name in [rows::CLIENT_PORT.name, rows::CLIENT_PORT_ADDRESS.name] {
                 self.settings.remove(name);
                 self.values.remove(name);
             }
         }
 
-        // The record does not say whether an earlier line had taken over `clientPort`.
+        // If `clientPort` is still set, it is unknown whether an earlier `server.N` line had
+        // replaced it, because the record does not say so. The port stays open, with a warning.
         let is_tls_only = active.members.get(&me).is_some_and(|own| own.secure_client.is_some());
         if known.is_from_record && is_tls_only && self.is_set_explicitly(rows::CLIENT_PORT) {
             let origin = self.origin(rows::CLIENT_PORT);
@@ -242,7 +252,7 @@ impl Loader {
     }
 
     fn report_missing_my_id(&mut self, config: &Config) {
-        // An invalid file has been reported already.
+        // If `myid` exists but is invalid, `read_my_id` has reported that already.
         if self.problems.iter().any(|problem| problem.contains("myid")) {
             return;
         }
@@ -279,6 +289,8 @@ impl Loader {
         }
     }
 
+    /// Warns if this server's `server.N` line has a wildcard address, which a reconfiguration could
+    /// propagate to the other servers.
     fn warn_of_wildcard(&mut self, config: &Config, my_id: Sid) {
         if self.get(rows::RECONFIG_ENABLED)
             && let Some(own) = config.members.get(&my_id)
@@ -309,13 +321,15 @@ impl Loader {
         let name = key.name;
         let ticks = self.positive(key);
 
-        // A wrong value has been reported already.
+        // An unparsable value has been reported already. What remains is an option that is not set,
+        // or whose value is 0 or less.
         if ticks.is_none() && self.has_value(key) == self.is_set_explicitly(key) {
             self.report_missing(
                 &format!("{name} is not set"),
                 &format!("add a line such as {name}=10"),
             );
         }
+        // The 1 is a placeholder: a problem has been reported, so the server does not start.
         ticks.unwrap_or(1)
     }
 

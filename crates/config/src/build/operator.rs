@@ -11,7 +11,7 @@ use crate::key::Key;
 use crate::{AdminConfig, MetricsProvider, MetricsTls, OperatorConfig, rows};
 
 impl Loader {
-    /// Sets the options for operators that have no setter in their row.
+    /// Sets the AdminServer, metrics and logging options that have no setter in their row.
     pub(super) fn apply_operator_options(&mut self, config: &mut OperatorConfig) {
         match &mut config.admin {
             Some(admin) if self.get(rows::ADMIN_ENABLE_SERVER) => self.apply_admin_options(admin),
@@ -84,7 +84,8 @@ impl Loader {
         })
     }
 
-    /// Returns a size in bytes, which may be given with KB, MB or GB, as in logback.
+    /// Returns a size in bytes, which may be given with KB, MB or GB, as in logback. For an invalid
+    /// size, it reports a problem and returns the placeholder 1.
     fn file_size(&mut self, key: Key<String>) -> u64 {
         let name = key.name;
         let text = self.get(key);

@@ -36,7 +36,7 @@ pub struct PartialConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientPort {
-    /// The host as it is written, without brackets; `None` if none is.
+    /// The host as it is written, without brackets; `None` if no host is given.
     pub host: Option<String>,
     /// The number of the port.
     pub port: u16,
@@ -53,7 +53,7 @@ pub enum PortSource {
     ClientPort,
     /// The server's own `server.N` line in zoo.cfg.
     StaticLine,
-    /// That line in the dynamic configuration.
+    /// The server's own `server.N` line in the dynamic configuration.
     DynamicLine,
     /// secureClientPort.
     SecureClientPort,
@@ -66,7 +66,8 @@ impl PartialConfig {
     /// The zoo.cfg itself cannot be read or parsed.
     pub fn read(file: &Path) -> Result<Self, Failure> {
         let mut loader = Loader { file: file.to_owned(), ..Loader::default() };
-        // With settings, the error is one of the dynamic file, which is read last.
+        // `add_file` reads the dynamic file after zoo.cfg. So if there are settings, zoo.cfg was
+        // readable and the error concerns only the dynamic file. Such an error is ignored.
         if let Err(error) = loader.add_file(file, None)
             && loader.settings.is_empty()
         {
@@ -124,10 +125,13 @@ impl Loader {
         Some(ClientPort { host, port, source, is_secure })
     }
 
+    /// Returns `clientPort` if it is set, and otherwise the plaintext port of the server's own
+    /// `server.N` line.
     fn plaintext_port(&self, own: Option<ClientPort>) -> Option<ClientPort> {
         let Some(plain) = self.port_of_options(PortSource::ClientPort) else { return own };
 
-        // The server listens only on the host of its line, if that names one.
+        // Without `clientPortAddress`, the server listens on the client host of its `server.N`
+        // line, unless that is the wildcard.
         let from_server_line = own.and_then(|own| own.host).filter(|host| host != "0.0.0.0");
         Some(ClientPort { host: plain.host.or(from_server_line), ..plain })
     }
@@ -161,7 +165,9 @@ impl LinePorts {
     fn parse(me: Sid, text: &str, source: PortSource) -> Option<Self> {
         let member = Member::parse(me, text).ok()?;
         let port = |address: Option<HostPort>, is_secure: bool| {
-            // `Member` has a wildcard where the line has no host, and `status` prints which it was.
+            // `Member` replaces a missing host with the wildcard, but `oxkeeper status` prints
+            // whether a host was given. So the host is taken from the text, which has the form
+            // `addresses;plaintext port;TLS port`.
             let field = text.split(';').nth(if is_secure { 2 } else { 1 })?;
             let host = field.rsplit_once(':').map(|(host, _)| without_brackets(host));
             Some(ClientPort { host, port: address?.port, source, is_secure })

@@ -63,10 +63,12 @@ impl Loader {
     }
 }
 
-/// Chooses between the whole value, its `head` before a comment, and the `others` readings.
+/// Chooses which interpretation of a path value to use. `whole` is Java's interpretation, and
+/// `without_comment` is the text before an inline comment. `alternatives` are all interpretations
+/// other than Java's: without the comment, decoded as UTF-8, or both.
 ///
-/// A directory that merely exists proves nothing: `zkServer.sh` of ZooKeeper and of Oxkeeper
-/// 0.1.0 makes the directory with the comment in its name, for the file with the process id.
+/// The mere existence of `whole` does not show that it has the data: `zkServer.sh` of ZooKeeper and
+/// of Oxkeeper 0.1.0 creates the directory with the comment in its name, for the PID file.
 fn choose<'a>(whole: &'a str, head: Option<&'a str>, others: &'a [String]) -> &'a str {
     if others.is_empty() || is_in_use(whole) || Path::new(whole).is_file() {
         return whole;

@@ -1,4 +1,5 @@
-//! The members with which a server starts under `oxkeeper.autoReconfig`.
+//! Chooses the members with which a server starts under `oxkeeper.autoReconfig`: those of the
+//! membership record in the data directory, or else those listed in zoo.cfg.
 
 use std::path::Path;
 
@@ -29,12 +30,14 @@ impl Loader {
 
         let known = MembershipRecord::begin(me, listed, None, copy);
         let active = known.active.clone();
-        // With `is_from_record`, the server would bring zoo.cfg up to date. An edit of zoo.cfg only
-        // says which servers are wanted.
+        // Both flags are cleared. `is_from_record` would make the server rewrite zoo.cfg, which it
+        // never does under `oxkeeper.autoReconfig`. `is_edited` would make an edited zoo.cfg
+        // override the active members, but here zoo.cfg only says which servers are wanted.
         self.known = Some(KnownConfigs { is_from_record: false, is_edited: false, ..known });
         active
     }
 
+    /// Parses `oxkeeper.discardMembership`: the configuration version of the record to ignore.
     fn discarded_version(&mut self) -> Option<u64> {
         let text = self.get(rows::DISCARD_MEMBERSHIP).filter(|text| !text.is_empty())?;
         let origin = self.origin(rows::DISCARD_MEMBERSHIP);

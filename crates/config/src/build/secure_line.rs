@@ -2,6 +2,9 @@
 //!
 //! Nothing here is an error, unlike with `secureClientPort`: a reconfiguration can add such a port
 //! to a server without certificates, and that server must still be able to restart.
+//!
+//! A *line* is a `server.N` line, the *own line* is that of this server, and a *secure line* is one
+//! with a TLS port.
 
 use oxkeeper_zab::{HostPort, Member};
 
@@ -34,7 +37,8 @@ impl Loader {
         None
     }
 
-    /// Returns why no TLS port of a line can be served, now or after a reconfiguration.
+    /// Returns the reason why this server could not open a TLS port in its own line, whether the
+    /// line has one now or gets one by a reconfiguration. Returns `None` if it could.
     pub(super) fn secure_line_refusal(&self) -> Option<String> {
         if !self.has_value(rows::KEY_STORE) {
             return Some("ssl.keyStore.location is not set".to_owned());
@@ -42,9 +46,11 @@ impl Loader {
         self.unknown_tls_auth_provider().or_else(|| self.unsupported_client_tls_setting())
     }
 
-    /// Whether the `x509` scheme is needed for the TLS port of some line. The leader validates
-    /// ACLs, so the lines of other members count. Schemes are fixed at startup, so a key store that
-    /// a reconfiguration can put to use counts as well.
+    /// Whether the `x509` scheme must be enabled because of TLS ports in `server.N` lines.
+    ///
+    /// The lines of other members count: their TLS clients may set `x509` ACLs, which this server
+    /// validates when it is the leader. A key store counts if reconfiguration is enabled: a
+    /// reconfiguration may add a TLS port, and schemes cannot be added after startup.
     pub(super) fn needs_x509_for_lines(&self, config: &ServerConfig) -> bool {
         let may_get_port =
             config.ensemble.is_some() && config.reconfig_enabled && self.has_value(rows::KEY_STORE);
@@ -59,6 +65,7 @@ pub(super) fn expects_secure_line(config: &ServerConfig) -> bool {
     config.security.secure_line_address.is_some() || config.ensemble.is_some() && is_accepted
 }
 
+/// Whether the line of any member, including this server, has a TLS port.
 fn has_secure_line(config: &ServerConfig) -> bool {
     config.security.secure_line_address.is_some()
         || config.ensemble.as_ref().is_some_and(|it| it.config.has_secure_client_port())

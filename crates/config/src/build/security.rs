@@ -67,8 +67,8 @@ impl Loader {
         ))
     }
 
-    /// Returns which authentication providers are configured, and reports those that do not exist
-    /// here.
+    /// Returns which authentication providers are configured, and reports the classes that Oxkeeper
+    /// does not implement.
     fn auth_providers(&mut self) -> AuthProviders {
         let mut providers = AuthProviders::default();
         let mut problems = Vec::new();
@@ -94,7 +94,8 @@ impl Loader {
         providers
     }
 
-    /// Returns the schemes of which a client must have an identity, after Java's checks.
+    /// Returns the schemes of which a client must authenticate with at least one, or `None` if
+    /// authentication is optional. As in Java, a scheme without a provider is an error.
     fn enforced_schemes(&mut self, providers: AuthProviders) -> Option<Vec<String>> {
         let (schemes, option) = if self.get(rows::REQUIRE_CLIENT_SASL) {
             (vec!["sasl".to_owned()], rows::REQUIRE_CLIENT_SASL.name)

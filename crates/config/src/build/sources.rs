@@ -104,6 +104,7 @@ impl Loader {
         }
     }
 
+    /// Stores a setting that is also the Java system property `property`.
     fn insert(
         &mut self,
         name: &str,
@@ -118,7 +119,10 @@ impl Loader {
         );
     }
 
+    /// Warns about an unknown key, and suggests the closest option. `name` is the key without the
+    /// `zookeeper.` of a `-D` flag.
     fn warn_unknown(&mut self, location: &Origin, key: &str, name: &str, text: &str) {
+        // If `=` is missing, the key may contain a password. Only its safe part is logged.
         let readable = mask_key(key, text);
         if readable != key {
             let option = table::find(readable.strip_prefix("zookeeper.").unwrap_or(readable));
@@ -135,7 +139,8 @@ impl Loader {
         self.warn_no_effect(nearest, text, format!("{location}: unknown option {key}{suggestion}"));
     }
 
-    /// Reads a zoo.cfg, unless its content is known. Returns its text with masked secrets.
+    /// Adds the settings of a zoo.cfg and of its dynamic configuration files. zoo.cfg is read from
+    /// `path` unless `content` is given. Returns the text of zoo.cfg with masked secrets.
     pub(super) fn add_file(
         &mut self,
         path: &Path,
@@ -192,7 +197,7 @@ impl Loader {
         let Some(key) = first.key.strip_prefix(properties::BYTE_ORDER_MARK).map(trim) else {
             return;
         };
-        // Before a comment or an empty line it is harmless.
+        // A byte order mark before a comment or an empty line hides no option, and is harmless.
         if table::find(key).is_some() || is_quorum_key(key) {
             self.warn(format!(
                 "{}:{}: this line does not set {key}: the file begins with a byte order mark, \
@@ -233,7 +238,7 @@ impl Loader {
                 self.insert(key, row, text, origin, &property);
             }
             bare_or_unknown => {
-                // As in Java, the options of metrics providers are no properties.
+                // As in Java, `metricsProvider.*` keys do not become system properties.
                 if !key.starts_with("metricsProvider.") {
                     self.raw.insert(format!("zookeeper.{key}"), text.to_owned());
                 }
@@ -301,8 +306,8 @@ impl Loader {
         }
     }
 
-    /// Reads `<port> <dataDir> [tickTime] [maxClientCnxns]`. As in Java, connections of one address
-    /// are not limited by default.
+    /// Adds the arguments `<port> <dataDir> [tickTime] [maxClientCnxns]`. As in Java,
+    /// `maxClientCnxns` defaults to 0 (no limit) in this form, unlike in zoo.cfg.
     pub(super) fn add_positional(&mut self, arguments: &[String]) -> Result<(), Failure> {
         self.set(rows::MAX_CLIENT_CNXNS.name, "0", Origin::Default);
         let options = [

@@ -1,5 +1,9 @@
 //! Detects security settings that are configured but have no effect, for example because a key is
 //! misspelled or misplaced. The most important ones prevent startup; the others cause a warning.
+//!
+//! A setting is *requested* if the operator has asked for it anywhere, even in a place that the
+//! server does not read. It is *unenforced* if the final configuration does not apply it. A
+//! *strict* setting is one with [`SecureWhen::TrueStrictly`].
 
 use oxkeeper_java_text::properties;
 
@@ -41,8 +45,9 @@ impl Loader {
         }
     }
 
-    /// Records a requested security setting. `may_be_misspelled` is false for properties that may
-    /// be those of other programs.
+    /// Records the security setting that a key requests, if any. With `may_be_misspelled`, an
+    /// unknown key counts as the closest option. Pass false for properties that may belong to other
+    /// programs.
     pub(super) fn record_security_setting(
         &mut self,
         key: &str,
@@ -105,7 +110,8 @@ impl Loader {
         let mut unenforced: Vec<SecuritySetting> =
             own.chain(&unapplied).filter(is_unenforced).cloned().collect();
 
-        // The packaged scripts pass `JAVA_OPTS` on the command line, which is already checked.
+        // The packaged scripts pass `JAVA_OPTS` on the command line. A setting from the environment
+        // that is also a `-D` flag has therefore been checked above, and is skipped.
         let is_new = |requested: &&SecuritySetting| {
             !request
                 .definitions
@@ -121,6 +127,7 @@ impl Loader {
             .cloned()
             .collect();
 
+        // These settings have caused no warning while the keys were read.
         let is_silent = |requested: &&SecuritySetting| {
             requested.is_for_jvm()
                 || requested.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
@@ -135,6 +142,8 @@ impl Loader {
     /// Returns whether a valid value has overridden the requested one, as a line of zoo.cfg
     /// overrides a property.
     fn is_overridden(&self, requested: &SecuritySetting) -> bool {
+        // The schemes apply only with `enforce.auth.enabled`, so a valid value of that option
+        // decides whether they are wanted.
         let option = if requested.option == rows::ENFORCE_AUTH_SCHEMES.name {
             rows::ENFORCE_AUTH_ENABLED.name
         } else {
@@ -149,8 +158,8 @@ impl Loader {
             && (option != requested.option || !requested.is_enforced_by(self.values.get(option)))
     }
 
-    /// Returns whether members check no host names only because `ssl.quorum.hostnameVerification`
-    /// is not set.
+    /// Returns whether members accept a certificate for the wrong host only because
+    /// `ssl.quorum.hostnameVerification` is not set. They do so if `fips-mode` is true.
     fn is_unchecked_by_default(&self, config: &ServerConfig) -> bool {
         config.security.fips_mode && !self.has_value(rows::QUORUM_HOSTNAME_VERIFICATION)
     }

@@ -1,5 +1,10 @@
 //! Parses each setting according to its definition in the option table, reports invalid and
 //! unsupported values, and stores the result in the configuration.
+//!
+//! A *setting* is the text that the operator gave for an option, and a *row* ([`OptionRow`]) is the
+//! option's definition. Where ZooKeeper silently replaces an empty or invalid text, Oxkeeper uses
+//! the same replacement and logs a warning, so that existing configurations behave as before. Other
+//! invalid texts are added to `Loader::problems`, which prevents startup.
 
 use log::Level;
 
@@ -9,8 +14,9 @@ use crate::value::{self, Kind, Value};
 use crate::{MemberOptions, Notice, ServerConfig, mask_value, rows};
 
 impl Loader {
-    /// Reads the value of each setting, or reports a problem.
+    /// Parses each entry of `self.settings`, and stores the valid results in `self.values`.
     pub(super) fn read_values(&mut self) {
+        // `read_value` needs `&mut self`, so the settings are moved out and put back one by one.
         for (name, setting) in std::mem::take(&mut self.settings) {
             if let Some(value) = self.read_value(&name, &setting) {
                 self.values.insert(name.clone(), value);
@@ -19,8 +25,11 @@ impl Loader {
         }
     }
 
+    /// Parses one setting. Returns `None` if the default applies, or after reporting a problem.
     fn read_value(&mut self, name: &str, setting: &Setting) -> Option<Value> {
         let Setting { row, text, origin, property } = setting;
+        // An empty property or host is not an error. Any other empty option of zoo.cfg is parsed
+        // like a normal text below.
         if text.is_empty() && (row.scope != Scope::File || row.kind == Kind::Host) {
             return self.read_empty_value(name, setting);
         }
@@ -35,6 +44,7 @@ impl Loader {
             ));
         }
 
+        // The server exposes its properties, so they must show the text that is really used.
         let effective = path.as_deref().or(head).unwrap_or(text);
         if let Some(property) = property.as_ref().filter(|_| effective != text) {
             self.raw.insert(property.clone(), effective.to_owned());
@@ -47,12 +57,13 @@ impl Loader {
         self.read_invalid_value(name, setting, effective)
     }
 
+    /// Returns the value that an empty text stands for, or `None` if the default applies.
     fn read_empty_value(&mut self, name: &str, setting: &Setting) -> Option<Value> {
         let Setting { row, text, origin, .. } = setting;
         let read = row.kind.parse(text);
 
         match row.kind {
-            // As InetAddress.getByName.
+            // Java's `InetAddress.getByName` resolves an empty host to the loopback address.
             Kind::Host => {
                 self.warn(format!(
                     "{origin}: {name} is empty; using 127.0.0.1, as ZooKeeper does, so remote \
@@ -60,11 +71,13 @@ impl Loader {
                 ));
                 Some(Value::Text("127.0.0.1".to_owned()))
             }
-            // As Boolean.getBoolean and Boolean.parseBoolean, where everything but "true" is false.
+            // Java's `Boolean.getBoolean` and `Boolean.parseBoolean` read any text other than
+            // "true" as false, even if the option defaults to true.
             Kind::Bool => {
                 self.warn(format!("{origin}: {name} is empty; using false, as ZooKeeper does"));
                 Some(Value::Bool(false))
             }
+            // For some kinds, such as lists and free text, the empty text is a valid value.
             _ if read.is_some() => read,
             _ => {
                 self.warn(format!("{origin}: {name} is empty; using the default"));
@@ -73,7 +86,10 @@ impl Loader {
         }
     }
 
-    /// Returns the value that ZooKeeper silently uses for an invalid one, or reports a problem.
+    /// Handles a text that cannot be parsed. If ZooKeeper silently uses a fallback for it, this
+    /// warns and returns the fallback. Otherwise it reports a problem and returns `None`.
+    ///
+    /// `effective_text` is the text that was parsed, without an inline comment.
     fn read_invalid_value(
         &mut self,
         name: &str,
@@ -84,8 +100,7 @@ impl Loader {
         let masked_value = mask_value(name, text);
         let allowed = row.kind.describe_allowed();
 
-        // A server must not start without a requested security setting. A member with a
-        // jute.maxbuffer that is too small cannot read what the others write.
+        // The fallback of a security setting could turn it off although the operator asked for it.
         let is_strict = matches!(row.status, Status::UnsupportedSecurity(_))
             || row.secure_when == Some(SecureWhen::TrueStrictly)
             || name == rows::JUTE_MAX_BUFFER.name;
@@ -109,7 +124,8 @@ impl Loader {
         None
     }
 
-    /// Rejects unsupported security settings, and warns about other unsupported options.
+    /// Reports the options that are set but not implemented: an error for a security setting, a
+    /// warning for another unsupported option, and an info message for an ignored one.
     pub(super) fn report_unsupported(&mut self) {
         let no_admin = !self.get(rows::ADMIN_ENABLE_SERVER);
         let no_tls_clients =
@@ -123,7 +139,8 @@ impl Loader {
             let Setting { row, text, origin, .. } = setting;
             let text = mask_value(name, text);
             match row.status {
-                // Scripts share options of TLS between clients and servers.
+                // The scripts pass the same `ssl.*` flags to clients and to the server. If the
+                // server has no TLS client port, these flags do not concern it.
                 Status::UnsupportedSecurity(_) if no_tls_clients && is_client_tls_option(name) => {}
                 // Without an AdminServer its security settings do not matter.
                 Status::UnsupportedSecurity(reason)
@@ -135,6 +152,7 @@ impl Loader {
                          Refusing to start"
                     ));
                 }
+                // A value of false, or the default, asks for nothing that is missing.
                 Status::Unsupported(reason)
                     if *value != Value::Bool(false)
                         && row.kind.parse(row.default).as_ref() != Some(value) =>
@@ -156,7 +174,8 @@ impl Loader {
         }
     }
 
-    /// Describes the first security setting for TLS clients that cannot be enforced.
+    /// Returns a message about the first enabled but unsupported security setting of the TLS client
+    /// port, or `None` if there is no such setting.
     pub(super) fn unsupported_client_tls_setting(&self) -> Option<String> {
         for (name, Setting { row, text, origin, .. }) in &self.settings {
             if let Status::UnsupportedSecurity(reason) = row.status
@@ -172,11 +191,13 @@ impl Loader {
         None
     }
 
-    /// Applies the setter of each row to its value, or to its default.
+    /// Creates the server's and the member's options by calling the setter of each row with the
+    /// option's value, or else with its default. The caller fills in the options without a setter.
     pub(super) fn apply_setters(&self) -> (ServerConfig, MemberOptions) {
         let mut config = ServerConfig::default();
         let mut member = MemberOptions::default();
 
+        // A name that ends with `*`, such as `server.*`, is a pattern and has no single value.
         for row in table::rows().filter(|row| !row.name.ends_with('*')) {
             let Some(value) =
                 self.values.get(row.name).cloned().or_else(|| row.kind.parse(row.default))
@@ -205,7 +226,8 @@ fn enables_security(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Returns the probable cause of a wrong value that looks right.
+/// Returns a hint to append to the error for a text that looks valid but is not. The hint is empty
+/// if no common mistake is found.
 pub(super) fn likely_cause(text: &str) -> &'static str {
     if text.starts_with(['"', '\'']) {
         "; remove the quotes, which are read as part of the value"
@@ -228,6 +250,7 @@ fn unit_hint(row: &OptionRow) -> &'static str {
     }
 }
 
+/// Whether an option configures TLS on the client ports, and not between servers.
 fn is_client_tls_option(name: &str) -> bool {
     name.starts_with("ssl.") && !name.starts_with("ssl.quorum.")
 }

@@ -1,4 +1,4 @@
-//! Common options.
+//! Definitions of the options that most zoo.cfg files contain.
 
 use super::*;
 
