@@ -1,13 +1,14 @@
-//! Generates the C side: the header `zookeeper.jute.h`, the same structures in Rust with their
-//! allocators, and their serialisation functions. `capi/archive` defines the archives.
+//! Generates the code of the C library: the header `zookeeper.jute.h`, the same structures in Rust
+//! with their allocators, and their serialisation functions. These functions use an *archive*, the
+//! jute reader or writer of `recordio.h`, which `capi/archive` implements.
 
 use crate::{Class, JuteFile, Kind};
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// One thing that the header declares, in the order in which C needs it.
+/// A struct that the header declares.
 enum Item<'a> {
-    /// `struct T_vector`, right before the first record that has one.
+    /// `struct T_vector`, with the element type `T`.
     Vector(&'a Kind),
     /// `struct T`.
     Record(&'a Class),
@@ -150,7 +151,8 @@ pub fn rust_archive(file: &JuteFile) -> String {
     out
 }
 
-/// Returns the archive's member for a primitive, and the pair of functions for any other type.
+/// Returns how the macros of `capi/archive` serialise a type: the name of the archive's function
+/// for a primitive, or the serialise and deserialise functions in brackets for any other type.
 fn archive_kind(kind: &Kind) -> String {
     match kind {
         Kind::Boolean => "boolean".to_owned(),
@@ -164,11 +166,13 @@ fn archive_kind(kind: &Kind) -> String {
     }
 }
 
-/// `type` is a member of C structures and a keyword of Rust.
+/// Returns the Rust name of a C field. `type` is a Rust keyword, so it becomes a raw identifier.
 fn rust_field(field: &crate::Field) -> String {
     if field.name == "type" { "r#type".to_owned() } else { field.name.to_string() }
 }
 
+/// Returns the structs in declaration order. C needs a type before its use, so each vector comes
+/// right before the first record that contains it.
 fn items(file: &JuteFile) -> Vec<Item<'_>> {
     let mut seen = BTreeSet::new();
     let mut items = Vec::new();
@@ -227,6 +231,7 @@ fn rust_type(kind: &Kind) -> String {
     }
 }
 
+/// Returns the name of the function that frees a value, or `None` if the type owns no memory.
 fn deallocator(kind: &Kind) -> Option<String> {
     match kind {
         Kind::Boolean | Kind::Int | Kind::Long => None,

@@ -1,7 +1,9 @@
-//! The IDL: reads a `.jute` file and writes Rust records, and the C library's structures.
+//! The code generator for jute, ZooKeeper's interface definition language. It parses a `.jute`
+//! file, and generates Rust records and the structures of the C library.
 //!
-//! A record becomes a struct with one public field per jute field and an implementation of
-//! `crate::jute::Record`. What the bytes of a primitive look like belongs to `oxkeeper-proto`.
+//! A record (a jute `class`) becomes a struct with one public field per jute field and an
+//! implementation of `crate::jute::Record`. `oxkeeper-proto` defines how primitive types are
+//! encoded.
 
 #![forbid(unsafe_code)]
 
@@ -106,7 +108,8 @@ pub fn rust_records(file: &JuteFile) -> String {
     )
 }
 
-/// For each record, whether a value of it borrows from the bytes it was read from.
+/// Maps the name of each record to whether it borrows from the input bytes, and so needs a
+/// lifetime.
 fn borrowing_records(file: &JuteFile) -> BTreeMap<String, bool> {
     let mut known = BTreeMap::new();
     // Records are declared before they are used, as in C, so one pass is enough.
@@ -134,7 +137,8 @@ fn rust_record(module: &Module, class: &Class, borrows: &BTreeMap<String, bool>)
         .iter()
         .all(|f| matches!(f.kind, Kind::Boolean | Kind::Int | Kind::Long))
         .then(|| quote!(Copy,));
-    // Where the length of the input is known, one check is then enough for all fields.
+    // A record of only numbers and booleans has a fixed size. If its `read` is inlined where the
+    // input length is known, the compiler needs only one bounds check for all fields.
     let inline = copy.as_ref().map(|_| quote!(#[inline]));
 
     let summary = format!(" `{}.{}` of the IDL.", module.name, class.name);
@@ -239,7 +243,8 @@ fn write_statement(kind: &Kind, value: TokenStream) -> TokenStream {
     }
 }
 
-/// `ACL` is `Acl` in Rust, `GetSASLRequest` is `GetSaslRequest`: runs of capitals are words.
+/// Converts a record name to Rust's style, in which an acronym is one word: `ACL` becomes `Acl`,
+/// and `GetSASLRequest` becomes `GetSaslRequest`.
 fn rust_name(name: &Ident) -> Ident {
     let characters: Vec<char> = name.to_string().chars().collect();
     let mut out = String::new();
