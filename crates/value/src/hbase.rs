@@ -1,4 +1,5 @@
-//! Parses the envelope around HBase's znode data. Either prefix may be absent:
+//! Parses the envelope around HBase's znode data. It has two prefixes, the metadata and the
+//! protobuf marker `PBUF`, and either may be absent:
 //!
 //! ```text
 //! 0xff, length (4 bytes, big-endian), writer, salt (8 bytes) | "PBUF" | payload
@@ -19,6 +20,7 @@ pub(crate) struct Envelope<'a> {
 }
 
 impl<'a> Envelope<'a> {
+    /// Returns `None` unless the data has valid metadata, or is `PBUF` and a valid message.
     pub(crate) fn parse(data: &'a [u8]) -> Option<Self> {
         let Some(rest) = data.strip_prefix(METADATA_MAGIC) else {
             let envelope = Self { writer: None, payload: data };

@@ -16,6 +16,7 @@ pub(crate) fn write(out: &mut Output, data: &[u8], depth: usize) -> fmt::Result 
             characters.push(if matches!(byte, b' '..=b'~') { char::from(byte) } else { '.' });
         }
 
+        // A full row of digits is 49 characters wide: three for each byte, and the gap.
         out.line(depth, format_args!("{:08x}  {digits:49} |{characters}|", index * ROW_BYTES))?;
     }
     Ok(())

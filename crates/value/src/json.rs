@@ -57,8 +57,10 @@ pub(crate) fn write(out: &mut Output, document: &str) -> fmt::Result {
     Ok(())
 }
 
-/// Returns whether the container that was just opened is short and has no strings or containers.
+/// Returns whether the array or object that was just opened is short and contains no strings,
+/// arrays or objects. `contents` are the tokens after its opening bracket.
 fn fits_one_line(contents: Tokens<'_>) -> bool {
+    // Each item is followed by one more token: a comma or the closing bracket.
     contents
         .take(2 * MAX_INLINE_ITEMS)
         .take_while(|token| !token.starts_with(['"', '{', '[']))

@@ -14,7 +14,8 @@ mod text;
 
 use output::Output;
 
-/// The longest data that is parsed. Of longer data, this much is shown as text or hex.
+/// The maximum size of data that is parsed. Larger data is truncated to this size, and shown as
+/// text or hex.
 pub const MAX_INPUT_BYTES: usize = 1 << 20;
 /// The longest text that [`decode`] returns. A hex dump of [`MAX_INPUT_BYTES`] fits.
 pub const MAX_OUTPUT_BYTES: usize = 8 << 20;
@@ -88,6 +89,7 @@ pub fn hex_dump(data: &[u8]) -> View {
     View { format: Format::Binary, text: out.finish(), is_truncated }
 }
 
+/// Detects the format and renders the data. The result is an error if the output was truncated.
 fn write_detected(out: &mut Output, data: &[u8]) -> (Format, std::fmt::Result) {
     // Text comes first, because many short texts, such as "80", are also valid protobuf.
     match text::parse(data) {
@@ -98,6 +100,7 @@ fn write_detected(out: &mut Output, data: &[u8]) -> (Format, std::fmt::Result) {
     }
 }
 
+/// Renders the beginning of oversized data as text or hex. Being incomplete, it is not parsed.
 fn write_prefix(out: &mut Output, prefix: &[u8]) -> (Format, std::fmt::Result) {
     match text::parse(text::without_partial_character(prefix)) {
         Some(text) => (Format::Text, text::write(out, text)),

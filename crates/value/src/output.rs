@@ -48,6 +48,7 @@ impl Output {
     }
 }
 
+/// A string with a size limit. A write that exceeds it appends what fits, and then fails.
 struct Bounded {
     text: String,
     max_bytes: usize,

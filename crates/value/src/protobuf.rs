@@ -1,7 +1,8 @@
 //! Shows protobuf messages by field number, in a layout like that of `protoc --decode_raw`.
 //!
-//! The wire format has no signature, so this parser is also the detector. To mistake less binary
-//! data for a message, it rejects padded varints and the obsolete groups, which a library accepts.
+//! The wire format has no magic number, so data counts as protobuf if it parses. To mistake less
+//! binary data for a message, this parser is stricter than a protobuf library: it rejects padded
+//! varints and the obsolete groups.
 
 use crate::output::Output;
 use crate::{MAX_DEPTH, hex, text};
@@ -49,8 +50,10 @@ impl<'a> Reader<'a> {
     }
 
     fn varint(&mut self) -> Option<u64> {
+        // Each byte holds 7 bits, the lowest first. The high bit is set in all but the last byte.
         let last = self.0.iter().take(MAX_VARINT_BYTES).position(|byte| *byte < 0x80)?;
         let bytes = self.take(last + 1)?;
+        // A final zero byte is padding, because a shorter encoding of the number exists.
         if last > 0 && bytes[last] == 0 {
             return None;
         }
@@ -74,7 +77,8 @@ pub(crate) fn is_message(data: &[u8]) -> bool {
     true
 }
 
-/// Writes data that [`is_message`] has accepted. Comments give other readings of a number.
+/// Writes data that [`is_message`] has accepted. The type of a number is unknown without the
+/// schema, so a `#` comment in the output shows its other interpretation.
 pub(crate) fn write(out: &mut Output, message: &[u8], depth: usize) -> fmt::Result {
     let mut reader = Reader(message);
     while let Some((number, value)) = reader.field() {
@@ -98,8 +102,9 @@ pub(crate) fn write(out: &mut Output, message: &[u8], depth: usize) -> fmt::Resu
 
 fn write_delimited(out: &mut Output, number: u64, data: &[u8], depth: usize) -> fmt::Result {
     let is_nested = depth < MAX_DEPTH && is_message(data);
-    // Where both readings are valid, prefer the string, unless it starts with a newline: that byte
-    // is also the tag of a string in field 1.
+    // Data that is valid both as text and as a nested message is shown as text. The exception is
+    // data that starts with a newline: that byte (0x0a) is also the tag of a length-delimited field
+    // 1, so the data is more likely a message.
     if let Some(text) = text::parse(data).filter(|text| !(is_nested && text.starts_with('\n'))) {
         out.line(depth, format_args!("{number}: {}", text::quoted(text)))
     } else if is_nested {

@@ -18,7 +18,8 @@ pub(crate) fn without_partial_character(data: &[u8]) -> &[u8] {
     }
 }
 
-/// Returns a JSON string literal, so that the text cannot pose as further fields.
+/// Returns the text as a JSON string literal. Its newlines and quotes are escaped, so that it
+/// cannot be mistaken for further protobuf fields.
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
