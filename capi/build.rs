@@ -9,9 +9,10 @@ fn main() {
 
     cc::Build::new()
         .files(SOURCES)
-        // A log callback may throw.
+        // A log callback may throw a C++ exception, which must unwind through this C code.
         .flag("-fexceptions")
-        // A distribution's CFLAGS may ask for objects that the prelink of the archives cannot read.
+        // A distribution's CFLAGS may enable LTO. The installer prelinks the static libraries, and
+        // that step cannot read LTO objects.
         .flag("-fno-lto")
         .flag("-fvisibility=hidden")
         // A new warning of a distribution's compiler must not stop the build of its packages.

@@ -4,7 +4,7 @@ use crate::records::ACL_vector;
 use oxkeeper_client::AclRef;
 use std::ffi::{CStr, CString, c_char, c_int};
 
-/// Converts a required string.
+/// Borrows the bytes of a C string. Returns `None` for a null pointer.
 ///
 /// # Safety
 /// `text` is null or NUL-terminated, and valid for `'a`.
@@ -13,7 +13,7 @@ pub unsafe fn string<'a>(text: *const c_char) -> Option<&'a [u8]> {
     if text.is_null() { None } else { Some(unsafe { CStr::from_ptr(text) }.to_bytes()) }
 }
 
-/// Copies an optional string.
+/// Copies a C string. Returns `None` for a null pointer.
 ///
 /// # Safety
 /// `text` is null or NUL-terminated.

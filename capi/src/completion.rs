@@ -1,5 +1,9 @@
 //! Completions of asynchronous requests: the C function to call and the conversion of the reply to
 //! its arguments.
+//!
+//! A *tag* is the `u64` that identifies a request to the client state machine, which returns it
+//! with the reply. It is the address of a `Pending`, or the address of a synchronous call with the
+//! bit `SYNCHRONOUS` set, or 0 if nothing waits for the reply.
 
 use crate::errors::{ZMARSHALLINGERROR, ZOK};
 use crate::multi::ResultTargets;
@@ -14,7 +18,7 @@ use oxkeeper_proto::records as wire;
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr;
 
-/// `void_completion_t`, or null like all types below.
+/// `void_completion_t`. In this and the following function types, `None` is the null pointer.
 pub type VoidFn = Option<unsafe extern "C-unwind" fn(rc: c_int, data: *const c_void)>;
 /// `stat_completion_t`
 pub type StatFn =
@@ -78,7 +82,7 @@ pub enum Callback {
     Stat(StatFn),
     Data(DataFn),
     Strings(StringsFn),
-    /// Strings that are paths, which lose the chroot.
+    /// The strings are paths, from which the chroot is removed.
     Paths(StringsFn),
     StringsStat(StringsStatFn),
     String(StringFn),
@@ -98,7 +102,8 @@ pub struct Pending {
     pub data: *const c_void,
 }
 
-/// Marks the tags of synchronous calls. The addresses of [`Pending`] are even.
+/// The bit that marks the tag of a synchronous call. It is never set in other tags, because the
+/// address of a [`Pending`] is even.
 pub const SYNCHRONOUS: u64 = 1;
 
 impl Pending {
@@ -142,8 +147,9 @@ impl Scratch {
 
 /// Returns the data of a reply for a completion function: aligned, and followed by a NUL.
 ///
-/// A large reply usually has both in place, because the Stat behind the data begins with the
-/// highest byte of an epoch.
+/// A large reply usually needs no copy. Its buffer is padded to align the data, and the data is
+/// followed by the Stat. The first byte of the Stat is the highest byte of the epoch in `czxid`,
+/// which is normally 0 and serves as the NUL.
 #[inline]
 fn data_argument(body: &[u8], value: &[u8], scratch: &mut Scratch) -> *const c_char {
     // The data follows its length.
@@ -185,7 +191,7 @@ fn read<'a, T>(
     if rc == ZOK { read(body).map_err(|_| ZMARSHALLINGERROR) } else { Err(rc) }
 }
 
-/// Requires the Stat of a reply.
+/// Returns an error if a decoded reply lacks its Stat.
 fn with_stat<T>((value, stat): (T, Option<wire::Stat>)) -> Result<(T, wire::Stat), JuteError> {
     Ok((value, stat.ok_or(JuteError::EndOfInput)?))
 }

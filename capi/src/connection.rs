@@ -1,5 +1,9 @@
 //! The client state machine with its socket. `single_threaded.rs` runs it in the application's
 //! event loop, `capi/mt` on a thread; both add locking and callbacks.
+//!
+//! The *client* is the state machine (`oxkeeper_client::Client`), and the *link* is its current TCP
+//! connection. A *probe* is a second connection that asks a server whether it accepts writes. A
+//! *large frame* is a message of at least `MIN_LARGE_FRAME_BYTES`, which gets a buffer of its own.
 
 use crate::engine::Interest;
 use crate::handle::now_ms;
@@ -43,12 +47,13 @@ impl Default for ReadBuffer {
     }
 }
 
-/// What becomes of received messages.
+/// When received messages are decoded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Decoding {
-    /// They are decoded at once.
+    /// Messages are decoded as soon as they arrive.
     Eager,
-    /// Each waits for [`Connection::decode_next`], so that callbacks can run between two.
+    /// Each message waits for [`Connection::decode_next`], so that callbacks can run between
+    /// messages.
     Stepwise,
     /// Only the reply to the close matters. Events are dropped, because the application may have
     /// freed the contexts of its watchers.
@@ -60,7 +65,7 @@ pub enum Decoding {
 pub enum BlockingTask {
     /// Resolves the hosts.
     Resolve(Vec<HostPort>),
-    /// Begins authentication to the named host. The addresses are ours and the server's.
+    /// Begins authentication to the named host. The addresses are the local and the remote one.
     StartSasl(Arc<SaslClient>, String, [SocketAddr; 2]),
     /// Continues authentication with the server's token.
     ContinueSasl(Arc<SaslClient>, Vec<u8>),
@@ -124,7 +129,7 @@ impl Link {
         }
     }
 
-    /// Writes what TLS has encrypted.
+    /// Writes the encrypted bytes that the TLS layer has buffered, if there is one.
     fn flush(&mut self) -> io::Result<()> {
         self.tls.as_mut().map_or(Ok(()), |tls| tls.flush(&mut self.stream))
     }
@@ -187,10 +192,11 @@ impl Connection {
         }
     }
 
-    /// See [`Client::remove_watches`]. Here a local removal completes, too.
+    /// See [`Client::remove_watches`]. For a local removal, this also queues a successful
+    /// completion, because the client produces none.
     ///
     /// # Errors
-    /// As there.
+    /// The client state machine rejects the request.
     pub fn remove_watches(
         &mut self,
         tag: u64,
@@ -223,7 +229,7 @@ impl Connection {
     /// See [`Client::submit`].
     ///
     /// # Errors
-    /// As there.
+    /// The client state machine rejects the request.
     pub fn submit(&mut self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError> {
         self.client.note_requests(Log::is_enabled(log::Level::Debug));
         let submitted = self.client.submit(now_ms(), tag, operation);
@@ -260,8 +266,8 @@ impl Connection {
         }
     }
 
-    /// Executes the outputs of the client. The loop ends because the client waits once it has
-    /// tried all servers.
+    /// Executes the outputs of the client until none is left. Failed connection attempts cannot
+    /// make this loop forever, because the client waits once it has tried all servers.
     pub fn drain(&mut self) {
         self.execute_outputs(false);
     }
@@ -271,6 +277,8 @@ impl Connection {
         self.execute_outputs(true);
     }
 
+    /// Executes the outputs of the client. With [`Decoding::Stepwise`], it decodes no new message,
+    /// except that `decodes_one` allows the first poll to do so.
     fn execute_outputs(&mut self, mut decodes_one: bool) {
         loop {
             let decodes = std::mem::take(&mut decodes_one) || self.decoding != Decoding::Stepwise;
@@ -339,7 +347,8 @@ impl Connection {
         self.drop_link();
     }
 
-    /// Asks a server whether it accepts writes. One that cannot be asked counts as read-only.
+    /// Asks a server whether it accepts writes. If the probe cannot start, the server counts as
+    /// read-only.
     fn start_probe(&mut self, address: SocketAddr) {
         let host = self.client.host_of(address);
         self.probe = Probe::start(address, &host, self.settings.tls.as_ref()).ok();
@@ -369,6 +378,7 @@ impl Connection {
         }
     }
 
+    /// Closes the sockets and reports the error to the client, without executing its outputs.
     fn report_link_down(&mut self, error: &io::Error) {
         self.drop_link();
         self.has_tls_failed = tls::is_tls_error(error);
@@ -384,8 +394,10 @@ impl Connection {
             .handle(now_ms(), Input::LinkDown { errno, reason: &reason, tls: self.has_tls_failed });
     }
 
+    /// Handles the loss of the link, and executes the resulting outputs of the client.
     fn link_down(&mut self, error: &io::Error) {
-        // What arrived before the end still counts, such as the news that the session has expired.
+        // Messages that arrived before the connection was lost are decoded first. One of them may
+        // say that the session has expired.
         while self.client.has_message() {
             self.decode_next();
         }
@@ -479,7 +491,8 @@ impl Connection {
                 }
 
                 if self.receive_large_frame() {
-                    // The next frame may be large, too, and its beginning is copied.
+                    // The next frame may be large too. The part of it that is read into this buffer
+                    // has to be copied, so a small buffer means less copying.
                     buffer.0.truncate(FIRST_READ_BYTES);
                 } else if count < MAX_READ_BYTES {
                     buffer.0.resize(count * 4, 0);
@@ -499,6 +512,7 @@ impl Connection {
 
         match read_appending(stream, bytes, missing_bytes) {
             Ok(0) => self.link_down(&closed_by_server()),
+            // The bytes are already in the client's buffer, so the input only announces them.
             Ok(_) => self.handle(Input::Received(&[])),
             Err(error) => self.read_failed(&error),
         }
@@ -516,7 +530,7 @@ impl Connection {
         let was_open = tls.is_open();
         let mut plain = Vec::new();
         if let Err(error) = tls.receive(received, &mut plain) {
-            // The alert tells the server why it is refused.
+            // Sends the TLS alert, which tells the server why the connection is refused.
             let _ = tls.flush(stream);
             return self.link_down(&error);
         }
@@ -537,8 +551,9 @@ impl Connection {
         }
     }
 
-    /// Completes a large frame before it passes on the next one. If the frame is decoded at once,
-    /// its buffer can then be taken.
+    /// Passes decrypted bytes to the client. The rest of a large frame is passed separately from
+    /// the bytes after it: the client can hand over the frame's buffer without a copy only if
+    /// nothing follows the frame.
     fn receive_decrypted(&mut self, mut plain: &[u8]) {
         if let Some(PartialFrame { bytes, missing_bytes }) = self.client.partial_frame() {
             let (part, rest) = plain.split_at(missing_bytes.min(plain.len()));
@@ -557,7 +572,8 @@ impl Connection {
         let limits_ms = [
             self.client.next_timer_ms().map(|due| due.saturating_sub(now_ms())),
             self.probe.as_ref().map(|_| probe::POLL_MS),
-            // A request that its caller writes to the socket does not end the wait.
+            // A caller may write a request to the socket itself, without waking the waiting thread.
+            // The wait is limited so that the timeout of such a request is still noticed.
             self.settings.request_timeout_ms.map(|timeout_ms| timeout_ms.get().into()),
         ];
         let wait_ms = limits_ms.into_iter().flatten().min().unwrap_or(u32::MAX.into());

@@ -1,4 +1,6 @@
-//! Turns completions and events into calls of the application's functions. The engines decide when.
+//! Calls the application's completion functions and watchers. A *delivery* is one completion, watch
+//! event or session event. The engine (`engine.rs`) decides when it is delivered. `completion.rs`
+//! describes the tags of requests.
 
 use crate::completion::{Pending, SYNCHRONOUS, Scratch};
 use crate::handle::{Handle, SharedState};
@@ -19,6 +21,7 @@ impl Handle {
     pub unsafe fn deliver(&self, delivery: Delivery<'_>, scratch: &mut Scratch) {
         match delivery {
             Delivery::Completed(completion) => {
+                // A tag of 0 means that nothing waits for this reply.
                 if completion.tag != 0 && completion.tag & SYNCHRONOUS == 0 {
                     let xid = Hex(completion.xid.into());
                     let rc = completion.error.0;

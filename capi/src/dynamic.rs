@@ -3,7 +3,11 @@
 
 use std::ffi::{CStr, c_void};
 
-/// Defines a structure with functions of a library by their own names.
+/// Defines a struct with a pointer to each listed function of a system library.
+///
+/// `$linked` is the C function that looks up a function that is linked into the application, and
+/// `$files` are the SONAMEs to try otherwise. Error messages suggest the `$package` to install or
+/// the linker `$flags`.
 macro_rules! system_library {
     ($(#[$documentation:meta])* $name:ident: $linked:ident, $files:expr, $package:expr, $flags:expr, { $($function:ident: $type:ty,)* }) => {
         $(#[$documentation])*
@@ -19,7 +23,8 @@ macro_rules! system_library {
                 static LINKED: std::sync::OnceLock<Result<$name, String>> = std::sync::OnceLock::new();
                 static LOADED: std::sync::OnceLock<Result<$name, String>> = std::sync::OnceLock::new();
 
-                // All functions must come from the same copy.
+                // Linked and loaded functions are never mixed, because all must come from the same
+                // copy of the library. If one is not linked in, all are loaded.
                 LINKED.get_or_init(Self::find_linked).as_ref().or_else(|unlinked| {
                     if !$crate::static_program::try_claim_loading() {
                         return Err(format!(
@@ -81,7 +86,7 @@ pub(crate) fn open(files: &[&CStr]) -> Result<*mut c_void, String> {
     Err(error)
 }
 
-/// Finds a function in a library, or in those that it needs.
+/// Finds a function in a library or in its dependencies.
 pub(crate) fn function(library: *mut c_void, name: &CStr) -> Result<*mut c_void, String> {
     // SAFETY: the library is loaded.
     let function = unsafe { libc::dlsym(library, name.as_ptr()) };
@@ -89,7 +94,7 @@ pub(crate) fn function(library: *mut c_void, name: &CStr) -> Result<*mut c_void,
 }
 
 fn last_error() -> String {
-    // SAFETY: the text belongs to this thread until its next call of this family.
+    // SAFETY: the text is valid until this thread's next call of a `dl*` function.
     let text = unsafe { libc::dlerror().as_ref().map(|text| CStr::from_ptr(text)) };
     text.map_or_else(
         || "the library cannot be loaded".to_owned(),

@@ -14,13 +14,13 @@ pub trait Engine: Send + Sync {
     /// See [`oxkeeper_client::Client::submit`].
     ///
     /// # Errors
-    /// As there.
+    /// The request is rejected, and will not complete.
     fn submit(&self, tag: u64, operation: &Operation<'_>) -> Result<(), SubmitError>;
 
     /// See [`crate::connection::Connection::remove_watches`].
     ///
     /// # Errors
-    /// As there.
+    /// The request is rejected, and will not complete.
     fn remove_watches(
         &self,
         tag: u64,
@@ -33,7 +33,7 @@ pub trait Engine: Send + Sync {
     /// See [`oxkeeper_client::Client::add_auth`].
     ///
     /// # Errors
-    /// As there.
+    /// The request is rejected, and will not complete.
     fn add_auth(&self, tag: u64, scheme: &[u8], credentials: &[u8]) -> Result<(), SubmitError>;
 
     /// Starts the delivery of callbacks for the new handle.
@@ -45,8 +45,9 @@ pub trait Engine: Send + Sync {
         Ok(())
     }
 
-    /// Implements `zookeeper_close`, also a repeated one. [`Handle::release`] follows the last
-    /// callback: before this returns, or later if a callback has called it.
+    /// Implements `zookeeper_close`, which may be called more than once. The engine calls
+    /// [`Handle::release`] after the last callback: before this returns, or later if this was
+    /// called from a callback.
     fn close(&self, handle: &Arc<Handle>);
 
     /// Replaces the list of servers. `addresses` has one entry for each host.

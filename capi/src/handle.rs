@@ -25,6 +25,7 @@ pub const VERSION: &CStr = c"3.9.6";
 /// The part of a handle that the threads of the engine share.
 pub struct SharedState {
     log_callback: AtomicPtr<c_void>,
+    /// Whether this is the multi-threaded library, whose log lines contain the thread id.
     threaded: bool,
     /// Whether the handle is open, and which process owns it.
     pub lifecycle: Lifecycle,
@@ -101,7 +102,8 @@ impl Handle {
         // SAFETY: `init` gave this reference to the application, and the transition happens once.
         unsafe { Arc::decrement_strong_count(Arc::as_ptr(self)) };
 
-        // In a forked child, a thread of the parent may have left the log locked.
+        // A forked child does not log: a thread of the parent may have held the log's lock during
+        // the `fork`, and nothing would ever release it.
         if self.common.lifecycle.is_owner() {
             // SAFETY: the engine has stopped, so nothing writes the id.
             let session = Hex(unsafe { (*self.common.status.id()).client_id });
@@ -115,7 +117,7 @@ impl Handle {
     }
 }
 
-/// Returns a monotonic time.
+/// Returns the monotonic time in milliseconds. It starts at 1 with the first call.
 pub fn now_ms() -> u64 {
     static START: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     let start = *START.get_or_init(|| Instant::now() - Duration::from_millis(1));

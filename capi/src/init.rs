@@ -40,7 +40,7 @@ pub struct StartOptions {
     pub settings: Settings,
 }
 
-/// The arguments of an initialiser.
+/// The arguments of a `zookeeper_init` variant. The comments give their names in the header.
 pub struct InitArguments {
     /// `host`
     pub host: *const c_char,
@@ -58,6 +58,7 @@ pub struct InitArguments {
     pub initialiser: Initialiser,
 }
 
+/// Whether new handles try the servers in the order of the connect string, without shuffling.
 static IS_ORDER_DETERMINISTIC: AtomicBool = AtomicBool::new(false);
 
 /// Implements the initialisers of both libraries. Returns null and sets errno on failure.
@@ -92,8 +93,8 @@ pub unsafe fn init(
     })
 }
 
-/// Gives the reference to the application. Its first callback may close the handle before this
-/// returns.
+/// Starts the callbacks, and returns the pointer that owns the application's reference to the
+/// handle. The first callback may close the handle before this returns.
 fn start(handle: Arc<Handle>) -> Result<*mut Handle, InitError> {
     let handle = ManuallyDrop::new(handle);
     let pointer = Arc::as_ptr(&handle).cast_mut();
@@ -106,6 +107,8 @@ fn start(handle: Arc<Handle>) -> Result<*mut Handle, InitError> {
     Ok(pointer)
 }
 
+/// Validates the arguments, resolves the hosts, and creates a handle that is not yet started.
+///
 /// # Safety
 /// As [`init`].
 unsafe fn create(
@@ -144,7 +147,8 @@ unsafe fn create(
         log!(log, Error, c"resolve_hosts", "{error}");
         InitError::invalid("host", error)
     })?;
-    // Apache's C client accepts a chroot without hosts, but not a list of commas.
+    // Apache's C client accepts a connect string without hosts if it is only a chroot, such as
+    // `/app`. It rejects one that consists of commas.
     if servers.hosts.is_empty() && first_byte != b'/' {
         return Err(no_server());
     }

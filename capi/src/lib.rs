@@ -3,9 +3,11 @@
 //!
 //! Each function checks its pointers and submits a request to the client state machine
 //! (`oxkeeper-client`); replies and events come back as callbacks. No lock is held during a
-//! callback, and no input may cause a panic, which would abort the application.
-//! Callbacks may throw C++ exceptions or end their thread, so the functions on their way are
-//! `extern "C-unwind"`.
+//! callback, and no input may cause a panic, which would abort the application. A callback may
+//! throw a C++ exception or call `pthread_exit`, so every C function that can be on the stack
+//! during a callback is `extern "C-unwind"`.
+//!
+//! In safety comments, "the caller's promise" is the `# Safety` section of the enclosing function.
 
 pub mod arguments;
 pub mod completion;

@@ -31,7 +31,9 @@ extern "C" fn count_fork() {
 
 /// The stage and the owner of a handle. It has no lock, which a `fork` could leave locked.
 pub struct Lifecycle {
+    /// A [`Stage`] as a number.
     stage: AtomicU8,
+    /// The value of `FORKS` in the owning process. A forked child has a higher value.
     owner_forks: AtomicU32,
     owner_pid: AtomicU32,
 }
@@ -40,7 +42,8 @@ impl Lifecycle {
     /// Begins the life of a handle that the calling process owns.
     pub(crate) fn open() -> Self {
         static IS_COUNTING: AtomicBool = AtomicBool::new(false);
-        // Threads that race here count each fork twice, which does no harm.
+        // Racing threads may register the handler more than once, so that a fork is counted several
+        // times. That does no harm, because counts are only compared for equality.
         // SAFETY: the handler is async-signal-safe.
         if !IS_COUNTING.load(Ordering::Acquire)
             && unsafe { libc::pthread_atfork(None, None, Some(count_fork)) } == 0
@@ -93,8 +96,11 @@ impl Lifecycle {
         self.owner_forks.load(Ordering::Relaxed) != FORKS.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the caller owns the session. It asks the kernel, so it is also right after
-    /// `_Fork`, and in fork handlers that run before ours.
+    /// Returns whether the calling process owns the session.
+    ///
+    /// Unlike [`Self::is_inherited`], this also compares the process id, which costs a system call.
+    /// It is therefore correct even if the fork has not been counted: after `_Fork`, which runs no
+    /// fork handlers, and in a fork handler that runs before this library's.
     pub fn is_owner(&self) -> bool {
         !self.is_inherited() && self.owner_pid.load(Ordering::Relaxed) == std::process::id()
     }

@@ -11,13 +11,16 @@ thread_local! {
     static CLAIMS: AtomicUsize = const { AtomicUsize::new(0) };
 }
 
-/// Returns whether this thread holds or awaits a lock. Callbacks run without one, so on entry to
-/// the library it means that a signal handler has interrupted another call.
+/// Returns whether this thread holds or is waiting for a lock.
+///
+/// Callbacks run without a lock. So if this is true on entry to the library, the caller is a signal
+/// handler that has interrupted another call of the library.
 pub fn is_any_held() -> bool {
     CLAIMS.with(|claims| claims.load(Ordering::Relaxed) != 0)
 }
 
-/// Counts a lock from before it is taken until after it is released.
+/// A guard that counts one lock in `CLAIMS`, from before the lock is taken until after it is
+/// released.
 struct Claim;
 
 impl Claim {
@@ -27,7 +30,8 @@ impl Claim {
         Self
     }
 
-    /// Needs no read-modify-write instruction, because a signal handler restores the count.
+    /// Adds `change` to this thread's count. A separate load and store suffice: only a signal
+    /// handler can run between them, and it leaves the count as it found it.
     #[inline]
     fn count(change: isize) {
         compiler_fence(Ordering::SeqCst);

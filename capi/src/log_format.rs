@@ -7,7 +7,7 @@ use std::ffi::CStr;
 use std::fmt;
 use std::net::SocketAddr;
 
-/// The function that logs each line in Apache's C client, by the beginning of the line.
+/// Pairs of the beginning of a log line, and the function that logs this line in Apache's C client.
 const FUNCTIONS: &[(&str, &CStr)] = &[
     ("Closing zookeeper", c"zookeeper_close"),
     ("initiated connection", c"check_events"),
@@ -19,7 +19,7 @@ const FUNCTIONS: &[(&str, &CStr)] = &[
     ("could not resolve", c"resolve_hosts"),
 ];
 
-/// The function that logs each socket error in Apache's C client, by a part of the line.
+/// Pairs of a substring of a socket error, and the function that logs it in Apache's C client.
 const SOCKET_FUNCTIONS: &[(&str, &CStr)] = &[
     ("error in ssl connect", c"init_ssl_for_socket"),
     (" timed out (", c"zookeeper_interest"),

@@ -109,7 +109,7 @@ pub struct OpResult {
 #[cfg(target_pointer_width = "64")]
 const _: () = assert!(size_of::<Op>() == 72 && size_of::<OpResult>() == 32);
 
-/// The fields that the result of an operation has besides its return code.
+/// Which fields of an operation's `zoo_op_result_t` are filled in, besides its return code.
 #[derive(Clone, Copy)]
 enum Slot {
     Path,
@@ -119,7 +119,7 @@ enum Slot {
     Nothing,
 }
 
-/// The destinations of the results of a multi.
+/// The application's array of `zoo_op_result_t`, and which fields to fill in each element.
 pub struct ResultTargets {
     results: *mut OpResult,
     slots: Box<[Slot]>,
@@ -292,6 +292,8 @@ impl ResultTargets {
         multi_rc
     }
 
+    /// Sets the return code of operation `i`, and sets the output pointers of its result to null.
+    ///
     /// # Safety
     /// As [`ResultTargets::finish`].
     unsafe fn fail(&self, i: usize, rc: c_int) {
@@ -310,7 +312,8 @@ impl ResultTargets {
     }
 }
 
-/// Returns the opcode for a create mode. Only container and TTL nodes have their own.
+/// Returns the opcode for a create mode. Container and TTL nodes have their own opcodes, and all
+/// other modes use `ordinary`.
 fn create_op(mode: c_int, ordinary: OpCode) -> OpCode {
     match CreateMode(mode) {
         CreateMode::CONTAINER => OpCode::CREATE_CONTAINER,

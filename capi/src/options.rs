@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-/// A larger `size` is taken for uninitialised memory.
+/// The maximum of `zoo_options_t.size`. A larger value is rejected as uninitialised memory.
 const MAX_OPTIONS_BYTES: usize = 4096;
 
 /// The longest name in DNS.
@@ -35,7 +35,7 @@ pub struct ExtOptions {
     request_timeout_ms: c_int,
 }
 
-/// An initialiser with the arguments that only it has.
+/// The variant of `zookeeper_init` that was called, with the arguments that are specific to it.
 #[derive(Clone, Copy)]
 pub enum Initialiser {
     /// `zookeeper_init2`
@@ -58,7 +58,7 @@ pub struct Settings {
     pub(crate) request_timeout_ms: Option<NonZeroU32>,
 }
 
-/// Why there is no handle.
+/// The reason why a handle could not be created: the errno to set, and a message.
 pub(crate) struct InitError {
     pub errno: c_int,
     pub text: String,
@@ -123,8 +123,12 @@ impl Initialiser {
 }
 
 impl ExtOptions {
-    /// Accepts the structure of a later header as long as the members unknown here are 0, so that
-    /// no option is ever ignored.
+    /// Validates the `size` of the application's options, and borrows them. Returns `None` for
+    /// null.
+    ///
+    /// An application that was compiled with a newer header passes a larger structure. It is
+    /// accepted only if all members unknown to this library are 0, so that no option is silently
+    /// ignored.
     ///
     /// # Safety
     /// `options` is null or points to as many bytes as its first member says.
@@ -181,7 +185,8 @@ impl ExtOptions {
         let tls = ("tls", self.tls != 0);
         let ca = ("tls_ca_file", !self.tls_ca_file.is_null());
         let cert = ("tls_cert_file", !self.tls_cert_file.is_null());
-        // Each option, and the option that it needs.
+        // Each pair is an option and the option that it requires, both as a name and whether it is
+        // set.
         let dependencies = [
             (tls, ca),
             (ca, tls),
@@ -230,14 +235,16 @@ impl ExtOptions {
         let config = TlsConfig { ca_file, client_identity, verification, server_name };
 
         load_openssl()?;
-        // A trial without a socket. A bad file would otherwise fail every connection attempt.
+        // Starts a handshake without a socket, only to load the files. An unusable file is thus
+        // reported now, instead of failing every connection attempt.
         TlsLayer::connect(&config, "localhost")
             .map_err(|error| InitError::invalid(failed_option(&error), error))?;
         Ok(Some(config))
     }
 }
 
-/// OpenSSL would take an empty name for "any host", and a leading dot for "any subdomain".
+/// Whether `name` is an IP address or a DNS name. This check is needed because OpenSSL would treat
+/// an empty name as "any host", and a leading dot as "any subdomain".
 fn is_host(name: &str) -> bool {
     let is_label = |label: &str| {
         !label.is_empty()

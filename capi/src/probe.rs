@@ -1,4 +1,5 @@
-//! Asks a server whether it accepts writes, without ever blocking.
+//! Asks a server whether it accepts writes, without ever blocking. A client that is connected to a
+//! read-only server uses this to find a read-write one.
 
 use crate::handle::now_ms;
 use crate::socket::connect;
@@ -6,17 +7,21 @@ use crate::tls::{TlsConfig, TlsLayer};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-/// The interval of [`Probe::poll`]. `zookeeper_interest` has no room for a second descriptor.
+/// The interval at which [`Probe::poll`] is called. The probe is polled on a timer because
+/// `zookeeper_interest` can return only one descriptor, which is that of the session.
 pub(crate) const POLL_MS: u64 = 20;
 
-/// Apache's C client allows a second each for connecting, sending and receiving.
+/// The timeout of a whole probe. Apache's C client allows one second each for connecting, sending
+/// and receiving.
 const TIMEOUT_MS: u64 = 3000;
 
 /// A connection for the four-letter command `isro`.
 pub(crate) struct Probe {
     stream: TcpStream,
     tls: Option<TlsLayer>,
+    /// The part of the command that has not been written yet.
     unsent: &'static [u8],
+    /// The response so far. A complete one is `rw` or `ro`.
     answer: Vec<u8>,
     deadline_ms: u64,
 }

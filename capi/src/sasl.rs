@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
 use std::ptr;
 
+// Result codes of `sasl.h`.
 const OK: c_int = 0;
 const CONTINUE: c_int = 1;
 const FAIL: c_int = -1;
@@ -22,6 +23,7 @@ const NO_MEMORY: c_int = -2;
 const BUFFER_OVERFLOW: c_int = -3;
 const BAD_PARAMETER: c_int = -7;
 
+// Callback ids of `sasl.h` (`SASL_CB_*`).
 const GET_USER: c_ulong = 0x4001;
 const GET_AUTHENTICATION_NAME: c_ulong = 0x4002;
 const GET_PASSWORD: c_ulong = 0x4004;
@@ -91,7 +93,8 @@ struct Secret {
     data: [u8; 1],
 }
 
-/// A failed step's lines for the log, each with the function that writes it in Apache's C client.
+/// The log lines of a failed step. Each is the name of the function that logs it in Apache's C
+/// client, and the text.
 pub type FailureLines = Vec<(&'static CStr, String)>;
 
 /// What to do after a step of authentication.
@@ -116,12 +119,13 @@ impl SaslOutcome {
     }
 }
 
-/// How a handle authenticates. Its calls may block, since callbacks may ask the user or a KDC.
+/// The SASL client of a handle. Its methods may block, because Cyrus may prompt the user for a
+/// password or contact a KDC.
 pub struct SaslClient {
     cyrus: &'static Cyrus,
     service: Option<CString>,
     host: Option<CString>,
-    /// Whether a missing `host` stands for the server's name instead of its address.
+    /// If `host` is `None`: whether Cyrus gets the server's host name instead of its IP address.
     uses_host_name: bool,
     mechanisms: Option<CString>,
     callbacks: *const SaslCallback,
@@ -251,8 +255,8 @@ impl SaslClient {
                 && !mechanism.is_null()
                 && CStr::from_ptr(mechanism) == c"DIGEST-MD5"
             {
-                // Java's servers refuse to resume an earlier authentication, which this token would
-                // ask for.
+                // An initial DIGEST-MD5 token asks to resume an earlier authentication, which Java
+                // servers refuse. So an empty token is sent instead.
                 length = 0;
             }
 
@@ -354,15 +358,17 @@ fn failed(function: &'static CStr, text: String) -> SaslOutcome {
     ])
 }
 
-/// Where [`get_password`] finds the password. It lives as long as the process, since nobody says
-/// when it is not needed.
+/// Where [`get_password`] finds the password. It is never freed, because the C API has no call by
+/// which the application releases its callbacks.
 struct PasswordSource {
     file: *mut c_char,
     context: *mut c_void,
     callback: PasswordCallback,
+    /// The password that was last returned to Cyrus, or null. The next call reuses its memory.
     secret: *mut Secret,
 }
 
+/// The Cyrus callback for the realm, which is stored in `context`.
 unsafe extern "C" fn get_realm(
     context: *mut c_void,
     _: c_int,
@@ -374,6 +380,7 @@ unsafe extern "C" fn get_realm(
     OK
 }
 
+/// The Cyrus callback for the user name and the authentication name. Both are the `context`.
 unsafe extern "C" fn get_name(
     context: *mut c_void,
     _: c_int,
@@ -393,6 +400,7 @@ unsafe extern "C" fn get_name(
     OK
 }
 
+/// The Cyrus callback for the password. `context` is a [`PasswordSource`].
 unsafe extern "C-unwind" fn get_password(
     connection: Pointer,
     context: *mut c_void,
@@ -437,7 +445,8 @@ unsafe extern "C-unwind" fn get_password(
     outcome
 }
 
-/// Overwrites a secret in a way that the compiler keeps. `explicit_bzero` needs glibc 2.25.
+/// Zeroes a secret with volatile writes, which the compiler cannot remove. `explicit_bzero` is not
+/// used because it requires glibc 2.25.
 fn wipe(secret: &mut [u8]) {
     for byte in secret {
         // SAFETY: the pointer comes from a reference.
@@ -449,8 +458,9 @@ unsafe extern "C" {
     fn getpass(prompt: *const c_char) -> *mut c_char;
 }
 
-/// Reads a password and returns its length: the first line of the file, what the callback makes of
-/// the whole file, or what the user types.
+/// Reads a password into `password` and returns its length. Without a file, the user is prompted.
+/// With a file, the application's callback derives the password from its content; without a
+/// callback, the password is the first line.
 ///
 /// # Safety
 /// The source's pointers are null or valid.
@@ -571,6 +581,7 @@ pub unsafe extern "C" fn zoo_sasl_make_password_callbacks(
             SaslCallback { id: GET_USER, proc: Some(name_function), context: user },
             SaslCallback { id: GET_AUTHENTICATION_NAME, proc: Some(name_function), context: user },
             SaslCallback { id: GET_PASSWORD, proc: Some(password_function), context: source },
+            // The id 0 is `SASL_CB_LIST_END`.
             SaslCallback { id: 0, proc: None, context: ptr::null_mut() },
         ]
     };

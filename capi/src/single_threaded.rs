@@ -2,8 +2,9 @@
 //! `zookeeper_interest` returns and then calls `zookeeper_process`; callbacks run inside these
 //! functions and `zookeeper_close`.
 //!
-//! A callback may call any of them again, close the handle, or throw. Messages are decoded one at
-//! a time, as in Apache's C client, and whatever is not yet delivered stays in the handle.
+//! A callback may call these functions again (a *nested* call), close the handle, or throw a C++
+//! exception. To make that safe, messages are decoded one at a time, as in Apache's C client, and
+//! all undelivered completions and events (*deliveries*) stay in the handle.
 
 use crate::completion::Scratch;
 use crate::connection::{Connection, Decoding, READ, ReadBuffer, WRITE};
@@ -67,7 +68,8 @@ impl Drop for DepthGuard<'_> {
 pub fn new_engine(options: StartOptions) -> io::Result<Box<dyn Engine>> {
     let common = options.common.clone();
     let mut connection = Connection::new(options, Decoding::Stepwise);
-    // Without a thread, a lookup while connected would hold up pings and timers.
+    // The value -1 disables DNS lookups while connected. Without a thread, they would delay pings
+    // and timers.
     connection.client.set_resolution_delay_ms(-1);
 
     let inner = Inner { connection, taken: 0, buffer: ReadBuffer::default(), due_ms: None };
@@ -106,6 +108,7 @@ impl Inner {
     /// Moves the next delivery, if there is one, into an empty batch.
     fn take_delivery(&mut self, into: &mut Batch) {
         let queue = &mut self.connection.deliveries;
+        // A single delivery is swapped out, which saves copying it.
         if queue.len() == 1 {
             std::mem::swap(queue, into);
         } else if let Some(delivery) = queue.get(self.taken) {
@@ -118,8 +121,8 @@ impl Inner {
         }
     }
 
-    /// Handles the timers, and returns the code for `zookeeper_interest` and whether a timer or a
-    /// failed attempt has made callbacks due.
+    /// Runs the client's timers. Returns the code for `zookeeper_interest`, and whether callbacks
+    /// are due because a timer has fired or a connection attempt has failed.
     fn tick(&mut self) -> (c_int, bool) {
         let connection = &mut self.connection;
         let tenth_ms = connection.client.session_timeout_ms().max(0) as u64 / 10;
@@ -131,7 +134,8 @@ impl Inner {
         }
 
         let queued = connection.deliveries.len();
-        // Leaving for a read-write server is no timeout.
+        // A successful probe closes the connection, to move to a read-write server. The probe is
+        // polled before `had_link` is read, so that this is not reported as a timeout.
         connection.poll_probe();
         let had_link = connection.has_link();
         let is_attempt_due =
@@ -159,12 +163,14 @@ impl Inner {
         connection.flush();
         let mut interest = connection.interest();
 
-        // As in Apache's C client. The Node addon repeats its last wait after a failure.
+        // The wait is at most a third of the session timeout, as in Apache's C client. This matters
+        // for the Node.js addon, which repeats its last wait after a failure.
         let third_ms = connection.client.session_timeout_ms().max(0) as u64 / 3;
         interest.wait_ms = interest.wait_ms.min(third_ms.max(1));
 
-        // The socket does not announce messages that have been read from it. It is writable,
-        // though, which also wakes a loop that ignores the wait.
+        // A message that has been read but not yet decoded does not make the socket readable. The
+        // wait is set to 0 below, but an event loop may ignore it. Asking for `WRITE` wakes such a
+        // loop too, because the socket is writable.
         if connection.client.has_message() {
             interest.events |= WRITE;
         }
@@ -229,8 +235,10 @@ impl SingleThreadedEngine {
         result
     }
 
-    /// Submits a request and sends it. Within a callback, the outer call writes all requests at
-    /// once. A forked child writes nothing before it drives the handle.
+    /// Submits a request and writes it to the socket, with two exceptions. Within a callback, the
+    /// write is left to the outer call, which writes all requests at once. A forked child writes
+    /// nothing until it has adopted the handle by calling `zookeeper_interest` or
+    /// `zookeeper_process`.
     fn request(
         &self,
         submit: impl FnOnce(&mut Connection) -> Result<(), SubmitError>,
@@ -246,11 +254,13 @@ impl SingleThreadedEngine {
         })
     }
 
-    /// Runs the queued callbacks, and with `decodes` those of all received messages. Returns `rc`,
-    /// or the reason why a message has ended the connection.
+    /// Runs the queued callbacks. With `decodes`, it also decodes all received messages and runs
+    /// their callbacks. Returns `rc`, or the code of the connection loss if a message has ended the
+    /// connection.
     fn deliver(&self, handle: &Handle, decodes: bool, mut rc: c_int) -> c_int {
         let mut scratch = Scratch::default();
         let mut batch = Batch::default();
+        // Whether the handle was being closed after the watchers were told of a lost connection.
         let mut is_closed_on_loss = false;
 
         while self.common.lifecycle.stage() != Stage::Closed {
@@ -263,7 +273,8 @@ impl SingleThreadedEngine {
                         rc = connection_loss_code(connection);
                     }
                 }
-                // Log lines come first, and their callback may throw or re-enter, too.
+                // Pending log lines are written before a delivery is taken. The log callback may
+                // throw or re-enter too, so the delivery must stay in the handle until then.
                 if !connection.lines.is_empty() {
                     return true;
                 }
@@ -287,7 +298,8 @@ impl SingleThreadedEngine {
             unsafe { handle.deliver(delivery, &mut scratch) };
 
             // Apache's C client fails the requests of a lost connection only after the watchers
-            // have run. That includes their own requests, and their close changes the code.
+            // have run. So requests that the watchers submit fail as well. If a watcher closes the
+            // handle, the remaining requests fail with ZCLOSING instead.
             if matches!(delivery, Delivery::Session(event) if !event.state.is_connected()) {
                 is_closed_on_loss = self.common.lifecycle.stage() != Stage::Open;
                 let error = if rc == ZOPERATIONTIMEOUT { rc } else { ZCONNECTIONLOSS };
@@ -302,8 +314,9 @@ impl SingleThreadedEngine {
         rc
     }
 
-    /// Runs lookups and SASL steps, which occur only without an open connection. Call it after the
-    /// watchers have heard of that. The loop ends because a result leads to waiting for a server.
+    /// Runs DNS lookups and SASL steps, which occur only while the client is not connected. They
+    /// may block, so call this after the watchers have been told of the disconnection. The loop
+    /// ends because after each result the client waits for a server.
     fn run_blocking_tasks(&self, handle: &Handle) {
         while self.common.lifecycle.stage() == Stage::Open {
             let Some(task) = self.inner.lock().connection.blocking_tasks.pop() else { return };
@@ -313,8 +326,11 @@ impl SingleThreadedEngine {
         }
     }
 
-    /// Runs a function that may invoke callbacks, and tells it whether it is the outermost one.
-    /// That one completes a close. After an exception this is left to the next call.
+    /// Runs `action`, which may invoke callbacks. Its argument says whether this is the outermost
+    /// call, and not one from within a callback.
+    ///
+    /// If the handle has been closed, the outermost call completes the close. If a callback throws,
+    /// that is left to the next call.
     fn enter<T>(&self, handle: &Arc<Handle>, action: impl FnOnce(bool) -> T) -> T {
         self.common.lifecycle.adopt();
         let is_outermost = self.depth.fetch_add(1, Ordering::Relaxed) == 0;
@@ -379,17 +395,21 @@ impl Engine for SingleThreadedEngine {
 
     fn close(&self, handle: &Arc<Handle>) {
         self.common.lifecycle.begin_close();
-        // Only a signal handler finds the lock taken. The interrupted call continues the close.
+        // The lock is already held only if a signal handler has interrupted a call of the library.
+        // That call sees the stage `Closing` when it resumes, and continues the close.
         if self.inner.try_lock().is_none() {
             return;
         }
 
+        // A forked child must not close its parent's session. It only closes its copy of the
+        // socket.
         if !self.common.lifecycle.is_owner() {
             self.inner.lock().connection.drop_link();
             return handle.release();
         }
 
-        // Sent at once, because a callback that closes may never return.
+        // The close request is sent at once. If the caller is a callback, it may never return to
+        // the outermost call, which completes the close.
         self.enter(handle, |_| self.with(Inner::close));
     }
 
@@ -431,7 +451,8 @@ impl Engine for SingleThreadedEngine {
                 self.with(Inner::tick)
             };
 
-            // A nested loop may be waiting for them, and without a socket it cannot `process`.
+            // A nested call delivers too if callbacks have just become due. A nested event loop may
+            // be waiting for them, and without a socket it would never call `zookeeper_process`.
             if is_outermost || are_callbacks_due {
                 self.deliver(handle, false, rc);
             }

@@ -4,6 +4,7 @@
 use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// Whether a thread has claimed the right to load libraries, or loading has been forbidden.
 static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 
 /// Denies shared libraries to all threads of a static program. The multi-threaded library would
@@ -21,6 +22,7 @@ pub(crate) fn try_claim_loading() -> bool {
     !is_static() || IS_FIRST.with(|is_first| *is_first)
 }
 
+/// Whether the executable is fully static, which means that it has no dynamic linker.
 fn is_static() -> bool {
     const STATIC: c_int = 1;
     const DYNAMIC: c_int = 2;
@@ -37,7 +39,8 @@ fn is_static() -> bool {
         if headers.iter().any(|header| header.p_type == libc::PT_INTERP) { DYNAMIC } else { STATIC }
     }
 
-    // `AT_BASE` is also 0 for a dynamic program that was started as `ld.so PROGRAM`.
+    // `AT_BASE`, the address of the dynamic linker, is 0 in a static program. It is also 0 in a
+    // dynamic program that was started as `ld.so PROGRAM`, so the program headers are checked too.
     // SAFETY: the callback ignores the pointer.
     unsafe {
         libc::getauxval(libc::AT_BASE) == 0

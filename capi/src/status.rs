@@ -37,13 +37,14 @@ impl Status {
     /// any callback or log line that tells of the change.
     pub fn publish(&self, client: &Client) {
         let state = client.state();
-        // C has no such state: the last callbacks see the state at the time of the close.
+        // The C API has no state for a closed handle. The last callbacks see the state that the
+        // handle had when it was closed.
         if state == State::Closed {
             return;
         }
 
         let id = ClientId { client_id: client.session().0, passwd: *client.password() };
-        // SAFETY: see `Sync`.
+        // SAFETY: see the comment on `impl Sync for Status`.
         unsafe {
             if *self.id.get() != id {
                 *self.id.get() = id;

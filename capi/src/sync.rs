@@ -22,7 +22,8 @@ type Finish<'a> = dyn FnMut(c_int, &[u8]) -> c_int + 'a;
 pub struct SyncCall<'a> {
     finish: &'a mut Finish<'a>,
     rc: c_int,
-    /// A semaphore, because race detectors understand it.
+    /// Posted when the reply has been processed. It is a POSIX semaphore, because an application's
+    /// race detector can see those, unlike futexes.
     done: MaybeUninit<libc::sem_t>,
 }
 
@@ -53,7 +54,8 @@ pub fn call(
     let mut call = SyncCall { finish, rc: 0, done: MaybeUninit::uninit() };
     let call = &raw mut call;
 
-    // The thread may be cancelled only here: later the I/O thread holds a pointer into its stack.
+    // A pending cancellation takes effect here, and cancellation is disabled during the call. The
+    // I/O thread will hold a pointer into this stack frame, which a cancellation would destroy.
     pthread_testcancel();
     let mut cancel_state = 0;
 

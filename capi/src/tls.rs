@@ -1,6 +1,9 @@
-//! TLS through the system's OpenSSL, with the checks of Apache's C client or with those of Java's.
-//! The socket stays with the connection, since OpenSSL would write to it in a way that raises
-//! SIGPIPE.
+//! TLS through the system's OpenSSL. The server's certificate is verified either as in Apache's C
+//! client or as in the Java client; see `Verification`.
+//!
+//! OpenSSL reads and writes only memory buffers (BIOs), and this library moves the bytes to and
+//! from the socket. If OpenSSL wrote to the socket itself, it could raise SIGPIPE in the
+//! application.
 
 use crate::dynamic::system_library;
 use std::ffi::{CStr, CString, c_char, c_int, c_long, c_uint, c_ulong, c_void};
@@ -8,6 +11,7 @@ use std::io::{self, ErrorKind, Write};
 use std::net::IpAddr;
 use std::ptr;
 
+// Constants of OpenSSL's headers, without prefixes such as `SSL_`.
 const VERIFY_PEER: c_int = 1;
 const VERIFY_FAIL_IF_NO_PEER_CERT: c_int = 2;
 const FILETYPE_PEM: c_int = 1;
@@ -22,7 +26,7 @@ const TLS1_2_VERSION: c_long = 0x303;
 const NO_PARTIAL_WILDCARDS: c_uint = 4;
 const PARTIAL_CHAIN: c_ulong = 0x80000;
 
-/// Marks codes of OpenSSL 3 that are an errno.
+/// In an error code of OpenSSL 3, this bit means that the other bits are an errno.
 const SYSTEM_ERROR: c_ulong = 1 << 31;
 
 /// The size of a TLS record, which is how much is read from OpenSSL at a time.
@@ -90,7 +94,7 @@ impl OpenSsl {
     }
 }
 
-/// What a server has to prove.
+/// Which server certificates are accepted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verification {
     /// Any certificate of the given CA or of the system's CAs, as in Apache's C client.
@@ -104,7 +108,7 @@ pub(crate) enum Verification {
 /// The TLS settings of a handle.
 pub struct TlsConfig {
     pub(crate) ca_file: CString,
-    /// Certificate, private key and its password.
+    /// The path of the client certificate, the path of its private key, and the key's password.
     pub(crate) client_identity: Option<[CString; 3]>,
     pub(crate) verification: Verification,
     /// Replaces the name in the connect string.
@@ -112,8 +116,8 @@ pub struct TlsConfig {
 }
 
 impl TlsConfig {
-    /// Parses `ca,certificate,key,password`. All but the first may be missing, as in 3.10; empty
-    /// parts count as missing.
+    /// Parses `ca,certificate,key,password`. As in ZooKeeper 3.10, all fields but the first are
+    /// optional. Empty fields are skipped.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let mut parts = text
             .split(|byte| *byte == b',')
@@ -121,7 +125,7 @@ impl TlsConfig {
             .map(|part| CString::new(part).unwrap_or_default());
         let ca_file = parts.next()?;
         let client_identity = parts.next().map(|certificate| {
-            // A file may hold both.
+            // Without a key file, the key is read from the certificate file.
             let key = parts.next().unwrap_or_else(|| certificate.clone());
             [certificate, key, parts.next().unwrap_or_default()]
         });
@@ -164,14 +168,19 @@ pub fn is_tls_error(error: &io::Error) -> bool {
 /// TLS of one connection.
 pub struct TlsLayer {
     openssl: &'static OpenSsl,
-    /// The `SSL`, which owns the two buffers.
+    /// The `SSL` object, which owns `input` and `output`.
     ssl: Pointer,
+    /// The memory BIO from which OpenSSL reads the encrypted bytes of the server.
     input: Pointer,
+    /// The memory BIO to which OpenSSL writes the encrypted bytes for the server.
     output: Pointer,
+    /// Whether the handshake is complete.
     is_open: bool,
+    /// Whether the server has sent `close_notify`.
     has_ended: bool,
-    /// Encrypted, and not all written yet.
+    /// The encrypted bytes to write to the socket.
     unsent: Vec<u8>,
+    /// How many bytes at the start of `unsent` have already been written.
     sent: usize,
 }
 
@@ -301,7 +310,8 @@ impl TlsLayer {
     /// Takes bytes from the socket and appends the plaintext in them.
     ///
     /// # Errors
-    /// The server is refused, or has refused us. [`Self::flush`] then tells it why.
+    /// The handshake or the decryption has failed, on either side. Call [`Self::flush`] afterwards,
+    /// to send any TLS alert to the server.
     pub fn receive(&mut self, received: &[u8], plain: &mut Vec<u8>) -> io::Result<()> {
         // SAFETY: the buffer is valid; a buffer in memory takes everything.
         unsafe {
@@ -390,11 +400,12 @@ impl TlsLayer {
         }
     }
 
-    /// Writes data, and returns how many of its bytes are taken. They may still wait for
-    /// [`Self::flush`].
+    /// Encrypts and writes data, and returns how many bytes of `data` were consumed. Their
+    /// encrypted form may still be buffered until [`Self::flush`].
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] if earlier bytes still wait, and none of these was taken.
+    /// [`ErrorKind::WouldBlock`] if bytes of an earlier call are still buffered. Nothing of `data`
+    /// has then been consumed.
     pub fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
         self.flush(socket)?;
 
@@ -415,10 +426,10 @@ impl TlsLayer {
         }
     }
 
-    /// Writes what is encrypted.
+    /// Writes the buffered encrypted bytes to the socket.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] if some of it still waits.
+    /// [`ErrorKind::WouldBlock`] if the socket has not accepted all of them.
     pub fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
         while self.has_unsent() {
             match socket.write(&self.unsent[self.sent..]) {
@@ -446,7 +457,8 @@ impl TlsLayer {
     }
 }
 
-/// Configures a context. The texts are those of Apache's C client, with OpenSSL's reason.
+/// Enables verification in an `SSL_CTX`, and loads the CA and the client identity into it. The
+/// error messages are those of Apache's C client, followed by OpenSSL's reason.
 ///
 /// # Safety
 /// The context is valid.

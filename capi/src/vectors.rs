@@ -11,8 +11,11 @@ use crate::records::{
 use oxkeeper_client::{Chroot, reply};
 use std::ffi::c_int;
 
-/// Removes the chroot from paths. The server matches a prefix, so below `/app` it also returns
-/// `/apple` of a resumed session; such paths are left out.
+/// Removes the chroot from the paths in a `getEphemerals` reply, and drops paths outside the
+/// chroot.
+///
+/// The server compares plain string prefixes. So for the chroot `/app` it also returns `/apple`,
+/// which a resumed session may have created without this chroot.
 pub fn client_paths<'a>(
     chroot: &Chroot,
     paths: reply::Strings<'a>,
@@ -77,7 +80,7 @@ pub unsafe fn put_acl(acl: &[reply::AclEntry<'_>], to: *mut ACL_vector) -> c_int
     ZOK
 }
 
-/// Copies identities to a vector.
+/// Copies identities, each a scheme and a user, to a vector.
 ///
 /// # Safety
 /// `to` is null or may be overwritten.

@@ -1,5 +1,9 @@
 //! The functions that only the static archives export: serialisation to and from buffers
 //! (`recordio.h`) and of each record (`records.rs`). `oxkeeper-capi` defines the records.
+//!
+//! An *archive* is jute's reader (`iarchive`) or writer (`oarchive`): a table of functions, one for
+//! each primitive type. This file implements both for a memory buffer. The functions return 0 or a
+//! negative errno.
 
 use oxkeeper_capi::memory::Buffer;
 use std::ffi::{CStr, c_char, c_int, c_void};
@@ -47,7 +51,9 @@ macro_rules! return_on_error {
     };
 }
 
-/// Serialises or deserialises one member of a record.
+/// Serialises or deserialises one member of a record. The first argument is either a pair of
+/// functions in brackets, for a record or vector, or the name of the archive's function for a
+/// primitive type.
 macro_rules! member {
     ([$serialize:ident $deserialize:ident] $_verb:ident serialize $archive:expr, $tag:expr, $value:expr) => {
         return_on_error!($serialize($archive, $tag, $value))
@@ -147,7 +153,9 @@ pub mod records;
 /// The buffer of an archive and the position in it.
 struct Bytes {
     start: *mut c_char,
+    /// The size of the buffer. When writing, this is its capacity.
     length: usize,
+    /// The offset of the next byte to read or write.
     at: usize,
 }
 
@@ -209,8 +217,8 @@ impl Bytes {
     }
 }
 
-/// Rejects a count that exceeds the remaining bytes, since every element takes at least one. Only
-/// the archives of this library can be checked.
+/// Rejects a vector's element count if it exceeds the remaining bytes, since every element takes at
+/// least one byte. An archive that the application implements cannot be checked, and passes.
 ///
 /// # Safety
 /// `archive` is valid.
@@ -334,7 +342,8 @@ unsafe extern "C" fn in_boolean(
     0
 }
 
-/// Reads a buffer to memory of `malloc` and appends a NUL. Returns `None` for a length of -1.
+/// Reads a length-prefixed buffer, and returns its length and a NUL-terminated copy from `malloc`.
+/// Returns `None` for a length of -1, which stands for null.
 ///
 /// # Safety
 /// `archive` is from [`create_buffer_iarchive`].

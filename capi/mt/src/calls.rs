@@ -1,5 +1,6 @@
-//! The synchronous functions. They block until the reply arrives, and work within callbacks because
-//! they do not depend on the callback thread.
+//! The synchronous functions, which block until the reply arrives. The I/O thread decodes the reply
+//! and writes the output parameters while the caller is blocked. The callback thread is not
+//! involved, so a completion function or watcher may call these functions.
 
 use oxkeeper_capi::arguments::{acl, data as bytes, string};
 use oxkeeper_capi::completion::stat as c_stat;
@@ -155,7 +156,8 @@ pub(crate) unsafe extern "C-unwind" fn zoo_create2_ttl(
     }
 }
 
-/// The output parameters of the create functions. Those with a Stat send `create2`.
+/// The output parameters of the create functions. If `stat` is `Some`, even with a null pointer,
+/// the request asks for the Stat (`create2`).
 struct CreateOutput {
     path_buffer: *mut c_char,
     path_buffer_len: c_int,
@@ -625,7 +627,8 @@ pub(crate) unsafe extern "C-unwind" fn zoo_multi(
     }
 }
 
-/// Removes one watcher, or all without `watcher`. A local removal needs no reply.
+/// Removes `watcher` from a path, or all watchers if it is `None`. A local removal does not wait
+/// for a reply.
 fn remove(
     zh: &Handle,
     path: &[u8],

@@ -17,12 +17,17 @@ pub(crate) struct Queue {
 
 #[derive(Default)]
 struct Waiting {
+    /// The batches that the callback thread has not taken yet.
     batches: Vec<Batch>,
+    /// Empty batches whose memory the I/O thread can reuse.
     spare: Vec<Batch>,
+    /// Whether the I/O thread has exited, so that no further batch will come.
     is_closed: bool,
+    /// Whether the callback thread is waiting on the condition variable.
     is_idle: bool,
     /// Whether a batch has been queued since the last [`Queue::release_buffers`].
     has_buffers: bool,
+    /// Whether the callback thread should free its buffers before it waits again.
     is_release_due: bool,
 }
 
@@ -46,13 +51,14 @@ impl Queue {
         }
     }
 
-    /// Returns a guard that marks the end of the queue, even if a log callback ends the thread.
+    /// Returns a guard that closes the queue when it is dropped. The I/O thread holds it, so that
+    /// the queue is closed even if a log callback terminates that thread.
     pub(crate) fn close_on_drop(&self) -> CloseGuard<'_> {
         CloseGuard(self)
     }
 
     fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
-        // Signals only if the callback thread is waiting, because that costs a system call.
+        // Signalling costs a system call, so it is skipped unless the callback thread is waiting.
         let is_idle = std::mem::take(&mut waiting.is_idle);
         drop(waiting);
         if is_idle {
@@ -60,10 +66,11 @@ impl Queue {
         }
     }
 
-    /// Waits for batches and takes all of them, in exchange for the emptied ones in `taken`. Returns
-    /// `false` at the end of the queue.
+    /// Waits for batches and moves all of them to `taken`. The emptied batches that `taken` held
+    /// before are kept for reuse. Returns `false` once the queue is closed and empty.
     ///
-    /// Meanwhile it frees the buffers of the callback thread when that is due.
+    /// If [`Queue::release_buffers`] has asked for it, this frees the callback thread's buffers
+    /// before it waits.
     pub(crate) fn take(&self, taken: &mut Vec<Batch>, scratch: &mut Scratch) -> bool {
         scratch.trim();
 

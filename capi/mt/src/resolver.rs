@@ -1,5 +1,9 @@
-//! Looks up names on a thread of its own, so that a silent name server holds up neither pings nor a
-//! close. `getaddrinfo` cannot be interrupted, so that thread may outlive its handle.
+//! Runs each DNS lookup on its own thread, so that an unresponsive name server delays neither pings
+//! nor `zookeeper_close`. `getaddrinfo` cannot be interrupted, so that thread may outlive its
+//! handle.
+//!
+//! A lookup has two *sides*, which share a `Slot`: the lookup thread, and the I/O thread that owns
+//! the `Lookup`.
 
 use crate::thread::Thread;
 use crate::waker::Waker;
@@ -9,13 +13,18 @@ use std::io;
 use std::sync::Arc;
 
 enum Progress {
+    /// Both sides still use the slot. The waker wakes the I/O thread.
     Running(Arc<Waker>),
+    /// The lookup thread has finished. The result is `None` once it has been taken, or if the
+    /// thread could not be started.
     Done(Option<TaskResult>),
+    /// The I/O thread has dropped the [`Lookup`].
     Abandoned,
 }
 
-/// The address of a lookup's progress. The side that finishes last frees it. This is decided under
-/// the lock, because race detectors cannot see the counter of an `Arc`.
+/// A pointer to the [`Progress`] that both sides share. The side that finishes last frees it, which
+/// is decided under the mutex. An `Arc` is not used, because an application's race detector cannot
+/// see its counter.
 #[derive(Clone, Copy)]
 struct Slot(*mut Mutex<Progress>);
 
@@ -23,7 +32,8 @@ struct Slot(*mut Mutex<Progress>);
 unsafe impl Send for Slot {}
 
 impl Slot {
-    /// Ends the use by one side, and returns whether the other side had finished.
+    /// Ends one side's use of the slot, and stores `last` as the progress. If the other side has
+    /// already left, it frees the slot and returns true.
     ///
     /// # Safety
     /// Each of the two sides calls it once, as its last use.
@@ -53,7 +63,7 @@ impl Lookup {
         let slot = Slot(Box::into_raw(Box::new(Mutex::new(Progress::Running(waker)))));
         let mut lookup = Self { slot, thread: None };
 
-        // SAFETY: it is called by the thread, or here if there is none.
+        // SAFETY: `finish` is called once: by the thread, or below if the thread cannot be started.
         let finish = move |result| _ = unsafe { slot.leave(Progress::Done(result)) };
         let thread = Thread::spawn(move || finish(Some(task.run())));
         lookup.thread = Some(thread.inspect_err(|_| finish(None))?);

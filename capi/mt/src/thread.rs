@@ -1,5 +1,6 @@
-//! A plain pthread. A thread of the standard library has a smaller stack than callbacks expect,
-//! aborts if one calls `pthread_exit`, and shares memory in ways that race detectors cannot follow.
+//! A wrapper around a plain pthread. `std::thread` is not used for three reasons: its stack is
+//! smaller than C callbacks expect, it aborts if a callback calls `pthread_exit`, and it shares
+//! memory in ways that an application's race detector cannot follow.
 
 use std::ffi::{c_int, c_void};
 use std::mem::{ManuallyDrop, MaybeUninit};

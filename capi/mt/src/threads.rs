@@ -1,12 +1,14 @@
 //! The threads of a handle: the I/O thread runs the connection, the callback thread runs all
 //! callbacks.
 //!
-//! Callers append requests to a batch with its own lock, held only while a request is encoded; the
-//! I/O thread submits the batch to the client. If that thread is asleep, a synchronous call submits
-//! and writes by itself, which saves a context switch.
+//! Callers (the application's threads) append requests to a batch. The batch has its own lock,
+//! which is held only while a request is encoded. The I/O thread submits the batch to the client
+//! state machine. If the I/O thread is asleep in `poll`, a synchronous call submits the batch and
+//! writes to the socket itself, which saves a context switch.
 //!
-//! A forked child has the socket but not the threads, and any lock may be held there forever. So
-//! every entry checks the process before it waits for a lock.
+//! A forked child inherits the socket but not the threads. A lock that another thread held during
+//! the `fork` stays locked in the child forever. So every entry point checks whether it runs in a
+//! forked child before it waits for a lock.
 
 use crate::queue::Queue;
 use crate::resolver::Lookup;
@@ -52,14 +54,16 @@ struct Shared {
     queue: Queue,
     common: Arc<SharedState>,
     chroot: Chroot,
+    /// A copy of the current server's address, which callers read without locking `connection`.
     server: Mutex<Option<SocketAddr>>,
     /// The I/O thread and the callback thread, in the order in which they end.
     running: Mutex<Vec<Thread>>,
 }
 
 impl Shared {
-    /// Updates what callers can query, the state last. Must be called before the events are
-    /// delivered.
+    /// Updates the server address and session status that callers can query. The state is written
+    /// last, so that a caller who sees the new state also sees the rest. Must be called before the
+    /// events are delivered.
     fn publish(&self, client: &Client) {
         if self.common.status.state() != client.state().code() {
             *self.server.lock() = client.server();
@@ -67,11 +71,12 @@ impl Shared {
         self.common.status.publish(client);
     }
 
-    /// Makes the I/O thread take another turn.
+    /// Makes the I/O thread run another iteration of its loop.
     fn wake_io_thread(&self, mut requests: MutexGuard<'_, Requests>) {
         requests.has_client_changed = true;
         if std::mem::take(&mut requests.is_asleep) {
-            // Once the lock is released, the request may complete and its callback free the handle.
+            // Once the lock is released, the request may complete and its callback may free the
+            // handle, including `self`. The clone keeps the waker alive.
             let waker = self.waker.clone();
             drop(requests);
             waker.wake();
@@ -85,7 +90,8 @@ impl Shared {
         }
 
         let mut requests = self.requests.lock();
-        // Under the lock, so that no request follows the last batch that the I/O thread takes.
+        // This is checked under the lock. Otherwise a request could be added after the I/O thread
+        // has taken its last batch, and would never complete.
         self.common.check_usable()?;
         requests.batch.push(&self.chroot, tag, operation)?;
         if !requests.is_asleep {
@@ -123,7 +129,8 @@ impl Shared {
         let outcome = action(&mut connection);
         drop(connection);
 
-        // Also after an error, because the requests of other callers have been submitted.
+        // The I/O thread is woken even if `action` failed, because it must send the requests of
+        // other callers that were submitted above.
         self.wake_io_thread(requests);
         outcome
     }
@@ -142,8 +149,11 @@ impl Shared {
         ZOK
     }
 
-    /// Starts a lookup, of which the client asks for one at a time, or runs a step of SASL. Those
-    /// call the application, so they must end before a close does.
+    /// Starts a DNS lookup on its own thread, or runs a SASL step on this thread.
+    ///
+    /// The client asks for one lookup at a time, so `lookup` has room for only one. A SASL step
+    /// calls the application's callbacks, so it must finish before the close does, and cannot run
+    /// on a thread that outlives the handle.
     fn run_task(&self, task: BlockingTask, lookup: &mut Option<Lookup>) {
         let result = if matches!(task, BlockingTask::Resolve(_)) {
             *lookup = Lookup::start(task, self.waker.clone()).ok();
@@ -193,8 +203,9 @@ impl Shared {
         std::mem::forget(handle.clone());
         self.waker.wake();
 
-        // The threads can finish unless they need the interrupted call's lock, which may belong to
-        // another handle.
+        // The wait is limited, because the threads cannot finish if they need the lock that the
+        // interrupted call holds. They may not need it, for example if it belongs to another
+        // handle.
         let deadline_ms = now_ms() + SIGNAL_CLOSE_WAIT_MS;
         while lifecycle.stage() != Stage::Closed && now_ms() < deadline_ms {
             std::thread::sleep(Duration::from_millis(1));
@@ -219,7 +230,7 @@ fn run_connection(shared: &Shared) {
         let is_closing = shared.common.lifecycle.stage() != Stage::Open;
         drop(requests);
 
-        // Requests come first, so that a close also fails the last of them.
+        // The requests are submitted before the close, so that the close fails all of them.
         connection.submit_batch(&mut batch);
         if is_closing {
             connection.close();
@@ -276,7 +287,8 @@ fn run_connection(shared: &Shared) {
             continue;
         }
 
-        // Under this lock, a caller has either left its work or will see that it must wake us.
+        // Callers add work and read `is_asleep` under this lock. So either the work is visible
+        // here, or the caller sees `is_asleep` and wakes this thread.
         let mut requests = shared.requests.lock();
         let has_work = !requests.batch.is_empty() || requests.has_client_changed;
         requests.is_asleep = !has_work;
@@ -330,8 +342,10 @@ fn run_callbacks(handle: &Arc<Handle>, shared: &Shared) {
     handle.release();
 }
 
-/// Waits for the threads that end before the calling one, and detaches the rest. The I/O thread,
-/// on which a log callback may close the handle, leaves that to the callback thread.
+/// Joins the handle's threads that exit before the calling thread, and detaches the rest.
+///
+/// A log callback may close the handle on the I/O thread. In that case this does nothing, and the
+/// callback thread joins the I/O thread later.
 fn join_threads(mut running: MutexGuard<'_, Vec<Thread>>) {
     if running.first().is_some_and(Thread::is_current) {
         return;
@@ -346,7 +360,8 @@ fn join_threads(mut running: MutexGuard<'_, Vec<Thread>>) {
 
 impl Engine for ThreadedEngine {
     fn start_callbacks(&self, handle: &Arc<Handle>) -> io::Result<()> {
-        // Locked until both run, because the first callback may already close the handle.
+        // The lock is held until both threads are in the list, because the first callback may
+        // already close the handle, which joins the listed threads.
         let mut running = self.shared.running.lock();
         let shared = self.shared.clone();
         running.push(Thread::spawn(move || run_connection(&shared))?);
@@ -383,8 +398,9 @@ impl Engine for ThreadedEngine {
     fn close(&self, handle: &Arc<Handle>) {
         let lifecycle = &self.shared.common.lifecycle;
         if !lifecycle.is_owner() {
-            // The session and the outstanding callbacks belong to the parent. The memory stays,
-            // because its threads hold references.
+            // This is a forked child. The session and the outstanding callbacks belong to the
+            // parent, so only the child's copy of the socket is closed. The memory is never freed,
+            // because the parent's threads, which do not exist here, hold references to it.
             if let Some(mut connection) = self.shared.connection.try_lock() {
                 connection.drop_link();
             }
@@ -392,6 +408,7 @@ impl Engine for ThreadedEngine {
             return handle.release();
         }
 
+        // If this thread already holds a lock, a signal handler has interrupted the library.
         if lock::is_any_held() {
             return self.shared.close_from_signal_handler(handle);
         }
@@ -400,7 +417,8 @@ impl Engine for ThreadedEngine {
         let running = self.shared.running.lock();
         if lifecycle.begin_close() {
             self.shared.wake_io_thread(self.shared.requests.lock());
-            // A signal may have interrupted a call that has reset `is_asleep` but not yet woken it.
+            // A signal handler may have interrupted a call that has reset `is_asleep` but has not
+            // yet woken the I/O thread. `wake_io_thread` then does not wake it, so this does.
             self.shared.waker.wake();
             join_threads(running);
         }

@@ -1,4 +1,4 @@
-//! How the I/O thread sleeps and is woken.
+//! Lets the I/O thread sleep in `poll` on its socket, and lets other threads wake it by an eventfd.
 
 use oxkeeper_capi::connection::WRITE;
 use std::ffi::c_int;
@@ -23,7 +23,8 @@ impl Waker {
 
     pub(crate) fn wake(&self) {
         let one = 1_u64;
-        // Unlike `write`, this is no cancellation point, at which the wake-up could get lost.
+        // The raw system call is used because `write` is a pthread cancellation point. If the
+        // caller were cancelled there, the wake-up would be lost.
         // SAFETY: eight bytes, as an eventfd requires. The write only fails if the eventfd is
         // already readable.
         unsafe { libc::syscall(libc::SYS_write, self.0.as_raw_fd(), &raw const one, 8_usize) };
