@@ -30,7 +30,7 @@ pub fn record_start(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.and_then(|()| data.sync_directory(snap_dir)),
     };
-    if was_used_by_another(snap_dir) {
+    if has_epoch_changed_since_stop(snap_dir) {
         remove(MembershipRecord::NAME)?;
     }
     remove(EPOCH_AT_STOP)
@@ -47,7 +47,7 @@ pub fn record_stop(data: &dyn Disk, snap_dir: &Path) -> io::Result<()> {
 }
 
 /// Whether the accepted epoch has changed since [`record_stop`] saved it.
-fn was_used_by_another(snap_dir: &Path) -> bool {
+fn has_epoch_changed_since_stop(snap_dir: &Path) -> bool {
     let recorded = fs::read(snap_dir.join(EPOCH_AT_STOP)).ok();
     let accepted = fs::read(snap_dir.join(ACCEPTED_EPOCH)).ok();
 
@@ -63,11 +63,11 @@ pub(crate) fn load_membership(
     snap_dir: &Path,
     discarded: Option<u64>,
 ) -> io::Result<Option<MembershipRecord>> {
-    if was_used_by_another(snap_dir) {
+    if has_epoch_changed_since_stop(snap_dir) {
         return Ok(None);
     }
-    let copy = read_recorded_membership(&snap_dir.join(MembershipRecord::NAME))?;
-    Ok(copy.and_then(|copy| recorded_membership(me, listed, copy, discarded)))
+    let record = read_recorded_membership(&snap_dir.join(MembershipRecord::NAME))?;
+    Ok(record.and_then(|record| recorded_membership(me, listed, record, discarded)))
 }
 
 #[cfg(test)]

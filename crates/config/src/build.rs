@@ -99,7 +99,7 @@ fn read(loader: &mut Loader, request: &Request) -> Result<ServerConfig, Failure>
         Err(Failure { exit_code, message: lines.join("\n") })
     };
     match config {
-        Some(mut config) if loader.problems.is_empty() => match loader.unexpected.take() {
+        Some(mut config) if loader.problems.is_empty() => match loader.startup_error.take() {
             None => {
                 config.security.unenforced = loader.unenforced_settings(request, &config);
                 Ok(config)
@@ -155,7 +155,7 @@ struct Loader {
     /// The parsed values of the valid settings, by their names in zoo.cfg.
     values: BTreeMap<String, Value>,
     /// The Java system properties as text, by their names for `-D`.
-    raw: BTreeMap<String, String>,
+    properties: BTreeMap<String, String>,
     /// The `server.N`, `group.N` and `weight.N` lines. Maps each key to its text and origin.
     quorum_lines: BTreeMap<String, (String, Origin)>,
     /// The path in `dynamicConfigFile`.
@@ -164,10 +164,10 @@ struct Loader {
     last_seen: Option<Config>,
     /// The active and the proposed configuration, after the files next to zoo.cfg have been
     /// compared with the membership record in the data directory.
-    known: Option<KnownConfigs>,
+    known_configs: Option<KnownConfigs>,
     /// An error that ZooKeeper detects only after it has read the configuration. It gives the exit
     /// code 1 instead of 2, and is reported only if `problems` is empty.
-    unexpected: Option<String>,
+    startup_error: Option<String>,
     /// One entry for each misspelled or misplaced key that was meant to enable a security option:
     /// the name of that option, and the message about the key.
     intended_security_options: Vec<(String, String)>,
@@ -203,7 +203,10 @@ impl Loader {
             (Some(_), Some(data_dir)) => self.read_my_id(data_dir),
             _ => None,
         };
-        let listed = members.clone().filter(|_| self.get(rows::AUTO_RECONFIG));
+
+        // Under `oxkeeper.autoReconfig`, the members in zoo.cfg are only the wanted ones. They are
+        // kept in `listed`, and the actual members come from the record in the data directory.
+        let listed = if self.get(rows::AUTO_RECONFIG) { members.clone() } else { None };
         let members = match (members, &config_file, &data_dir, my_id) {
             (Some(files), _, Some(data_dir), Some(my_id)) if listed.is_some() => {
                 Some(self.recorded_members(files, Sid(my_id), data_dir))
@@ -223,11 +226,11 @@ impl Loader {
             .as_ref()
             .is_some_and(|members| self.is_distributed(members) || has_shrunk(members));
 
-        let own = listed.as_ref().or(members.as_ref());
-        let own = own.and_then(|members| members.members.get(&Sid(my_id?)));
-        let (client_port, client_port_address) = self.client_address(own, my_id);
+        let line_source = listed.as_ref().or(members.as_ref());
+        let own_line = line_source.and_then(|members| members.members.get(&Sid(my_id?)));
+        let (client_port, client_port_address) = self.client_address(own_line, my_id);
         let secure_client_address = self.secure_client_address();
-        let secure_line_address = self.secure_line_address(own);
+        let secure_line_address = self.secure_line_address(own_line);
         let has_no_port = client_port.is_none()
             && secure_line_address.is_none()
             && !self.is_set_explicitly(rows::CLIENT_PORT)
@@ -237,18 +240,18 @@ impl Loader {
         }
         self.reject_equal_client_ports(client_port, client_port_address, secure_client_address);
 
-        let (mut config, member) = self.apply_setters();
+        let (mut config, member_options) = self.apply_setters();
         // Only members use `quorum.auth.*`. As in Java, a conflict between these options still
         // prevents a standalone server from starting.
-        if let Some(conflict_reason) = member.sasl.conflict_reason() {
+        if let Some(conflict_reason) = member_options.sasl.conflict_reason() {
             self.problems.push(format!("{}: {conflict_reason}", self.file.display()));
         }
 
         let has_client_port = client_port.is_some();
         config.reconfig_enabled |= listed.is_some();
-        config.ensemble = members
-            .filter(|_| is_distributed)
-            .and_then(|members| self.build_ensemble(members, my_id, member))
+        let ensemble_members = if is_distributed { members } else { None };
+        config.ensemble = ensemble_members
+            .and_then(|members| self.build_ensemble(members, my_id, member_options))
             .map(|ensemble| EnsembleConfig { has_client_port, static_config: listed, ..ensemble });
 
         self.apply_limits(&mut config);
@@ -282,7 +285,7 @@ impl Loader {
             my_id,
             data_log_dir: self.get(rows::DATA_LOG_DIR).unwrap_or_else(|| data_dir.clone()),
             data_dir,
-            properties: EffectiveProperties(std::mem::take(&mut self.raw)),
+            properties: EffectiveProperties(std::mem::take(&mut self.properties)),
             ..config
         })
     }

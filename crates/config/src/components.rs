@@ -154,7 +154,7 @@ impl ServerConfig {
         let outstanding_limit =
             (usize::try_from(self.clients.global_outstanding_limit).unwrap_or(0) / sharing_servers)
                 .max(1);
-        let throttled =
+        let throttle_limit =
             self.clients.request_throttle_max_requests.map_or(usize::MAX, |n| n as usize);
 
         FrontOptions {
@@ -164,7 +164,7 @@ impl ServerConfig {
             max_session_timeout_ms: i32::try_from(self.clients.max_session_timeout_ms)
                 .unwrap_or(i32::MAX),
             max_length: self.max_length(),
-            outstanding_limit: outstanding_limit.min(throttled),
+            outstanding_limit: outstanding_limit.min(throttle_limit),
             limits: Arc::new(self.limits(now)),
             reports: Arc::default(),
             serves: self.ensemble.is_none(),
@@ -202,12 +202,11 @@ impl ServerConfig {
             Throttle::new(options, now.mono_ms, now.wall_ms as u64)
         });
 
-        let large = self
-            .clients
-            .large_requests
-            .threshold_bytes
-            .map(|from| (from as usize, self.clients.large_requests.max_bytes as usize));
-        let mut limits = Limits::new(throttle, large);
+        let large_requests =
+            self.clients.large_requests.threshold_bytes.map(|threshold| {
+                (threshold as usize, self.clients.large_requests.max_bytes as usize)
+            });
+        let mut limits = Limits::new(throttle, large_requests);
 
         let by_container = || Budget::default_bytes(resources::cgroup_limit_bytes());
         limits.unsent = Budget::new(self.clients.max_unsent_bytes.unwrap_or_else(by_container));
@@ -259,7 +258,11 @@ impl ServerConfig {
     /// Opens the files in which reconfigurations are saved. Returns `None` on a standalone server,
     /// if reconfiguration is disabled, or if there is no zoo.cfg.
     pub fn dynamic_files(&self, data: oxkeeper_store::DiskRef) -> Option<DynamicFiles> {
-        let ensemble = self.ensemble.as_ref().filter(|_| self.reconfig_enabled)?;
+        if !self.reconfig_enabled {
+            return None;
+        }
+
+        let ensemble = self.ensemble.as_ref()?;
         let files = DynamicFiles::new(
             self.config_file.clone()?,
             data,

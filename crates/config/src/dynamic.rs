@@ -78,7 +78,8 @@ impl DynamicFiles {
             //
             // If the copy has closed the plaintext port, `clientPort` is removed from zoo.cfg,
             // because it would reopen the port at the next start.
-            let _ = files.activate_in_config_dir(&active, !has_plain_port);
+            let removes_port = !has_plain_port;
+            let _ = files.activate_in_config_dir(&active, removes_port);
         }
         files
     }
@@ -112,7 +113,8 @@ impl DynamicFiles {
         if self.is_data_dir_only {
             return copied;
         }
-        let written = self.activate_in_config_dir(config, false);
+        let removes_port = false;
+        let written = self.activate_in_config_dir(config, removes_port);
         self.require_either(copied, written)
     }
 
@@ -211,11 +213,11 @@ impl DynamicFiles {
     }
 
     fn remove_temporary_files(&self) -> io::Result<()> {
-        let own = self.config_file.file_name().unwrap_or_default().as_encoded_bytes();
+        let config_name = self.config_file.file_name().unwrap_or_default().as_encoded_bytes();
         for entry in fs::read_dir(directory_of(&self.config_file))? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-            if name.starts_with(own) && name.ends_with(TEMPORARY_SUFFIX.as_bytes()) {
+            if name.starts_with(config_name) && name.ends_with(TEMPORARY_SUFFIX.as_bytes()) {
                 fs::remove_file(&path)?;
             }
         }
@@ -254,7 +256,7 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
     };
     // zoo.cfg was valid at startup. If it can no longer be parsed, no entry is removed.
     let entries = properties::parse(text).unwrap_or_default();
-    let moved: BTreeSet<usize> = entries
+    let moved_line_numbers: BTreeSet<usize> = entries
         .iter()
         .filter(|entry| has_moved(trim(&entry.key)))
         .map(|entry| entry.line)
@@ -266,7 +268,7 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
     let mut is_moved = false;
     for (index, line) in physical_lines(text).into_iter().enumerate() {
         if !continues {
-            is_moved = moved.contains(&(index + 1));
+            is_moved = moved_line_numbers.contains(&(index + 1));
         }
         if !is_moved {
             edited.extend_from_slice(line);
@@ -279,10 +281,10 @@ fn rewrite_static_config(text: &[u8], dynamic: &Path, has_client_port: bool) -> 
             .or(line.strip_suffix(b"\n"))
             .or(line.strip_suffix(b"\r"))
             .unwrap_or(line);
-        let is_joined =
+        let has_continuation =
             !is_comment && bare.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
         // A line with a backslash alone begins no entry; the next line does.
-        continues = is_joined && (continues || bare.trim_ascii_start() != b"\\");
+        continues = has_continuation && (continues || bare.trim_ascii_start() != b"\\");
     }
 
     if edited.last().is_some_and(|byte| !matches!(byte, b'\n' | b'\r')) {

@@ -208,7 +208,7 @@ impl EnsembleConfig {
     /// members on one machine reach each other in that way.
     #[must_use]
     pub fn dialable_configs(&self) -> (Config, Option<Config>) {
-        let is_own = |address: &MemberAddress| {
+        let has_own_election_port = |address: &MemberAddress| {
             self.own_addresses().iter().any(|own| own.election_port == address.election_port)
         };
 
@@ -218,12 +218,14 @@ impl EnsembleConfig {
             let listed: Vec<&Config> = self.static_config.iter().collect();
             let mut dialable = self.copy.with_known_hosts(config).with_hosts_from(&listed);
             for member in dialable.members.values_mut() {
-                member.addresses.retain(|address| !(address.is_wildcard() && is_own(address)));
+                member
+                    .addresses
+                    .retain(|address| !(address.is_wildcard() && has_own_election_port(address)));
             }
 
             // This server's own line is restored unchanged, because it gives the listen addresses.
-            if let Some(own) = config.members.get(&self.my_id) {
-                dialable.members.insert(self.my_id, own.clone());
+            if let Some(own_line) = config.members.get(&self.my_id) {
+                dialable.members.insert(self.my_id, own_line.clone());
             }
             dialable
         };

@@ -90,7 +90,7 @@ impl Reader<'_> {
         self.command_start_line = self.line;
 
         loop {
-            self.skip_blanks();
+            self.skip_whitespace();
             match self.rest.peek() {
                 None => return Ok(false),
                 Some('\n' | ';') => {
@@ -127,10 +127,12 @@ impl Reader<'_> {
         }
     }
 
-    fn skip_blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         loop {
             match self.rest.peek().copied() {
-                Some(' ' | '\t') => drop(self.next()),
+                Some(' ' | '\t') => {
+                    self.next();
+                }
                 Some('\\') if self.rest.clone().nth(1) == Some('\n') => {
                     self.next();
                     self.next();

@@ -466,8 +466,9 @@ impl ServerConfig {
     /// because container images also write it for standalone servers.
     #[must_use]
     pub fn former_member_id(&self) -> Option<i64> {
-        self.my_id
-            .filter(|_| self.ensemble.is_none() && self.snap_dir().join("currentEpoch").exists())
+        let my_id = self.my_id?;
+        let was_member = self.ensemble.is_none() && self.snap_dir().join("currentEpoch").exists();
+        was_member.then_some(my_id)
     }
 
     /// Returns the address for clients; by default the IPv6 wildcard, which includes IPv4.
@@ -502,16 +503,17 @@ impl ServerConfig {
         let log = self.log_dir();
         let snap = self.snap_dir();
 
-        let missing = |directory: &&Path| !directory.as_os_str().is_empty() && !directory.exists();
-        let mut found: Vec<PathBuf> = [&log, &snap]
+        let is_missing =
+            |directory: &&Path| !directory.as_os_str().is_empty() && !directory.exists();
+        let mut missing: Vec<PathBuf> = [&log, &snap]
             .into_iter()
-            .flat_map(|directory| directory.ancestors().take_while(missing))
+            .flat_map(|directory| directory.ancestors().take_while(is_missing))
             .map(Path::to_owned)
             .collect();
 
-        found.sort_by_key(|directory| std::cmp::Reverse(directory.components().count()));
-        found.dedup();
-        found
+        missing.sort_by_key(|directory| std::cmp::Reverse(directory.components().count()));
+        missing.dedup();
+        missing
     }
 
     /// Creates the directories if that is allowed, and checks them.

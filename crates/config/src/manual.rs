@@ -87,7 +87,7 @@ struct Appendix {
     title: &'static str,
     introduction: &'static str,
     /// Selects the options of this section by their status.
-    has: fn(Status) -> bool,
+    includes: fn(Status) -> bool,
     /// Renders the selected options.
     write: fn(&mut String, &[&OptionRow]) -> fmt::Result,
 }
@@ -98,14 +98,14 @@ const APPENDICES: [Appendix; 3] = [
         introduction: "If one of these is enabled, the server exits with code 2 rather than run \
                        without the requested security setting. Those for the client port apply \
                        only if a client port accepts TLS.",
-        has: |status| matches!(status, Status::UnsupportedSecurity(_)),
+        includes: |status| matches!(status, Status::UnsupportedSecurity(_)),
         write: write_table,
     },
     Appendix {
         title: "Other unsupported options",
         introduction: "Each one that is set causes a warning at startup, and the server runs \
                        without it. Oxkeeper cannot load Java classes.",
-        has: |status| matches!(status, Status::Unsupported(_)),
+        includes: |status| matches!(status, Status::Unsupported(_)),
         write: write_table,
     },
     Appendix {
@@ -113,7 +113,7 @@ const APPENDICES: [Appendix; 3] = [
         introduction: "These are accepted, but control parts of the Java implementation that \
                        Oxkeeper does not have. They are grouped by the reason, and listed with \
                        their default, their values and what they do in ZooKeeper.",
-        has: |status| matches!(status, Status::Ignored(_)),
+        includes: |status| matches!(status, Status::Ignored(_)),
         write: write_by_reason,
     },
 ];
@@ -156,9 +156,9 @@ fn write_page(page: &mut String) -> fmt::Result {
         writeln!(page, "| `{}` | {} |", command.name(), command.description())?;
     }
 
-    for Appendix { title, introduction, has, write } in APPENDICES {
+    for Appendix { title, introduction, includes, write } in APPENDICES {
         write_section(page, title, introduction)?;
-        let rows: Vec<_> = table::rows().filter(|row| has(row.status)).collect();
+        let rows: Vec<_> = table::rows().filter(|row| includes(row.status)).collect();
         write(page, &rows)?;
     }
     Ok(())

@@ -198,7 +198,8 @@ fn identity(text: &str) -> Result<Subject, String> {
 
 fn address(text: &str) -> Result<Subject, String> {
     let parsed = || {
-        let (host, bits) = text.split_once('/').map_or((text, None), |(a, b)| (a, Some(b)));
+        let (host, bits) =
+            text.split_once('/').map_or((text, None), |(host, bits)| (host, Some(bits)));
         let address: IpAddr = host.trim_start_matches('[').trim_end_matches(']').parse().ok()?;
         let length: u8 = if address.is_ipv4() { 32 } else { 128 };
         let bits = bits.map_or(Some(length), |bits| bits.parse().ok().filter(|n| *n <= length))?;

@@ -59,7 +59,7 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
         return key;
     }
 
-    let common = |secret: &OptionRow| {
+    let common_prefix = |secret: &OptionRow| {
         let same = secret
             .name
             .bytes()
@@ -67,15 +67,16 @@ pub fn mask_key<'a>(key: &'a str, value: &str) -> &'a str {
             .take_while(|(one, other)| one.eq_ignore_ascii_case(other));
         (same.count(), secret.name.len())
     };
-    let (same, whole) = secrets().map(common).max().unwrap_or_default();
+    let (prefix_length, secret_name_length) =
+        secrets().map(common_prefix).max().unwrap_or_default();
 
     // If a secret in the key ends with Base64 padding, the parser takes the first `=` for the
     // separator and the rest for the value. So a value of only `=` characters does not count.
     let has_value = !value.trim_start_matches('=').is_empty();
-    match same {
-        _ if has_value && same < whole => key,
+    match prefix_length {
+        _ if has_value && prefix_length < secret_name_length => key,
         0 => MASK,
-        _ => &key[..start + same],
+        _ => &key[..start + prefix_length],
     }
 }
 
@@ -88,9 +89,9 @@ pub(crate) fn mask_config(text: &str) -> String {
     while !rest.is_empty() {
         let (entry, remainder) = rest.split_at(end_of_entry(rest));
         rest = remainder;
-        let end = &entry[entry.trim_end_matches(['\r', '\n']).len()..];
+        let line_ending = &entry[entry.trim_end_matches(['\r', '\n']).len()..];
         match masked_entry(entry) {
-            Some(masked) => out.extend([&masked, end]),
+            Some(masked) => out.extend([&masked, line_ending]),
             None => out.push_str(entry),
         }
     }
@@ -117,12 +118,12 @@ fn end_of_entry(text: &str) -> usize {
 /// Returns the entry with its secret masked, or `None` if it has no secret. A comment is truncated
 /// after the key of the secret.
 fn masked_entry(entry: &str) -> Option<String> {
-    let mask = |begin: &str, text: &str, is_meant: &dyn Fn(&str) -> bool| {
+    let mask = |begin: &str, text: &str, is_key: &dyn Fn(&str) -> bool| {
         let Ok(entries) = properties::parse(text.as_bytes()) else {
             return Some(format!("{begin}{MASK}"));
         };
         let secret =
-            entries.iter().find(|entry| is_meant(&entry.key) && is_secret(trim(&entry.key)))?;
+            entries.iter().find(|entry| is_key(&entry.key) && is_secret(trim(&entry.key)))?;
         Some(format!("{begin}{}={MASK}", mask_key(trim(&secret.key), trim(&secret.value))))
     };
 

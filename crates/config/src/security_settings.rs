@@ -162,11 +162,11 @@ pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Vec
     for name in known.chain(image_variables).collect::<std::collections::BTreeSet<_>>() {
         let Some(value) = variable(&name).filter(|value| !value.is_empty()) else { continue };
 
-        let rest =
+        let unprefixed_name =
             VARIABLE_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix)).map(normalize);
         let spelled = options()
             .chain(["requireClientAuthScheme"])
-            .find(|option| rest == Some(normalize(option)));
+            .find(|option| unprefixed_name == Some(normalize(option)));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == name).map(|(_, option)| *option);
         security_settings.extend(
             alias

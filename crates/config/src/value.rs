@@ -305,20 +305,20 @@ impl Kind {
 /// `#`.
 #[must_use]
 pub fn strip_inline_comment(text: &str) -> Option<&str> {
-    let tail =
-        text.match_indices('#').find(|&(index, _)| text[..index].ends_with([' ', '\t', '\x0c']))?.0;
-    Some(trim(&text[..tail]))
+    let (comment_start, _) =
+        text.match_indices('#').find(|&(index, _)| text[..index].ends_with([' ', '\t', '\x0c']))?;
+    Some(trim(&text[..comment_start]))
 }
 
 /// Describes a range, such as " from 1 to 64". Bounds at or beyond those of Java's `int` are
 /// omitted.
 pub(crate) fn range(min: i64, max: i64) -> String {
-    let low = min <= i64::from(i32::MIN);
+    let has_no_minimum = min <= i64::from(i32::MIN);
     match max {
         // A row without a range of its own has the range of Java's `int` or `long`.
-        _ if low && max >= i64::from(i32::MAX) => String::new(),
+        _ if has_no_minimum && max >= i64::from(i32::MAX) => String::new(),
         _ if max >= i64::from(i32::MAX) => format!(" from {min}"),
-        _ if low => format!(" up to {max}"),
+        _ if has_no_minimum => format!(" up to {max}"),
         _ => format!(" from {min} to {max}"),
     }
 }

@@ -16,7 +16,7 @@ impl Loader {
     /// means all addresses.
     pub(super) fn client_address(
         &mut self,
-        own: Option<&Member>,
+        own_line: Option<&Member>,
         my_id: Option<i64>,
     ) -> (Option<u16>, Option<SocketAddr>) {
         let port = self.get(rows::CLIENT_PORT).and_then(|port| u16::try_from(port).ok());
@@ -33,7 +33,7 @@ impl Loader {
         });
 
         let Some(HostPort { host: own_host, port: own_port }) =
-            own.and_then(|own| own.client.as_ref())
+            own_line.and_then(|member| member.client.as_ref())
         else {
             return (port, address);
         };
@@ -44,9 +44,9 @@ impl Loader {
 
         // As in Java, `clientPort` and `clientPortAddress` must agree with the `server.N` line if
         // they are set.
-        if port.is_some_and(|port| port != *own_port)
-            || (address.is_some() && address != own_address)
-        {
+        let is_port_different = port.is_some_and(|port| port != *own_port);
+        let is_address_different = address.is_some() && address != own_address;
+        if is_port_different || is_address_different {
             let origin = self.origin(rows::CLIENT_PORT);
             self.problems.push(format!(
                 "{origin}: clientPort and clientPortAddress differ from the client address in \
@@ -91,12 +91,13 @@ impl Loader {
             return;
         };
 
-        if address.is_none_or(|address| {
+        let do_addresses_overlap = address.is_none_or(|address| {
             secure_address.ip().is_unspecified() || address.ip() == secure_address.ip()
-        }) {
+        });
+        if do_addresses_overlap {
             let origin = self.origin(rows::SECURE_CLIENT_PORT);
             let port = secure_address.port();
-            self.unexpected = Some(format!(
+            self.startup_error = Some(format!(
                 "{origin}: secureClientPort={port} is the same as clientPort: change one of them, \
                  or replace secureClientPort with client.portUnification=true to accept TLS and \
                  plaintext on one port"
@@ -115,12 +116,12 @@ impl Loader {
     /// A wildcard becomes `None`.
     fn resolve(&mut self, origin: &Origin, name: &str, host: &str) -> Option<SocketAddr> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let found: Vec<SocketAddr> = match (bare, 0).to_socket_addrs() {
+        let candidates: Vec<SocketAddr> = match (bare, 0).to_socket_addrs() {
             Ok(addresses) => addresses.collect(),
             Err(_) => parse_with_zone(bare).into_iter().collect(),
         };
 
-        let chosen = oxkeeper_net::listen_address(&found);
+        let chosen = oxkeeper_net::listen_address(&candidates);
         if chosen.is_none() {
             self.problems.push(format!("{origin}: {name}: cannot resolve host {host}"));
         }

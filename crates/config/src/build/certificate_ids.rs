@@ -13,7 +13,7 @@ impl Loader {
     /// Returns `None` if the subject is the identity, or after reporting an invalid option.
     pub(super) fn certificate_id(&mut self) -> Option<SanIdentity> {
         if self.get(rows::CERTIFICATE_ID_TYPE) != "SAN" {
-            self.warn_of_unused_names();
+            self.warn_of_unused_san_options();
             return None;
         }
 
@@ -55,7 +55,7 @@ impl Loader {
 
     /// Warns about the first SAN option that is set although the identity is the certificate's
     /// subject, and records `clientCertIdType` as a requested security setting.
-    fn warn_of_unused_names(&mut self) {
+    fn warn_of_unused_san_options(&mut self) {
         let option = rows::CERTIFICATE_ID_TYPE.name;
         let mut names = [
             rows::CERTIFICATE_ID_KIND.name,

@@ -15,7 +15,10 @@ impl Loader {
         let storage = &mut config.storage;
         let mut disabled = Vec::new();
         let mut disable = |name: &'static str, is_on: &mut bool| {
-            disabled.extend(std::mem::take(is_on).then_some(name));
+            if *is_on {
+                *is_on = false;
+                disabled.push(name);
+            }
         };
 
         if version < V3_9 && !config.nodes.digest_enabled {
@@ -32,7 +35,8 @@ impl Loader {
             // the paths make it exceed their size limit.
             disable("closeSessionTxn.enabled", &mut config.nodes.close_session_txn_enabled);
             let method = std::mem::take(&mut storage.snapshot_compression);
-            disable("snapshot.compression.method", &mut (method != SnapshotCompression::None));
+            let mut is_compressed = method != SnapshotCompression::None;
+            disable("snapshot.compression.method", &mut is_compressed);
         }
         if version < V3_5 {
             // A reconfiguration rewrites zoo.cfg in a form that 3.4 cannot read.

@@ -102,7 +102,8 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
     let mut loader = Loader { file: zoo_cfg.to_owned(), ..Loader::default() };
     let has_all_files = loader.add_file(zoo_cfg, None).is_ok();
     loader.read_values();
-    let members = loader.read_members().filter(|_| has_all_files);
+    let parsed_members = loader.read_members();
+    let members = if has_all_files { parsed_members } else { None };
 
     // A dynamic file with one server still gives a standalone server.
     let is_standalone = members.as_ref().is_some_and(|members| !loader.is_distributed(members));
@@ -112,7 +113,8 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
 
     // Hadoop's cluster managers also install zoo.cfg on hosts that run only clients. Such a host
     // has no `myid`, and is not a member.
-    if config.my_id.is_none() && !config.data_dir.as_deref().is_some_and(may_hide_my_id) {
+    if config.my_id.is_none() && !config.data_dir.as_deref().is_some_and(may_have_unreadable_my_id)
+    {
         return false;
     }
 
@@ -121,7 +123,8 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
         || loader.get(rows::SECURE_CLIENT_PORT) == Some(DEFAULT_PORT.into());
     let Some(members) = members else { return has_default_port || port.is_none() };
     let Some(my_id) = config.my_id else {
-        return has_default_port || port.is_none() && members.members.values().any(lists_port);
+        return has_default_port
+            || port.is_none() && members.members.values().any(lists_default_port);
     };
     match members.members.get(&Sid(my_id)) {
         // The port may come from the membership record in the data directory, which can be newer
@@ -129,18 +132,18 @@ fn is_member_on_default_port(zoo_cfg: &Path) -> bool {
         _ if config.client_port.is_some_and(|it| it.source == PortSource::DynamicLine) => {
             has_default_port
         }
-        Some(own) => has_default_port || lists_port(own),
+        Some(own_line) => has_default_port || lists_default_port(own_line),
         None => false,
     }
 }
 
-fn lists_port(member: &Member) -> bool {
+fn lists_default_port(member: &Member) -> bool {
     member.client.iter().chain(&member.secure_client).any(|address| address.port == DEFAULT_PORT)
 }
 
 /// Whether the server might find a `myid` that this process cannot read: it may run as another
 /// user, and in another directory.
-fn may_hide_my_id(data_dir: &Path) -> bool {
+fn may_have_unreadable_my_id(data_dir: &Path) -> bool {
     let error = File::open(data_dir.join("myid")).err();
     data_dir.is_relative() || error.is_some_and(|error| error.kind() == ErrorKind::PermissionDenied)
 }

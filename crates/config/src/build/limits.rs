@@ -22,7 +22,9 @@ impl Loader {
         config.storage.autopurge_snap_retain_count =
             self.at_least(rows::SNAP_RETAIN_COUNT, MIN_SNAP_RETAIN_COUNT);
         config.jute_max_buffer_extra_bytes = match self.get(rows::JUTE_MAX_BUFFER_EXTRA) {
-            Some(bytes) => self.raised(rows::JUTE_MAX_BUFFER_EXTRA, bytes, MIN_EXTRA_BYTES),
+            Some(bytes) => {
+                self.raise_to_minimum(rows::JUTE_MAX_BUFFER_EXTRA, bytes, MIN_EXTRA_BYTES)
+            }
             None => config.jute_max_buffer_bytes.max(MIN_EXTRA_BYTES),
         };
         self.check_limits();
@@ -68,10 +70,15 @@ impl Loader {
     /// default, which is 2 ticks for the minimum and 20 ticks for the maximum.
     fn session_timeouts(&mut self) -> (u32, u32) {
         let tick = self.get(rows::TICK_TIME);
-        let min =
-            Some(self.get(rows::MIN_SESSION_TIMEOUT)).filter(|&ms| ms != -1).unwrap_or(tick * 2);
-        let max =
-            Some(self.get(rows::MAX_SESSION_TIMEOUT)).filter(|&ms| ms != -1).unwrap_or(tick * 20);
+        let min = match self.get(rows::MIN_SESSION_TIMEOUT) {
+            -1 => tick * 2,
+            ms => ms,
+        };
+        let max = match self.get(rows::MAX_SESSION_TIMEOUT) {
+            -1 => tick * 20,
+            ms => ms,
+        };
+
         if min > max {
             self.problems.push(format!(
                 "minSessionTimeout ({min} ms) must not be larger than maxSessionTimeout ({max} ms)"
@@ -82,10 +89,10 @@ impl Loader {
 
     /// Returns a value, raised to the smallest allowed one with a warning, as Java does.
     pub(super) fn at_least(&mut self, key: Key<i64>, minimum: u32) -> u32 {
-        self.raised(key, self.get(key), minimum)
+        self.raise_to_minimum(key, self.get(key), minimum)
     }
 
-    fn raised<T>(&mut self, key: Key<T>, value: i64, minimum: u32) -> u32 {
+    fn raise_to_minimum<T>(&mut self, key: Key<T>, value: i64, minimum: u32) -> u32 {
         if value < i64::from(minimum) {
             let origin = self.origin(key);
             let name = key.name;

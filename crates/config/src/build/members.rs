@@ -99,7 +99,7 @@ impl Loader {
             None
         });
 
-        let had_client_port = files.members.get(&me).is_some_and(|own| own.client.is_some());
+        let had_client_port = files.members.get(&me).is_some_and(|line| line.client.is_some());
         let known = MembershipRecord::begin(me, files, self.last_seen.take(), copy);
 
         if known.is_from_record {
@@ -128,8 +128,9 @@ impl Loader {
         }
 
         let active = known.active.clone();
-        let is_port_replaced =
-            |own: &Member| own.client.is_some() || (had_client_port && own.secure_client.is_some());
+        let is_port_replaced = |line: &Member| {
+            line.client.is_some() || (had_client_port && line.secure_client.is_some())
+        };
         if known.is_from_record && active.members.get(&me).is_some_and(is_port_replaced) {
             // A reconfiguration moves `clientPort` and `clientPortAddress` from zoo.cfg to this
             // server's `server.N` line. This zoo.cfg is outdated and may still contain them, so
@@ -143,7 +144,7 @@ impl Loader {
 
         // If `clientPort` is still set, it is unknown whether an earlier `server.N` line had
         // replaced it, because the record does not say so. The port stays open, with a warning.
-        let is_tls_only = active.members.get(&me).is_some_and(|own| own.secure_client.is_some());
+        let is_tls_only = active.members.get(&me).is_some_and(|line| line.secure_client.is_some());
         if known.is_from_record && is_tls_only && self.is_set_explicitly(rows::CLIENT_PORT) {
             let origin = self.origin(rows::CLIENT_PORT);
             self.warn(format!(
@@ -152,7 +153,7 @@ impl Loader {
             ));
         }
 
-        self.known = Some(known);
+        self.known_configs = Some(known);
         active
     }
 
@@ -217,7 +218,7 @@ impl Loader {
             ));
         }
 
-        let known = self.known.take().unwrap_or_else(|| {
+        let known = self.known_configs.take().unwrap_or_else(|| {
             MembershipRecord::begin(my_id, config.clone(), self.last_seen.take(), None)
         });
         Some(EnsembleConfig {
@@ -270,7 +271,7 @@ impl Loader {
     /// Checks that the id is listed, and that it fits into the first byte of a session id.
     fn check_my_id(&mut self, config: &Config, my_id: Sid) {
         if !config.members.contains_key(&my_id) {
-            self.unexpected = Some(format!(
+            self.startup_error = Some(format!(
                 "My id {my_id} not in the peer list: {}",
                 config.to_text().replace('\n', ", ")
             ));
@@ -293,8 +294,8 @@ impl Loader {
     /// propagate to the other servers.
     fn warn_of_wildcard(&mut self, config: &Config, my_id: Sid) {
         if self.get(rows::RECONFIG_ENABLED)
-            && let Some(own) = config.members.get(&my_id)
-            && let Some(wildcard) = own.addresses.iter().find(|address| address.is_wildcard())
+            && let Some(own_line) = config.members.get(&my_id)
+            && let Some(wildcard) = own_line.addresses.iter().find(|address| address.is_wildcard())
         {
             self.warn(format!(
                 "server.{my_id} has the wildcard {}: with reconfigEnabled this line can propagate \
@@ -323,7 +324,8 @@ impl Loader {
 
         // An unparsable value has been reported already. What remains is an option that is not set,
         // or whose value is 0 or less.
-        if ticks.is_none() && self.has_value(key) == self.is_set_explicitly(key) {
+        let is_unparsable = self.is_set_explicitly(key) && !self.has_value(key);
+        if ticks.is_none() && !is_unparsable {
             self.report_missing(
                 &format!("{name} is not set"),
                 &format!("add a line such as {name}=10"),

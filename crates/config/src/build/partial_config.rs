@@ -83,13 +83,13 @@ impl PartialConfig {
         let my_id = data_dir.as_deref().and_then(|data_dir| loader.read_my_id(data_dir));
         let servers =
             loader.quorum_lines.keys().filter(|key| rows::SERVERS.matches_prefix(key)).count();
-        let own = data_dir
+        let line_ports = data_dir
             .as_deref()
             .zip(my_id)
             .and_then(|(data_dir, my_id)| loader.ports_of_own_line(data_dir, Sid(my_id)))
             .unwrap_or_default();
         let secure_client_port =
-            loader.port_of_options(PortSource::SecureClientPort).or(own.secure);
+            loader.port_of_options(PortSource::SecureClientPort).or(line_ports.secure);
 
         Ok(Self {
             data_log_dir: loader.get(rows::DATA_LOG_DIR),
@@ -98,9 +98,11 @@ impl PartialConfig {
             is_member: servers > 1
                 || loader.is_set_explicitly(rows::DYNAMIC_CONFIG_FILE)
                 || !loader.get(rows::STANDALONE_ENABLED),
-            client_port: loader.plaintext_port(own.plain).or_else(|| secure_client_port.clone()),
+            client_port: loader
+                .plaintext_port(line_ports.plain)
+                .or_else(|| secure_client_port.clone()),
             secure_client_port,
-            properties: EffectiveProperties(loader.raw),
+            properties: EffectiveProperties(loader.properties),
         })
     }
 }
@@ -127,12 +129,13 @@ impl Loader {
 
     /// Returns `clientPort` if it is set, and otherwise the plaintext port of the server's own
     /// `server.N` line.
-    fn plaintext_port(&self, own: Option<ClientPort>) -> Option<ClientPort> {
-        let Some(plain) = self.port_of_options(PortSource::ClientPort) else { return own };
+    fn plaintext_port(&self, line_port: Option<ClientPort>) -> Option<ClientPort> {
+        let Some(plain) = self.port_of_options(PortSource::ClientPort) else { return line_port };
 
         // Without `clientPortAddress`, the server listens on the client host of its `server.N`
         // line, unless that is the wildcard.
-        let from_server_line = own.and_then(|own| own.host).filter(|host| host != "0.0.0.0");
+        let from_server_line =
+            line_port.and_then(|port| port.host).filter(|host| host != "0.0.0.0");
         Some(ClientPort { host: plain.host.or(from_server_line), ..plain })
     }
 
@@ -143,7 +146,7 @@ impl Loader {
             && let Some(files) = self.read_members()
         {
             let members = self.latest_members(files, me, &self.file.clone(), data_dir);
-            if self.known.as_ref().is_some_and(|known| known.is_from_record) {
+            if self.known_configs.as_ref().is_some_and(|known| known.is_from_record) {
                 let text = members.members.get(&me)?.to_string();
                 return LinePorts::parse(me, &text, PortSource::DynamicLine);
             }

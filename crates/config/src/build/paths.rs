@@ -16,12 +16,13 @@ use crate::value::strip_inline_comment;
 impl Loader {
     /// Returns the path that a value names, and warns if its author may have meant another one.
     pub(super) fn read_path(&mut self, origin: &Origin, name: &str, text: &str) -> String {
-        let head = strip_inline_comment(text).filter(|head| !head.is_empty());
-        let others: Vec<String> = [head.map(str::to_owned), as_utf8(text), head.and_then(as_utf8)]
-            .into_iter()
-            .flatten()
-            .collect();
-        let path = choose(text, head, &others);
+        let without_comment = strip_inline_comment(text).filter(|path| !path.is_empty());
+        let alternatives: Vec<String> =
+            [without_comment.map(str::to_owned), as_utf8(text), without_comment.and_then(as_utf8)]
+                .into_iter()
+                .flatten()
+                .collect();
+        let path = choose_path(text, without_comment, &alternatives);
 
         let setting = format!("{origin}: {name}={}", repair_utf8(text));
         let has_comment = strip_inline_comment(text).is_some();
@@ -34,7 +35,7 @@ impl Loader {
             ));
         }
 
-        for other in others.iter().filter(|other| *other != path && is_in_use(other)) {
+        for other in alternatives.iter().filter(|other| *other != path && is_in_use(other)) {
             self.warn(format!(
                 "{setting}: using {path}, but {other} also contains server data. If that is the \
                  correct data, stop the server and rename the first directory"
@@ -69,12 +70,17 @@ impl Loader {
 ///
 /// The mere existence of `whole` does not show that it has the data: `zkServer.sh` of ZooKeeper and
 /// of Oxkeeper 0.1.0 creates the directory with the comment in its name, for the PID file.
-fn choose<'a>(whole: &'a str, head: Option<&'a str>, others: &'a [String]) -> &'a str {
-    if others.is_empty() || is_in_use(whole) || Path::new(whole).is_file() {
+fn choose_path<'a>(
+    whole: &'a str,
+    without_comment: Option<&'a str>,
+    alternatives: &'a [String],
+) -> &'a str {
+    if alternatives.is_empty() || is_in_use(whole) || Path::new(whole).is_file() {
         return whole;
     }
-    let in_use = others.iter().map(String::as_str).find(|other| is_in_use(other));
-    let existing = head.filter(|head| !Path::new(whole).exists() && Path::new(head).exists());
+    let in_use = alternatives.iter().map(String::as_str).find(|other| is_in_use(other));
+    let existing =
+        without_comment.filter(|path| !Path::new(whole).exists() && Path::new(path).exists());
     in_use.or(existing).unwrap_or(whole)
 }
 

@@ -33,7 +33,8 @@ impl Loader {
         // Both flags are cleared. `is_from_record` would make the server rewrite zoo.cfg, which it
         // never does under `oxkeeper.autoReconfig`. `is_edited` would make an edited zoo.cfg
         // override the active members, but here zoo.cfg only says which servers are wanted.
-        self.known = Some(KnownConfigs { is_from_record: false, is_edited: false, ..known });
+        self.known_configs =
+            Some(KnownConfigs { is_from_record: false, is_edited: false, ..known });
         active
     }
 

@@ -13,8 +13,8 @@ use crate::{ServerConfig, ZooKeeperVersion, rows};
 
 impl Loader {
     /// Returns the TLS port of the own line, unless `secureClientPort` overrides it.
-    pub(super) fn secure_line_address(&mut self, own: Option<&Member>) -> Option<HostPort> {
-        let address = own?.secure_client.clone()?;
+    pub(super) fn secure_line_address(&mut self, own_line: Option<&Member>) -> Option<HostPort> {
+        let address = own_line?.secure_client.clone()?;
         let Some(port) = self.get(rows::SECURE_CLIENT_PORT) else { return Some(address) };
 
         if port != i64::from(address.port) {

@@ -177,13 +177,14 @@ impl Loader {
         let needs_auth = config.security.enforced_schemes.is_some();
         let needs_certificate = config.security.is_secure_only
             && self.get(rows::TLS_CLIENT_AUTH).eq_ignore_ascii_case("need");
-        let is_open =
-            needs_auth || needs_certificate && !(admin.force_https && admin.need_client_auth);
+        let admin_needs_certificate = admin.force_https && admin.need_client_auth;
+        let is_client_port_stricter = needs_auth || (needs_certificate && !admin_needs_certificate);
+        let has_extra_admin_auth = admin.snapshot_requires_auth || admin.requires_auth;
 
         for (name, is_enabled) in
             [("snapshot", admin.snapshot_enabled), ("restore", admin.restore_enabled)]
         {
-            if is_open && is_enabled && !admin.snapshot_requires_auth && !admin.requires_auth {
+            if is_enabled && is_client_port_stricter && !has_extra_admin_auth {
                 self.warn(format!(
                     "the AdminServer command {name} bypasses the authentication required of \
                      clients: it accepts any user and password unless / has an ACL. Set an ACL on \

@@ -35,23 +35,24 @@ impl Loader {
 
     /// Adds `-D` flags. The last value of a key wins, and `zookeeper.x` overrides `x`.
     pub(super) fn add_definitions(&mut self, request: &Request) {
-        let mut last: BTreeMap<&str, (&str, &'static str)> = BTreeMap::new();
+        let mut last_by_key: BTreeMap<&str, (&str, &'static str)> = BTreeMap::new();
         for definition in &request.definitions {
-            self.raw.insert(definition.key.clone(), trim(&definition.value).to_owned());
+            self.properties.insert(definition.key.clone(), trim(&definition.value).to_owned());
             if !definition.is_foreign() {
-                last.insert(&definition.key, (&definition.value, definition.origin));
+                last_by_key.insert(&definition.key, (&definition.value, definition.origin));
             }
         }
 
-        for (&key, &(text, origin)) in &last {
-            let is_overridden = last.contains_key(format!("zookeeper.{key}").as_str());
+        for (&key, &(text, origin)) in &last_by_key {
+            let is_overridden = last_by_key.contains_key(format!("zookeeper.{key}").as_str());
             self.add_definition(key, trim(text), Origin::Definition(origin), is_overridden);
         }
     }
 
     /// Adds one `-D` flag. `is_overridden` says that `zookeeper.<key>` is defined too.
     fn add_definition(&mut self, key: &str, text: &str, location: Origin, is_overridden: bool) {
-        self.record_security_setting(key, text, &location, key.starts_with("zookeeper."));
+        let may_be_misspelled = key.starts_with("zookeeper.");
+        self.record_security_setting(key, text, &location, may_be_misspelled);
 
         let (name, prefixed) = match key.strip_prefix("zookeeper.") {
             Some(name) => (name, true),
@@ -61,7 +62,7 @@ impl Loader {
         match table::find(name) {
             Some(row) if prefixed => match row.scope {
                 Scope::FileOrProperty | Scope::FileOrEitherProperty => {
-                    self.insert(name, row, text, location, key);
+                    self.insert_property(name, row, text, location, key);
                 }
                 Scope::File => {
                     self.warn_no_effect(
@@ -78,11 +79,11 @@ impl Loader {
             },
             None if prefixed => self.warn_unknown(&location, key, name, text),
             Some(row) if row.scope == Scope::BareProperty => {
-                self.insert(name, row, text, location, key);
+                self.insert_property(name, row, text, location, key);
             }
             Some(row) if row.scope == Scope::FileOrEitherProperty => {
                 if !is_overridden {
-                    self.insert(name, row, text, location, key);
+                    self.insert_property(name, row, text, location, key);
                 }
             }
             Some(row) if row.scope == Scope::FileOrProperty && !row.name.ends_with('*') => {
@@ -105,17 +106,17 @@ impl Loader {
     }
 
     /// Stores a setting that is also the Java system property `property`.
-    fn insert(
+    fn insert_property(
         &mut self,
         name: &str,
         row: &'static OptionRow,
         text: &str,
         origin: Origin,
-        key: &str,
+        property: &str,
     ) {
         self.settings.insert(
             name.to_owned(),
-            Setting { row, text: text.to_owned(), origin, property: Some(key.to_owned()) },
+            Setting { row, text: text.to_owned(), origin, property: Some(property.to_owned()) },
         );
     }
 
@@ -155,11 +156,11 @@ impl Loader {
 
         let (bytes, entries) = read_properties(path, content)?;
         self.warn_of_bom(path, &entries);
-        let mut last: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
+        let mut last_by_key: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
         for entry in &entries {
             let key = trim(&entry.key);
             let text = trim(&entry.value);
-            if let Some((earlier, line)) = last.insert(key, (text, entry.line))
+            if let Some((earlier, line)) = last_by_key.insert(key, (text, entry.line))
                 && earlier != text
             {
                 let key = mask_key(key, text);
@@ -172,8 +173,8 @@ impl Loader {
         }
 
         let dynamic =
-            last.get(rows::DYNAMIC_CONFIG_FILE.name).map(|&(text, _)| PathBuf::from(text));
-        for (&key, &(text, line)) in &last {
+            last_by_key.get(rows::DYNAMIC_CONFIG_FILE.name).map(|&(text, _)| PathBuf::from(text));
+        for (&key, &(text, line)) in &last_by_key {
             self.add_file_entry(
                 key,
                 text,
@@ -209,7 +210,9 @@ impl Loader {
     }
 
     fn add_file_entry(&mut self, key: &str, text: &str, origin: Origin, has_dynamic_file: bool) {
-        self.record_security_setting(key, text, &origin, true);
+        let may_be_misspelled = true;
+        self.record_security_setting(key, text, &origin, may_be_misspelled);
+
         if is_quorum_key(key) {
             if has_dynamic_file {
                 self.problems.push(format!("{origin}: {key} must be in the dynamicConfigFile"));
@@ -234,21 +237,21 @@ impl Loader {
                         format!("{origin}: {key} overrides the value from {}", earlier.origin);
                     self.info(message);
                 }
-                self.raw.insert(property.clone(), text.to_owned());
-                self.insert(key, row, text, origin, &property);
+                self.properties.insert(property.clone(), text.to_owned());
+                self.insert_property(key, row, text, origin, &property);
             }
             bare_or_unknown => {
                 // As in Java, `metricsProvider.*` keys do not become system properties.
                 if !key.starts_with("metricsProvider.") {
-                    self.raw.insert(format!("zookeeper.{key}"), text.to_owned());
+                    self.properties.insert(format!("zookeeper.{key}"), text.to_owned());
                 }
-                let short =
+                let unprefixed_option =
                     key.strip_prefix("zookeeper.").filter(|name| table::find(name).is_some());
                 if bare_or_unknown.is_some() {
                     self.warn(format!(
                         "{origin}: {key} has no effect in zoo.cfg; pass it as -D{key}=..."
                     ));
-                } else if let Some(name) = short {
+                } else if let Some(name) = unprefixed_option {
                     self.warn_no_effect(
                         Some(name),
                         text,

@@ -21,9 +21,12 @@ impl Loader {
             table::find(intended)
                 .is_some_and(|row| row.secure_when == Some(SecureWhen::TrueStrictly))
         };
-        match intended.filter(is_strict_security).filter(|_| text.eq_ignore_ascii_case("true")) {
-            Some(intended) => self.intended_security_options.push((intended.to_owned(), message)),
-            None => self.warn(message),
+        if let Some(option) = intended.filter(is_strict_security)
+            && text.eq_ignore_ascii_case("true")
+        {
+            self.intended_security_options.push((option.to_owned(), message));
+        } else {
+            self.warn(message);
         }
     }
 
@@ -31,11 +34,11 @@ impl Loader {
     /// enabled it. Call this after reading all keys.
     pub(super) fn reject_ineffective_security(&mut self) {
         for (option, message) in std::mem::take(&mut self.intended_security_options) {
-            if self
+            let is_enabled_by_other_key = self
                 .settings
                 .get(&option)
-                .is_some_and(|setting| setting.text.eq_ignore_ascii_case("true"))
-            {
+                .is_some_and(|setting| setting.text.eq_ignore_ascii_case("true"));
+            if is_enabled_by_other_key {
                 self.warn(message);
             } else {
                 self.problems.push(format!(
@@ -60,7 +63,11 @@ impl Loader {
         let location = origin.to_string();
 
         let intended = || {
-            table::closest_option(name).filter(|_| may_be_misspelled && table::find(name).is_none())
+            if may_be_misspelled && table::find(name).is_none() {
+                table::closest_option(name)
+            } else {
+                None
+            }
         };
         self.security_settings.extend(
             SecuritySetting::from_option(name, text, &location)
@@ -86,7 +93,7 @@ impl Loader {
                 .as_ref()
                 .is_some_and(|admin| admin.force_https || admin.port_unification);
 
-        let enforcing = [
+        let mandatory_auth_options = [
             rows::ENFORCE_AUTH_SCHEMES.name,
             rows::ENFORCE_AUTH_ENABLED.name,
             rows::REQUIRE_CLIENT_SASL.name,
@@ -94,7 +101,9 @@ impl Loader {
         let is_unenforced = |requested: &&SecuritySetting| match requested.option {
             _ if requested.is_for_jvm() => has_tls,
             option if option.starts_with("ssl.") && !has_tls => false,
-            option if enforcing.contains(&option) => config.security.enforced_schemes.is_none(),
+            option if mandatory_auth_options.contains(&option) => {
+                config.security.enforced_schemes.is_none()
+            }
             option
                 if option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
                     && has_quorum_tls
@@ -106,13 +115,14 @@ impl Loader {
         };
 
         let unapplied = request.unapplied_security_settings();
-        let own = self.security_settings.iter().filter(|requested| !self.is_overridden(requested));
+        let configured =
+            self.security_settings.iter().filter(|requested| !self.is_overridden(requested));
         let mut unenforced: Vec<SecuritySetting> =
-            own.chain(&unapplied).filter(is_unenforced).cloned().collect();
+            configured.chain(&unapplied).filter(is_unenforced).cloned().collect();
 
         // The packaged scripts pass `JAVA_OPTS` on the command line. A setting from the environment
         // that is also a `-D` flag has therefore been checked above, and is skipped.
-        let is_new = |requested: &&SecuritySetting| {
+        let is_not_on_command_line = |requested: &&SecuritySetting| {
             !request
                 .definitions
                 .iter()
@@ -122,17 +132,17 @@ impl Loader {
         let from_environment: Vec<SecuritySetting> = request
             .security_settings
             .iter()
-            .filter(is_new)
+            .filter(is_not_on_command_line)
             .filter(is_unenforced)
             .cloned()
             .collect();
 
         // These settings have caused no warning while the keys were read.
-        let is_silent = |requested: &&SecuritySetting| {
+        let is_unreported = |requested: &&SecuritySetting| {
             requested.is_for_jvm()
                 || requested.option == rows::QUORUM_CLIENT_HOSTNAME_VERIFICATION.name
         };
-        for requested in unenforced.iter().filter(is_silent).chain(&from_environment) {
+        for requested in unenforced.iter().filter(is_unreported).chain(&from_environment) {
             self.warn(format!("{}: {}", requested.description(), requested.remedy()));
         }
         unenforced.extend(from_environment);

@@ -34,33 +34,40 @@ impl Loader {
             return self.read_empty_value(name, setting);
         }
 
-        let path = (row.kind == Kind::Path).then(|| self.read_path(origin, name, text));
-        let head = value::strip_inline_comment(text).filter(|_| row.kind.allows_inline_comment());
-        if let Some(head) = head {
+        // Java keeps a trailing `# comment` as part of the value. For a path, `read_path` decides
+        // whether to remove it. For numbers and booleans, it is removed with a warning.
+        let path =
+            if row.kind == Kind::Path { Some(self.read_path(origin, name, text)) } else { None };
+        let without_comment =
+            if row.kind.allows_inline_comment() { value::strip_inline_comment(text) } else { None };
+        if let Some(without_comment) = without_comment {
             self.warn(format!(
                 "{origin}: {name}={}: inline comments are not supported; read as {}",
                 mask_value(name, text),
-                mask_value(name, head)
+                mask_value(name, without_comment)
             ));
         }
 
+        let effective_text = path.as_deref().or(without_comment).unwrap_or(text);
+
         // The server exposes its properties, so they must show the text that is really used.
-        let effective = path.as_deref().or(head).unwrap_or(text);
-        if let Some(property) = property.as_ref().filter(|_| effective != text) {
-            self.raw.insert(property.clone(), effective.to_owned());
+        if let Some(property) = property
+            && effective_text != text
+        {
+            self.properties.insert(property.clone(), effective_text.to_owned());
         }
 
-        let read = row.kind.parse(effective);
-        if read.is_some() {
-            return read;
+        let parsed = row.kind.parse(effective_text);
+        if parsed.is_some() {
+            return parsed;
         }
-        self.read_invalid_value(name, setting, effective)
+        self.read_invalid_value(name, setting, effective_text)
     }
 
     /// Returns the value that an empty text stands for, or `None` if the default applies.
     fn read_empty_value(&mut self, name: &str, setting: &Setting) -> Option<Value> {
         let Setting { row, text, origin, .. } = setting;
-        let read = row.kind.parse(text);
+        let parsed = row.kind.parse(text);
 
         match row.kind {
             // Java's `InetAddress.getByName` resolves an empty host to the loopback address.
@@ -78,7 +85,7 @@ impl Loader {
                 Some(Value::Bool(false))
             }
             // For some kinds, such as lists and free text, the empty text is a valid value.
-            _ if read.is_some() => read,
+            _ if parsed.is_some() => parsed,
             _ => {
                 self.warn(format!("{origin}: {name} is empty; using the default"));
                 None
@@ -94,19 +101,24 @@ impl Loader {
         &mut self,
         name: &str,
         setting: &Setting,
-        effective: &str,
+        effective_text: &str,
     ) -> Option<Value> {
         let Setting { row, text, origin, .. } = setting;
         let masked_value = mask_value(name, text);
         let allowed = row.kind.describe_allowed();
 
         // The fallback of a security setting could turn it off although the operator asked for it.
-        let is_strict = matches!(row.status, Status::UnsupportedSecurity(_))
-            || row.secure_when == Some(SecureWhen::TrueStrictly)
-            || name == rows::JUTE_MAX_BUFFER.name;
+        let is_strict_security_setting = matches!(row.status, Status::UnsupportedSecurity(_))
+            || row.secure_when == Some(SecureWhen::TrueStrictly);
 
-        if let Some(fallback) =
-            row.kind.java_fallback(effective, row.default).filter(|_| !is_strict)
+        // The fallback of `jute.maxbuffer` is its default, which may be smaller than the limit of
+        // the other members. This server could then not read their larger transactions.
+        let is_max_buffer = name == rows::JUTE_MAX_BUFFER.name;
+
+        let allows_fallback = !is_strict_security_setting && !is_max_buffer;
+
+        if allows_fallback
+            && let Some(fallback) = row.kind.java_fallback(effective_text, row.default)
         {
             let used = if fallback.is_empty() { "the default" } else { fallback };
             self.warn(format!(
@@ -127,10 +139,10 @@ impl Loader {
     /// Reports the options that are set but not implemented: an error for a security setting, a
     /// warning for another unsupported option, and an info message for an ignored one.
     pub(super) fn report_unsupported(&mut self) {
-        let no_admin = !self.get(rows::ADMIN_ENABLE_SERVER);
-        let no_tls_clients =
-            !self.has_value(rows::SECURE_CLIENT_PORT) && !self.get(rows::CLIENT_PORT_UNIFICATION);
-        let mut notices = Vec::new();
+        let has_admin_server = self.get(rows::ADMIN_ENABLE_SERVER);
+        let has_tls_client_port =
+            self.has_value(rows::SECURE_CLIENT_PORT) || self.get(rows::CLIENT_PORT_UNIFICATION);
+        let mut warnings = Vec::new();
 
         for (name, setting) in &self.settings {
             let Some(value) = self.values.get(name) else {
@@ -141,11 +153,12 @@ impl Loader {
             match row.status {
                 // The scripts pass the same `ssl.*` flags to clients and to the server. If the
                 // server has no TLS client port, these flags do not concern it.
-                Status::UnsupportedSecurity(_) if no_tls_clients && is_client_tls_option(name) => {}
+                Status::UnsupportedSecurity(_)
+                    if !has_tls_client_port && is_client_tls_option(name) => {}
                 // Without an AdminServer its security settings do not matter.
                 Status::UnsupportedSecurity(reason)
                     if enables_security(name, value)
-                        && !(no_admin && name.starts_with("admin.")) =>
+                        && (has_admin_server || !name.starts_with("admin.")) =>
                 {
                     self.problems.push(format!(
                         "{origin}: {name}={text} is an unsupported security setting: {reason} \
@@ -157,7 +170,8 @@ impl Loader {
                     if *value != Value::Bool(false)
                         && row.kind.parse(row.default).as_ref() != Some(value) =>
                 {
-                    notices.push(format!("{origin}: {name}={text} is not supported yet: {reason}"));
+                    warnings
+                        .push(format!("{origin}: {name}={text} is not supported yet: {reason}"));
                 }
                 Status::Ignored(reason) => {
                     self.notices.push(Notice {
@@ -169,7 +183,7 @@ impl Loader {
             }
         }
 
-        for message in notices {
+        for message in warnings {
             self.warn(message);
         }
     }
@@ -195,7 +209,7 @@ impl Loader {
     /// option's value, or else with its default. The caller fills in the options without a setter.
     pub(super) fn apply_setters(&self) -> (ServerConfig, MemberOptions) {
         let mut config = ServerConfig::default();
-        let mut member = MemberOptions::default();
+        let mut member_options = MemberOptions::default();
 
         // A name that ends with `*`, such as `server.*`, is a pattern and has no single value.
         for row in table::rows().filter(|row| !row.name.ends_with('*')) {
@@ -206,11 +220,11 @@ impl Loader {
             };
             match row.status {
                 Status::Supported(Reader::Set(set)) => set(&mut config, &value),
-                Status::EnsembleOnly(Reader::Set(set)) => set(&mut member, &value),
+                Status::EnsembleOnly(Reader::Set(set)) => set(&mut member_options, &value),
                 _ => {}
             }
         }
-        (config, member)
+        (config, member_options)
     }
 }
 
