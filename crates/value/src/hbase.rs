@@ -24,7 +24,8 @@ impl<'a> Envelope<'a> {
     pub(crate) fn parse(data: &'a [u8]) -> Option<Self> {
         let Some(rest) = data.strip_prefix(METADATA_MAGIC) else {
             let envelope = Self { writer: None, payload: data };
-            return envelope.message().and(Some(envelope));
+            let is_protobuf = envelope.message().is_some();
+            return is_protobuf.then_some(envelope);
         };
 
         let (length, rest) = rest.split_first_chunk()?;

@@ -115,6 +115,9 @@ fn write_hbase(out: &mut Output, envelope: &hbase::Envelope<'_>) -> std::fmt::Re
     match envelope.message() {
         Some([]) => out.line(0, "# empty message"),
         Some(message) => protobuf::write(out, message, 0),
-        None => write_detected(out, envelope.payload).1,
+        None => {
+            let (_format, written) = write_detected(out, envelope.payload);
+            written
+        }
     }
 }
