@@ -263,10 +263,10 @@ unsafe fn call_with_strings_and_stat(
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
         match read(rc, body, |body| with_stat(reply::strings(body)?)) {
-            Ok((strings, found)) => with_vector(
+            Ok((strings, reply_stat)) => with_vector(
                 NO_STRINGS,
                 |vector| put_strings(strings, vector),
-                |rc, vector| function(rc, vector, &stat(&found), data),
+                |rc, vector| function(rc, vector, &stat(&reply_stat), data),
                 deallocate_String_vector,
             ),
             Err(rc) => function(rc, ptr::null(), ptr::null(), data),
@@ -283,10 +283,10 @@ unsafe fn call_with_acl(function: AclFn, rc: c_int, body: &[u8], data: *const c_
     // SAFETY: the caller's promise; the vector lives until the function returns.
     unsafe {
         match read(rc, body, reply::acl) {
-            Ok((entries, found)) => with_vector(
+            Ok((entries, reply_stat)) => with_vector(
                 NO_ACL,
                 |vector| put_acl(&entries, vector),
-                |rc, vector| function(rc, vector, &mut stat(&found), data),
+                |rc, vector| function(rc, vector, &mut stat(&reply_stat), data),
                 deallocate_ACL_vector,
             ),
             Err(rc) => function(rc, ptr::null_mut(), ptr::null_mut(), data),
@@ -343,15 +343,15 @@ impl Pending {
                     }
                 }
                 Callback::Stat(Some(function)) => match read(rc, body, reply::stat) {
-                    Ok(found) => function(ZOK, &stat(&found), data),
+                    Ok(reply_stat) => function(ZOK, &stat(&reply_stat), data),
                     Err(rc) => function(rc, ptr::null(), data),
                 },
                 Callback::Data(Some(function)) => match read(rc, body, reply::data) {
-                    Ok((value, found)) => {
+                    Ok((value, reply_stat)) => {
                         let (value, length) = value.map_or((ptr::null(), -1), |value| {
                             (data_argument(body, value, scratch), count(value.len()))
                         });
-                        function(ZOK, value, length, &stat(&found), data);
+                        function(ZOK, value, length, &stat(&reply_stat), data);
                     }
                     Err(rc) => function(rc, ptr::null(), 0, ptr::null(), data),
                 },
@@ -371,14 +371,17 @@ impl Pending {
                     Ok(path) => function(ZOK, scratch.string(chroot.cut_or_keep(path)), data),
                     Err(rc) => function(rc, ptr::null(), data),
                 },
-                Callback::StringStat(Some(function)) => match read(rc, body, |body| {
-                    with_stat(reply::created(body)?)
-                }) {
-                    Ok((path, found)) => {
-                        function(ZOK, scratch.string(chroot.cut_or_keep(path)), &stat(&found), data)
+                Callback::StringStat(Some(function)) => {
+                    match read(rc, body, |body| with_stat(reply::created(body)?)) {
+                        Ok((path, reply_stat)) => function(
+                            ZOK,
+                            scratch.string(chroot.cut_or_keep(path)),
+                            &stat(&reply_stat),
+                            data,
+                        ),
+                        Err(rc) => function(rc, ptr::null(), ptr::null(), data),
                     }
-                    Err(rc) => function(rc, ptr::null(), ptr::null(), data),
-                },
+                }
                 Callback::Acl(function) => call_with_acl(function, rc, body, data),
                 Callback::ClientInfo(function) => call_with_identities(function, rc, body, data),
                 Callback::Number(Some(function)) => match read(rc, body, reply::number) {

@@ -111,7 +111,7 @@ const _: () = assert!(size_of::<Op>() == 72 && size_of::<OpResult>() == 32);
 
 /// Which fields of an operation's `zoo_op_result_t` are filled in, besides its return code.
 #[derive(Clone, Copy)]
-enum Slot {
+enum ResultFields {
     Path,
     /// An extension of `zookeeper_ext.h`: the path and the Stat of the new node.
     PathAndStat,
@@ -122,7 +122,7 @@ enum Slot {
 /// The application's array of `zoo_op_result_t`, and which fields to fill in each element.
 pub struct ResultTargets {
     results: *mut OpResult,
-    slots: Box<[Slot]>,
+    result_fields: Box<[ResultFields]>,
 }
 
 /// An invalid multi.
@@ -175,12 +175,12 @@ where
     }
 
     let acls: &'b [Vec<AclRef<'a>>] = acls;
-    let mut slots = Vec::with_capacity(count);
+    let mut result_fields = Vec::with_capacity(count);
     let mut operations = Vec::with_capacity(count);
     for (i, (op, acl)) in ops.iter().zip(acls).enumerate() {
         // SAFETY: within `count`; the member that belongs to the type; the caller's promise for its
         // pointers.
-        let (operation, slot) = unsafe {
+        let (operation, fields) = unsafe {
             let result = results.add(i);
             match member(op.kind).ok_or(InvalidMulti::Unimplemented(op.kind))? {
                 Member::Version => {
@@ -191,7 +191,7 @@ where
                     } else {
                         MultiOp::Check { path, version }
                     };
-                    (operation, Slot::Nothing)
+                    (operation, ResultFields::Nothing)
                 }
                 Member::Set => {
                     let SetOp { path, data, datalen, version, stat } = op.body.set;
@@ -199,7 +199,7 @@ where
                     let data = crate::arguments::data(data, datalen)
                         .map_err(|_| InvalidMulti::BadArguments)?;
                     (*result).stat = stat;
-                    (MultiOp::SetData { path, data, version }, Slot::Stat)
+                    (MultiOp::SetData { path, data, version }, ResultFields::Stat)
                 }
                 Member::Create => {
                     let CreateOp { path, data, datalen, buf, buflen, acl: _, flags, ttl } =
@@ -214,17 +214,23 @@ where
 
                     let with_stat = op.kind == OpCode::CREATE2.0;
                     let ttl_ms = if mode.is_ttl() { ttl } else { -1 };
-                    let slot =
-                        if with_stat || mode.is_ttl() { Slot::PathAndStat } else { Slot::Path };
-                    (MultiOp::Create { path, data, acl: Some(acl), mode, ttl_ms, with_stat }, slot)
+                    let fields = if with_stat || mode.is_ttl() {
+                        ResultFields::PathAndStat
+                    } else {
+                        ResultFields::Path
+                    };
+                    (
+                        MultiOp::Create { path, data, acl: Some(acl), mode, ttl_ms, with_stat },
+                        fields,
+                    )
                 }
             }
         };
         operations.push(operation);
-        slots.push(slot);
+        result_fields.push(fields);
     }
 
-    Ok((operations, ResultTargets { results, slots: slots.into() }))
+    Ok((operations, ResultTargets { results, result_fields: result_fields.into() }))
 }
 
 impl ResultTargets {
@@ -237,11 +243,11 @@ impl ResultTargets {
         let decoded =
             if rc == ZOK { reply::multi(body).map_err(|_| ZMARSHALLINGERROR) } else { Err(rc) };
         let results = match decoded {
-            Ok(results) if results.len() == self.slots.len() => results,
+            Ok(results) if results.len() == self.result_fields.len() => results,
             // Without a result for each operation, all of them get the return code of the request.
             other => {
                 let rc = other.err().unwrap_or(ZMARSHALLINGERROR);
-                for i in 0..self.slots.len() {
+                for i in 0..self.result_fields.len() {
                     // SAFETY: the caller's promise.
                     unsafe { self.fail(i, rc) };
                 }
@@ -254,7 +260,7 @@ impl ResultTargets {
             // SAFETY: the caller's promise; within the count.
             unsafe {
                 let to = &mut *self.results.add(i);
-                match (self.slots[i], result) {
+                match (self.result_fields[i], result) {
                     (_, MultiResult::Error(code)) => {
                         if multi_rc == ZOK && code.0 != ZRUNTIMEINCONSISTENCY {
                             multi_rc = code.0;
@@ -262,26 +268,29 @@ impl ResultTargets {
                         self.fail(i, code.0);
                     }
                     (
-                        Slot::Path | Slot::PathAndStat,
-                        MultiResult::Created { path, stat: found },
+                        ResultFields::Path | ResultFields::PathAndStat,
+                        MultiResult::Created { path, stat: reply_stat },
                     ) => {
                         to.err = ZOK;
                         if !to.value.is_null() {
                             copy_to_buffer(chroot.cut_or_keep(path), to.value, to.valuelen);
                         }
-                        if let (Slot::PathAndStat, Some(found), false) =
-                            (self.slots[i], found, to.stat.is_null())
+                        if matches!(self.result_fields[i], ResultFields::PathAndStat)
+                            && let Some(reply_stat) = reply_stat
+                            && !to.stat.is_null()
                         {
-                            *to.stat = stat(found);
+                            *to.stat = stat(reply_stat);
                         }
                     }
-                    (Slot::Stat, MultiResult::Set(found)) => {
+                    (ResultFields::Stat, MultiResult::Set(reply_stat)) => {
                         to.err = ZOK;
                         if !to.stat.is_null() {
-                            *to.stat = stat(found);
+                            *to.stat = stat(reply_stat);
                         }
                     }
-                    (Slot::Nothing, MultiResult::Deleted | MultiResult::Checked) => to.err = ZOK,
+                    (ResultFields::Nothing, MultiResult::Deleted | MultiResult::Checked) => {
+                        to.err = ZOK
+                    }
                     _ => {
                         multi_rc = ZMARSHALLINGERROR;
                         self.fail(i, multi_rc);
@@ -300,14 +309,14 @@ impl ResultTargets {
         // SAFETY: the caller's promise.
         let to = unsafe { &mut *self.results.add(i) };
         to.err = rc;
-        match self.slots[i] {
-            Slot::Path => to.value = ptr::null_mut(),
-            Slot::Stat => to.stat = ptr::null_mut(),
-            Slot::PathAndStat => {
+        match self.result_fields[i] {
+            ResultFields::Path => to.value = ptr::null_mut(),
+            ResultFields::Stat => to.stat = ptr::null_mut(),
+            ResultFields::PathAndStat => {
                 to.value = ptr::null_mut();
                 to.stat = ptr::null_mut();
             }
-            Slot::Nothing => {}
+            ResultFields::Nothing => {}
         }
     }
 }

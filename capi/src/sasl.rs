@@ -393,7 +393,9 @@ unsafe extern "C" fn get_name(
     // SAFETY: Cyrus passes room for the answer; the context is a text or null.
     unsafe {
         *result = context.cast_const().cast();
-        if let (Some(length), false) = (length.as_mut(), context.is_null()) {
+        if let Some(length) = length.as_mut()
+            && !context.is_null()
+        {
             *length = libc::strlen(context.cast_const().cast()) as c_uint;
         }
     }

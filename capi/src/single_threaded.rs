@@ -52,6 +52,15 @@ struct Inner {
     due_ms: Option<u64>,
 }
 
+/// Which callbacks `SingleThreadedEngine::deliver` runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DeliveryScope {
+    /// Only those of the deliveries that are already queued.
+    Queued,
+    /// Also those of the messages that have been received but not yet decoded.
+    AllReceived,
+}
+
 /// Counts a call until it returns or an exception leaves it.
 struct DepthGuard<'a>(&'a AtomicUsize);
 
@@ -215,7 +224,7 @@ impl Inner {
 
 impl SingleThreadedEngine {
     /// Runs `action` under the lock, publishes the session, and then logs without the lock.
-    fn with<T>(&self, action: impl FnOnce(&mut Inner) -> T) -> T {
+    fn with_inner<T>(&self, action: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.inner.lock();
         let result = action(&mut inner);
 
@@ -245,7 +254,7 @@ impl SingleThreadedEngine {
     ) -> Result<(), SubmitError> {
         let sends =
             self.depth.load(Ordering::Relaxed) == 0 && !self.common.lifecycle.is_inherited();
-        self.with(|inner| {
+        self.with_inner(|inner| {
             submit(&mut inner.connection)?;
             if sends {
                 inner.connection.try_write();
@@ -254,10 +263,10 @@ impl SingleThreadedEngine {
         })
     }
 
-    /// Runs the queued callbacks. With `decodes`, it also decodes all received messages and runs
-    /// their callbacks. Returns `rc`, or the code of the connection loss if a message has ended the
-    /// connection.
-    fn deliver(&self, handle: &Handle, decodes: bool, mut rc: c_int) -> c_int {
+    /// Runs the callbacks in `scope`. Returns `rc`, or the code of the connection loss if a message
+    /// has ended the connection.
+    fn deliver(&self, handle: &Handle, scope: DeliveryScope, mut rc: c_int) -> c_int {
+        let decodes = scope == DeliveryScope::AllReceived;
         let mut scratch = Scratch::default();
         let mut batch = Batch::default();
         // Whether the handle was being closed after the watchers were told of a lost connection.
@@ -265,7 +274,7 @@ impl SingleThreadedEngine {
 
         while self.common.lifecycle.stage() != Stage::Closed {
             batch.clear_or_free();
-            let has_more = self.with(|inner| {
+            let has_more = self.with_inner(|inner| {
                 let connection = &mut inner.connection;
                 if decodes && connection.deliveries.is_empty() && connection.has_link() {
                     connection.decode_next();
@@ -303,7 +312,7 @@ impl SingleThreadedEngine {
             if matches!(delivery, Delivery::Session(event) if !event.state.is_connected()) {
                 is_closed_on_loss = self.common.lifecycle.stage() != Stage::Open;
                 let error = if rc == ZOPERATIONTIMEOUT { rc } else { ZCONNECTIONLOSS };
-                self.with(|inner| {
+                self.with_inner(|inner| {
                     if !inner.connection.client.keeps_unsent() {
                         inner.connection.client.fail_waiting(ErrorCode(error));
                     }
@@ -321,8 +330,8 @@ impl SingleThreadedEngine {
         while self.common.lifecycle.stage() == Stage::Open {
             let Some(task) = self.inner.lock().connection.blocking_tasks.pop() else { return };
             let result = task.run();
-            self.with(|inner| inner.connection.finish_task(result));
-            self.deliver(handle, false, ZOK);
+            self.with_inner(|inner| inner.connection.finish_task(result));
+            self.deliver(handle, DeliveryScope::Queued, ZOK);
         }
     }
 
@@ -338,9 +347,9 @@ impl SingleThreadedEngine {
         let result = action(is_outermost);
 
         if is_outermost && self.common.lifecycle.stage() == Stage::Closing {
-            self.with(Inner::close);
+            self.with_inner(Inner::close);
             self.await_close_reply();
-            self.deliver(handle, false, ZOK);
+            self.deliver(handle, DeliveryScope::Queued, ZOK);
             handle.release();
         }
         result
@@ -350,7 +359,7 @@ impl SingleThreadedEngine {
         let deadline_ms = now_ms() + CLOSE_WAIT_MS;
         loop {
             let (is_closed, interest) =
-                self.with(|inner| (inner.connection.is_closed, inner.connection.interest()));
+                self.with_inner(|inner| (inner.connection.is_closed, inner.connection.interest()));
             let now = now_ms();
             if is_closed || now >= deadline_ms {
                 return;
@@ -364,7 +373,7 @@ impl SingleThreadedEngine {
             // SAFETY: one valid structure; a descriptor of -1 is ignored.
             unsafe { libc::poll(&mut poll, 1, interest.wait_ms.min(deadline_ms - now) as c_int) };
 
-            self.with(|inner| {
+            self.with_inner(|inner| {
                 inner.transfer(READ | WRITE);
                 inner.connection.handle(Input::Tick);
             });
@@ -410,11 +419,11 @@ impl Engine for SingleThreadedEngine {
 
         // The close request is sent at once. If the caller is a callback, it may never return to
         // the outermost call, which completes the close.
-        self.enter(handle, |_| self.with(Inner::close));
+        self.enter(handle, |_| self.with_inner(Inner::close));
     }
 
     fn set_servers(&self, hosts: Vec<HostPort>, addresses: Vec<Vec<SocketAddr>>) -> c_int {
-        self.with(|inner| {
+        self.with_inner(|inner| {
             let connection = &mut inner.connection;
             connection.client.set_resolved_servers(now_ms(), hosts, addresses);
             // A forked child must not send `close_notify` on its parent's TLS connection.
@@ -448,19 +457,19 @@ impl Engine for SingleThreadedEngine {
             let (rc, are_callbacks_due) = if self.common.status.state() < 0 {
                 (ZINVALIDSTATE, false)
             } else {
-                self.with(Inner::tick)
+                self.with_inner(Inner::tick)
             };
 
             // A nested call delivers too if callbacks have just become due. A nested event loop may
             // be waiting for them, and without a socket it would never call `zookeeper_process`.
             if is_outermost || are_callbacks_due {
-                self.deliver(handle, false, rc);
+                self.deliver(handle, DeliveryScope::Queued, rc);
             }
             self.run_blocking_tasks(handle);
 
             let is_last_call = is_outermost && self.common.lifecycle.stage() != Stage::Open;
             let interest = if rc == ZOK && !is_last_call {
-                self.with(Inner::interest)
+                self.with_inner(Inner::interest)
             } else {
                 Interest::default()
             };
@@ -474,12 +483,12 @@ impl Engine for SingleThreadedEngine {
         }
 
         self.enter(handle, |is_outermost| {
-            let rc = self.with(|inner| inner.transfer(events));
+            let rc = self.with_inner(|inner| inner.transfer(events));
             if rc == ZINVALIDSTATE && !is_outermost {
                 return rc;
             }
 
-            let rc = self.deliver(handle, true, rc);
+            let rc = self.deliver(handle, DeliveryScope::AllReceived, rc);
             self.run_blocking_tasks(handle);
             self.inner.lock().connection.try_write();
             rc

@@ -179,9 +179,9 @@ pub struct TlsLayer {
     /// Whether the server has sent `close_notify`.
     has_ended: bool,
     /// The encrypted bytes to write to the socket.
-    unsent: Vec<u8>,
-    /// How many bytes at the start of `unsent` have already been written.
-    sent: usize,
+    ciphertext: Vec<u8>,
+    /// How many bytes at the start of `ciphertext` have already been written.
+    written_bytes: usize,
 }
 
 // SAFETY: OpenSSL's objects belong to no thread, and the connection's lock lets in one at a time.
@@ -235,8 +235,8 @@ impl TlsLayer {
             output,
             is_open: false,
             has_ended: false,
-            unsent: Vec::new(),
-            sent: 0,
+            ciphertext: Vec::new(),
+            written_bytes: 0,
         };
 
         if config.verification != Verification::Legacy {
@@ -304,7 +304,7 @@ impl TlsLayer {
 
     /// Returns whether encrypted bytes wait for the socket.
     pub fn has_unsent(&self) -> bool {
-        self.sent < self.unsent.len()
+        self.written_bytes < self.ciphertext.len()
     }
 
     /// Takes bytes from the socket and appends the plaintext in them.
@@ -380,20 +380,20 @@ impl TlsLayer {
         }
     }
 
-    /// Moves the bytes that OpenSSL has encrypted to `unsent`.
+    /// Moves the bytes that OpenSSL has encrypted to `ciphertext`.
     fn take_output(&mut self) {
         loop {
-            let before = self.unsent.len();
-            self.unsent.resize(before + RECORD_BYTES, 0);
+            let before = self.ciphertext.len();
+            self.ciphertext.resize(before + RECORD_BYTES, 0);
             // SAFETY: there is room for so many bytes.
             let count = unsafe {
                 (self.openssl.BIO_read)(
                     self.output,
-                    self.unsent[before..].as_mut_ptr().cast(),
+                    self.ciphertext[before..].as_mut_ptr().cast(),
                     RECORD_BYTES as c_int,
                 )
             };
-            self.unsent.truncate(before + usize::try_from(count).unwrap_or(0));
+            self.ciphertext.truncate(before + usize::try_from(count).unwrap_or(0));
             if count <= 0 {
                 return;
             }
@@ -432,17 +432,17 @@ impl TlsLayer {
     /// [`ErrorKind::WouldBlock`] if the socket has not accepted all of them.
     pub fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
         while self.has_unsent() {
-            match socket.write(&self.unsent[self.sent..]) {
+            match socket.write(&self.ciphertext[self.written_bytes..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(count) => self.sent += count,
+                Ok(count) => self.written_bytes += count,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
 
-        self.sent = 0;
-        self.unsent.clear();
-        self.unsent.shrink_to(RECORD_BYTES);
+        self.written_bytes = 0;
+        self.ciphertext.clear();
+        self.ciphertext.shrink_to(RECORD_BYTES);
         Ok(())
     }
 

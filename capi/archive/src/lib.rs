@@ -156,7 +156,7 @@ struct Bytes {
     /// The size of the buffer. When writing, this is its capacity.
     length: usize,
     /// The offset of the next byte to read or write.
-    at: usize,
+    position: usize,
 }
 
 /// The initial size of an archive for writing, as in Apache's C client.
@@ -182,7 +182,7 @@ unsafe fn input_bytes<'a>(archive: *mut InArchive) -> &'a mut Bytes {
 
 impl Bytes {
     fn append(&mut self, bytes: &[u8]) -> c_int {
-        let end = self.at + bytes.len();
+        let end = self.position + bytes.len();
         if end > self.length {
             let capacity = end.max(self.length * 2);
             // SAFETY: null or memory of `malloc`.
@@ -196,19 +196,24 @@ impl Bytes {
 
         // SAFETY: the buffer has at least `end` bytes.
         unsafe {
-            ptr::copy_nonoverlapping(bytes.as_ptr(), self.start.add(self.at).cast(), bytes.len())
+            ptr::copy_nonoverlapping(
+                bytes.as_ptr(),
+                self.start.add(self.position).cast(),
+                bytes.len(),
+            )
         };
-        self.at = end;
+        self.position = end;
         0
     }
 
     fn take(&mut self, count: usize) -> Option<&[u8]> {
-        if count > self.length - self.at {
+        if count > self.length - self.position {
             return None;
         }
         // SAFETY: within the length.
-        let bytes = unsafe { std::slice::from_raw_parts(self.start.add(self.at).cast(), count) };
-        self.at += count;
+        let bytes =
+            unsafe { std::slice::from_raw_parts(self.start.add(self.position).cast(), count) };
+        self.position += count;
         Some(bytes)
     }
 
@@ -224,7 +229,7 @@ impl Bytes {
 /// `archive` is valid.
 unsafe fn check_count(archive: *mut InArchive, count: i32) -> c_int {
     // SAFETY: the caller's promise. Archives with the function `in_int` have `Bytes`.
-    let left = unsafe {
+    let remaining = unsafe {
         if !ptr::fn_addr_eq(
             (*archive).int,
             in_int as unsafe extern "C" fn(*mut InArchive, *const c_char, *mut i32) -> c_int,
@@ -233,9 +238,9 @@ unsafe fn check_count(archive: *mut InArchive, count: i32) -> c_int {
         }
 
         let bytes = input_bytes(archive);
-        bytes.length - bytes.at
+        bytes.length - bytes.position
     };
-    if usize::try_from(count).is_ok_and(|count| count > left) { -libc::E2BIG } else { 0 }
+    if usize::try_from(count).is_ok_and(|count| count > remaining) { -libc::E2BIG } else { 0 }
 }
 
 unsafe extern "C" fn out_noop(_: *mut OutArchive, _: *const c_char) -> c_int {
@@ -414,7 +419,7 @@ pub extern "C" fn create_buffer_oarchive() -> *mut OutArchive {
     // SAFETY: any size is allowed.
     let start = unsafe { libc::malloc(INITIAL_BYTES) }.cast::<c_char>();
     let length = if start.is_null() { 0 } else { INITIAL_BYTES };
-    let bytes = allocate(Bytes { start, length, at: 0 });
+    let bytes = allocate(Bytes { start, length, position: 0 });
     let archive = allocate(OutArchive {
         start_record: out_noop,
         end_record: out_noop,
@@ -463,7 +468,7 @@ pub unsafe extern "C" fn close_buffer_oarchive(archive: *mut *mut OutArchive, fr
 #[unsafe(no_mangle)]
 pub extern "C" fn create_buffer_iarchive(buffer: *mut c_char, len: c_int) -> *mut InArchive {
     let length = if buffer.is_null() { 0 } else { usize::try_from(len).unwrap_or(0) };
-    let bytes = allocate(Bytes { start: buffer, length, at: 0 });
+    let bytes = allocate(Bytes { start: buffer, length, position: 0 });
     let archive = allocate(InArchive {
         start_record: in_noop,
         end_record: in_noop,
@@ -520,5 +525,5 @@ pub unsafe extern "C" fn get_buffer(archive: *mut OutArchive) -> *mut c_char {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn get_buffer_len(archive: *mut OutArchive) -> c_int {
     // SAFETY: the caller's promise.
-    c_int::try_from(unsafe { output_bytes(archive).at }).unwrap_or(c_int::MAX)
+    c_int::try_from(unsafe { output_bytes(archive).position }).unwrap_or(c_int::MAX)
 }

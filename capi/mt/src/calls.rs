@@ -37,10 +37,10 @@ fn call(
 ///
 /// # Safety
 /// `to` is null or has room for a Stat.
-unsafe fn put_stat(to: *mut Stat, found: &wire::Stat) {
+unsafe fn put_stat(to: *mut Stat, reply_stat: &wire::Stat) {
     if !to.is_null() {
         // SAFETY: the caller's promise.
-        unsafe { *to = c_stat(found) };
+        unsafe { *to = c_stat(reply_stat) };
     }
 }
 
@@ -179,12 +179,12 @@ unsafe fn create(zh: *mut Handle, node: &NewNode, to: &CreateOutput) -> c_int {
     };
 
     call(zh, &operation, &mut |body| {
-        let (path, found) = reply::created(body)?;
+        let (path, reply_stat) = reply::created(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
             copy_to_buffer(zh.chroot.cut_or_keep(path), to.path_buffer, to.path_buffer_len);
-            if let (Some(stat), Some(found)) = (to.stat, found) {
-                put_stat(stat, &found);
+            if let (Some(stat), Some(reply_stat)) = (to.stat, reply_stat) {
+                put_stat(stat, &reply_stat);
             }
         }
         Ok(ZOK)
@@ -274,11 +274,11 @@ pub(crate) unsafe extern "C-unwind" fn zoo_get(
     };
 
     call(zh, &Operation::GetData { path, watch: default_watcher_if(zh, watch) }, &mut |body| {
-        let (data, found) = reply::data(body)?;
+        let (data, reply_stat) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
             put_data(data, buffer, length);
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
         }
         Ok(ZOK)
     })
@@ -306,11 +306,11 @@ pub(crate) unsafe extern "C-unwind" fn zoo_wget(
     };
 
     call(zh, &Operation::GetData { path, watch: watcher_id(watcher, context) }, &mut |body| {
-        let (data, found) = reply::data(body)?;
+        let (data, reply_stat) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
             put_data(data, buffer, length);
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
         }
         Ok(ZOK)
     })
@@ -334,11 +334,11 @@ pub(crate) unsafe extern "C-unwind" fn zoo_getconfig(
     };
 
     call(zh, &Operation::GetConfig { watch: default_watcher_if(zh, watch) }, &mut |body| {
-        let (data, found) = reply::data(body)?;
+        let (data, reply_stat) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
             put_data(data, buffer, length);
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
         }
         Ok(ZOK)
     })
@@ -363,11 +363,11 @@ pub(crate) unsafe extern "C-unwind" fn zoo_wgetconfig(
     };
 
     call(zh, &Operation::GetConfig { watch: watcher_id(watcher, context) }, &mut |body| {
-        let (data, found) = reply::data(body)?;
+        let (data, reply_stat) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
             put_data(data, buffer, length);
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
         }
         Ok(ZOK)
     })
@@ -398,11 +398,11 @@ pub(crate) unsafe extern "C-unwind" fn zoo_reconfig(
 
     let operation = Operation::Reconfig { joining, leaving, members, from_config: version };
     call(zh, &operation, &mut |body| {
-        let (data, found) = reply::data(body)?;
+        let (data, reply_stat) = reply::data(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
             put_data(data, buffer, length);
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
         }
         Ok(ZOK)
     })
@@ -519,11 +519,11 @@ pub(crate) unsafe extern "C-unwind" fn zoo_get_children2(
 
     let watch = default_watcher_if(zh, watch);
     call(zh, &Operation::GetChildren { path, watch, with_stat: true }, &mut |body| {
-        let (names, found) = reply::strings(body)?;
-        let found = found.ok_or(JuteError::EndOfInput)?;
+        let (names, reply_stat) = reply::strings(body)?;
+        let reply_stat = reply_stat.ok_or(JuteError::EndOfInput)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
             Ok(put_strings(names, strings))
         }
     })
@@ -549,11 +549,11 @@ pub(crate) unsafe extern "C-unwind" fn zoo_wget_children2(
 
     let watch = watcher_id(watcher, context);
     call(zh, &Operation::GetChildren { path, watch, with_stat: true }, &mut |body| {
-        let (names, found) = reply::strings(body)?;
-        let found = found.ok_or(JuteError::EndOfInput)?;
+        let (names, reply_stat) = reply::strings(body)?;
+        let reply_stat = reply_stat.ok_or(JuteError::EndOfInput)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
             Ok(put_strings(names, strings))
         }
     })
@@ -576,10 +576,10 @@ pub(crate) unsafe extern "C-unwind" fn zoo_get_acl(
     };
 
     call(zh, &Operation::GetAcl { path }, &mut |body| {
-        let (acl, found) = reply::acl(body)?;
+        let (acl, reply_stat) = reply::acl(body)?;
         // SAFETY: the caller's promise; the caller is blocked.
         unsafe {
-            put_stat(stat, &found);
+            put_stat(stat, &reply_stat);
             Ok(put_acl(&acl, entries))
         }
     })
@@ -764,10 +764,10 @@ pub(crate) unsafe extern "C-unwind" fn zoo_get_all_children_number(
     };
 
     call(zh, &Operation::GetAllChildrenNumber { path }, &mut |body| {
-        let found = reply::number(body)?;
+        let count = reply::number(body)?;
         if !number.is_null() {
             // SAFETY: the caller's promise; the caller is blocked.
-            unsafe { *number = found };
+            unsafe { *number = count };
         }
         Ok(ZOK)
     })

@@ -11,12 +11,12 @@ const SPARE_BATCHES: usize = 4;
 /// never waits for a callback.
 #[derive(Default)]
 pub(crate) struct Queue {
-    inner: Mutex<Waiting>,
+    inner: Mutex<QueueState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     /// The batches that the callback thread has not taken yet.
     batches: Vec<Batch>,
     /// Empty batches whose memory the I/O thread can reuse.
@@ -34,20 +34,20 @@ struct Waiting {
 impl Queue {
     /// Appends a batch and returns an empty one for reuse.
     pub(crate) fn push(&self, batch: Batch) -> Batch {
-        let mut waiting = self.inner.lock();
-        waiting.batches.push(batch);
-        waiting.has_buffers = true;
-        let spare = waiting.spare.pop().unwrap_or_default();
-        self.wake(waiting);
+        let mut state = self.inner.lock();
+        state.batches.push(batch);
+        state.has_buffers = true;
+        let spare = state.spare.pop().unwrap_or_default();
+        self.wake(state);
         spare
     }
 
     /// Makes the callback thread free its buffers once it has run all callbacks.
     pub(crate) fn release_buffers(&self) {
-        let mut waiting = self.inner.lock();
-        if std::mem::take(&mut waiting.has_buffers) {
-            waiting.is_release_due = true;
-            self.wake(waiting);
+        let mut state = self.inner.lock();
+        if std::mem::take(&mut state.has_buffers) {
+            state.is_release_due = true;
+            self.wake(state);
         }
     }
 
@@ -57,10 +57,10 @@ impl Queue {
         CloseGuard(self)
     }
 
-    fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
+    fn wake(&self, mut state: MutexGuard<'_, QueueState>) {
         // Signalling costs a system call, so it is skipped unless the callback thread is waiting.
-        let is_idle = std::mem::take(&mut waiting.is_idle);
-        drop(waiting);
+        let is_idle = std::mem::take(&mut state.is_idle);
+        drop(state);
         if is_idle {
             self.changed.notify_one();
         }
@@ -74,30 +74,30 @@ impl Queue {
     pub(crate) fn take(&self, taken: &mut Vec<Batch>, scratch: &mut Scratch) -> bool {
         scratch.trim();
 
-        let mut waiting = self.inner.lock();
+        let mut state = self.inner.lock();
         for batch in taken.drain(..) {
-            if waiting.spare.len() < SPARE_BATCHES {
-                waiting.spare.push(batch);
+            if state.spare.len() < SPARE_BATCHES {
+                state.spare.push(batch);
             }
         }
 
-        while waiting.batches.is_empty() {
-            if waiting.is_closed {
+        while state.batches.is_empty() {
+            if state.is_closed {
                 return false;
             }
-            if std::mem::take(&mut waiting.is_release_due) {
-                waiting.spare.clear();
-                waiting.batches.shrink_to_fit();
+            if std::mem::take(&mut state.is_release_due) {
+                state.spare.clear();
+                state.batches.shrink_to_fit();
                 taken.shrink_to_fit();
                 *scratch = Scratch::default();
             }
 
-            waiting.is_idle = true;
-            self.changed.wait(&mut waiting);
-            waiting.is_idle = false;
+            state.is_idle = true;
+            self.changed.wait(&mut state);
+            state.is_idle = false;
         }
 
-        std::mem::swap(taken, &mut waiting.batches);
+        std::mem::swap(taken, &mut state.batches);
         true
     }
 }
@@ -107,8 +107,8 @@ pub(crate) struct CloseGuard<'a>(&'a Queue);
 
 impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
-        let mut waiting = self.0.inner.lock();
-        waiting.is_closed = true;
-        self.0.wake(waiting);
+        let mut state = self.0.inner.lock();
+        state.is_closed = true;
+        self.0.wake(state);
     }
 }

@@ -83,7 +83,11 @@ impl Drop for Lookup {
     fn drop(&mut self) {
         // SAFETY: the last use by this side.
         let is_done = unsafe { self.slot.leave(Progress::Abandoned) };
-        if let Some(thread) = self.thread.take().filter(|_| is_done) {
+
+        // A thread that still waits for the name server is dropped, which detaches it.
+        if let Some(thread) = self.thread.take()
+            && is_done
+        {
             thread.join();
         }
     }

@@ -60,13 +60,15 @@ pub(crate) fn wait(waker: &Waker, socket: c_int, events: c_int, wait_ms: u64) ->
     unsafe {
         libc::poll(descriptors.as_mut_ptr(), 2, c_int::try_from(wait_ms).unwrap_or(c_int::MAX))
     };
-    if descriptors[0].revents != 0 {
+
+    let [waker_poll, socket_poll] = descriptors;
+    if waker_poll.revents != 0 {
         waker.reset();
     }
 
     let failed = libc::POLLERR | libc::POLLHUP;
     Ready {
-        can_read: descriptors[1].revents & (libc::POLLIN | failed) != 0,
-        can_write: descriptors[1].revents & (libc::POLLOUT | failed) != 0,
+        can_read: socket_poll.revents & (libc::POLLIN | failed) != 0,
+        can_write: socket_poll.revents & (libc::POLLOUT | failed) != 0,
     }
 }
