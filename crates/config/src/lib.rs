@@ -10,7 +10,7 @@
 //! | `build` | reads and checks the values: [`load`]; [`PartialConfig`] for scripts and tools |
 //! | `message_text` | makes non-ASCII text of zoo.cfg readable in messages |
 //! | `components` | the options of other crates, made from the configuration |
-//! | [`ensemble`], `operator` | the options of members; those of the AdminServer, metrics and logs |
+//! | [`ensemble`], `operator` | the options of members, the AdminServer, metrics and logs |
 //! | `failure` | the fatal error of a server, and its exit codes |
 //! | `secrets` | masks secrets as `***` |
 //! | [`security_settings`] | finds the security settings that the operator has requested |
