@@ -11,13 +11,16 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, Error, ServerConfig};
 use std::sync::Arc;
 
+/// The rustls configurations of a context. A role that the context does not have is `None`.
 pub(crate) struct Configurations {
-    /// One for each list of [`groups::server_preferences`].
+    /// One server configuration for each list of curves in [`groups::server_preferences`].
     pub server: Option<Arc<[Arc<ServerConfig>]>>,
     pub client: Option<Arc<ClientConfig>>,
 }
 
 impl Configurations {
+    /// `to_clients` is the key that we present as a server, and `to_servers` the key that we
+    /// present as a client.
     pub(crate) fn new(
         options: &Options,
         to_clients: Option<CertifiedKey>,
@@ -54,9 +57,10 @@ fn server(
     let key = Arc::new(SingleCertAndKey::from(key));
     let verifier = verifier.filter(|_| options.client_auth != ClientAuth::None);
 
-    // Clients keep the state of their sessions, so that after an outage all can resume them.
-    // Reloaded stores and CRLs get new ticket keys, so a client that is no longer trusted cannot
-    // resume.
+    // Session tickets leave the state of a TLS session with the client, so that any number of
+    // clients can resume after an outage. Each reload of a store or CRL calls this function and
+    // thus creates new ticket keys. Older tickets then become invalid, so a client that is no
+    // longer trusted cannot resume.
     let ticketer = aws_lc_rs::Ticketer::new()?;
 
     let config_for = |groups| {
@@ -73,7 +77,7 @@ fn server(
         config.ticketer = Arc::clone(&ticketer);
         // A client has one connection, and needs one ticket.
         config.send_tls13_tickets = 1;
-        // For `Session::into_records`.
+        // `Session::into_records` takes the traffic keys from rustls after the handshake.
         config.enable_secret_extraction = true;
         Ok::<_, Error>(Arc::new(config))
     };

@@ -1,4 +1,9 @@
-//! The certificates and settings of one kind of port. They are reloaded when their files change.
+//! [`Context`] holds the certificates and TLS settings of one kind of port, such as the client port
+//! or the quorum ports, and creates a [`Session`] for each connection.
+//!
+//! A reload reads the key stores, trust stores and CRLs that have changed, and replaces the active
+//! configuration. Established connections are not affected. To *dial* is to open an outgoing
+//! connection, and a *remark* is a warning for the log.
 
 use crate::configurations::Configurations;
 use crate::error::OptionError;
@@ -21,11 +26,11 @@ use std::sync::{Arc, Mutex, RwLock};
 /// Which side of connections a context is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Accepts: a client port.
+    /// The context only accepts connections, as on a client port.
     Server,
-    /// Dials: a client. A key store is optional.
+    /// The context only opens connections, as in a client. A key store is optional.
     Client,
-    /// Both: a member of an ensemble.
+    /// The context accepts and opens connections, as between the members of an ensemble.
     Both,
 }
 
@@ -36,17 +41,21 @@ pub enum Reload {
     Unchanged,
     /// New connections use the reloaded files.
     Done,
-    /// Some have changed and cannot be used at present. Their earlier content stays in use, and
-    /// they are tried again each time. Reported once for each change.
+    /// A file has changed, but cannot be used. Its previous content stays in use, and each later
+    /// reload reads the file again. The failure is reported again only if the file or the error
+    /// changes.
     Failed(Problem),
 }
 
-/// What new sessions are made from.
+/// The active configuration, from which new sessions are created. A reload replaces it as a whole.
 pub(crate) struct Current {
     pub configurations: Configurations,
     pub validators: Validators,
+    /// Which entry of its key store each role presents.
     pub choice: KeyIndices,
+    /// The certificate chains of those entries.
     pub own: Chains,
+    /// Warnings about the stores, for the log.
     pub remarks: Vec<String>,
 }
 
@@ -54,18 +63,23 @@ pub(crate) struct Current {
 pub struct Context {
     options: Options,
     side: Side,
-    /// Locked while files are read, which may take long. No handshake waits for it.
+    /// This lock is held while files are read, which can be slow. Handshakes use only `current`, so
+    /// they never wait for it.
     stores: Mutex<Stores>,
     current: RwLock<Arc<Current>>,
+    /// The result of the last check of the stores, for [`Self::problems`].
     problems: Mutex<Vec<Problem>>,
-    /// For each address of this member, the host of its line and the addresses of that host.
+    /// One list for each address in this member's `server.N` line: the configured host, followed by
+    /// the IP addresses to which that host resolves.
     own_hosts: Mutex<Vec<Vec<String>>>,
+    /// The quorum peers that were accepted although their certificates do not match their hosts.
     peer_mismatches: Arc<PeerMismatches>,
 }
 
 impl Context {
-    /// Reads the stores. Fails on whatever would make every handshake fail forever. A certificate
-    /// outside its validity is only one of the [`remarks`](Self::remarks).
+    /// Reads the key stores, trust stores and CRLs. Fails on an error that would make every
+    /// handshake fail permanently. A certificate that is expired or not yet valid is not such an
+    /// error: it only causes one of the [`remarks`](Self::remarks).
     pub fn open(options: Options, side: Side) -> Result<Self, OptionError> {
         Self::open_at(options, side, now())
     }
@@ -86,8 +100,11 @@ impl Context {
         })
     }
 
-    /// Reads the files that have changed or could not be used, and takes another key of the store
-    /// if its time has come. Cheap otherwise: call it every few seconds.
+    /// Reads the files that have changed, and those that could not be used at the last attempt.
+    ///
+    /// If a key store has several keys, this also selects the key to present again, because a
+    /// certificate may have expired or become valid since the last call. The call is cheap if
+    /// nothing has changed, so make it every few seconds.
     pub fn reload(&self) -> Reload {
         self.reload_at(now())
     }
@@ -121,15 +138,16 @@ impl Context {
         self.current().own.clone()
     }
 
-    /// Applies the rule for renewed quorum certificates to the [`chains`](Self::chains) of a context
-    /// that this one is to replace. Fails if peers accept those, but would reject ours.
+    /// Checks that this context can replace another one, whose [`chains`](Self::chains) are
+    /// `active`. Fails if quorum peers accept the active chains, but would reject the chains of
+    /// this context. A reload makes the same check for a renewed quorum certificate.
     pub fn verify_replacement(&self, active: &Chains) -> Result<(), Problem> {
         let own_hosts = unpoisoned(self.own_hosts.lock()).clone();
         unpoisoned(self.stores.lock()).verify_replacement(&self.options, active, &own_hosts, now())
     }
 
-    /// The end of our own certificate's validity, in seconds since 1970. `None` without a key
-    /// store.
+    /// Returns when our own certificate expires, in seconds since 1970. If each role has its own
+    /// certificate, the earlier time counts. Returns `None` without a key store.
     pub fn not_after(&self) -> Option<i64> {
         self.current()
             .own
@@ -139,13 +157,15 @@ impl Context {
             .min()
     }
 
-    /// The dates of everything that handshakes depend on. Reads no file.
+    /// Returns the validity periods of our own chains, the trusted certificates and the CRLs. Reads
+    /// no file.
     pub fn lifetimes(&self) -> Vec<ValidityPeriod> {
         let current = self.current();
         let mut found = Vec::new();
 
-        // The two roles usually share their stores. Within one role, equal periods are those of
-        // CRLs with different scopes.
+        // The server and client roles usually share their stores, so `add` skips the periods that
+        // an earlier call has added. It keeps equal periods within one call, because those belong
+        // to different CRLs: CRLs with different scopes in one file.
         let mut add = |mut periods: Vec<ValidityPeriod>| {
             periods.retain(|period| !found.contains(period));
             found.extend(periods);
@@ -168,7 +188,7 @@ impl Context {
         unpoisoned(self.problems.lock()).clone()
     }
 
-    /// Which side of connections it is for.
+    /// Returns whether the context accepts connections, opens them, or both.
     pub fn side(&self) -> Side {
         self.side
     }
@@ -179,14 +199,15 @@ impl Context {
         [self.options.remarks(), &self.current().remarks].concat()
     }
 
-    /// Adds one of this member's addresses. Our own certificate should have one of `names`, of
-    /// which the first is the configured host.
+    /// Records the names of one of this member's addresses: the configured host first, then its IP
+    /// addresses. Each call appends to the earlier ones. Our own certificate is expected to match
+    /// at least one of the names.
     pub fn set_local_hostnames(&self, names: Vec<String>) {
         unpoisoned(self.own_hosts.lock()).push(names);
     }
 
-    /// Our own certificates, and those of the members that were dialled, which do not name their
-    /// hosts. There are none if `hostnameVerification` is false.
+    /// Returns the certificates that do not match their hosts: our own, and those of the members
+    /// that we have dialled. The result is empty if `hostnameVerification` is explicitly false.
     pub fn hostname_mismatches(&self) -> Vec<HostnameMismatch> {
         if !self.options.reports_hostname(Role::Server) {
             return Vec::new();
@@ -203,8 +224,8 @@ impl Context {
         found.into_iter().map(|(host, subject)| HostnameMismatch { host, subject }).collect()
     }
 
-    /// The open incoming quorum connections that hostname verification would have rejected. There
-    /// are none if it is explicitly disabled.
+    /// Returns the open incoming quorum connections that hostname verification would have rejected.
+    /// The result is empty if hostname verification is explicitly disabled.
     pub fn unverified_peers(&self) -> Vec<UnverifiedPeer> {
         self.peer_mismatches.incoming()
     }
@@ -216,9 +237,9 @@ impl Context {
 
     /// A session for a connection that was accepted.
     ///
-    /// `names` are the hosts and addresses that the client may be: its certificate must have one of
-    /// them where `clientHostnameVerification` asks for it. Give the members' hosts for a quorum
-    /// connection, and always the peer's address last.
+    /// If `clientHostnameVerification` is enabled, the client's certificate must match one of
+    /// `names`. For a quorum connection, pass the hosts of all members. The last name must always
+    /// be the peer's IP address.
     ///
     /// # Panics
     /// If the context was made for [`Side::Client`].
@@ -231,22 +252,25 @@ impl Context {
 
     /// A session for a connection that was dialled.
     ///
-    /// `names` are the host and, where that counts as well, the address that were dialled: the
-    /// server's certificate must have one of them unless `hostnameVerification` is off. The first
-    /// one is sent to the server (SNI) if it is a host name.
+    /// If `hostnameVerification` is enabled, the server's certificate must match one of `names`.
+    /// Pass the dialled host first, and then its IP address if that is acceptable too. The first
+    /// name is sent to the server (SNI) if it is a host name.
     ///
     /// # Panics
     /// If the context was made for [`Side::Server`].
     pub fn dial(&self, names: &[&str]) -> Session {
         let config = self.current().configurations.client.clone().expect("a context for dialling");
         let host = names.first().and_then(|name| ServerName::try_from((*name).to_owned()).ok());
-        // Addresses are not sent, and neither are names that DNS does not allow.
+        // rustls requires a server name, but sends no SNI for an IP address. So 0.0.0.0 replaces a
+        // name that is missing or invalid in DNS. Hostname verification uses `names` instead.
         let host =
             host.unwrap_or_else(|| ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED)));
         self.expect_names(Session::dial(config, host), Role::Server, names)
     }
 
-    /// Sets up hostname verification for a peer in this role.
+    /// Tells the session what to do if the certificate of a peer in this role matches none of
+    /// `names`. With hostname verification, the session rejects the peer. Without it, a session
+    /// between members records the mismatch, unless verification is explicitly disabled.
     fn expect_names(&self, session: Session, peer: Role, names: &[&str]) -> Session {
         let is_reported = self.options.family == Family::Quorum
             && self.side != Side::Server

@@ -5,9 +5,9 @@
 pub enum FirstBytes {
     /// A TLS record.
     Tls,
-    /// Something else.
+    /// Plaintext: the bytes cannot begin a TLS handshake.
     Plain,
-    /// Too few to tell.
+    /// More bytes are needed to decide.
     Unclear,
 }
 
@@ -15,6 +15,7 @@ pub enum FirstBytes {
 /// 0x16, major version 3). No plaintext protocol on ZooKeeper's ports begins like that, so `ruok`
 /// and a plaintext learner are recognised by their first byte.
 pub fn first_bytes(bytes: &[u8]) -> FirstBytes {
+    // A record header has five bytes: the type, the major and minor version, and the length.
     match bytes {
         [] | [0x16] | [0x16, 3] | [0x16, 3, _] | [0x16, 3, _, _] => FirstBytes::Unclear,
         [0x16, 3, _, _, _, ..] => FirstBytes::Tls,

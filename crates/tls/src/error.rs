@@ -5,7 +5,7 @@ use oxkeeper_keystore::StoreError;
 use std::fmt;
 use std::path::PathBuf;
 
-/// The remedy for a key of another kind.
+/// The remedy for a key of an unsupported type or size.
 pub(crate) const SUPPORTED_KEYS_HINT: &str =
     "use RSA with at least 2048 bits, P-256, P-384, P-521 or Ed25519";
 

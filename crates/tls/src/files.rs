@@ -15,8 +15,9 @@ struct FileStamp {
     path: PathBuf,
     device: u64,
     inode: u64,
+    /// The mtime, as seconds and nanoseconds.
     modified: (i64, i64),
-    /// Differs even after a copy that preserves the time of modification.
+    /// The ctime, as seconds and nanoseconds. It changes even if a copy preserves the mtime.
     changed: (i64, i64),
     length: u64,
 }
@@ -36,10 +37,12 @@ impl FileStamp {
     }
 }
 
-/// The last usable content of some files.
+/// A value that is parsed from files, and parsed again when they change.
 pub(crate) struct WatchedFiles<T> {
     files: Vec<PathBuf>,
+    /// The state of each file at the last attempt to read it; `None` if it was inaccessible.
     stamps: Vec<Option<FileStamp>>,
+    /// The result of the last successful read.
     pub value: T,
     /// Why the current content of the files is not in use.
     pub problem: Option<Problem>,
@@ -58,8 +61,9 @@ impl<T> WatchedFiles<T> {
 
     /// Reads the files again if they have changed. `read` gets the value in use.
     ///
-    /// Files that could not be used are read again even if they have not changed, since the cause
-    /// may lie elsewhere: in the clock, in a lack of descriptors, or in another file.
+    /// Files that could not be used are read again even if they have not changed, because the cause
+    /// may be outside of them: a certificate that was not valid yet, a lack of file descriptors, or
+    /// the content of another store.
     pub(crate) fn refresh<E: Into<Problem>>(
         &mut self,
         read: impl FnOnce(&T) -> Result<T, E>,
@@ -78,6 +82,7 @@ impl<T> WatchedFiles<T> {
                 Reload::Done
             }
             Err(error) => {
+                // Report a failure again only if the files or the error message have changed.
                 let before = self.problem.replace(error.clone()).map(|known| known.to_string());
                 if has_changed || before != Some(error.to_string()) {
                     Reload::Failed(error)
@@ -140,6 +145,8 @@ impl StoreFile {
     ) -> Result<Vec<KeyEntry>, OptionError> {
         let mut contents = self.read(oxkeeper_keystore::read, remarks)?;
 
+        // With `keyLocation`, the store's own file has only the certificates. They become the chain
+        // of the first key in the key file.
         if let Some(path) = &self.key_file {
             let chain = contents.trusted;
             let option = self.option.replace(".location", ".keyLocation");

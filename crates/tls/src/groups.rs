@@ -1,4 +1,5 @@
-//! The curves for the key exchange. rustls has all but P-521.
+//! The elliptic curves for the key exchange. rustls provides X25519, P-256 and P-384; this file
+//! adds P-521 with AWS-LC.
 
 use aws_lc_rs::agreement::{self, ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey};
 use aws_lc_rs::rand::SystemRandom;
@@ -9,16 +10,18 @@ use rustls::{Error, NamedGroup, PeerMisbehaved};
 /// The first byte of an uncompressed elliptic curve point (SEC 1, 2.3.3).
 const UNCOMPRESSED_POINT: u8 = 4;
 
-/// The curves that a server tries, one list after the other, until the client has one.
+/// Returns the lists of curves that a server tries in turn, until the client supports a curve of
+/// the list.
 ///
-/// rustls picks a curve by a ranking of its own, in which X25519 comes last. Nearly all clients
-/// list every curve and send a key for X25519 only, so each would pay for a second round trip and
-/// a slower curve.
+/// With a single list, rustls would pick a curve by its own ranking, in which X25519 comes last.
+/// Nearly all clients list every curve, but send a key share only for X25519. Each of them would
+/// then need a second round trip, and get a slower curve.
 pub(crate) fn server_preferences() -> [Vec<&'static dyn SupportedKxGroup>; 3] {
     [vec![X25519], vec![SECP256R1], all()]
 }
 
-/// In TLS 1.2 a client must also list the curve of the server's certificate (RFC 8422, 5.3).
+/// Returns all supported curves. P-521 is needed because a TLS 1.2 client must also list the curve
+/// of the server's certificate (RFC 8422, 5.3), which may be P-521.
 pub(crate) fn all() -> Vec<&'static dyn SupportedKxGroup> {
     vec![X25519, SECP256R1, SECP384R1, &P521]
 }
@@ -48,7 +51,7 @@ struct Exchange {
 impl ActiveKeyExchange for Exchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
         let invalid = Error::from(PeerMisbehaved::InvalidKeyShare);
-        // TLS allows only uncompressed points, and the library takes other forms as well.
+        // TLS allows only uncompressed points, but AWS-LC would accept other encodings too.
         if peer.first() != Some(&UNCOMPRESSED_POINT) {
             return Err(invalid);
         }

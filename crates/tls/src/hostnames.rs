@@ -23,11 +23,14 @@ pub struct UnverifiedPeer {
     pub certificate: Certificate,
 }
 
+/// The mismatches that the sessions of one context have recorded.
 #[derive(Default)]
 pub(crate) struct PeerMismatches {
-    /// Subjects by the host that was dialled. The configuration bounds the hosts.
+    /// Maps each dialled host to the subject of its mismatching certificate. Only configured
+    /// members are dialled, which limits the size of the map.
     outgoing: Mutex<BTreeMap<String, String>>,
-    /// Each entry is owned by its session, so the open connections bound them.
+    /// The peers of incoming connections. Each session holds the strong reference to its entry, so
+    /// the entry expires when the connection is closed.
     incoming: Mutex<Vec<Weak<UnverifiedPeer>>>,
 }
 
@@ -44,13 +47,15 @@ impl PeerMismatches {
 
 /// What a session does if the peer's certificate has none of the expected names.
 pub(crate) enum OnMismatch {
+    /// Fail the handshake.
     Reject,
+    /// Accept the server, and record the mismatch under the first name: the dialled host.
     ReportOutgoing(Arc<PeerMismatches>),
+    /// Accept the client, and record the mismatch under the last name: the client's address.
     ReportIncoming(Arc<PeerMismatches>),
-    /// Keeps the report until the session is dropped.
-    Reported {
-        _peer: Arc<UnverifiedPeer>,
-    },
+    /// An incoming mismatch has been recorded. `_peer` keeps the entry alive as long as the
+    /// session.
+    Reported { _peer: Arc<UnverifiedPeer> },
 }
 
 impl OnMismatch {

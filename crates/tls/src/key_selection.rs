@@ -21,10 +21,10 @@ pub(crate) type Purpose = (&'static str, fn(Usage) -> bool);
 pub(crate) const SERVER_AUTH: Purpose = ("serverAuth", |usage| usage.server_auth);
 pub(crate) const CLIENT_AUTH: Purpose = ("clientAuth", |usage| usage.client_auth);
 
-/// The indices of the keys that are presented to clients and to servers.
+/// For each [`Role`], the index of the selected key in its store; `None` for an unused role.
 pub(crate) type KeyIndices = [Option<usize>; 2];
 
-/// The usable keys of a store: one at least.
+/// The usable keys of a key store. There is always at least one.
 pub(crate) struct Keys {
     store: StoreFile,
     entries: Vec<Entry>,
@@ -33,6 +33,7 @@ pub(crate) struct Keys {
 
 struct Entry {
     alias: String,
+    /// The leaf certificate, followed by its issuers. Never empty.
     chain: Vec<Certificate>,
     key: Arc<LocalSigningKey>,
 }
@@ -68,12 +69,17 @@ impl Keys {
         Ok(keys)
     }
 
-    /// Chooses the first key that suits best, as in Java: the purpose of its certificate counts
-    /// more than the dates. If none is valid, it is the next to begin or else the last to end.
+    /// Selects a key for each role of `side`.
+    ///
+    /// As in Java, the right key usage matters more than the validity period, and the first of
+    /// equally good keys wins. If no certificate is valid now, the one that becomes valid next is
+    /// preferred, and then the one that expired last.
     pub(crate) fn choose(&self, side: Side, now: i64) -> KeyIndices {
         Role::ALL.map(|role| {
             let rank = |index: &usize| {
                 let entry = &self.entries[*index];
+                // The lowest rank wins: valid, then not yet valid (earliest start first), then
+                // expired (latest end first).
                 let dates = match entry.validity_error(now) {
                     None => (0, 0),
                     Some(Cause::NotYetValid(start)) => (1, start),
@@ -85,7 +91,7 @@ impl Keys {
         })
     }
 
-    /// Says why peers refuse the chosen certificates at this time.
+    /// Returns an error if a selected certificate is expired or not yet valid at `now`.
     pub(crate) fn validity_error(&self, side: Side, now: i64) -> Option<OptionError> {
         let mut chosen = self.choose(side, now).into_iter().flatten();
         chosen
@@ -151,12 +157,14 @@ impl Keys {
 }
 
 impl Entry {
+    /// Whether the key usage extensions of the leaf allow this purpose and handshake signatures.
     fn suits(&self, (_, suits): Purpose) -> bool {
         let usage = self.chain[0].usage();
         suits(usage) && usage.digital_signature
     }
 
-    /// An expired issuer does not count, since peers may know its successor.
+    /// Returns an error if the leaf has expired, or any certificate of the chain is not yet valid.
+    /// An expired issuer is ignored, because peers may have a renewed certificate of that issuer.
     fn validity_error(&self, now: i64) -> Option<Cause> {
         let start = self.chain.iter().map(Certificate::not_before).max()?;
         match self.chain[0].not_after() {
@@ -165,6 +173,7 @@ impl Entry {
         }
     }
 
+    /// Returns warnings about a short RSA key and about unsupported signature algorithms.
     fn weaknesses(&self) -> impl Iterator<Item = String> {
         let key = self.key.public();
         let is_short = matches!(key.kind(), KeyKind::Rsa | KeyKind::RsaPss) && key.bits() < 2048;
@@ -176,7 +185,8 @@ impl Entry {
             )
         });
 
-        // Nobody checks the signature of a root.
+        // Self-issued certificates are skipped, because peers do not verify the signature of a
+        // root.
         let unsupported =
             self.chain.iter().filter(|one| !one.is_issued_by(one) && !is_supported_signature(one));
         short.into_iter().chain(unsupported.map(|one| {
@@ -190,6 +200,7 @@ impl Entry {
     }
 }
 
+/// Decodes a private key, and checks that it is supported and matches its leaf certificate.
 fn load(entry: &KeyEntry) -> Result<Arc<LocalSigningKey>, Cause> {
     let leaf = &entry.chain[0];
     let refused = || Cause::Refused(algorithm_name(leaf.key_algorithm()));
@@ -199,8 +210,9 @@ fn load(entry: &KeyEntry) -> Result<Arc<LocalSigningKey>, Cause> {
     LocalSigningKey::new(key.ok_or(Cause::OtherKey)?).map(Arc::new).ok_or_else(refused)
 }
 
-/// Suites of TLS 1.2 are for RSA or for elliptic curves. A server whose key fits none of them would
-/// serve nobody.
+/// Fails if the server's key can be used with none of the enabled cipher suites, because every
+/// handshake would then fail. A TLS 1.2 suite requires either an RSA key or an elliptic curve key,
+/// whereas a TLS 1.3 suite works with any key.
 fn check_suites(options: &Options, key: &LocalSigningKey) -> Result<(), OptionError> {
     let fits = |suite: &SupportedCipherSuite| match suite {
         SupportedCipherSuite::Tls12(suite) => key.choose_scheme(suite.sign).is_some(),

@@ -6,7 +6,7 @@ use oxkeeper_keystore::Certificate;
 use std::fmt;
 use std::time::SystemTime;
 
-/// Something that handshakes depend on.
+/// The kinds of certificates and CRLs whose validity periods are monitored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CredentialKind {
     /// The certificate that we present.
@@ -22,13 +22,13 @@ pub enum CredentialKind {
 /// The validity of one [`CredentialKind`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidityPeriod {
-    /// What it is.
+    /// The kind of certificate or CRL.
     pub part: CredentialKind,
     /// The subject of a certificate, or the file of a list.
     pub name: String,
-    /// Its first second, since 1970.
+    /// The start of the period, in seconds since 1970.
     pub begins: i64,
-    /// Its last second, since 1970.
+    /// The end of the period (inclusive), in seconds since 1970.
     pub ends: i64,
 }
 
@@ -42,18 +42,20 @@ impl ValidityPeriod {
         }
     }
 
-    /// Returns one lifetime for each subject, so that a certificate does not count beside its
-    /// renewal.
+    /// Returns the period of the certificate that expires last for each subject, so that an old
+    /// certificate is not reported as expiring if its renewal is present too.
     pub(crate) fn latest_per_subject<'a>(
         part: CredentialKind,
         certificates: impl IntoIterator<Item = &'a Certificate>,
     ) -> Vec<Self> {
         let mut all: Vec<Self> = certificates.into_iter().map(|one| Self::of(part, one)).collect();
+        // Sort by subject, and within a subject by descending end. `dedup_by` keeps the first.
         all.sort_by(|one, other| (&one.name, other.ends).cmp(&(&other.name, one.ends)));
         all.dedup_by(|older, latest| {
             let is_renewed = older.name == latest.name;
             if is_renewed && older.ends >= latest.begins && latest.begins > now() {
-                // The older one serves until the renewal begins.
+                // The renewal is not valid yet, but the older certificate lasts until then. Report
+                // both as one continuous period.
                 latest.begins = latest.begins.min(older.begins);
             }
             is_renewed

@@ -37,15 +37,15 @@ impl Family {
 /// Whether a client must show a certificate (`ssl.clientAuth`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// It is not asked for one.
+    /// The server does not request a certificate.
     None,
-    /// It may have none; one that it has must be trusted.
+    /// A certificate is optional. If the client presents one, it must be trusted.
     Want,
-    /// It must.
+    /// The client must present a trusted certificate.
     Need,
 }
 
-/// A text that no `Debug` form shows.
+/// A password, which the `Debug` output hides.
 #[derive(Clone, Default)]
 pub(crate) struct Secret(pub String);
 
@@ -83,10 +83,12 @@ pub struct Options {
     pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
     pub(crate) suites: Vec<SupportedCipherSuite>,
     pub(crate) client_auth: ClientAuth,
+    /// False for a member that accepts TLS, but opens its own connections in plaintext.
     pub(crate) has_outgoing_tls: bool,
     verifies_server_hostname: bool,
     verifies_client_hostname: bool,
-    /// By the peer's role, whether hostname verification is not explicitly disabled.
+    /// Indexed by [`Role`]: whether a certificate in that role is reported if it does not match its
+    /// host. This is true unless hostname verification is explicitly disabled.
     reports_hostnames: [bool; 2],
     detection_timeout_ms: u64,
     remarks: Vec<String>,
@@ -155,8 +157,8 @@ impl RawOptions<'_> {
 
         let (name, words) = match (self.list("enabledProtocols"), self.get("protocol")) {
             (Some(words), _) => ("enabledProtocols", words),
-            // Java offers only the protocol that is named to clients, and between servers the older
-            // one, too.
+            // On the client port, Java enables only the named protocol. Between servers, `TLSv1.3`
+            // also enables TLS 1.2, so there only `TLSv1.2` restricts the versions.
             (None, Some(word)) if family == Family::Client || word == "TLSv1.2" => {
                 ("protocol", vec![word])
             }
@@ -256,9 +258,9 @@ impl Options {
     /// Reads the family's options. `lookup` gives an option's text by its full name,
     /// `ssl.keyStore.location`.
     ///
-    /// `fips_mode` is the option `fips-mode`, whose default is true. Host names between servers are
-    /// then checked only if `hostnameVerification` is set: ZooKeeper up to 3.9.5 checks none, so
-    /// certificates without them are common.
+    /// `fips_mode` is the option `fips-mode`, whose default is true. In that mode, host names are
+    /// verified between servers only if `hostnameVerification` is explicitly true. ZooKeeper up to
+    /// 3.9.5 does not verify them, so quorum certificates without host names are common.
     pub fn read(
         family: Family,
         fips_mode: bool,
@@ -279,6 +281,8 @@ impl Options {
         let client_auth = raw.client_auth()?;
         let checks_names =
             raw.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
+        // The same option is read again with the default true, so that mismatches are reported even
+        // if verification is off only by default.
         let reports_servers = raw.is_true("hostnameVerification", true)?;
         let reports_clients = reports_servers && raw.is_true("clientHostnameVerification", true)?;
 
@@ -309,14 +313,13 @@ impl Options {
         })
     }
 
-    /// With another value for `clientAuth`: the AdminServer and the port for metrics have options
-    /// of their own for that.
+    /// Overrides `clientAuth`. The AdminServer and the metrics port have their own options for it.
     #[must_use]
     pub fn with_client_auth(self, client_auth: ClientAuth) -> Self {
         Self { client_auth, ..self }
     }
 
-    /// Without the check that a client's certificate names its address.
+    /// Disables the check that a client's certificate matches the client's address.
     #[must_use]
     pub fn without_client_hostname_verification(self) -> Self {
         Self { verifies_client_hostname: false, ..self }
@@ -338,7 +341,7 @@ impl Options {
         self.client_auth
     }
 
-    /// Which options these are.
+    /// Returns the family from which these options were read.
     pub fn family(&self) -> Family {
         self.family
     }

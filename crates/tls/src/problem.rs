@@ -1,4 +1,5 @@
-//! What can be wrong with the stores of an open context.
+//! The problems that a running [`Context`](crate::Context) reports about its files and
+//! certificates.
 
 use crate::error::{Cause, OptionError};
 use std::path::PathBuf;
@@ -17,7 +18,8 @@ pub enum Problem {
     ActiveRejected {
         /// The active certificate.
         certificate: RejectedCertificate,
-        /// False if the trust store never covered this member: it may list only the others.
+        /// Whether peers will really reject the certificate. False if this member's trust store has
+        /// never accepted the member itself, because it may list only the other members.
         is_conclusive: bool,
     },
 }
@@ -41,7 +43,7 @@ pub struct RejectedCertificate {
 }
 
 impl Problem {
-    /// Returns the full name of the option that it concerns.
+    /// Returns the full name of the option that the problem concerns.
     pub fn option(&self) -> &str {
         match self {
             Self::Unusable(error) => &error.option,

@@ -19,22 +19,26 @@ use rustls::{
 use rustls::{InvalidMessage, SupportedCipherSuite};
 use std::io;
 
-/// Type, version and length.
+/// The length of a record header: content type (1 byte), version (2) and length (2).
 const HEADER_BYTES: usize = 5;
 /// The maximum plaintext length of a record.
 const MAX_DATA: usize = 16_384;
 /// The maximum length of a record without its header. TLS 1.2 allows more than 1.3.
 const MAX_BODY: usize = MAX_DATA + 2048;
-/// Records without data in a row, which cost us time and the peer nothing. OpenSSL allows as many.
+/// The limit on consecutive records without application data, as in OpenSSL. Without a limit, a
+/// peer could keep us busy decrypting records that never deliver data.
 const MAX_EMPTY_RECORDS: u32 = 32;
-/// Data after which a key is replaced, as in Java. AES-GCM is weak beyond three times as much.
+/// The number of bytes that one key encrypts before it is updated, as in Java. The safety limit of
+/// AES-GCM is about three times as high.
 const KEY_LIFE_BYTES: u64 = 1 << 37;
 
+/// The body of the alert: level `warning`, description `close_notify`.
 const CLOSE_NOTIFY: [u8; 2] = [1, 0];
+// Types of handshake messages. A message consists of its type, a 3-byte length and its body.
 const NEW_SESSION_TICKET: u8 = 4;
 const KEY_UPDATE: u8 = 24;
 
-/// Makes new keys for the rest of the connection.
+/// The key schedule of rustls, which derives the next traffic keys for a TLS 1.3 `KeyUpdate`.
 pub(crate) enum Keys {
     Server(KernelConnection<ServerConnectionData>),
     Client(KernelConnection<ClientConnectionData>),
@@ -68,31 +72,37 @@ pub struct Records {
     keys: Keys,
     decrypter: Box<dyn MessageDecrypter>,
     encrypter: Box<dyn MessageEncrypter>,
-    /// The sequence numbers of the next records.
+    /// The sequence number of the next record to decrypt.
     received: u64,
+    /// The sequence number of the next record to encrypt.
     sent: u64,
-    /// Data that the current key has encrypted.
+    /// The number of plaintext bytes that the current key has encrypted.
     sealed_bytes: u64,
+    /// The number of consecutive records that had no application data.
     empty_records: u32,
-    /// Bytes of a session ticket that are still to come. We never resume a session.
+    /// The remaining length of a session ticket that spans records. Tickets are skipped, because
+    /// outgoing connections never resume a session.
     ticket_bytes: usize,
+    /// Whether the peer has requested a `KeyUpdate` that we have not sent yet.
     owes_key_update: bool,
     /// Tracks the outgoing frames, if each must begin a new record.
     frames: Option<Frames>,
 }
 
-/// Follows frames, each of which begins with its length in four bytes.
+/// Finds the boundaries of ZooKeeper frames in the outgoing bytes. Each frame begins with a 4-byte
+/// length prefix, and may be split across calls.
 #[derive(Default)]
 struct Frames {
+    /// The length prefix of the current frame.
     length: [u8; 4],
-    /// Bytes of the length that are known.
+    /// How many bytes of an incomplete length prefix have been seen.
     known: usize,
-    /// Bytes of the current frame behind its length that are still to come.
+    /// How many bytes of the current frame's body have not been seen yet.
     left: usize,
 }
 
 impl Frames {
-    /// Returns how many of the next bytes belong to the current frame.
+    /// Consumes the start of `data` up to the end of the current frame, and returns its length.
     fn pass(&mut self, data: &[u8]) -> usize {
         let mut head = 0;
         if self.left == 0 {
@@ -120,11 +130,12 @@ impl Records {
 
         let mut encrypter = encrypter(suite, tx);
         if sent > 0 {
-            // AWS-LC refuses nonces that do not increase, and works out a record's number by
-            // assuming that the first nonce it sees is that of record 0. rustls has already sent
-            // that record, so this cipher would fail at some later one. An empty record 0 sets it
-            // right. Its nonce has been used, so it must never be sent. If this fails, so does a
-            // later record, which ends the connection.
+            // AWS-LC refuses nonces that do not increase. It computes a record's sequence number by
+            // assuming that the first nonce that it sees belongs to record 0. rustls has already
+            // sent record 0, so the new cipher would compute wrong numbers and refuse a later
+            // record. Encrypting an empty record 0 makes the assumption true. The result must never
+            // be sent, because its nonce has been used before. An error can be ignored here: a
+            // later record then fails too, which closes the connection.
             let typ = ContentType::ApplicationData;
             let version = ProtocolVersion::TLSv1_2;
             let payload = OutboundChunks::new_empty();
@@ -145,9 +156,9 @@ impl Records {
         }
     }
 
-    /// Begins a record with each frame that is sent. ZooKeeper's C client reads one frame for each
-    /// event of its socket, and does not see that its TLS library holds another one of the same
-    /// record.
+    /// Starts a new record for each outgoing frame. ZooKeeper's C client reads one frame each time
+    /// its socket becomes readable. It would not notice a second frame of the same record, because
+    /// that frame waits in its TLS library and not in the socket.
     #[must_use]
     pub fn with_record_per_frame(mut self) -> Self {
         self.frames = Some(Frames::default());
@@ -162,7 +173,8 @@ impl Records {
     fn open_record(&mut self, record: &mut [u8]) -> Result<Content, Error> {
         let kind = ContentType::from(record[0]);
         let version = ProtocolVersion::from(u16::from_be_bytes([record[1], record[2]]));
-        // The TLS 1.3 ciphers authenticate this constant header instead of the received one.
+        // The TLS 1.3 ciphers authenticate a constant type and version instead of the received
+        // ones. They would not detect a modified header, so it is checked here.
         if (kind != ContentType::ApplicationData || version != ProtocolVersion::TLSv1_2)
             && self.is_tls13()
         {
@@ -189,7 +201,8 @@ impl Records {
 
         match (message.typ, message.payload) {
             (ContentType::ApplicationData, _) => Ok(Content::Nothing),
-            // close_notify. In TLS 1.2 other warnings may be ignored, and nobody sends them.
+            // An alert is a level and a description, and description 0 is `close_notify`. TLS 1.2
+            // would allow us to ignore other warnings, but they are treated as errors.
             (ContentType::Alert, &[_, 0]) => Ok(Content::End),
             (ContentType::Alert, &[_, description]) => {
                 Err(Error::AlertReceived(AlertDescription::from(description)))
@@ -206,7 +219,8 @@ impl Records {
         }
     }
 
-    /// Takes what TLS 1.3 allows after the handshake: new keys, and tickets from servers.
+    /// Handles the messages that TLS 1.3 allows after the handshake: `KeyUpdate`, and on a client
+    /// `NewSessionTicket`.
     fn take_handshake(&mut self, mut payload: &[u8]) -> Result<(), Error> {
         loop {
             let rest_of_ticket = self.ticket_bytes.min(payload.len());
@@ -215,7 +229,8 @@ impl Records {
 
             match payload {
                 [] => return Ok(()),
-                // New keys begin with the next record.
+                // A `KeyUpdate` has a body of one byte, which is 1 if we must update our key too.
+                // It must end its record, because the next record uses the new key.
                 &[KEY_UPDATE, 0, 0, 1, wants_ours @ 0..=1] => {
                     let (first, secrets) = self.keys.next_for_receiving()?;
                     self.decrypter = decrypter(self.keys.suite(), secrets);
@@ -250,6 +265,7 @@ impl Records {
         self.sent += 1;
         self.sealed_bytes += data.len() as u64;
 
+        // Take over the allocation of the first record instead of copying it.
         if records.capacity() == 0 {
             *records = sealed;
         } else {
@@ -258,7 +274,7 @@ impl Records {
         Ok(())
     }
 
-    /// Announces new keys for what we send, and uses them from then on.
+    /// Sends a `KeyUpdate` that does not request one from the peer, and switches to the new key.
     fn replace_key(&mut self, records: &mut Vec<u8>) -> Result<(), Error> {
         self.seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0], records)?;
         let (first, secrets) = self.keys.next_for_sending()?;
@@ -324,7 +340,8 @@ impl RecordLayer for Records {
             let (data, after) = rest.split_at(length);
             rest = after;
             if !rest.is_empty() {
-                // Room for all records, which are small, at once.
+                // Several frames follow. Reserve space for all of their records at once, with an
+                // estimate of 25 % for the record overhead.
                 records.reserve(data.len() + rest.len() + rest.len() / 4);
             }
 
@@ -337,7 +354,7 @@ impl RecordLayer for Records {
     }
 
     fn seal_close_notify(&mut self, records: &mut Vec<u8>) {
-        // A peer that is not told notices the end of the stream.
+        // If the alert cannot be encrypted, the peer still sees the TCP connection close.
         let _ = self.seal_record(ContentType::Alert, &CLOSE_NOTIFY, records);
     }
 }

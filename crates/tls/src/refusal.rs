@@ -42,7 +42,7 @@ pub(crate) enum Refusal {
          issuer's name, but its key does not verify the signature"
     )]
     Signature(String),
-    /// Another rule of RFC 5280, in the library's words.
+    /// Another rule of RFC 5280 is violated. The second field is AWS-LC's description of it.
     #[error(
         "X.509 path validation of the peer's chain failed at {0:?} ({1}); check the extensions of \
          this certificate and of its issuers"
@@ -71,8 +71,8 @@ impl From<Refusal> for Error {
     }
 }
 
-/// Whether the library can check the signature on a certificate. This only chooses messages: the
-/// library decides.
+/// Whether AWS-LC supports the signature algorithm of a certificate. The result only selects the
+/// text of a warning or error; AWS-LC itself decides whether a signature is accepted.
 pub(crate) fn is_supported_signature(certificate: &Certificate) -> bool {
     let name = algorithm_name(certificate.signature_algorithm());
     name.contains("SHA-") && !name.starts_with("DSA")

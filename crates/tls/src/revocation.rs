@@ -25,6 +25,7 @@ const UNSUPPORTED_CRITICAL_EXTENSION: &str =
 const OTHER_SIGNER: &str = "a CRL is not signed by the trusted CA that it names as its issuer; \
                             download the CRL again, or add its issuer to the trust store";
 
+/// The CRLs in the file `revocationList.location`.
 pub(crate) struct Revocations {
     file: PathBuf,
     lists: Vec<List>,
@@ -32,8 +33,8 @@ pub(crate) struct Revocations {
 
 struct List {
     content: RevocationList,
-    /// The key that has been found to have signed it. A large list is too costly to hash in each
-    /// handshake.
+    /// The key that has verified the CRL's signature. It is cached because verification hashes the
+    /// whole CRL, which is too slow to repeat in each handshake.
     signer: OnceLock<PublicKey>,
 }
 
@@ -44,7 +45,7 @@ impl List {
         match self.signer.get() {
             Some(signer) => *signer == key,
             None if self.content.is_signed_by(&key) => {
-                // Another thread may have been faster.
+                // `set` fails only if another thread has cached the key in the meantime.
                 let _ = self.signer.set(key);
                 true
             }
@@ -63,6 +64,8 @@ enum Status {
 }
 
 impl Status {
+    /// Combines the CRLs. Each covers the certificate for some revocation reasons, or for none if
+    /// the certificate is outside its scope. The status is good only if all reasons are covered.
     fn of<'a>(certificate: &Certificate, lists: impl Iterator<Item = &'a List>) -> Self {
         let mut covered = RevocationReasons::NONE;
         let mut is_listed_elsewhere = false;
@@ -78,8 +81,8 @@ impl Status {
 
         match covered {
             RevocationReasons::ALL => Self::Good,
-            // A CA is accepted with an undetermined status. That must not apply to one that its
-            // issuer has revoked in a CRL with the wrong scope.
+            // `Revocations::check` accepts a CA whose status is undetermined. A CA that is listed
+            // in a CRL with the wrong scope would thus be accepted, so it counts as revoked.
             _ if is_listed_elsewhere => Self::Revoked,
             _ => Self::Undetermined,
         }
@@ -107,7 +110,9 @@ impl Revocations {
             }
 
             let list = List { content, signer: OnceLock::new() };
-            // The CRL of an intermediate CA is checked when a peer sends that CA's certificate.
+            // If the trust store has certificates with the name of the CRL's issuer, one of them
+            // must have signed the CRL. Otherwise the issuer may be an intermediate CA, and the
+            // signature is verified when a peer sends that CA's certificate.
             let trusted = anchors.iter().copied().flat_map(TrustAnchors::certificates);
             let mut named = trusted.filter(|it| list.content.has_issuer(&it.x509)).peekable();
             if named.peek().is_some() && !named.any(|issuer| list.is_signed_by_issuer(issuer)) {
@@ -118,8 +123,10 @@ impl Revocations {
         Ok(Some(Arc::new(Self { file, lists })))
     }
 
-    /// Checks a validated path. CRLs must cover the leaf. The certificates above it need none,
-    /// since the key of a root is often kept offline.
+    /// Checks a validated path, from the leaf to the trust anchor, against the CRLs.
+    ///
+    /// The CRLs must cover the leaf. Intermediate CAs need not be covered, because their CRL is
+    /// signed by a root, whose key is often kept offline.
     pub(crate) fn check(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
         for (index, pair) in path.windows(2).enumerate() {
             let mut lists =
@@ -143,9 +150,11 @@ impl Revocations {
         }
     }
 
-    /// Whether a list names a certificate of the trust store. The certificate's issuer may be
-    /// unknown, so the list is believed without its signature. A root cannot be revoked, and its
-    /// serial number may be that of a certificate which it has issued.
+    /// Whether a CRL revokes a certificate of the trust store.
+    ///
+    /// The CRL's signature is not verified here, because the certificate of its issuer may be
+    /// unavailable. A self-issued root never counts as revoked: its serial number may equal that of
+    /// a revoked certificate which the root has issued.
     pub(crate) fn is_revoked(&self, trusted: &ParsedCertificate) -> bool {
         !trusted.fields.is_issued_by(&trusted.fields)
             && Status::of(&trusted.x509, self.lists.iter()) == Status::Revoked
@@ -172,8 +181,9 @@ impl Revocations {
 
 /// Decodes all CRLs of a file in PEM or DER form. Returns `None` if any is corrupt.
 pub fn decode_revocation_lists(bytes: &[u8]) -> Option<Vec<RevocationList>> {
-    // The reader of PEM skips a block that does not begin its line, as after a byte order mark or
-    // in files that were joined without a line end. So each block is cut out for it.
+    // The PEM parser skips a block whose `BEGIN` is not at the start of a line. That happens after
+    // a byte order mark, or if files were concatenated without a newline. So each block is located
+    // here, and passed to the parser separately.
     let find = |text: &[u8], word: &[u8]| text.windows(word.len()).position(|part| part == word);
     let mut rest = bytes;
     let mut lists = Vec::new();

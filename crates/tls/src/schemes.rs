@@ -13,7 +13,8 @@ use std::sync::Arc;
 /// Java refuses shorter RSA keys.
 const MIN_BITS: u32 = 1024;
 
-/// What is offered and accepted, in the order in which our own key prefers it.
+/// The schemes that we offer and accept, each with the key type that it requires and the way it
+/// signs. Our own key uses the first one that fits it and that the peer has offered.
 const SCHEMES: [(Scheme, KeyKind, SignatureMethod); 13] = [
     (Scheme::ECDSA_NISTP256_SHA256, KeyKind::P256, SignatureMethod::Hashed(Sha256)),
     (Scheme::ECDSA_NISTP384_SHA384, KeyKind::P384, SignatureMethod::Hashed(Sha384)),
@@ -54,9 +55,10 @@ pub(crate) fn method(
     let &(_, kind, method) = SCHEMES.iter().find(|(known, ..)| *known == scheme)?;
     let is_curve = |kind| matches!(kind, KeyKind::P256 | KeyKind::P384 | KeyKind::P521);
     let fits = if version == ProtocolVersion::TLSv1_2 {
-        // Here a scheme says nothing about the curve.
+        // In TLS 1.2, an ECDSA scheme fixes only the hash, so the key may be on any curve.
         kind == key || is_curve(kind) && is_curve(key)
     } else {
+        // TLS 1.3 forbids RSA PKCS #1 v1.5 signatures in the handshake.
         kind == key && !matches!((kind, method), (KeyKind::Rsa, SignatureMethod::Hashed(_)))
     };
     fits.then_some(method)
@@ -65,6 +67,7 @@ pub(crate) fn method(
 /// Our own key, as rustls uses it.
 pub(crate) struct LocalSigningKey {
     key: Arc<PrivateKey>,
+    /// The schemes with which this key can sign, in the order of preference.
     schemes: Vec<(Scheme, SignatureMethod)>,
 }
 
@@ -72,8 +75,8 @@ impl LocalSigningKey {
     /// Returns `None` if the key cannot sign a handshake.
     pub(crate) fn new(key: PrivateKey) -> Option<Self> {
         let own = key.public().kind();
-        // A key of the type RSA-PSS may be bound to one hash, and a short one has no room for
-        // SHA-512 with its salt.
+        // An RSA-PSS key may be restricted to one hash, and a short RSA key is too small for
+        // SHA-512 with its salt. For such keys, a trial signature shows which schemes work.
         let is_limited =
             own == KeyKind::RsaPss || own == KeyKind::Rsa && key.public().bits() < 2048;
 

@@ -16,13 +16,16 @@ use oxkeeper_keystore::Certificate;
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
 
-/// The chains that are presented as a server and as a client. An unused role has an empty one.
+/// Our own certificate chains: first the one that we present as a server, then the one that we
+/// present as a client. The chain of an unused role is empty.
 pub type Chains = [Vec<Certificate>; 2];
 
+/// The settings and validators with which our own chains are verified.
 pub(crate) struct SelfCheck<'a> {
     pub options: &'a Options,
     pub side: Side,
     pub validators: &'a Validators,
+    /// The time of the check, in seconds since 1970.
     pub now: i64,
 }
 
@@ -64,7 +67,9 @@ impl SelfCheck<'_> {
         new: &Chains,
         own_hosts: &[Vec<String>],
     ) -> Result<(), Rejection> {
-        // Either nothing works that could be kept, or the peers have other trust stores.
+        // If there is no active chain or it fails the check, the new chain is accepted unchecked.
+        // Either there is no working certificate to protect, or the peers use other trust stores
+        // than ours, in which case the check says nothing about them.
         if active.iter().all(Vec::is_empty) || self.verify(active).is_err() {
             return Ok(());
         }
@@ -84,7 +89,8 @@ impl SelfCheck<'_> {
             let Some(active) = active[role as usize].first() else { continue };
             let Some(new) = new[role as usize].first() else { continue };
 
-            // With a wildcard address, only the active certificate tells which host peers dial.
+            // `own_hosts` is empty if this member's line has a wildcard address. Then only the
+            // active certificate shows which hosts the peers dial.
             if own_hosts.is_empty() && role == Role::Server && new.is_for_other_hosts(active) {
                 let wanted = vec!["a host of the active certificate".to_owned()];
                 let error = SessionError::OtherHost { subject: new.subject(), wanted };
@@ -102,7 +108,9 @@ impl SelfCheck<'_> {
         Ok(())
     }
 
-    /// Returns none outside quorum TLS, because the trust stores of clients are unknown.
+    /// Returns the roles in which peers verify our certificate. The client role counts only if we
+    /// dial with TLS and peers request a certificate. Outside quorum TLS the result is empty,
+    /// because the trust stores of clients are unknown.
     fn verified_roles(&self) -> impl Iterator<Item = Role> {
         let is_member = self.options.family == Family::Quorum && self.side == Side::Both;
         let is_client =
@@ -123,6 +131,10 @@ impl Rejection {
 
     /// Describes the rejection of an active chain. Returns `None` for invalid dates, which have
     /// their own health check.
+    ///
+    /// `expects_self_trust` says that our trust store should accept our own chain. Otherwise the
+    /// trust store may list only the other members, and the rejection is conclusive only if its
+    /// reason (revocation or key usage) shows that the issuer is trusted.
     pub(crate) fn into_active_problem(
         self,
         key_store: &StoreFile,

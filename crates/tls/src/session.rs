@@ -17,11 +17,11 @@ use rustls::{CertificateError, ClientConfig, CommonState, PeerIncompatible, Serv
 use std::fmt;
 use std::sync::Arc;
 
-/// An incomplete record and the parts of a handshake message before it are shorter than this,
-/// however they are cut.
+/// The limit on received bytes that rustls cannot consume yet: an incomplete record, and the
+/// earlier fragments of the same handshake message.
 const MAX_WAITING: usize = 96 * 1024;
 
-/// The longest beginning of a client's first message that is kept for a [`SecondTry`].
+/// The maximum number of ClientHello bytes that are kept for a [`SecondTry`].
 const MAX_HELLO: usize = 32 * 1024;
 
 /// Which connections a port accepts.
@@ -42,10 +42,10 @@ pub enum Phase {
     Handshake,
     /// Data can be sent.
     Open,
-    /// This is a plain connection: what was received is in `plain` as it came. The session can be
-    /// dropped.
+    /// The connection is plaintext. The received bytes have been appended to `plain` unchanged, and
+    /// the session can be dropped.
     Plain,
-    /// The peer sends no more.
+    /// The peer has sent `close_notify`. Data can still be sent to it.
     Ended,
     /// The connection was refused.
     Failed,
@@ -62,7 +62,7 @@ pub enum SessionError {
     OtherHost {
         /// Who the certificate is for.
         subject: String,
-        /// The hosts it might have been for.
+        /// The hosts of which the certificate should have matched one.
         wanted: Vec<String>,
     },
     /// The peer's certificate is not valid today.
@@ -128,6 +128,7 @@ impl fmt::Display for SessionError {
     }
 }
 
+/// The rustls connection of either side.
 enum Machine {
     Server(UnbufferedServerConnection),
     Client(UnbufferedClientConnection),
@@ -147,12 +148,14 @@ impl Machine {
     }
 }
 
-/// What a server needs to answer a client's first message once more, with other curves.
+/// The data for processing a ClientHello again. The server first offers only its preferred curve.
+/// If the client does not support it, the server starts over with the next list of curves.
 struct SecondTry {
-    /// One for each list of [`server_preferences`](crate::groups::server_preferences). The first
-    /// has been tried.
+    /// One configuration for each list of
+    /// [`server_preferences`](crate::groups::server_preferences). The session starts with the
+    /// first.
     configs: Arc<[Arc<ServerConfig>]>,
-    /// A copy of the client's bytes, which rustls changes.
+    /// A copy of the received bytes, because rustls modifies its input in place.
     received: Vec<u8>,
 }
 
@@ -173,14 +176,15 @@ pub struct Session {
     machine: Box<Machine>,
     phase: Phase,
     mode: PortMode,
-    /// Received, and not enough to continue.
+    /// Received bytes that cannot be processed until more arrive.
     waiting: Vec<u8>,
-    /// Hosts of which the peer's certificate must name one.
+    /// The hosts of which the peer's certificate must match one; `None` disables the comparison.
     names: Option<Vec<String>>,
     on_mismatch: OnMismatch,
     /// Set until a server has answered the client's first message.
     second_try: Option<SecondTry>,
-    /// Set on a server, for the certificates of resumed sessions.
+    /// On a server, the validator of client certificates. `check_peer` asks it whether the validity
+    /// period of a certificate matters.
     trust: Option<Arc<ChainValidator>>,
 }
 
@@ -221,12 +225,12 @@ impl Session {
         Self { names: Some(names), on_mismatch, ..self }
     }
 
-    /// How far the session is.
+    /// Returns the state of the session.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// The peer's certificate, which has been checked: there is none before the session is open.
+    /// Returns the peer's verified certificate, or `None` before the session is open.
     pub fn peer(&self) -> Option<Certificate> {
         if matches!(self.phase, Phase::Open | Phase::Ended) { self.presented() } else { None }
     }
@@ -236,8 +240,8 @@ impl Session {
         chain.first().and_then(|leaf| Certificate::from_der(leaf).ok())
     }
 
-    /// Takes bytes from the socket, which are changed. Appends what the peer has said to `plain`,
-    /// and what must be sent to it to `unsent`. After an error the session is of no further use.
+    /// Processes bytes from the socket, and may overwrite them. Appends the decrypted data to
+    /// `plain`, and the bytes to send to `unsent`. After an error, the session must be dropped.
     pub fn receive(
         &mut self,
         received: &mut [u8],
@@ -253,7 +257,8 @@ impl Session {
             // handshake.
             plain.truncate(plain_before);
             if !matches!(error, SessionError::Protocol(_)) {
-                // There is no alert, and the rest would complete the handshake.
+                // The error comes from our own checks, so rustls has queued no alert. Its output
+                // could complete the handshake for the peer, and must not be sent.
                 unsent.truncate(unsent_before);
             }
             self.phase = Phase::Failed;
@@ -272,20 +277,22 @@ impl Session {
         Ok(self.phase)
     }
 
-    /// Encrypts and appends to `unsent`. All that belongs together should come in one call: each
-    /// makes a record of its own.
+    /// Encrypts `data` and appends the records to `unsent`. Each call starts a new record, so pass
+    /// data that belongs together in one call.
     ///
     /// # Panics
     /// If the session is not open.
     pub fn send(&mut self, data: &[u8], unsent: &mut Vec<u8>) -> Result<(), SessionError> {
         assert!(matches!(self.phase, Phase::Open | Phase::Ended), "a session that is open");
-        // Each record takes 16 KB and adds at most 22 bytes for TLS 1.3, 29 for 1.2.
+        // A record holds up to 16 KiB of data, and adds at most 22 bytes in TLS 1.3 or 29 in TLS
+        // 1.2. That overhead is rounded up to 32.
         let size = data.len() + (data.len() / 16_384 + 1) * 32;
         self.write(size, unsent, |traffic, buffer| traffic.encrypt(data, buffer))
     }
 
-    /// Takes the connection over from rustls, which only does the handshake. Call it when the
-    /// session is [`Phase::Open`] and what was left in `unsent` is on its way.
+    /// Takes the traffic keys from rustls, so that [`Records`] encrypts the rest of the connection.
+    /// Call this when the session is [`Phase::Open`]. The bytes in `unsent` must be sent before any
+    /// new record.
     ///
     /// # Errors
     /// The session is not open.
@@ -302,7 +309,7 @@ impl Session {
         Ok(Established { records: Records::new(secrets, keys), incomplete: self.waiting })
     }
 
-    /// Bytes that the session holds because more have to come. A peer decides how many.
+    /// Returns the memory that buffers incomplete input, in bytes. The peer controls this amount.
     pub fn waiting_bytes(&self) -> usize {
         self.waiting.capacity() + self.second_try.as_ref().map_or(0, |it| it.received.capacity())
     }
@@ -310,7 +317,7 @@ impl Session {
     /// Tells the peer that nothing more will be sent.
     pub fn close(&mut self, unsent: &mut Vec<u8>) {
         if matches!(self.phase, Phase::Open | Phase::Ended) {
-            // A peer that has broken the rules is not told.
+            // Writing fails after a protocol error. No `close_notify` is sent then.
             let _ = self.write(64, unsent, |traffic, buffer| traffic.queue_close_notify(buffer));
         }
     }
@@ -363,12 +370,14 @@ impl Session {
             if result != no_curve {
                 break;
             }
+            // Discard the alert of the failed attempt, and start over with other curves.
             unsent.truncate(before);
             *self.machine = Machine::server(Arc::clone(config));
             self.waiting = Vec::new();
             result = self.decrypt(&mut second.received.clone(), plain, unsent);
         }
 
+        // If rustls has not answered yet, the ClientHello is incomplete and may still need a retry.
         let is_needed = unsent.len() == before && second.received.len() <= MAX_HELLO;
         self.second_try = is_needed.then_some(second);
         result
@@ -389,7 +398,7 @@ impl Session {
         plain: &mut Vec<u8>,
         unsent: &mut Vec<u8>,
     ) -> Result<(), SessionError> {
-        // Most of the time complete records come, and an idle session holds no buffer.
+        // Usually no bytes are waiting, and `received` is processed in place without a copy.
         let mut waiting = std::mem::take(&mut self.waiting);
         let input = if waiting.is_empty() {
             received
@@ -423,6 +432,7 @@ impl Session {
     /// Checks what rustls does not: host names, and the dates of a resumed session's certificate.
     fn check_peer(&mut self) -> Result<(), SessionError> {
         let Some(peer) = self.presented() else { return Ok(()) };
+        // A certificate that is itself in the trust store is accepted regardless of its dates.
         if !(peer.not_before()..=peer.not_after()).contains(&now())
             && self.trust.as_ref().is_some_and(|trust| !trust.has(&peer))
         {
@@ -456,7 +466,7 @@ impl Session {
     }
 }
 
-/// Either side's connection.
+/// Unifies the server and client connections of rustls, which have no common trait.
 trait Connection {
     type Data;
 
@@ -498,7 +508,7 @@ impl Connection for UnbufferedClientConnection {
     }
 }
 
-/// Either side's way to send data.
+/// Hides the side's type parameter of `WriteTraffic`, so that one closure serves both sides.
 trait Traffic {
     fn encrypt(&mut self, data: &[u8], buffer: &mut [u8]) -> Result<usize, EncryptError>;
     fn queue_close_notify(&mut self, buffer: &mut [u8]) -> Result<usize, EncryptError>;
@@ -548,7 +558,8 @@ fn advance<C: Connection>(
                 return Err(rustls::Error::General("unexpected TLS early data".to_owned()));
             }
             Err(error) => {
-                // The alert that tells the peer why. The input must not be looked at again.
+                // Collect the alert that tells the peer the reason. rustls gets empty input for
+                // this, because it must not process the faulty input again.
                 while connection.has_unsent()
                     && let Ok(ConnectionState::EncodeTlsData(mut data)) =
                         connection.process(&mut []).state
@@ -576,6 +587,8 @@ fn encode(unsent: &mut Vec<u8>, mut write: impl FnMut(&mut [u8]) -> Result<usize
     }
 }
 
+/// Calls `write` to append encrypted data to `unsent`. `size` is an estimate of the space needed;
+/// if it is too small, `write` is called again with the size that rustls reports.
 fn write_traffic<C: Connection>(
     connection: &mut C,
     waiting: &mut [u8],
@@ -600,7 +613,7 @@ fn write_traffic<C: Connection>(
                     .map(|_| ())
                     .map_err(|error| rustls::Error::General(error.to_string()));
             }
-            // An answer to a change of keys goes first.
+            // A pending answer to the peer's `KeyUpdate` must be sent before the data.
             ConnectionState::EncodeTlsData(mut data) => {
                 encode(unsent, |buffer| data.encode(buffer))
             }

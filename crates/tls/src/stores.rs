@@ -14,13 +14,14 @@ use crate::self_check::{Chains, SelfCheck};
 use crate::trust::{ChainValidator, TrustAnchors, Validators};
 use std::sync::Arc;
 
+/// The parsed files of one context.
 pub(crate) struct Stores {
     side: Side,
-    /// At most one per role, as are the trust stores.
+    /// The key stores. Each role has at most one key store and one trust store.
     key_stores: Vec<KeyStore>,
     trust_stores: Vec<TrustStore>,
     revocations: WatchedFiles<Option<Arc<Revocations>>>,
-    /// Whether a chain has ever passed the [`SelfCheck`], in either role.
+    /// Whether one of our own chains has ever passed the [`SelfCheck`], in either role.
     has_passed: bool,
 }
 
@@ -32,6 +33,7 @@ struct KeyStore {
 }
 
 struct TrustStore {
+    /// `None` if no trust store is configured; see [`TrustAnchors::read`].
     file: Option<StoreFile>,
     /// Our roles in the handshakes that use it.
     side: Side,
@@ -53,7 +55,8 @@ impl Stores {
 
         let needs_trust = match options.client_auth {
             ClientAuth::Need => true,
-            // The metrics port asks for certificates by default, but ignores their identities.
+            // The metrics port asks for certificates by default, but does not use their identities.
+            // It can therefore work without a trust store.
             ClientAuth::Want => options.family != Family::Metrics,
             ClientAuth::None => false,
         };
@@ -88,7 +91,8 @@ impl Stores {
             self.revocations.refresh(|_| Revocations::read(options, &anchors(&self.trust_stores))),
         );
 
-        // Keys come last, because a CA rotation may replace all files at once.
+        // Key stores are read last. A CA rotation may replace all files at once, and a new
+        // certificate must then be checked against the new trust store and CRLs.
         let validators = self.validators();
         let check = SelfCheck { options, side: self.side, validators: &validators, now };
         for store in &mut self.key_stores {
@@ -106,8 +110,10 @@ impl Stores {
             self.has_passed |= check.accepts_any(&store.keys.value.chains(store.side, now));
         }
 
-        // A follower joins with outgoing connections alone. That says nothing about its server
-        // role if the roles differ, or if peers ask for no certificate.
+        // A trust store may list only the other members, so a rejected chain is not always a fault.
+        // It is one if the trust store has accepted one of our chains before, or if peers ask for
+        // no client certificate. A working ensemble does not disprove it: a follower joins with
+        // outgoing connections alone, which do not test its server certificate.
         let expects_self_trust = self.has_passed || options.client_auth == ClientAuth::None;
 
         let mut problems = Vec::new();
@@ -143,10 +149,12 @@ impl Stores {
         Ok(())
     }
 
+    /// Returns the index of the key that each role presents at `now`.
     pub(crate) fn choice(&self, now: i64) -> KeyIndices {
         Role::ALL.map(|role| self.chosen(role, now).map(|(_, index)| index))
     }
 
+    /// Builds the configuration for new sessions from the loaded stores.
     pub(crate) fn current(&self, options: &Options, now: i64) -> Result<Current, OptionError> {
         let validators = self.validators();
         let chosen = Role::ALL.map(|role| self.chosen(role, now));
@@ -162,6 +170,7 @@ impl Stores {
         })
     }
 
+    /// Returns the key store of a role, and the index of the key that it presents at `now`.
     fn chosen(&self, role: Role, now: i64) -> Option<(&Keys, usize)> {
         self.key_stores.iter().find_map(|store| {
             let keys = &store.keys.value;
@@ -170,7 +179,8 @@ impl Stores {
     }
 
     fn validators(&self) -> Validators {
-        // A server's chain is verified in the client role, and the reverse.
+        // The result is indexed by the role of the chain's owner. We verify a server's chain when
+        // we are the client, and the reverse, so the roles are listed in the opposite order.
         [Role::Client, Role::Server].map(|verifier| {
             let store = self.trust_stores.iter().find(|store| store.side.has(verifier))?;
             let anchors = store.anchors.value.clone()?;
@@ -186,7 +196,8 @@ impl Stores {
         let anchors = anchors(&self.trust_stores);
         remarks.extend(anchors.iter().flat_map(|anchors| anchors.remarks.clone()));
 
-        // The AdminServer shares its options with the quorum connections, which use the CRLs.
+        // The quorum family gets no warning: a context that only accepts is then the AdminServer's,
+        // and the quorum connections, which share its options, still use the CRLs.
         if options.revocation_lists.is_some()
             && self.side == Side::Server
             && options.family != Family::Quorum
@@ -209,7 +220,9 @@ impl KeyStore {
         self.keys.refresh(|active| {
             let new = Keys::read(&self.file, check.options, side, now)?;
 
-            // An issuer whose clock is ahead delivers a certificate that peers would still reject.
+            // Never replace a valid certificate with one that is expired or not yet valid. A CA
+            // whose clock is ahead issues certificates that peers reject at first. The file is read
+            // again at each reload, so such a certificate is activated once it is valid.
             if active.validity_error(side, now).is_none()
                 && let Some(error) = new.validity_error(side, now)
             {

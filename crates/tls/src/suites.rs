@@ -1,4 +1,4 @@
-//! Cipher suites by Java's names.
+//! Maps the Java names in the option `ciphersuites` to the cipher suites of rustls.
 
 use rustls::SupportedCipherSuite;
 use rustls::crypto::aws_lc_rs::cipher_suite as suite;

@@ -1,5 +1,8 @@
-//! Whether a peer's chain is trusted. AWS-LC validates a path by RFC 5280. This file finds the
-//! paths, and adds the rules of Java's trust manager.
+//! Decides whether a peer's certificate chain is trusted.
+//!
+//! An *anchor* is a certificate of the trust store, and a *path* leads from the peer's leaf
+//! certificate through its issuers to an anchor. This file finds the candidate paths, lets AWS-LC
+//! validate each by RFC 5280, and adds the rules of Java's trust manager.
 
 use crate::context::Side;
 use crate::error::{Cause, OptionError, SUPPORTED_KEYS_HINT};
@@ -22,16 +25,18 @@ const SYSTEM_CA_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// The longest chain that a peer may send. Java allows 10.
 const MAX_CERTIFICATES: usize = 16;
-/// Bounds the search for a path, in which each issuer that is tried is a step. Certificates that
-/// all have one name can be put in very many orders.
+/// The maximum number of issuers that the search for a path tries. Without a limit, a peer could
+/// send many certificates with the same name, and every permutation of them would be tried.
 const MAX_STEPS: usize = 64;
-/// A larger trust store is assumed to be a bundle of public CAs, some of which have always expired.
-/// Only its certificates that are in use have their dates reported.
+/// A trust store with more certificates is assumed to be a bundle of public CAs, which usually
+/// includes expired ones. The dates are then reported only for the anchors that are in use.
 const MAX_REPORTED_ANCHORS: usize = 20;
 
 /// A certificate in both of its decoded forms.
 pub(crate) struct ParsedCertificate {
+    /// Parsed by `oxkeeper_keystore`, for the subject, dates and key usage.
     pub fields: Certificate,
+    /// Parsed by AWS-LC, for path validation and signatures.
     pub x509: x509::Certificate,
 }
 
@@ -50,7 +55,7 @@ impl ParsedCertificate {
 
 struct Anchor {
     certificate: ParsedCertificate,
-    /// Whether a peer has been accepted because of it.
+    /// Whether a chain has been accepted because of this anchor.
     is_used: AtomicBool,
 }
 
@@ -58,14 +63,15 @@ struct Anchor {
 #[derive(Default)]
 pub(crate) struct TrustAnchors {
     all: Vec<Anchor>,
-    /// Clients choose by these which certificate to present.
+    /// The subjects of all anchors. A server sends them in its certificate request, so that the
+    /// client can choose which certificate to present.
     pub subjects: Vec<DistinguishedName>,
     pub remarks: Vec<String>,
 }
 
 impl TrustAnchors {
-    /// Reads the trust store. Without one, whoever dials trusts the system's CAs, and a server
-    /// trusts nobody.
+    /// Reads the trust store. If none is configured, a context that dials trusts the system's CAs,
+    /// and a context that only accepts gets `None`.
     pub(crate) fn read(
         store: Option<&StoreFile>,
         side: Side,
@@ -102,7 +108,8 @@ impl TrustAnchors {
         if anchors.all.is_empty() { Err(store.error(cause)) } else { Ok(Some(Arc::new(anchors))) }
     }
 
-    /// Returns whether the certificate can be used.
+    /// Adds an anchor. Returns false, and adds nothing, if the certificate or its key is
+    /// unsupported.
     fn add(&mut self, fields: &Certificate) -> bool {
         let decoded = x509::Certificate::from_der(fields.der())
             .map(|x509| ParsedCertificate { fields: fields.clone(), x509 });
@@ -123,10 +130,11 @@ impl TrustAnchors {
     }
 }
 
-/// The validators for the chains of servers and of clients.
+/// The validator for the chains of servers, then that for the chains of clients. An entry is `None`
+/// if the context does not verify such chains.
 pub(crate) type Validators = [Option<Arc<ChainValidator>>; 2];
 
-/// Everything that decides on a peer's chain.
+/// The trust anchors and CRLs against which a peer's chain is validated.
 pub(crate) struct ChainValidator {
     pub anchors: Arc<TrustAnchors>,
     pub revocations: Option<Arc<Revocations>>,
@@ -147,7 +155,8 @@ impl ChainValidator {
 
         let leaf = ParsedCertificate::from_peer_der(leaf).ok_or(CertificateError::BadEncoding)?;
         if let Some(entry) = self.anchors.entry_of(&leaf.fields) {
-            // Java looks neither at the dates nor at the purposes of such a certificate.
+            // The leaf itself is in the trust store. Java then checks neither its dates nor its key
+            // usage.
             if self.revocations.as_ref().is_some_and(|lists| lists.is_revoked(&entry.certificate)) {
                 return Err(CertificateError::Revoked.into());
             }
@@ -162,7 +171,7 @@ impl ChainValidator {
             return Err(search.refusal.unwrap_or_else(|| CertificateError::UnknownIssuer.into()));
         }
 
-        // Java asks for a purpose only in the peer's own certificate.
+        // As in Java, the extended key usage is checked only in the leaf certificate.
         let usage = leaf.fields.usage();
         if !suits(usage) {
             return Err(Refusal::Purpose(purpose).into());
@@ -170,12 +179,13 @@ impl ChainValidator {
         if usage.digital_signature { Ok(leaf) } else { Err(Refusal::NoSignatures.into()) }
     }
 
-    /// Whether the certificate is trusted by itself, whatever its dates.
+    /// Whether the certificate itself is in the trust store, which makes its dates irrelevant.
     pub(crate) fn has(&self, certificate: &Certificate) -> bool {
         self.anchors.entry_of(certificate).is_some()
     }
 
-    /// The dates of the trusted certificates and of the lists. `own` are our own chains.
+    /// Returns the validity periods of the anchors and CRLs. `own` are our own chains, whose
+    /// issuers are reported even in a large trust store.
     pub(crate) fn lifetimes(&self, own: &[Vec<Certificate>]) -> Vec<ValidityPeriod> {
         let is_relevant = |anchor: &&Anchor| {
             self.anchors.all.len() <= MAX_REPORTED_ANCHORS
@@ -194,15 +204,16 @@ impl ChainValidator {
 
 /// Tries each path from a leaf to an anchor whose names fit.
 ///
-/// The library alone would take the first issuer of a name and never go back. That fails while a CA
-/// is being renewed or is cross-signed, when several certificates have one name.
+/// AWS-LC alone would take the first issuer with a matching name, and never backtrack. That fails
+/// if several certificates have the same subject, as when a CA is renewed or cross-signed.
 struct Search<'a> {
     trust: &'a ChainValidator,
     /// What the peer has sent besides its own certificate.
     others: &'a [ParsedCertificate],
     now: i64,
+    /// The number of issuers tried so far, which [`MAX_STEPS`] limits.
     steps: usize,
-    /// The most telling reason for which a path has failed.
+    /// The most informative error of the failed paths; see `record_refusal`.
     refusal: Option<Error>,
 }
 
@@ -242,12 +253,14 @@ impl<'a> Search<'a> {
         false
     }
 
+    /// Counts one more issuer. Returns false if the search has exceeded its limit.
     fn take_step(&mut self) -> bool {
         self.steps += 1;
         self.steps <= MAX_STEPS
     }
 
-    /// Keeps the first reason, unless it only says that another CA of the same name was tried.
+    /// Keeps the first error, unless that is a signature mismatch. A mismatch may only mean that
+    /// another CA with the same name was tried, so a later error is more informative.
     fn record_refusal(&mut self, error: Error) {
         let is_namesake = |error: &Error| match error {
             Error::InvalidCertificate(CertificateError::Other(other)) => {

@@ -17,12 +17,13 @@ use std::fmt;
 use std::sync::Arc;
 
 thread_local! {
-    /// The certificate that this thread has accepted last. Its peer's signature usually comes
-    /// next, and decoding it again would be a twentieth of the handshake.
+    /// The leaf certificate that this thread has accepted last. rustls usually verifies that peer's
+    /// handshake signature next, and decoding the certificate again would cost 5 % of the
+    /// handshake.
     static ACCEPTED: Cell<Option<ParsedCertificate>> = const { Cell::new(None) };
 }
 
-/// Checks clients and servers.
+/// Verifies the certificates and handshake signatures of clients or of servers.
 pub(crate) struct Verifier {
     pub trust: Arc<ChainValidator>,
     /// Whether clients must present a certificate.
