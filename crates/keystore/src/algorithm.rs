@@ -30,11 +30,13 @@ const NAMES: [(&str, &str); 24] = [
     ("1.2.840.10045.2.1", "an unnamed elliptic curve"),
 ];
 
-/// What people call an algorithm, or its object identifier. Takes an `AlgorithmIdentifier` without
-/// its tag and length; of keys on elliptic curves the curve counts.
+/// Returns the common name of an algorithm, or its object identifier if it is unknown. `identifier`
+/// is an `AlgorithmIdentifier` without its tag and length. For an elliptic curve key, the result is
+/// the name of the curve.
 pub fn algorithm_name(identifier: &[u8]) -> String {
     let mut fields = Reader::new(identifier);
     let kind = fields.expect(der::OID).and_then(der::oid_text);
+    // If the parameter is an object identifier too, it names the curve and takes precedence.
     let parameter = fields.expect(der::OID).and_then(der::oid_text);
     let Ok(name) = parameter.or(kind) else { return "an unknown algorithm".to_owned() };
     NAMES.iter().find(|(known, _)| *known == name).map_or(name, |(_, name)| (*name).to_owned())

@@ -6,6 +6,7 @@ use crate::pbe::{self, Failure, Password};
 use crate::{Certificate, ParsedStore, PrivateKey, StoreError, StoreType};
 use oxkeeper_proto::java_string;
 
+// The types of entries.
 const CERTIFICATE: u32 = 0;
 const PRIVATE_KEY: u32 = 1;
 
@@ -16,6 +17,7 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<ParsedStore, StoreErr
 fn open(bytes: &[u8], password: &str) -> Result<ParsedStore, Failure> {
     let mut file = Reader::new(bytes).enter(der::SEQUENCE)?;
     let store = file.next()?;
+    // The tag `[0]` marks a store that is protected by a signature instead of a MAC.
     if file.peek() == Some(der::CONTEXT_0) {
         return Err(StoreError::Bcfks.into());
     }
@@ -28,6 +30,8 @@ fn open(bytes: &[u8], password: &str) -> Result<ParsedStore, Failure> {
         return Err(Failure::Password);
     }
 
+    // An unencrypted store begins with its version number. An encrypted one has the same structure
+    // as an encrypted private key.
     let plain = if Reader::new(store.body).peek() == Some(der::INTEGER) {
         store.whole.to_vec()
     } else {
@@ -80,7 +84,7 @@ fn read_entry(
                 .map_err(|failure| failure.into_key_error(StoreType::Bcfks, &alias));
             found.add_key(alias, key, chain);
         }
-        // Secret keys and the like.
+        // Other entries, such as secret keys, are not needed for TLS.
         _ => {}
     }
     Ok(())

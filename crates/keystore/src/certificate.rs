@@ -1,4 +1,5 @@
-//! The fields of certificates that this server needs. The crate `tls` decides on trust.
+//! Parses the fields of X.509 certificates that Oxkeeper needs: names, dates, keys and key usage.
+//! No signature is verified here; the crate `tls` decides whether a certificate is trusted.
 
 use crate::der::{self, Malformed, Reader};
 use crate::host::Hosts;
@@ -34,8 +35,9 @@ pub struct Certificate {
     hosts: Hosts,
     /// The value of `subjectAltName`.
     pub(crate) alternative_names: Option<Vec<u8>>,
-    /// The identifiers of its own key and of its issuer's.
+    /// The `subjectKeyIdentifier`, which identifies the certificate's own key.
     key_id: Option<Vec<u8>>,
+    /// The `keyIdentifier` of `authorityKeyIdentifier`, which identifies the issuer's key.
     issuer_key_id: Option<Vec<u8>>,
     usage: Usage,
     /// Whether `basicConstraints` has `CA:TRUE`.
@@ -48,7 +50,7 @@ pub struct Certificate {
 pub struct InvalidCertificate;
 
 impl Certificate {
-    /// Reads a certificate in DER form. What follows it is left out.
+    /// Parses a DER-encoded certificate. Bytes after its end are ignored.
     pub fn from_der(bytes: &[u8]) -> Result<Self, InvalidCertificate> {
         Self::read(bytes).map_err(|Malformed| InvalidCertificate)
     }
@@ -57,11 +59,12 @@ impl Certificate {
         let whole = Reader::new(bytes).next()?;
 
         let mut signed = Reader::new(whole.body).enter(der::SEQUENCE)?;
+        // The encoded version counts from 0, and is omitted for version 1.
         let version = match signed.optional(der::CONTEXT_0)? {
             Some(version) => Reader::new(version).number()?.saturating_add(1),
             None => 1,
         };
-        // The serial number may be negative or long.
+        // Skip the serial number. `number` cannot read it, because it may be negative or long.
         signed.expect(der::INTEGER)?;
         let signature_algorithm = signed.expect(der::SEQUENCE)?;
         let issuer = signed.next()?;
@@ -89,7 +92,8 @@ impl Certificate {
             signature_algorithm: signature_algorithm.to_vec(),
             not_before,
             not_after,
-            // As in Java, malformed names do not spoil the store. They name no host.
+            // As in Java, malformed alternative names do not make the certificate unreadable. The
+            // certificate then matches no host.
             hosts: Hosts::read(extension(ALTERNATIVE_NAMES), common_name).unwrap_or_default(),
             alternative_names: extension(ALTERNATIVE_NAMES).map(<[u8]>::to_vec),
             key_id: extension(SUBJECT_KEY_ID)
@@ -141,8 +145,9 @@ impl Certificate {
         self.hosts.matches_host(host)
     }
 
-    /// Whether it has none of the host names and addresses of `previous`. A change from names to
-    /// addresses, or the reverse, does not count.
+    /// Whether this certificate shares no host name or IP address with `previous`. The result is
+    /// false if only this certificate has host names, or only this one has addresses, because a
+    /// name and an address may denote the same machine.
     pub fn is_for_other_hosts(&self, previous: &Self) -> bool {
         self.hosts.is_disjoint(&previous.hosts)
     }
@@ -152,8 +157,8 @@ impl Certificate {
         self.usage
     }
 
-    /// Whether it may issue certificates. Version 1 has no extensions to say so, and counts only as
-    /// a self-signed root.
+    /// Whether this certificate may issue others. Before version 3 there are no extensions to
+    /// declare that, so only a self-issued root counts as a CA.
     pub fn is_ca(&self) -> bool {
         if self.version < 3 {
             self.is_issued_by(self)
@@ -173,17 +178,19 @@ impl Certificate {
         info.and_then(|mut info| info.expect(der::SEQUENCE)).unwrap_or_default()
     }
 
-    /// Whether the other one's subject is this one's issuer.
+    /// Whether the subject of `other` equals the issuer of this certificate. No signature is
+    /// checked.
     pub fn is_issued_by(&self, other: &Self) -> bool {
         name::is_same(&self.issuer, &other.subject)
     }
 
-    /// Returns this certificate and its issuers among the others, as Java links those of a PKCS12
-    /// file. A CA keeps its name when it gets a new key, so key identifiers decide between equal
-    /// names.
+    /// Returns this certificate followed by its issuers from `others`, as Java builds the chains of
+    /// a PKCS12 file. A CA keeps its name when it gets a new key, so key identifiers decide between
+    /// issuers with the same name.
     pub(crate) fn chain(&self, others: &[Self]) -> Vec<Self> {
         let mut chain: Vec<Self> = Vec::new();
         let mut next = Some(self);
+        // Stop at a certificate that is already in the chain, because issuers can form a cycle.
         while let Some(last) = next.filter(|next| !chain.contains(next)) {
             chain.push(last.clone());
             let has_key =
@@ -192,6 +199,8 @@ impl Certificate {
                 break;
             }
 
+            // Prefer the first issuer with the right key, and else the last without a key
+            // identifier.
             let mut named = others.iter().filter(|other| last.is_issued_by(other));
             next = named
                 .clone()
@@ -213,7 +222,7 @@ fn ca_flag(value: &[u8]) -> Result<bool, Malformed> {
     Ok(matches!(Reader::new(value).enter(der::SEQUENCE)?.optional(der::BOOLEAN)?, Some([1..=255])))
 }
 
-/// An extension's name and value.
+/// An extension's object identifier and value.
 type Extension<'a> = (String, Cow<'a, [u8]>);
 
 /// The extensions in what follows the public key of a certificate.
@@ -229,7 +238,7 @@ fn extensions(mut rest: Reader<'_>) -> Result<Vec<Extension<'_>>, Malformed> {
         while !extensions.is_empty() {
             let mut extension = extensions.enter(der::SEQUENCE)?;
             let name = der::oid_text(extension.expect(der::OID)?)?;
-            // Whether the extension is critical.
+            // Skip the `critical` flag.
             extension.optional(der::BOOLEAN)?;
             found.push((name, extension.octets()?));
         }
@@ -250,6 +259,7 @@ fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
         _ => return Err(Malformed),
     };
 
+    // Drop fractional seconds.
     let text = text.split(|byte| b".,".contains(byte)).next().unwrap_or(text);
     let (year, rest) = match (time.tag, text.len()) {
         (der::UTC_TIME, 10 | 12) => {
@@ -260,6 +270,7 @@ fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
         _ => return Err(Malformed),
     };
 
+    // The rest is month, day, hour, minute and second, with two digits each. Missing seconds are 0.
     let field = |at: usize| digits(rest.get(at * 2..at * 2 + 2).unwrap_or_default());
     let month = field(0)?;
     let day = field(1)?;
@@ -273,12 +284,13 @@ fn seconds(time: der::Element<'_>) -> Result<i64, Malformed> {
 
 /// Returns the number of days from 1970-01-01 to a Gregorian date.
 fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
-    // Years that begin in March have their leap day at the end.
+    // Count years from March, so that the leap day is the last day of a year.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+    // From March on, the month lengths repeat every five months, which have 153 days.
     let days_before_month = (month * 153 + 2) / 5;
 
-    // The sum for 1970-01-01.
+    // The value of the sum below for 1970-01-01.
     const EPOCH: i64 = 719_469;
     year * 365 + leap_days + days_before_month + day - EPOCH
 }

@@ -1,5 +1,8 @@
-//! Reads DER, and of BER what PKCS12 files of other programs contain: indefinite lengths and
-//! strings in parts. Writes the few structures that keys are rebuilt from.
+//! A minimal ASN.1 reader and writer.
+//!
+//! The reader accepts DER, and the two BER features that occur in PKCS12 files: indefinite lengths,
+//! and constructed strings, which are split into several elements. The writer encodes the few
+//! structures that are needed to rebuild private keys.
 
 use std::borrow::Cow;
 
@@ -30,23 +33,23 @@ pub(crate) const CONSTRUCTED: u8 = 0x20;
 /// The bits of a tag that hold its number.
 const TAG_NUMBER: u8 = 0x1f;
 
-/// Elements of indefinite length, and strings in parts, may be this deep inside each other.
+/// The maximum nesting of indefinite lengths and constructed strings, which bounds the recursion.
 const MAX_DEPTH: u8 = 24;
 
-/// The bytes are not what the format says.
+/// The input is not valid ASN.1, or does not have the expected structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
-/// One element: its tag and what is in it.
+/// One ASN.1 element. `body` is its content, without tag and length.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Element<'a> {
     pub tag: u8,
     pub body: &'a [u8],
-    /// With tag and length.
+    /// The complete encoding, including tag and length.
     pub whole: &'a [u8],
 }
 
-/// Takes elements from the front of some bytes.
+/// Reads consecutive elements from a byte slice.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -85,7 +88,7 @@ impl<'a> Reader<'a> {
         Ok(Some(self.next()?.body))
     }
 
-    /// What is in the next element, which must have this tag.
+    /// Consumes the next element, which must have this tag, and returns a reader for its content.
     pub(crate) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, Malformed> {
         self.expect(tag).map(Reader::new)
     }
@@ -100,7 +103,7 @@ impl<'a> Reader<'a> {
         Ok(digits.iter().fold(0, |value, &digit| value << 8 | u32::from(digit)))
     }
 
-    /// An octet string, in one piece or in parts.
+    /// Reads an `OCTET STRING`, primitive or constructed.
     pub(crate) fn octets(&mut self) -> Result<Cow<'a, [u8]>, Malformed> {
         let element = self.next()?;
         if element.tag & TAG_NUMBER != OCTET_STRING {
@@ -110,7 +113,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The bytes of a string whose tag has been checked: constructed ones are sequences of parts.
+/// Returns the content of a string element, and concatenates the segments of a constructed one. The
+/// caller must have checked the tag.
 pub(crate) fn join_constructed(
     element: Element<'_>,
     max_depth: u8,
@@ -136,10 +140,13 @@ fn split(bytes: &[u8], max_depth: u8) -> Result<(Element<'_>, &[u8]), Malformed>
         return Err(Malformed);
     }
 
+    // The first length byte is the length itself if it is below 0x80. 0x80 means an indefinite
+    // length, and 0x80 + n means that the length follows in n bytes.
     let (start, length) = match first {
         0..0x80 => (2, usize::from(first)),
         0x80 if tag & CONSTRUCTED != 0 => {
             let length = indefinite(&bytes[2..], max_depth)?;
+            // The body is enclosed by a 2-byte header and the 2-byte end-of-contents marker.
             let element = Element { tag, body: &bytes[2..2 + length], whole: &bytes[..length + 4] };
             return Ok((element, &bytes[length + 4..]));
         }
@@ -197,6 +204,7 @@ pub(crate) fn oid_text(body: &[u8]) -> Result<String, Malformed> {
     let mut text = String::new();
     let mut arc = 0_u128;
     for &byte in body {
+        // Another 7 bits would overflow the `u128`.
         if arc >> 121 != 0 {
             return Err(Malformed);
         }
@@ -206,7 +214,7 @@ pub(crate) fn oid_text(body: &[u8]) -> Result<String, Malformed> {
         }
 
         if text.is_empty() {
-            // The first two arcs share one number.
+            // The first two arcs are encoded as `40 * first + second`, and `first` is at most 2.
             let first = (arc / 40).min(2);
             text = format!("{first}.{}", arc - first * 40);
         } else {

@@ -105,7 +105,7 @@ impl fmt::Display for StoreError {
     }
 }
 
-/// Names the format whose structure was broken.
+/// Returns a function for `map_err` that reports malformed data as a corrupt store of this type.
 pub(crate) fn corrupt(kind: StoreType) -> impl Fn(Malformed) -> StoreError + Copy {
     move |Malformed| StoreError::Damaged(kind)
 }

@@ -7,8 +7,10 @@ use std::net::IpAddr;
 const DNS_NAME: u8 = 0x82;
 const ADDRESS: u8 = 0x87;
 
+/// The host names and IP addresses for which a certificate is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hosts {
+    /// The DNS names in `subjectAltName`, which may contain a wildcard.
     names: Vec<String>,
     addresses: Vec<IpAddr>,
     /// Set only if no alternative name is a host or an address.
@@ -16,7 +18,7 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Takes the extension with alternative names, if there is one.
+    /// `alternative_names` is the value of the `subjectAltName` extension, if there is one.
     pub(crate) fn read(
         alternative_names: Option<&[u8]>,
         common_name: Option<String>,
@@ -44,6 +46,7 @@ impl Hosts {
 
     pub(crate) fn matches_host(&self, host: &str) -> bool {
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        // An IP address is never compared with the DNS names, but may still match the common name.
         let names = match host.parse::<IpAddr>() {
             Ok(wanted)
                 if self
@@ -64,8 +67,10 @@ impl Hosts {
             .any(|pattern| matches(&pattern.to_ascii_lowercase(), &host))
     }
 
+    /// Whether these hosts are certainly different from the `previous` ones.
     pub(crate) fn is_disjoint(&self, previous: &Self) -> bool {
-        // A host name and an address may denote the same machine.
+        // A host name and an address may denote the same machine. So if a kind of name is new, the
+        // two sets cannot be compared, and do not count as disjoint.
         let adds_addresses = previous.addresses.is_empty() && !self.addresses.is_empty();
         let adds_names = previous.patterns().next().is_none() && self.patterns().next().is_some();
         !(adds_addresses || adds_names || self.matches_any(previous) || previous.matches_any(self))
@@ -86,7 +91,7 @@ pub(crate) fn address(bytes: &[u8]) -> Result<IpAddr, Malformed> {
     four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).map_err(|_| Malformed)
 }
 
-/// One `*` stands for a part of one label.
+/// Whether a host matches a name of a certificate. The first `*` matches any text without a dot.
 fn matches(pattern: &str, host: &str) -> bool {
     let Some((start, end)) = pattern.split_once('*') else {
         return !host.is_empty() && pattern == host;

@@ -13,7 +13,7 @@ pub struct JavaLoader<'a> {
     pub file_name: &'a str,
     /// The option `type`.
     pub store_type: Option<StoreType>,
-    /// Empty means none.
+    /// The store password; empty if none is configured.
     pub password: &'a str,
     /// Whether it is a key store, not a trust store.
     pub needs_key: bool,
@@ -22,13 +22,13 @@ pub struct JavaLoader<'a> {
 /// Why ZooKeeper cannot use a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JavaObstacle {
-    /// Neither the option `type` nor the extension selects this format, which the content has.
+    /// The file has this format, but neither the option `type` nor the file extension selects it.
     Type(StoreType),
     /// The password does not open it.
     Password,
     /// There is a password, but the PEM key is not encrypted.
     UnusedPassword,
-    /// Its content must be changed in this way.
+    /// The content of the file must be changed; the text says how.
     Content(&'static str),
 }
 
@@ -56,7 +56,7 @@ impl JavaLoader<'_> {
         }
 
         let actual = format_of(bytes);
-        // The JDK's loaders of these two formats each read both.
+        // The JDK's JKS loader also reads PKCS12 files, and the reverse.
         let is_native = |format| matches!(format, StoreType::Jks | StoreType::Pkcs12);
         let fits = |declared| declared == actual || is_native(declared) && is_native(actual);
         if !self.declared_type().is_some_and(fits) {
@@ -95,6 +95,7 @@ impl JavaLoader<'_> {
         pem_key_remedy(key, entry.key.pkcs8()).map(JavaObstacle::Content)
     }
 
+    /// Returns the format that ZooKeeper assumes: the option `type`, or else the file extension.
     /// ZooKeeper knows fewer extensions than [`StoreType::of_file_name`].
     fn declared_type(&self) -> Option<StoreType> {
         let extensions = [".jks", ".pem", ".p12", ".bcfks"];
@@ -116,7 +117,8 @@ fn format_of(bytes: &[u8]) -> StoreType {
     }
 }
 
-/// `stored` is the key as the file has it, and `pkcs8` the decoded one.
+/// Returns the remedy if ZooKeeper cannot load a PEM key. `stored` is the key as it is in the file,
+/// and `pkcs8` is the same key after decryption and conversion.
 fn pem_key_remedy(stored: &[u8], pkcs8: &[u8]) -> Option<&'static str> {
     match algorithm_of(stored).as_deref() {
         None => Some("convert its key to PKCS#8 with `openssl pkcs8 -topk8 -nocrypt`"),

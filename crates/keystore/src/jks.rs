@@ -20,15 +20,15 @@ const PRIVATE_KEY_ENTRY: u32 = 1;
 const TRUSTED_CERTIFICATE_ENTRY: u32 = 2;
 const SECRET_KEY_ENTRY: u32 = 3;
 
-/// Takes big-endian fields from the front.
+/// Reads the big-endian fields of the file. It holds the bytes that have not been read yet.
 struct Fields<'a>(&'a [u8]);
 
 /// An entry before anything in it is decoded.
 struct Entry<'a> {
     alias: String,
-    /// `None` for a trusted certificate.
+    /// The encrypted private key; `None` if the entry is a trusted certificate.
     key: Option<&'a [u8]>,
-    /// Each with the name of its type.
+    /// The type name (such as `X.509`) and the encoding of each certificate.
     certificates: Vec<(String, &'a [u8])>,
 }
 
@@ -43,11 +43,13 @@ impl<'a> Fields<'a> {
         self.take(4).map(|bytes| u32::from_be_bytes(bytes.try_into().expect("four bytes")))
     }
 
+    /// Reads bytes with a 4-byte length prefix.
     fn block(&mut self) -> Result<&'a [u8], StoreError> {
         let length = self.u32()?;
         self.take(length as usize)
     }
 
+    /// Reads a string with a 2-byte length prefix.
     fn text(&mut self) -> Result<String, StoreError> {
         let length = self.take(2)?;
         let bytes = self.take(usize::from(u16::from_be_bytes([length[0], length[1]])))?;
@@ -136,8 +138,9 @@ fn decode_entries(
     Ok(found)
 }
 
-/// Java has two names for the type, and Go programs write `X509`. Some of them store PEM text,
-/// which Java's `CertificateFactory` reads as well.
+/// Parses a certificate whose type name is `kind`. Java accepts both `X.509` and `X509`, and Go
+/// programs write the latter. Some of them store PEM text, which Java's `CertificateFactory` reads
+/// as well.
 fn certificate(kind: &str, bytes: &[u8]) -> Option<Certificate> {
     if !["X.509", "X509"].iter().any(|known| known.eq_ignore_ascii_case(kind)) {
         return None;
@@ -147,11 +150,12 @@ fn certificate(kind: &str, bytes: &[u8]) -> Option<Certificate> {
 
 /// Returns the position of each entry in the order in which Java lists them.
 ///
-/// Of several keys that suit, Java presents the first in that order. It is the order of a
-/// `Hashtable` by alias, and not that of the file: buckets from the last to the first, each with
-/// its newest entry in front.
+/// The order matters because Java presents the first suitable key. It is not the order of the file,
+/// but the iteration order of a `Hashtable` keyed by alias, which this function simulates: buckets
+/// from the last to the first, and within each bucket the newest entry first.
 fn ranks(entries: &[Entry<'_>]) -> Vec<usize> {
     let bucket = |index: usize, count: usize| {
+        // This is Java's `String.hashCode`. `Hashtable` clears its sign bit.
         let units = entries[index].alias.encode_utf16();
         let hash = units.fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
         (hash & 0x7fff_ffff) as usize % count
@@ -163,6 +167,7 @@ fn ranks(entries: &[Entry<'_>]) -> Vec<usize> {
     for index in 0..entries.len() {
         let mut added = Vec::new();
         if index >= buckets.len() * 3 / 4 {
+            // Rehash: all existing entries are inserted again, in their iteration order.
             let larger = vec![Vec::new(); buckets.len() * 2 + 1];
             added.extend(listed(std::mem::replace(&mut buckets, larger)));
         }

@@ -4,6 +4,7 @@ use crate::Certificate;
 use crate::der::{self, Malformed, Reader};
 use std::fmt;
 
+// Encoded object identifiers: `rsaEncryption`, `id-ecPublicKey`, and three named curves.
 const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
 const ELLIPTIC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 const P256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
@@ -18,14 +19,14 @@ pub struct PrivateKey {
 }
 
 impl PrivateKey {
-    /// The key as an unencrypted `PrivateKeyInfo` (PKCS#8). Keys on elliptic curves have their
-    /// public half in it.
+    /// Returns the key as an unencrypted `PrivateKeyInfo` (PKCS#8). An elliptic curve key includes
+    /// its public key.
     pub fn pkcs8(&self) -> &[u8] {
         &self.der
     }
 
-    /// Whether the certificate has this key's public half. It is false, too, where that half would
-    /// have to be computed.
+    /// Whether the certificate contains the public key of this private key. The result is also
+    /// false if the private key does not include its public key, because that is not computed here.
     pub(crate) fn belongs_to(&self, certificate: &Certificate) -> bool {
         let compare = || -> Result<bool, Malformed> {
             let mut public = Reader::new(&certificate.public_key).enter(der::SEQUENCE)?;
@@ -37,6 +38,8 @@ impl PrivateKey {
             let is_elliptic = info.enter(der::SEQUENCE)?.expect(der::OID)? == ELLIPTIC;
             let key = info.expect(der::OCTET_STRING)?;
             if !is_elliptic {
+                // In a private key, the modulus follows the version. In a public key it comes
+                // first, after the byte that counts the unused bits of the `BIT STRING`.
                 return Ok(modulus(key, 1)? == modulus(public.get(1..).ok_or(Malformed)?, 0)?);
             }
 
@@ -48,8 +51,8 @@ impl PrivateKey {
         compare() == Ok(true)
     }
 
-    /// From PKCS#8. Java leaves the public half of elliptic keys out, which TLS libraries ask for:
-    /// it comes from the certificate.
+    /// Parses a PKCS#8 key. Java omits the public key from elliptic curve keys, but TLS libraries
+    /// require it, so it is copied from the certificate `leaf`.
     pub(crate) fn from_pkcs8(bytes: &[u8], leaf: Option<&Certificate>) -> Result<Self, Malformed> {
         let mut info = Reader::new(bytes).enter(der::SEQUENCE)?;
         info.number()?;
@@ -59,7 +62,8 @@ impl PrivateKey {
         let mut parameters = Reader::new(algorithm.body);
         match parameters.expect(der::OID)? {
             ELLIPTIC => {}
-            // Windows adds attributes, and some programs leave out the algorithm's parameters.
+            // Rebuild the PKCS#8 wrapper in its standard form, because Windows adds attributes to
+            // it and some programs omit the algorithm's parameters.
             RSA => return Self::from_pkcs1(&key),
             _ => return Ok(Self { der: bytes.to_vec() }),
         }
@@ -73,6 +77,7 @@ impl PrivateKey {
 
     /// From PKCS#1: `BEGIN RSA PRIVATE KEY`.
     pub(crate) fn from_pkcs1(bytes: &[u8]) -> Result<Self, Malformed> {
+        // This only checks that the bytes have the structure of an RSA private key.
         modulus(bytes, 1)?;
         let parameters = [der::NULL, 0];
         let algorithm =
@@ -85,6 +90,8 @@ impl PrivateKey {
         Self::from_elliptic(bytes, None, leaf)
     }
 
+    /// Converts an `ECPrivateKey` (SEC 1) to PKCS#8. `curve` comes from the enclosing PKCS#8
+    /// structure, if any, and takes precedence over the curve in the key.
     fn from_elliptic(
         bytes: &[u8],
         curve: Option<&[u8]>,
@@ -142,7 +149,7 @@ fn modulus(key: &[u8], skipped: usize) -> Result<&[u8], Malformed> {
     numbers.expect(der::INTEGER)
 }
 
-/// The public half of an elliptic key, as a certificate has it.
+/// Returns the public key of a certificate, if it is an elliptic curve point.
 fn public_point(leaf: &Certificate) -> Option<&[u8]> {
     let mut info = Reader::new(&leaf.public_key).enter(der::SEQUENCE).ok()?;
     let name = info.enter(der::SEQUENCE).ok()?.expect(der::OID).ok()?;

@@ -1,8 +1,7 @@
 //! Parses key stores and trust stores in JKS, JCEKS, PKCS12, BCFKS and PEM format.
 //!
-//! Pure. [`read`] recognises the format by its first bytes, since Java does not mind a wrong
-//! extension either. Whether certificates are valid, and which files are read when, is for the
-//! crate `tls`.
+//! The crate performs no I/O. [`read`] recognises the format by the content, because Java also
+//! tolerates a wrong file extension. The crate `tls` reads the files and validates certificates.
 
 #![forbid(unsafe_code)]
 
@@ -41,11 +40,11 @@ use std::str::FromStr;
 /// Formats that ZooKeeper's options name (`ssl.keyStore.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreType {
-    /// Sun's own format.
+    /// Java KeyStore, the JDK's legacy format.
     Jks,
     /// Text with certificates and a key.
     Pem,
-    /// The format of most programs.
+    /// PKCS #12 (RFC 7292), also known as PFX.
     Pkcs12,
     /// Bouncy Castle's format.
     Bcfks,
@@ -98,8 +97,8 @@ impl fmt::Display for StoreType {
 pub struct Contents {
     /// Private keys, in the order in which Java lists them.
     pub keys: Vec<KeyEntry>,
-    /// Certificates that the store declares as trusted: of PEM files all, of others those that
-    /// `keytool -importcert` has put in.
+    /// The trusted certificates: all certificates of a PEM file, and in other formats those that
+    /// are marked as trusted, as by `keytool -importcert`.
     pub trusted: Vec<Certificate>,
     /// There is a password, and the key is not encrypted. Java refuses such PEM files.
     pub has_unused_password: bool,
@@ -122,7 +121,8 @@ pub struct KeyEntry {
 #[derive(Default)]
 struct ParsedStore {
     contents: Contents,
-    /// Why further keys cannot be used. Java opens a key only when it needs it.
+    /// One error for each key that could not be decrypted or parsed. These are not fatal by
+    /// themselves, because Java decrypts a key only when it needs that key.
     locked: Vec<StoreError>,
 }
 
@@ -143,8 +143,8 @@ impl ParsedStore {
 /// Reads a key store. The password opens the store and its keys, as in Java; empty means none. Keys
 /// that do not open are skipped if another one does.
 ///
-/// `expected` is what an option or the file's name says. It only makes the error clearer: the bytes
-/// decide.
+/// `expected` is the format according to an option or the file name. It is used only in error
+/// messages: the content determines the format.
 pub fn read(
     bytes: &[u8],
     password: &str,
@@ -179,7 +179,8 @@ fn parse(
         return jks::read(bytes, password);
     }
 
-    // The tag of a sequence is the digit 0, so text may begin with it, too.
+    // The tag of a `SEQUENCE` is also the ASCII digit `0`, with which a PEM file may begin. So the
+    // first element inside is checked too: in PKCS12 it is the version number.
     let first_inside = Reader::new(bytes).enter(der::SEQUENCE).ok().and_then(|inner| inner.peek());
     if first_inside == Some(der::INTEGER) {
         return pkcs12::read(bytes, password);

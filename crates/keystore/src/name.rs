@@ -1,9 +1,15 @@
-//! Formats distinguished names as Java does (RFC 2253), since `x509` ACLs contain that text.
+//! Formats, compares and validates X.500 distinguished names as Java's `X500Principal` does. The
+//! ids in `x509` ACLs are such names in RFC 2253 form, so the text must be identical to Java's.
+//!
+//! A name is a sequence of relative distinguished names (RDNs). Each RDN is a set of attributes,
+//! usually just one, and each attribute has a type and a value. `CN=zk1+UID=7,O=Example` has two
+//! RDNs, of which the first has two attributes.
 
 use crate::der::{self, Element, Malformed, Reader};
 use oxkeeper_proto::java_string;
 
-/// The attributes that have a name in RFC 2253; all others are written as object identifiers.
+/// The object identifier and keyword of each attribute type that RFC 2253 names. All other types
+/// are written as object identifiers.
 const RFC2253_ATTRIBUTES: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -42,7 +48,7 @@ const TEXT_TAGS: [u8; 6] = [
     der::BMP_STRING,
 ];
 
-/// A name in DER form as `X500Principal.getName()` writes it.
+/// Formats a DER-encoded name as `X500Principal.getName()` does.
 pub(crate) fn rfc2253(name: &[u8]) -> Result<String, Malformed> {
     let mut parts = Reader::new(name).enter(der::SEQUENCE)?;
     let mut written = Vec::new();
@@ -60,12 +66,13 @@ pub(crate) fn rfc2253(name: &[u8]) -> Result<String, Malformed> {
         written.push(part);
     }
 
+    // RFC 2253 lists the RDNs in the reverse order of their encoding.
     written.reverse();
     Ok(written.join(","))
 }
 
-/// Whether two names in DER form are equal for Java: the case of letters, the number of blanks and
-/// the type of a string make no difference.
+/// Whether Java considers two DER-encoded names equal. It ignores letter case, repeated spaces and
+/// the ASN.1 string type.
 pub(crate) fn is_same(one: &[u8], other: &[u8]) -> bool {
     let canonical = |name| {
         let text = rfc2253(name).ok()?.to_lowercase();
@@ -74,7 +81,7 @@ pub(crate) fn is_same(one: &[u8], other: &[u8]) -> bool {
     one == other || canonical(one).is_some_and(|one| canonical(other) == Some(one))
 }
 
-/// The last `CN` of a name, which is its most specific one.
+/// Returns the last `CN` in a DER-encoded name, which is the most specific one.
 pub(crate) fn common_name(name: &[u8]) -> Result<Option<String>, Malformed> {
     let mut parts = Reader::new(name).enter(der::SEQUENCE)?;
     let mut found = None;
@@ -92,6 +99,8 @@ pub(crate) fn common_name(name: &[u8]) -> Result<Option<String>, Malformed> {
     Ok(found)
 }
 
+/// Appends `type=value`. If the type has no keyword or the value is not a string, the value is
+/// written as `#` and its DER encoding in hexadecimal.
 fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
     let name = RFC2253_ATTRIBUTES.iter().find(|(oid, _)| *oid == kind).map(|(_, name)| *name);
     text.push_str(name.unwrap_or(kind));
@@ -105,8 +114,9 @@ fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
         return;
     }
 
-    // Java reads all of them as UTF-8, BMP strings included.
+    // Java decodes every string type as UTF-8 here, even `BMPString`, which is really UTF-16.
     let value = java_string::decode(value.body);
+    // Leading and trailing spaces and carriage returns are escaped, like the special characters.
     let is_blank = |c: char| c == ' ' || c == '\r';
     let inner = value.trim_start_matches(is_blank);
     let start = value.len() - inner.len();
@@ -122,7 +132,8 @@ fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
     }
 }
 
-/// Whether `new X500Principal(text)` takes the text: such ids are valid in ACLs of scheme `x509`.
+/// Whether `new X500Principal(text)` accepts the text, which makes it a valid id in an `x509` ACL.
+/// RDNs are separated by `,` or `;`, and the attributes of an RDN by `+`.
 pub fn is_distinguished_name(text: &str) -> bool {
     text.is_empty()
         || split(text, &[',', ';'])
@@ -130,7 +141,7 @@ pub fn is_distinguished_name(text: &str) -> bool {
             .all(|part| split(part, &['+']).into_iter().all(is_attribute))
 }
 
-/// Splits where a separator stands neither behind a backslash nor between quotes.
+/// Splits the text at each separator that is neither escaped by a backslash nor inside quotes.
 fn split<'a>(text: &'a str, separators: &[char]) -> Vec<&'a str> {
     let mut parts = Vec::new();
     let mut start = 0;
@@ -153,6 +164,8 @@ fn split<'a>(text: &'a str, separators: &[char]) -> Vec<&'a str> {
     parts
 }
 
+/// Whether the text is a valid `type=value`. The value may be hexadecimal (`#...`), quoted or
+/// plain.
 fn is_attribute(text: &str) -> bool {
     let Some((kind, value)) = text.split_once('=') else { return false };
     let kind = kind.trim_matches(|c| c <= ' ').to_uppercase();
@@ -204,6 +217,7 @@ fn is_oid(text: &str) -> bool {
         arc.parse::<u128>().ok().filter(|_| arc.starts_with(|c: char| c.is_ascii_digit()))
     });
     let (Some(Some(first)), Some(Some(second))) = (arcs.next(), arcs.next()) else { return false };
+    // The first arc is 0, 1 or 2. Under 0 and 1, the second arc must be below 40 (X.660).
     (first < 2 && second < 40 || first == 2) && arcs.all(|arc| arc.is_some())
 }
 

@@ -6,9 +6,10 @@ use oxkeeper_proto::java_string;
 
 /// Opens a store with the password in a file. `open` is [`crate::read`] or [`crate::read_trusted`].
 ///
-/// Java takes the file as UTF-8 and removes one line feed, and that password is tried first. If it
-/// is wrong, the text is tried without what editors add: a byte order mark, UTF-16, further line
-/// ends, and then blanks.
+/// Java decodes the file as UTF-8 and removes one trailing line feed, so that password is tried
+/// first. If it is wrong, two more are tried that undo what editors add. The second is decoded
+/// according to the file's byte order mark or as UTF-16, and has no surrounding line breaks. The
+/// third has no surrounding whitespace at all.
 pub fn with_password_file(
     file: &[u8],
     open: impl Fn(&str) -> Result<Contents, StoreError>,

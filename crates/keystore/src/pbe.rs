@@ -16,10 +16,12 @@ use rc4::Rc4;
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 
-/// Java's limit for PKCS12. Under a fuzzer, such a count would look like a hang.
+/// The maximum iteration count of a key derivation, which is Java's limit for PKCS12. Fuzzing uses
+/// a lower limit, because a fuzzer would report such a slow derivation as a hang.
 pub(crate) const MAX_ITERATIONS: u32 = if cfg!(fuzzing) { 2048 } else { 5_000_000 };
 
-/// The maximum length of a derived key, in bytes. Each block of it takes all iterations.
+/// The maximum length of a derived key, in bytes. It bounds the work, because PBKDF2 runs all
+/// iterations again for each block of output.
 const MAX_KEY: u32 = 128;
 
 // The purposes of a PKCS12 key derivation (RFC 7292, B.3).
@@ -30,7 +32,7 @@ const PURPOSE_MAC: u8 = 3;
 /// Why some bytes were not decrypted.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Wrong padding: a wrong password, nearly always.
+    /// A MAC, the padding or the decrypted structure is wrong. Nearly always the password is wrong.
     Password,
     Malformed,
     Store(StoreError),
@@ -82,11 +84,11 @@ type Decrypt = fn(&[u8], &[u8], &[u8]) -> Result<Vec<u8>, Failure>;
 
 /// A password in the forms that go into keys.
 pub(crate) struct Password {
-    /// For PBES1 and PBES2.
+    /// The bytes that PBES1 and PBES2 hash: UTF-8, except in BCFKS.
     text: Vec<u8>,
-    /// For PKCS12's own schemes: UTF-16 with a zero at the end. Some programs write the empty
-    /// password without that zero, so it has two forms, and Java tries both for each part of a
-    /// file.
+    /// The candidates for PKCS12's own schemes, which hash UTF-16BE with a terminating NUL. Some
+    /// programs omit that NUL for the empty password, so the empty password has two candidates.
+    /// Java tries both for each encrypted part of a file.
     wide: Vec<Vec<u8>>,
 }
 
@@ -103,6 +105,7 @@ impl Password {
     }
 }
 
+/// Encodes a text as UTF-16BE with a terminating NUL.
 fn wide(text: &str) -> Vec<u8> {
     text.encode_utf16().chain([0]).flat_map(u16::to_be_bytes).collect()
 }
@@ -141,7 +144,7 @@ impl Hash {
         }
     }
 
-    /// Returns the one in an `AlgorithmIdentifier`.
+    /// Returns the hash function that an `AlgorithmIdentifier` names, directly or by its HMAC.
     fn of(mut algorithm: Reader<'_>) -> Result<&'static Self, Failure> {
         let name = der::oid_text(algorithm.expect(der::OID)?)?;
         HASHES.iter().find(|hash| hash.names.contains(&&*name)).ok_or_else(|| unsupported(name))
@@ -192,11 +195,15 @@ pub(crate) fn decrypt(
     }?)
 }
 
-/// A wrong password has the right padding once in 256 times, and RC4 has no padding. So the result
-/// must also be a sequence that begins with a version or another sequence, or is empty.
+/// Checks that decrypted bytes look like the expected DER, and reports a wrong password otherwise.
+///
+/// The padding check is not enough: a wrong password yields valid padding once in 256 times, and
+/// RC4 has no padding. So the plaintext must also be a `SEQUENCE` that is empty, or begins with a
+/// version number or another `SEQUENCE`.
 fn plausible(plain: Vec<u8>) -> Result<Vec<u8>, Failure> {
     match Reader::new(&plain).enter(der::SEQUENCE).map(|inner| inner.peek()) {
         Ok(Some(der::INTEGER | der::SEQUENCE)) => Ok(plain),
+        // An empty `SEQUENCE` has 2 bytes, or 4 with an indefinite length.
         Ok(None) if plain.len() <= 4 => Ok(plain),
         _ => Err(Failure::Password),
     }
@@ -213,7 +220,7 @@ fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result
         oid::AES256_CBC => (32, cbc::<aes::Aes256>),
         oid::DES_EDE3_CBC => (24, cbc::<des::TdesEde3>),
         oid::AES256_CCM => {
-            // The nonce, and the length of the tag unless it is 12.
+            // The CCM parameters are the nonce and an optional tag length, which defaults to 12.
             encryption = encryption.enter(der::SEQUENCE)?;
             let mut after_nonce = encryption;
             after_nonce.next()?;
@@ -230,7 +237,8 @@ fn pbes2(mut parameters: Reader<'_>, data: &[u8], password: &Password) -> Result
     cipher(&derive(derivation, password, Some(length))?, &encryption.octets()?, data)
 }
 
-/// Derives a key by the `AlgorithmIdentifier` of PBKDF2. Without `length`, that must have one.
+/// Derives a key with PBKDF2, whose parameters are in `algorithm`. If `length` is `None`, the
+/// parameters must state the key length.
 fn derive(
     mut algorithm: Reader<'_>,
     password: &Password,
@@ -249,6 +257,7 @@ fn derive(
     let length = length.or(stated).filter(|length| (16..=MAX_KEY).contains(length));
     let hash = match parameters.optional(der::SEQUENCE)? {
         Some(hash) => Hash::of(Reader::new(hash))?,
+        // The default of PBKDF2 is HMAC-SHA1, the first entry.
         None => &HASHES[0],
     };
 
@@ -292,7 +301,8 @@ fn ccm_decrypt<C: aead::KeyInit + Aead<NonceSize = U12>>(
     cipher.decrypt(&nonce.into(), data).map_err(|_| Failure::Password)
 }
 
-/// Sun's `PBEWithMD5AndTripleDES`: each half of the salt gives half of key and initial vector.
+/// Decrypts with Sun's `PBEWithMD5AndTripleDES`. Each half of the salt is hashed with the password
+/// to 16 bytes. The first 24 of those 32 bytes are the key, and the last 8 the IV.
 fn jceks_triple_des(
     salt: &[u8],
     iterations: u32,
@@ -300,6 +310,7 @@ fn jceks_triple_des(
     password: &Password,
 ) -> Result<Vec<u8>, Failure> {
     let mut salt = <[u8; 8]>::try_from(salt).map_err(|_| Failure::Malformed)?;
+    // Equal halves would give equal hashes, so the scheme reverses the first half.
     if salt[..4] == salt[4..] {
         salt[..4].reverse();
     }
@@ -362,7 +373,7 @@ fn pkcs12_key<D: Digest + BlockSizeUser>(
 
         let added: Vec<u8> = hash.iter().copied().cycle().take(size).collect();
         for block in input.chunks_mut(size) {
-            // Adds the hash and 1 to the block, both being large numbers.
+            // Add the repeated hash plus 1 to the block, treating both as big-endian integers.
             let mut carry = 1;
             for (byte, added) in block.iter_mut().zip(&added).rev() {
                 let sum = u16::from(*byte) + u16::from(*added) + carry;
@@ -400,7 +411,7 @@ pub(crate) fn verify_checksum(
     }))
 }
 
-/// Whether data have an HMAC whose key comes from PBKDF2.
+/// Whether `expected` is the HMAC of `data`, with a key that PBKDF2 derives from the password.
 pub(crate) fn verify_mac(
     derivation: Reader<'_>,
     mac: Reader<'_>,

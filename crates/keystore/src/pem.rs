@@ -20,12 +20,13 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 const CORRUPT: StoreError = StoreError::Damaged(StoreType::Pem);
 const BEGIN: &str = "-BEGIN";
 
-/// What stands between `BEGIN` and `END`.
+/// A PEM block: the text from `BEGIN` to `END`.
 pub(crate) struct Block {
-    /// In upper case, with one blank between words.
+    /// The label, such as `PRIVATE KEY`, in upper case and with single spaces.
     label: String,
+    /// Whether the block has the legacy header `Proc-Type: 4,ENCRYPTED`.
     is_encrypted: bool,
-    /// `None` if the end is missing, or there is something else than Base64.
+    /// The decoded content; `None` if the `END` line is missing or the Base64 is invalid.
     pub bytes: Option<Vec<u8>>,
     /// Whether there are spaces or tabs within or after its Base64.
     pub has_blanks: bool,
@@ -70,10 +71,12 @@ fn assemble(blocks: &[Block], password: &str) -> Result<ParsedStore, StoreError>
     }
 
     let keys = blocks.iter().filter(|block| block.is_key());
+    // Use the first key with valid Base64. If there is none, use the first key to report its error.
     if let Some(block) = keys.min_by_key(|block| block.bytes.is_none()) {
         let mut chain = certificates.clone();
         let key = read_key(block, password).and_then(|read| {
-            // Java needs the key's own certificate in front. Other programs take any order.
+            // Java requires the key's own certificate to be first, but other programs accept any
+            // order. If it comes later, rebuild the chain from that certificate.
             let key = read(None).ok_or(CORRUPT)?;
             if let Some(own @ 1..) = chain.iter().position(|one| key.belongs_to(one)) {
                 chain = chain[own].chain(&certificates);
@@ -89,7 +92,8 @@ fn assemble(blocks: &[Block], password: &str) -> Result<ParsedStore, StoreError>
     Ok(found)
 }
 
-/// Decrypts a key. The result decodes it, with the certificate that has its public half.
+/// Decrypts a key, and returns a function that parses it. That function takes the leaf certificate,
+/// if known, from which an elliptic curve key gets its missing public key.
 fn read_key(
     block: &Block,
     password: &str,
@@ -119,7 +123,8 @@ fn read_key(
 }
 
 pub(crate) fn blocks(bytes: &[u8]) -> Vec<Block> {
-    // Without its zeros, ASCII in UTF-16 is ASCII. PowerShell's `>>` mixes both in one file.
+    // PowerShell's `>>` appends UTF-16 to an ASCII file. Removing the NUL characters turns that
+    // part into ASCII too.
     let text = encoding::decode(bytes).replace(['\0', encoding::BYTE_ORDER_MARK], "");
     let upper = text.to_ascii_uppercase();
     let starts: Vec<usize> = upper.match_indices(BEGIN).map(|(at, _)| at).collect();

@@ -1,4 +1,7 @@
-//! PKCS12, which keytool has written since version 9, and OpenSSL, Windows and most libraries.
+//! Parses PKCS12 files (RFC 7292), as written by OpenSSL, Windows, and keytool since Java 9.
+//!
+//! A file holds *bags*, each with one key or certificate and its attributes. Bags are grouped in
+//! parts, which may be encrypted. An optional MAC protects the whole file.
 
 use crate::der::{self, Malformed, Reader};
 use crate::pbe::{self, Failure, Password};
@@ -25,7 +28,8 @@ struct BagAttributes {
 
 #[derive(Default)]
 struct Bags {
-    /// Each key as PKCS#8, or why it does not open.
+    /// The attributes of each key, with its PKCS#8 encoding or the reason why decryption has
+    /// failed.
     keys: Vec<(BagAttributes, Result<Vec<u8>, Failure>)>,
     certificates: Vec<(BagAttributes, Certificate)>,
     /// Whether the checksum has shown that the password is right.
@@ -82,7 +86,7 @@ fn decrypt_part(body: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
     info.expect(der::OID)?;
     let algorithm = info.expect(der::SEQUENCE)?;
 
-    // An octet string under another tag, which may come in parts.
+    // The ciphertext is an `OCTET STRING` with the implicit tag `[0]`, and may be constructed.
     let encrypted = info.next()?;
     if encrypted.tag & !der::CONSTRUCTED != der::CONTEXT_SPECIFIC {
         return Err(Failure::Malformed);
@@ -142,7 +146,7 @@ fn attributes(mut bag: Reader<'_>) -> Result<BagAttributes, Malformed> {
     Ok(found)
 }
 
-/// Gives each key its certificate, and the chain behind it.
+/// Pairs each key with its certificate chain, and collects the trusted certificates.
 fn assemble(Bags { keys, certificates, is_verified }: Bags) -> ParsedStore {
     let all: Vec<Certificate> = certificates.iter().map(|(_, one)| one.clone()).collect();
     let mut found = ParsedStore::default();
@@ -156,6 +160,7 @@ fn assemble(Bags { keys, certificates, is_verified }: Bags) -> ParsedStore {
         });
 
         let key = key.map_err(|failure| {
+            // If the MAC has confirmed the store password, this key must have another password.
             if is_verified {
                 failure.into_key_error(StoreType::Pkcs12, &alias)
             } else {
@@ -172,9 +177,10 @@ fn assemble(Bags { keys, certificates, is_verified }: Bags) -> ParsedStore {
 
 /// Finds the certificate of a key.
 ///
-/// Java goes by identifier and alias, then by the identifier, then by the alias, and gives a key
-/// without an identifier the first certificate. Where the public key shows that Java would take a
-/// wrong one, or none, it decides.
+/// A certificate with the key's public key is preferred. Java's rules come next: a match of both
+/// key identifier and alias, then of the identifier, then of the alias. A key without an identifier
+/// falls back to the first certificate. Among equal matches, a certificate that is not marked as
+/// trusted wins.
 fn leaf<'a>(
     bag: &BagAttributes,
     key: &PrivateKey,
@@ -188,6 +194,7 @@ fn leaf<'a>(
         ([key.belongs_to(certificate), has_id, has_alias, is_first], !other.is_trusted, certificate)
     });
 
+    // Arrays compare lexicographically, so an earlier criterion outweighs all later ones.
     let best = ranked
         .filter(|(matches, ..)| matches.contains(&true))
         .max_by_key(|&(matches, is_plain, _)| (matches, is_plain));

@@ -51,9 +51,9 @@ impl NameKind {
 pub struct SanIdentity {
     /// Only names of this kind count.
     pub kind: NameKind,
-    /// Must be found in exactly one of them.
+    /// The pattern that selects the name. It must match in exactly one name of that kind.
     pub match_pattern: Pattern,
-    /// Is searched in that name.
+    /// The pattern that extracts the identity from the selected name.
     pub extract_pattern: Pattern,
     /// The group of `extract_pattern` that is the identity; 0 is all that it has matched.
     pub group: usize,
@@ -62,7 +62,7 @@ pub struct SanIdentity {
 /// Why a certificate has no identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SanIdentityError {
-    /// This many names match, and not one.
+    /// This many names match, instead of exactly one.
     #[error(
         "{0} of its subject alternative names match ssl.x509.clientCertIdSanMatchType and \
          ssl.x509.clientCertIdSanMatchRegex, expected exactly one"
@@ -102,6 +102,8 @@ impl SanIdentity {
         let mut texts = Vec::new();
         let Some(value) = &certificate.alternative_names else { return Ok(texts) };
         let mut names = Reader::new(value).enter(der::SEQUENCE)?;
+        // The tag of a name is `[n]` with the number of its kind. Only a directory name is
+        // constructed.
         let is_constructed = self.kind == NameKind::Directory;
         let tag =
             self.kind as u8 | if is_constructed { der::CONTEXT_0 } else { der::CONTEXT_SPECIFIC };

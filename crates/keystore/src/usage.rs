@@ -24,7 +24,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Takes the values of both extensions.
+    /// Parses the values of the extensions `keyUsage` and `extendedKeyUsage`, if present.
     pub(crate) fn read(
         key_usage: Option<&[u8]>,
         extended: Option<&[u8]>,
@@ -37,7 +37,7 @@ impl Usage {
         };
 
         if let Some(value) = key_usage {
-            // The number of unused bits, then the bits, the first one highest.
+            // Byte 0 of a `BIT STRING` counts its unused bits, so the flags begin in byte 1.
             let bits = Reader::new(value).expect(der::BIT_STRING)?;
             let first = bits.get(1).copied().unwrap_or_default();
             usage.digital_signature = first & DIGITAL_SIGNATURE != 0;
