@@ -6,7 +6,8 @@ use aws_lc_sys as lc;
 use std::ffi::c_int;
 use std::{ptr, slice};
 
-/// An extension `authorityKeyIdentifier` that names an issuer with the serial number -1.
+/// A DER-encoded `authorityKeyIdentifier` extension that names an issuer with the serial number -1.
+/// Adding it stops AWS-LC from treating a certificate as self-signed.
 const OTHER_ISSUER: &[u8] = &[0x30, 12, 6, 3, 0x55, 0x1d, 0x23, 4, 5, 0x30, 3, 0x82, 1, 0xff];
 
 /// A decoded certificate.
@@ -27,20 +28,21 @@ impl Certificate {
 
     /// Decodes a certificate that a peer has sent, for [`validate`](crate::validate).
     ///
-    /// The library gives up on two kinds of certificates that Java takes, and asks no callback. So
-    /// their decoded form is adjusted here. Neither change grants a right, and the issuer's
-    /// signature is still checked over the bytes that were received, which the library keeps.
+    /// AWS-LC rejects two kinds of certificates that Java accepts, without calling the verification
+    /// callback that could override it. So their decoded form is adjusted here. Neither change
+    /// grants a right, and the issuer's signature is still checked over the received bytes, which
+    /// AWS-LC keeps.
     pub fn from_peer_der(der: &[u8]) -> Option<Self> {
         let mut certificate = Self::from_der(der)?;
 
-        // A path length means nothing beside `CA:FALSE`. Without the extension, the certificate is
-        // not a CA either.
+        // AWS-LC rejects a path length together with `CA:FALSE`, where it has no meaning. Removing
+        // the extension is safe, because a certificate without it is not a CA either.
         if certificate.has_unused_path_length() {
             certificate.remove_extension(lc::NID_basic_constraints);
         }
 
-        // People give a CA and its certificates the same subject. Unless key identifiers tell them
-        // apart, the library takes such a certificate for a root and seeks no issuer.
+        // Some deployments give a CA and its certificates the same subject. Unless key identifiers
+        // differ, AWS-LC treats such a certificate as a root and does not look for its issuer.
         if certificate.matches_issuer_of(&certificate) {
             certificate.remove_extension(lc::NID_authority_key_identifier);
             // SAFETY: these are the functions for `X509_EXTENSION`. The certificate is not shared
@@ -73,7 +75,7 @@ impl Certificate {
         unsafe { lc::X509_check_ca(self.as_ptr()) == 1 }
     }
 
-    /// Whether the issuer of `other` is this one's subject.
+    /// Whether the subject of this certificate equals the issuer name of `other`.
     pub fn matches_issuer_of(&self, other: &Self) -> bool {
         // SAFETY: both certificates are valid, and always have these names.
         unsafe {
@@ -82,7 +84,8 @@ impl Certificate {
         }
     }
 
-    /// Whether the `authorityKeyIdentifier` of `other` is that of another certificate than this.
+    /// Whether the `authorityKeyIdentifier` of `other` rules out this certificate as its issuer. It
+    /// is ignored if `other` is self-issued, because [`Self::from_peer_der`] has then replaced it.
     pub fn conflicts_with_key_id_in(&self, other: &Self) -> bool {
         // SAFETY: both certificates are valid.
         let code = unsafe { lc::X509_check_issued(self.as_ptr(), other.as_ptr()) };
@@ -96,6 +99,7 @@ impl Certificate {
         self.0.as_ptr()
     }
 
+    /// Whether `basicConstraints` has a path length together with `CA:FALSE`.
     fn has_unused_path_length(&self) -> bool {
         let nid = lc::NID_basic_constraints;
         let none = ptr::null_mut();

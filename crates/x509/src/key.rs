@@ -1,5 +1,5 @@
-//! Keys, and the signatures of handshakes. Unlike those of `aws-lc-rs`, they may be RSA keys of
-//! 1024 bits and keys of the type RSA-PSS.
+//! Public and private keys that verify and create handshake signatures. Unlike the keys of
+//! `aws-lc-rs`, they may be 1024-bit RSA keys or RSA-PSS keys.
 
 use crate::owned::Owned;
 use aws_lc_sys as lc;
@@ -66,7 +66,7 @@ type Begin = unsafe extern "C" fn(
 ) -> c_int;
 
 impl PublicKey {
-    /// Its algorithm.
+    /// Returns the algorithm of the key.
     pub fn kind(&self) -> KeyKind {
         // SAFETY: the key is valid.
         match unsafe { lc::EVP_PKEY_id(self.0.as_ptr()) } {
@@ -90,7 +90,7 @@ impl PublicKey {
         }
     }
 
-    /// Its size.
+    /// Returns the key size in bits.
     pub fn bits(&self) -> u32 {
         // SAFETY: the key is valid.
         u32::try_from(unsafe { lc::EVP_PKEY_bits(self.0.as_ptr()) }).unwrap_or(0)
@@ -171,7 +171,7 @@ impl PrivateKey {
         key.map(|key| Self(PublicKey(key)))
     }
 
-    /// Its public half.
+    /// Returns the corresponding public key.
     pub fn public(&self) -> &PublicKey {
         &self.0
     }

@@ -4,8 +4,9 @@
 //! This crate holds the `unsafe` code. It reads no file and no clock. Which paths are tried and who
 //! is trusted is decided by the crate `tls`.
 //!
-//! The library also notes each failure in a queue of the thread. Nothing reads that queue, which
-//! keeps only its last 16 entries.
+//! In this crate, "the library" is AWS-LC. It also records each failure in a thread-local error
+//! queue. Nothing reads or clears that queue, which is harmless because it keeps only the last 16
+//! entries.
 
 #![deny(clippy::undocumented_unsafe_blocks)]
 

@@ -58,14 +58,17 @@ pub fn validate(path: &[&Certificate], now: i64) -> Result<(), PathError> {
         lc::X509_STORE_CTX_set_verify_cb(context, Some(verify_callback));
 
         let parameters = lc::X509_STORE_CTX_get0_param(context);
-        // An anchor need not be a root, and `verify_callback` is asked about key identifiers.
+        // `PARTIAL_CHAIN` allows an anchor that is not a root. `CB_ISSUER_CHECK` passes mismatched
+        // key identifiers to `verify_callback`, which tolerates them.
         let flags = lc::X509_V_FLAG_PARTIAL_CHAIN
             | lc::X509_V_FLAG_POLICY_CHECK
             | lc::X509_V_FLAG_CB_ISSUER_CHECK;
         lc::X509_VERIFY_PARAM_set_flags(parameters, flags as c_ulong);
-        // Otherwise the library skips an issuer that has the anchor's name and a newer key.
+        // With `TRUSTED_FIRST`, the library would go straight to the anchor, and skip an
+        // intermediate certificate that has the anchor's name but a newer key.
         lc::X509_VERIFY_PARAM_clear_flags(parameters, lc::X509_V_FLAG_TRUSTED_FIRST as c_ulong);
-        // Without an acceptable policy, no path satisfies `requireExplicitPolicy`.
+        // Accept any policy. With an empty set of acceptable policies, every path that has
+        // `requireExplicitPolicy` would fail.
         let any_policy = lc::OBJ_nid2obj(lc::NID_any_policy);
         assert_eq!(lc::X509_VERIFY_PARAM_add0_policy(parameters, any_policy), 1);
 
@@ -75,8 +78,8 @@ pub fn validate(path: &[&Certificate], now: i64) -> Result<(), PathError> {
             return Err(PathError { index: depth.min(path.len() - 1), fault });
         }
 
-        // The library orders the certificates itself. The caller's further checks are worth nothing
-        // unless that is the path which the caller has in mind.
+        // The library builds its own chain from the certificates. The caller checks key sizes and
+        // revocation on `path`, so the validated chain must be exactly that path.
         let chain = lc::X509_STORE_CTX_get0_chain(context).cast();
         let validated = (0..lc::OPENSSL_sk_num(chain)).map(|at| lc::OPENSSL_sk_value(chain, at));
         if !validated.eq(path.iter().map(|certificate| certificate.as_ptr().cast())) {
@@ -115,7 +118,8 @@ unsafe extern "C" fn verify_callback(is_ok: c_int, context: *mut lc::X509_STORE_
     let is_tolerated = match code {
         // Key identifiers are hints. The signature decides who the issuer is.
         lc::X509_V_ERR_AKID_SKID_MISMATCH | lc::X509_V_ERR_AKID_ISSUER_SERIAL_MISMATCH => true,
-        // An anchor is trusted as a name with a key.
+        // An anchor contributes only its name and key. These errors are therefore ignored for the
+        // last certificate of the chain, unless that is the leaf.
         lc::X509_V_ERR_CERT_NOT_YET_VALID
         | lc::X509_V_ERR_CERT_HAS_EXPIRED
         | lc::X509_V_ERR_PATH_LENGTH_EXCEEDED

@@ -1,4 +1,4 @@
-//! Certificate revocation lists.
+//! A safe wrapper for certificate revocation lists (CRLs) parsed by AWS-LC.
 
 use crate::certificate::{Certificate, name_der};
 use crate::key::PublicKey;
@@ -28,7 +28,7 @@ impl RevocationList {
         unsafe { name_der(lc::X509_CRL_get_issuer(self.0.as_ptr())) }
     }
 
-    /// When it was issued, and when the next one is due, in seconds since 1970.
+    /// Returns `thisUpdate` and `nextUpdate` in seconds since 1970, or `None` if either is missing.
     pub fn update_times(&self) -> Option<(i64, i64)> {
         let seconds = |time: *const lc::ASN1_TIME| {
             let mut seconds = 0;
@@ -44,8 +44,8 @@ impl RevocationList {
         seconds(last).zip(seconds(next))
     }
 
-    /// Whether a critical extension changes what its entries mean, as in a delta list. The
-    /// issuing distribution point is known: see [`Self::coverage`].
+    /// Whether the CRL has a critical extension that we do not implement, as a delta CRL has. Only
+    /// the issuing distribution point is supported: see [`Self::coverage`].
     pub fn has_unsupported_critical_extension(&self) -> bool {
         let list = self.0.as_ptr();
         // SAFETY: each index is that of an extension of the list.
@@ -97,7 +97,7 @@ impl RevocationList {
         unsafe { lc::X509_CRL_verify(self.0.as_ptr(), key.0.as_ptr()) == 1 }
     }
 
-    /// Whether it has the certificate's issuer and lists its serial number.
+    /// Whether this CRL is from the certificate's issuer and lists the certificate's serial number.
     pub fn is_revoked(&self, certificate: &Certificate) -> bool {
         let mut entry = ptr::null_mut();
         // SAFETY: both objects are valid. The entry stays a part of the list.

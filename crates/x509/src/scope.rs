@@ -65,6 +65,8 @@ pub(crate) fn coverage(list: &Owned<lc::X509_CRL>, certificate: &Certificate) ->
             return RevocationReasons::NONE;
         }
 
+        // `offered` are the reasons that the CRL covers. If the CRL names a distribution point, it
+        // applies only to certificates that name the same point.
         let offered = RevocationReasons::of(scope.onlysomereasons);
         if scope.distpoint.is_null() {
             return offered;
@@ -153,6 +155,7 @@ unsafe fn general_names(names: *mut lc::GENERAL_NAMES) -> Vec<Name> {
 unsafe fn point_names(point: *const lc::DIST_POINT_NAME, issuer: *mut lc::X509_NAME) -> Vec<Name> {
     // SAFETY: `type_` selects the member of the union. The new name gets copies of the entries.
     unsafe {
+        // Type 0 is `fullName`, and type 1 is `nameRelativeToCRLIssuer`.
         if (*point).type_ == 0 {
             return general_names((*point).name.fullname);
         }
