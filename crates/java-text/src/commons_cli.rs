@@ -148,6 +148,7 @@ impl OptionTable {
 /// A parsed command line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parsed {
+    /// The short name and the value of each given option, in the order of the command line.
     options: Vec<(&'static str, Option<String>)>,
     /// The tokens that are neither options nor their values.
     pub operands: Vec<String>,
@@ -190,9 +191,9 @@ pub enum ParseError {
          selected: '{earlier}'"
     )]
     AlreadySelected {
-        /// The one that came first.
+        /// The option that came first.
         earlier: &'static str,
-        /// The one that is refused.
+        /// The option that is refused.
         later: &'static str,
     },
 }
@@ -214,11 +215,12 @@ impl ParseError {
 struct Parser<'a> {
     table: &'a OptionTable,
     parsed: Parsed,
-    /// The option whose value comes next. It is the last one in `parsed`.
+    /// The name of the option that still expects its value. It is the last option in `parsed`.
     waiting: Option<&'static str>,
 }
 
 impl Parser<'_> {
+    /// Handles one token before `--`: the value of the previous option, an operand, or options.
     fn token(&mut self, token: &str) -> Result<(), ParseError> {
         if self.waiting.is_some() && (!self.table.looks_like_option(token) || is_java_number(token))
         {
@@ -294,6 +296,7 @@ impl Parser<'_> {
             Some(value.to_owned());
     }
 
+    /// Fails if the previous option still expects its value.
     fn check_value(&self) -> Result<(), ParseError> {
         self.waiting.map_or(Ok(()), |name| Err(ParseError::MissingArgument(name)))
     }

@@ -10,8 +10,9 @@ use crate::zone::Zone;
 
 /// The length of 400 years, after which dates and weekdays repeat.
 ///
-/// `jiff` ends at the year 9999, but a corrupt log or a foreign server may hold any time, and Java
-/// prints them all. Such times are moved into its range by whole cycles.
+/// `jiff` supports years only up to 9999, but a corrupt log or a foreign server may hold any time,
+/// and Java prints them all. Such a time is shifted into the range of `jiff` by a multiple of this
+/// cycle, which changes only its year.
 pub(crate) const GREGORIAN_CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
 /// Short names of the months, January first.

@@ -4,7 +4,7 @@
 use crate::properties::is_utf16;
 use std::borrow::Cow;
 
-/// The byte order mark. Files that were joined have it in their middle, too.
+/// The byte order mark. In concatenated files it can also occur in the middle.
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Returns the text of a file in UTF-8 or UTF-16, without its byte order mark. Malformed sequences
@@ -15,6 +15,8 @@ pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
         return String::from_utf8_lossy(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes));
     }
 
+    // Without a byte order mark, assume that the first character is ASCII. Its zero byte then comes
+    // first in big-endian order.
     let is_big_endian = matches!(bytes, [0xfe, 0xff, ..] | [0, ..]);
     let units = bytes.chunks(2).map(|pair| match *pair {
         [high, low] if is_big_endian => u16::from_be_bytes([high, low]),

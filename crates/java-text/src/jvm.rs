@@ -3,7 +3,8 @@
 
 use std::{fs, io};
 
-/// The variables that a JVM reads by itself, in its order. The last overrides the command line.
+/// The environment variables from which a JVM reads options, in the order in which it applies them.
+/// The first two come before the command line, and the last one overrides it.
 pub const VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
 
 /// An argument file that cannot be used.
@@ -84,6 +85,7 @@ pub fn expand_argument_files_with(
     })
 }
 
+/// Replaces each argument before the main class for which `replacement` returns `Some`.
 fn expand(
     arguments: Vec<String>,
     mut replacement: impl FnMut(&str) -> Option<Result<Vec<String>, ArgumentFileError>>,
@@ -107,7 +109,7 @@ pub fn split_variable(text: &str) -> Vec<String> {
 
 /// Returns whether a JVM would reject this value of one of [`VARIABLES`].
 pub fn has_unmatched_quote(text: &str) -> bool {
-    // Only an open quote makes a trailing space part of an argument.
+    // An appended space changes the result only if it falls inside a quote that is still open.
     split_variable(text) != split_variable(&format!("{text} "))
 }
 
@@ -123,7 +125,7 @@ fn decode(file: &str, content: io::Result<Vec<u8>>) -> Result<String, ArgumentFi
     if bytes.contains(&0) {
         return Err(failed("it contains NUL bytes; save it as UTF-8".to_owned()));
     }
-    // Comments may be in any encoding.
+    // Invalid UTF-8 is not an error, because comments in the file may use another encoding.
     Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
 }
 
@@ -146,6 +148,7 @@ fn split(text: &str, syntax: Syntax) -> Vec<String> {
         match (quote, character) {
             (Some(open), _) if character == open => quote = None,
             (Some(_), '\\') if is_argument_file => match characters.next() {
+                // A backslash at the end of a line continues the argument on the next line.
                 Some('\n' | '\r') | None => {
                     while characters.next_if(char::is_ascii_whitespace).is_some() {}
                 }

@@ -11,14 +11,17 @@ use fancy_regex::{Captures, Regex, RegexBuilder};
 use std::fmt;
 use std::str::Chars;
 
-/// Bounds the time of a match, since clients choose the texts. It allows some milliseconds.
+/// Limits a match to a few milliseconds. Clients choose the texts that are matched, such as
+/// principals, and could otherwise cause catastrophic backtracking.
 const MAX_BACKTRACKS: usize = 100_000;
 
 /// A compiled expression.
 #[derive(Clone)]
 pub struct Pattern {
     source: String,
+    /// Finds a match anywhere in a text, as `Matcher.find` does.
     anywhere: Regex,
+    /// The same expression anchored at both ends, for `Matcher.matches`.
     whole: Regex,
     /// The name of each group from 1; empty if it has none.
     names: Vec<String>,
@@ -30,12 +33,12 @@ pub enum PatternError {
     /// Java refuses it, too.
     #[error("`{part}` {cause}; correct it")]
     Malformed {
-        /// The part that is in the way.
+        /// The invalid part of the expression.
         part: String,
         /// What is wrong with it.
         cause: &'static str,
     },
-    /// Java may take this part, and there is no equivalent here.
+    /// This part may be valid in Java, but `fancy-regex` has no equivalent.
     #[error("`{0}` is not supported; write the expression without it")]
     Unsupported(String),
 }
@@ -80,8 +83,8 @@ impl Pattern {
         self.whole.is_match(text).map_err(|_| MatchError::TooCostly)
     }
 
-    /// Returns a group of the first match; 0 is the match itself. `None` if nothing matches, or the
-    /// group takes no part.
+    /// Returns a group of the first match; 0 is the whole match. Returns `None` if nothing matches,
+    /// or if the group does not participate in the match.
     pub fn find<'t>(&self, text: &'t str, group: usize) -> Result<Option<&'t str>, MatchError> {
         Ok(self.search(text, 0)?.and_then(|groups| groups.get(group)).map(|found| found.as_str()))
     }
@@ -100,7 +103,8 @@ impl Pattern {
             self.substitute(to, &groups, &mut changed).ok_or(MatchError::Replacement)?;
             copied = found.end();
 
-            // Unlike Rust's iterators, Java finds an empty match right after another match.
+            // Unlike Rust's iterators, Java allows an empty match right after a non-empty one.
+            // After an empty match, the search skips one character so that it makes progress.
             from = match text[copied..].chars().next() {
                 _ if !replaces_all => None,
                 _ if found.start() < found.end() => Some(copied),

@@ -3,6 +3,10 @@
 //! ZooKeeper reads zoo.cfg and the dynamic configuration file with `Properties.load(InputStream)`.
 //! This parser follows the rules of that method in JDK 17; the vectors in
 //! `compat-tests/vectors/config` compare both.
+//!
+//! A *logical line* is the text of one entry. It continues on the next line of the file if a line
+//! ends with an unescaped backslash. *Whitespace* is space, tab and form feed. Parsing has three
+//! steps: read a logical line, split it into key and value, and resolve the escapes in both.
 
 /// One `key = value` of a file. A key may occur more than once.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,13 +52,15 @@ pub fn parse(text: &[u8]) -> Result<Vec<Entry>, PropertiesError> {
 /// # Errors
 /// A `\u` escape without four hexadecimal digits.
 pub fn parse_text(text: &str) -> Result<Vec<Entry>, PropertiesError> {
+    // `parse` reads ISO-8859-1, so each UTF-16 unit above 0xff is rewritten as `\uXXXX`.
     let mut bytes = Vec::with_capacity(text.len());
     let mut after_backslash = false;
 
     for unit in text.encode_utf16() {
         match u8::try_from(unit) {
             Ok(byte) => bytes.push(byte),
-            // A backslash before this character means nothing, so it can begin the escape.
+            // Java ignores a backslash before such a character. That backslash is already in
+            // `bytes`, so it is reused for the `\u` escape. A second one would form `\\`.
             Err(_) if after_backslash => bytes.extend(format!("u{unit:04x}").bytes()),
             Err(_) => bytes.extend(format!("\\u{unit:04x}").bytes()),
         }
@@ -63,7 +69,8 @@ pub fn parse_text(text: &str) -> Result<Vec<Entry>, PropertiesError> {
     parse(&bytes)
 }
 
-/// The UTF-8 byte order mark as ISO-8859-1. In a file with this mark it belongs to the first key.
+/// The three bytes of the UTF-8 byte order mark, decoded as ISO-8859-1. Like Java, [`parse`] does
+/// not skip the mark, so the first key of such a file begins with this text.
 pub const BYTE_ORDER_MARK: &str = "\u{ef}\u{bb}\u{bf}";
 
 /// Returns whether a file seems to be UTF-16, with or without a byte order mark.
@@ -71,12 +78,15 @@ pub const BYTE_ORDER_MARK: &str = "\u{ef}\u{bb}\u{bf}";
 pub fn is_utf16(text: &[u8]) -> bool {
     match text {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => true,
+        // Without a byte order mark: an ASCII character in UTF-16 has exactly one zero byte.
         [first, second, ..] => (*first == 0) != (*second == 0),
         _ => false,
     }
 }
 
-/// Decodes a string again as UTF-8. Returns `None` if it is ASCII or was not UTF-8.
+/// Takes text that was decoded as ISO-8859-1, and decodes its original bytes as UTF-8 instead.
+/// Returns `None` if the bytes are not valid UTF-8, or if they are ASCII, so that nothing would
+/// change.
 #[must_use]
 pub fn as_utf8(read: &str) -> Option<String> {
     let bytes: Option<Vec<u8>> =
@@ -90,8 +100,8 @@ pub fn trim(text: &str) -> &str {
     text.trim_matches(|character| character <= ' ')
 }
 
-/// Escapes a value for a file: backslashes, and everything but printable ASCII. Blanks stay as they
-/// are, so [`parse`] drops those at the beginning.
+/// Escapes a value for a `.properties` file: backslashes, and everything except printable ASCII.
+/// Spaces are not escaped, so [`parse`] drops leading spaces when it reads the value back.
 #[must_use]
 pub fn escape_value(value: &str) -> String {
     let unit = |unit: u16| match u8::try_from(unit) {
@@ -105,16 +115,19 @@ pub fn escape_value(value: &str) -> String {
 /// Joins continued lines and skips comments and blank lines.
 struct LogicalLines<'a> {
     text: &'a [u8],
+    /// The offset of the next byte in `text`.
     position: usize,
     line: usize,
 }
 
 impl LogicalLines<'_> {
-    /// Reads the next entry, still escaped, to `logical`. Returns the number of its first line, or
-    /// `None` at the end.
+    /// Reads the next logical line into `logical`, without resolving its escapes. Returns the
+    /// number of its first line in the file, or `None` at the end of the file.
     fn next_into(&mut self, logical: &mut Vec<u8>) -> Option<usize> {
         logical.clear();
+        // True at the start of each line of the file, until its first byte that is not whitespace.
         let mut skip_blanks = true;
+        // True at the start of a continuation line, where an empty line ends the entry.
         let mut continued = false;
         let mut after_backslash = false;
         let mut first_line = self.line;
@@ -157,8 +170,9 @@ impl LogicalLines<'_> {
             } else if after_backslash {
                 logical.pop();
                 if last_byte {
-                    // In Java a final `\` with a line end is an empty entry, unless the line end is
-                    // CR LF.
+                    // The file ends with a backslash and a single CR or LF. Java then returns the
+                    // logical line even if it is empty, which yields an entry with an empty key. It
+                    // does not do so for CR LF, and `is_last_byte` is false for that CR.
                     return Some(first_line);
                 }
                 skip_blanks = true;
@@ -193,8 +207,8 @@ impl LogicalLines<'_> {
     }
 }
 
-/// Returns the end of the key and the start of the value. The separator is `=` or `:` between
-/// optional blanks, or blanks alone.
+/// Returns the end of the key and the start of the value in a logical line. The separator is `=` or
+/// `:` with optional whitespace around it, or whitespace alone.
 fn split(logical: &[u8]) -> (usize, usize) {
     let mut after_backslash = false;
     let mut key_end = logical.len();

@@ -10,7 +10,8 @@ const HOME_FIELD: usize = 5;
 pub fn property(name: &str) -> Option<String> {
     let variable = |name| std::env::var(name).ok();
     let fixed = match name {
-        // Java asks the user database, and a service often has neither variable.
+        // Java takes these from the user database. The environment variables are only a fallback,
+        // because a service often runs without `USER` and `HOME`.
         "user.name" => return account(NAME_FIELD).or_else(|| variable("USER")),
         "user.home" => return account(HOME_FIELD).or_else(|| variable("HOME")),
         "user.dir" => return Some(std::env::current_dir().ok()?.display().to_string()),

@@ -86,8 +86,8 @@ impl Zone {
         file.and_then(|file| Self::from_file(&file)).or_else(|| Self::from_rule(name))
     }
 
-    /// Parses a POSIX rule such as `CET-1CEST,M3.5.0,M10.5.0/3`. Summer time without dates has
-    /// those of the United States, as in the C library.
+    /// Parses a POSIX rule such as `CET-1CEST,M3.5.0,M10.5.0/3`. If the rule has daylight saving
+    /// time but no dates for it, the dates of the United States apply, as in the C library.
     fn from_rule(rule: &str) -> Option<Self> {
         let rules =
             TimeZone::posix(rule).or_else(|_| TimeZone::posix(&format!("{rule},M3.2.0,M11.1.0")));
@@ -119,8 +119,9 @@ impl Zone {
     }
 }
 
-/// Returns a time in the range of `jiff` at which every zone has the same offset as at the given
-/// one. Beyond the years -2030 and 5970 no zone lists changes, and only yearly rules apply.
+/// Converts to a `Timestamp`, whose range is limited. A time beyond the years -2030 and 5970 is
+/// shifted towards them by whole 400-year cycles. That preserves its offset in every zone, because
+/// only yearly rules apply so far out, and the calendar repeats with each cycle.
 fn timestamp(epoch_seconds: i64) -> Timestamp {
     const MAX_SECONDS: i64 = 10 * GREGORIAN_CYCLE_SECONDS;
     let seconds = if (-MAX_SECONDS..=MAX_SECONDS).contains(&epoch_seconds) {

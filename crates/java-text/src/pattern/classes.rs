@@ -1,12 +1,14 @@
-//! Java's named sets of characters, such as `\w` and `\p{Alpha}`, as the engine spells them inside
-//! brackets. Most of Java's are ASCII, where the engine's are Unicode.
+//! Translates Java's named character classes, such as `\w` and `\p{Alpha}`, for `fancy-regex` (the
+//! engine). Each result lists the members of a class, to be put inside `[...]`. Most of these
+//! classes are ASCII-only in Java, but cover all of Unicode in the engine.
 
 /// Line terminators, which `.` does not match.
 pub(super) const LINE_TERMINATORS: &str = r"\n\r\x{85}\x{2028}\x{2029}";
-/// `\v`.
+/// The members of `\v`.
 pub(super) const VERTICAL_WHITESPACE: &str = r"\n-\r\x{85}\x{2028}\x{2029}";
 
-/// The names of POSIX: in ASCII, and with the flag `U` or the prefix `Is`.
+/// The POSIX classes: the name, the ASCII members, and the Unicode members. The Unicode members
+/// apply with the flag `U` or the prefix `Is`.
 const POSIX: [(&str, &str, &str); 13] = [
     ("Lower", "a-z", r"\p{Lowercase}"),
     ("Upper", "A-Z", r"\p{Uppercase}"),
@@ -23,7 +25,7 @@ const POSIX: [(&str, &str, &str); 13] = [
     ("Space", r"\x20\t-\r", r"\p{White_Space}"),
 ];
 
-/// The tests of `java.lang.Character`.
+/// The name and members of each class that stands for a predicate of `java.lang.Character`.
 const JAVA_CHARACTER_CLASSES: [(&str, &str); 9] = [
     ("javaLowerCase", r"\p{Lowercase}"),
     ("javaUpperCase", r"\p{Uppercase}"),
@@ -51,7 +53,8 @@ pub(super) fn shorthand_class(letter: char, is_unicode: bool) -> Option<&'static
     })
 }
 
-/// Returns the members of `\p{name}`. Unicode blocks are among those that the engine lacks.
+/// Returns the members of `\p{name}`, or `None` if the class is unknown or the engine lacks it, as
+/// it does Unicode blocks.
 pub(super) fn property_class(name: &str, is_unicode: bool, ignores_case: bool) -> Option<String> {
     let unprefixed = name.strip_prefix("Is");
     let posix = POSIX.iter().find(|(known, ..)| match unprefixed {

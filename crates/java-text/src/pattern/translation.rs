@@ -1,15 +1,17 @@
 //! Translates a `java.util.regex` pattern into `fancy-regex` syntax.
 //!
-//! No flag and no literal is passed on as it is written. Flags are applied here, and literals
-//! become `\x{..}`, so nothing can take on a meaning that it has only in the engine's dialect.
+//! "The engine" is `fancy-regex`. Java's flags and literals are never copied to the output: the
+//! parser applies the flags itself, and writes literals as `\x{..}`. So no part of a pattern can
+//! get a meaning that it has only in the engine's dialect.
 
 use super::PatternError;
 use super::classes::{self, LINE_TERMINATORS, VERTICAL_WHITESPACE};
 
-/// Groups and classes may be this deep inside each other, which bounds the recursion.
+/// The maximum nesting of groups and classes, which bounds the recursion.
 const MAX_DEPTH: u8 = 24;
 
-/// The most repetitions that may be demanded. The limit on backtracking does not count them.
+/// The largest minimum count in a quantifier such as `{n}`. It needs its own limit, because
+/// required repetitions do not count towards the engine's backtracking limit.
 const MAX_REPETITIONS: u32 = 1000;
 
 type Translated<T = String> = Result<T, PatternError>;
@@ -54,7 +56,11 @@ fn hex_escape(c: char) -> String {
     format!(r"\x{{{:x}}}", u32::from(c))
 }
 
-/// Java's flags. Each is the bit of its position here.
+/// The letters of Java's inline flags. A letter's index here is its bit in `Parser::flags`.
+///
+/// `i` ignores case, `d` makes `\n` the only line terminator, `m` makes `^` and `$` match at each
+/// line, `s` lets `.` match line terminators, `u` extends `i` to Unicode, `x` allows whitespace and
+/// comments, and `U` extends the named classes to Unicode.
 const FLAGS: &str = "idmsuxU";
 
 /// What a backslash and the text after it stand for, inside brackets or outside.
@@ -66,9 +72,12 @@ enum Escape {
 
 struct Parser<'a> {
     text: &'a str,
+    /// The byte offset of the next character in `text`.
     at: usize,
+    /// The active flags; see [`FLAGS`].
     flags: u8,
     depth: u8,
+    /// The name of each capturing group so far; empty for an unnamed group.
     names: Vec<String>,
 }
 
@@ -81,7 +90,8 @@ impl Parser<'_> {
         &self.text[self.at..]
     }
 
-    /// Returns the next character, after the blanks and comments that the flag `x` allows.
+    /// Returns the next character without consuming it. With the flag `x`, this first consumes
+    /// whitespace and comments.
     fn peek(&mut self) -> Option<char> {
         while self.has('x') {
             match self.rest().chars().next()? {
@@ -105,7 +115,7 @@ impl Parser<'_> {
         is_there
     }
 
-    /// Takes the text up to `end`, and `end`.
+    /// Consumes the text up to and including `end`, and returns it without `end`.
     fn until(&mut self, end: char) -> Option<String> {
         let taken = self.rest().split_once(end)?.0.to_owned();
         self.at += taken.len() + 1;
@@ -145,13 +155,15 @@ impl Parser<'_> {
         while let Some(c) = self.peek().filter(|&c| c != ')') {
             let from = self.at;
             if c == '{' {
-                // Java repeats the empty text here, as in `a{2}{3}`.
+                // A quantifier without an atom, like the second one in `a{2}{3}`. Java applies it
+                // to the empty string, so it has no effect.
                 self.quantifier()?;
                 continue;
             }
             self.take();
             if let Some(anchor) = self.anchor(c) {
-                // The engine repeats nothing that has no width.
+                // The engine allows no quantifier on an anchor. Repeating an anchor changes
+                // nothing, so it is kept once if it is required, and dropped if it is optional.
                 if self.quantifier()?.is_none_or(|(min, _)| min > 0) {
                     translated += &anchor;
                 }
@@ -188,12 +200,14 @@ impl Parser<'_> {
         if self.has('d') { r"\n" } else { LINE_TERMINATORS }
     }
 
-    /// Translates what matches a position, if `c` begins such a thing.
+    /// Translates an anchor or a word boundary. Returns `None` if `c` does not begin one.
     fn anchor(&mut self, c: char) -> Option<String> {
         let ends = self.line_ends();
-        // CR LF is one line end, with no position inside.
+        // Unless the flag `d` is set, CR LF is one line terminator, and no anchor matches between
+        // its two characters.
         let (pair, not_inside) =
             if self.has('d') { ("", "") } else { (r"\r\n|", r"(?!(?<=\r)\n)") };
+        // This matches at the end of the input, or before a final line terminator.
         let last = format!(r"(?=(?:{pair}[{ends}])?\z){not_inside}");
         Some(match c {
             '^' if self.has('m') => format!(r"(?<![^{ends}])(?!\z){not_inside}"),
@@ -228,6 +242,7 @@ impl Parser<'_> {
         if min > MAX_REPETITIONS {
             return Err(self.unsupported(from));
         }
+        // A further `?` makes the quantifier reluctant, and a further `+` makes it possessive.
         if matches!(self.peek(), Some('?' | '+')) {
             written.extend(self.take());
         }
@@ -277,6 +292,7 @@ impl Parser<'_> {
             match (c, c.and_then(|c| FLAGS.find(c))) {
                 (Some(end @ (')' | ':')), _) => return Ok(end),
                 (Some('-'), _) if is_on => is_on = false,
+                // `c` is Java's flag for canonical equivalence.
                 (Some('c'), _) => return Err(self.unsupported(from)),
                 (_, Some(bit)) if is_on => self.flags |= 1 << bit,
                 (_, Some(bit)) => self.flags &= !(1 << bit),
@@ -285,7 +301,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Lets the engine ignore case if all of Unicode is meant. [`Self::range`] does it for ASCII.
+    /// Wraps an atom in `(?i:...)` if case is ignored for all of Unicode. For ASCII-only case
+    /// folding, [`Self::range`] adds the other case instead.
     fn folded(&self, atom: String) -> String {
         if self.folds_unicode() { format!("(?i:{atom})") } else { atom }
     }
@@ -298,7 +315,8 @@ impl Parser<'_> {
         if self.has('i') { self.folded(format!("[{}]", self.range(c, c))) } else { hex_escape(c) }
     }
 
-    /// Returns members of a class. With the flag `i`, letters of ASCII bring their other case.
+    /// Returns a character range for use inside `[...]`. With the flag `i`, the other case of each
+    /// ASCII letter in the range is added.
     fn range(&self, first: char, last: char) -> String {
         let mut members = format!("{}-{}", hex_escape(first), hex_escape(last));
         if self.has('i') {
@@ -311,14 +329,17 @@ impl Parser<'_> {
     /// Reads a class after its `[`.
     fn class(&mut self, from: usize) -> Translated {
         let negation = if self.skip("^") { "^" } else { "" };
-        // The sides of `&&`.
+        // `sides` are the finished operands of the intersection `&&`, and `side` is the current
+        // one.
         let mut sides = Vec::new();
         let mut side = String::new();
 
         loop {
             self.peek();
+            // The `peek` above has skipped whitespace and comments.
             let start = self.at;
             let first = match self.take().ok_or_else(|| self.malformed(from, "is not closed"))? {
+                // A `]` at the very beginning of the class is a literal.
                 ']' if !(side.is_empty() && sides.is_empty()) => break,
                 '[' => Escape::Class(self.nested(start, |parser| parser.class(start))?),
                 '&' if self.skip("&") => {
@@ -345,6 +366,8 @@ impl Parser<'_> {
         Ok(format!("[{negation}{}]", sides.join("&&")))
     }
 
+    /// Reads the `-z` of a range `a-z`, and returns its last character. Returns `first` if no range
+    /// follows.
     fn end_of_range(&mut self, first: char, from: usize) -> Translated<char> {
         if self.peek() != Some('-') || self.rest()[1..].starts_with(['[', ']']) {
             return Ok(first);
@@ -364,7 +387,8 @@ impl Parser<'_> {
     /// Reads what follows a backslash outside of brackets.
     fn escaped_atom(&mut self, from: usize) -> Translated {
         let group = if self.skip("R") {
-            // Where it is repeated, Java never splits CR LF.
+            // `\R` is a line break. With a quantifier, Java never matches CR and LF as two separate
+            // breaks, so the group must be atomic then.
             let kind = if matches!(self.peek(), Some('*' | '+' | '?' | '{')) { '>' } else { ':' };
             return Ok(format!(r"(?{kind}\r\n|[{VERTICAL_WHITESPACE}])"));
         } else if ["G", "X", "b{g}"].into_iter().any(|name| self.skip(name)) {
@@ -374,7 +398,7 @@ impl Parser<'_> {
             let index = self.names.iter().position(|known| Some(known) == name.as_ref());
             1 + index.ok_or_else(|| self.malformed(from, "refers to an unknown group"))?
         } else if self.rest().starts_with(|c| matches!(c, '1'..='9')) {
-            // Further digits count while there is such a group.
+            // A backreference. Further digits belong to its number as long as that group exists.
             let mut group = 0;
             while let Some(last) = self.rest().chars().next().and_then(|c| c.to_digit(10))
                 && (group == 0 || group * 10 + last as usize <= self.names.len())
@@ -390,7 +414,8 @@ impl Parser<'_> {
             });
         };
 
-        // The engine has one way to ignore case in all references, and that is ASCII's.
+        // The engine has a single case folding for all backreferences, and `Pattern::new` sets it
+        // to ASCII. So a backreference cannot ignore case for all of Unicode.
         if group > self.names.len() || self.folds_unicode() {
             return Err(self.unsupported(from));
         }
@@ -428,8 +453,10 @@ impl Parser<'_> {
             'f' => Some(0x0c),
             'r' => Some(u32::from('\r')),
             'e' => Some(0x1b),
+            // `\cX` is the control character of the letter `X`.
             'c' => self.take().map(|c| u32::from(c) ^ 64),
             '0' => {
+                // An octal escape has at most three digits, and is at most 0o377.
                 let max = if self.rest().starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
                 self.digits(8, 1, max)
             }
