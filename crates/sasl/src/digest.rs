@@ -11,6 +11,7 @@ use oxkeeper_proto::java_string;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
+// The size limits of RFC 2831, in bytes.
 const MAX_RESPONSE: usize = 4096;
 const MAX_CHALLENGE: usize = 2048;
 
@@ -39,7 +40,7 @@ impl Service {
     }
 }
 
-/// The server's side.
+/// The server side of a DIGEST-MD5 exchange.
 pub struct DigestAcceptor {
     service: Service,
     users: Arc<Users>,
@@ -127,7 +128,8 @@ impl Acceptor for DigestAcceptor {
             Turn::Challenge if is_gssapi_token(token) => {
                 return Err(Refusal::OtherMechanism { remote: KERBEROS, local: DIGEST });
             }
-            // Any other first token is ignored: a client may attempt subsequent authentication.
+            // Any other first token is ignored. A client may send one to resume an earlier
+            // authentication (RFC 2831, 2.2), and then gets a normal challenge.
             Turn::Challenge => self.state = Turn::Response,
             Turn::Response => return self.check(token),
             Turn::Finished => {
@@ -144,7 +146,7 @@ impl Acceptor for DigestAcceptor {
     }
 }
 
-/// The client's side.
+/// The client side of a DIGEST-MD5 exchange.
 pub struct DigestInitiator {
     service: Service,
     user: String,
@@ -155,7 +157,9 @@ pub struct DigestInitiator {
 }
 
 enum State {
+    /// Nothing has been sent yet.
     Start,
+    /// The empty first token has been sent, and the server's challenge comes next.
     Challenged,
     /// Holds the `rspauth` value that the server must send.
     Answered(String),
@@ -277,7 +281,8 @@ struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    /// The client proves itself with the method `AUTHENTICATE`, the server without one.
+    /// Computes the `response-value` of RFC 2831. `method` is `AUTHENTICATE` for the client's
+    /// `response`, and empty for the server's `rspauth`.
     fn response(&self, method: &str) -> String {
         let mut session = Md5::new()
             .chain_update(self.secret)
@@ -306,7 +311,8 @@ fn secret(user: &str, realm: &str, password: &str, is_utf8: bool) -> Vec<u8> {
     Md5::digest(parts.join(&b':')).to_vec()
 }
 
-/// ISO-8859-1 if that has all the characters, else UTF-8 where the server takes it.
+/// Encodes a text for hashing. RFC 2831 requires ISO-8859-1 if that can represent the text, even
+/// with `charset=utf-8`. Any other text is encoded as on the wire.
 fn narrow(text: &str, is_utf8: bool) -> Vec<u8> {
     match text.chars().map(|c| u8::try_from(c).ok()).collect() {
         Some(bytes) => bytes,
@@ -314,7 +320,8 @@ fn narrow(text: &str, is_utf8: bool) -> Vec<u8> {
     }
 }
 
-/// The form on the wire. Java writes `?` for what ISO-8859-1 does not have.
+/// Encodes a text for the wire: as UTF-8, or else as ISO-8859-1 with `?` for other characters, as
+/// Java does.
 fn encoded(text: &str, is_utf8: bool) -> Vec<u8> {
     if is_utf8 {
         text.into()
@@ -327,6 +334,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// Appends `name="value"`. Quotes, backslashes and control characters other than tab, CR and LF are
+/// escaped.
 fn quote(text: &mut Vec<u8>, name: &str, value: &[u8]) {
     text.extend_from_slice(name.as_bytes());
     text.extend_from_slice(b"=\"");
@@ -343,8 +352,8 @@ fn is_number(text: &[u8]) -> bool {
     std::str::from_utf8(text).is_ok_and(|text| text.parse::<i32>().is_ok())
 }
 
-/// Values by name. Unknown names are left out, and so is `nc`: the hashes count the nonce's one
-/// use.
+/// The `name=value` directives of a challenge or response. Unknown directives are ignored. So is
+/// the nonce count `nc`: each nonce is used once, so the hash always includes the count 1.
 #[derive(Default)]
 struct Directives {
     username: Option<Vec<u8>>,
@@ -354,6 +363,7 @@ struct Directives {
     qop: Option<Vec<u8>>,
     uri: Option<Vec<u8>>,
     response: Option<Vec<u8>>,
+    /// `rspauth`, by which the server proves that it knows the password.
     proof: Option<Vec<u8>>,
     maxbuf: Option<Vec<u8>>,
     charset: Option<Vec<u8>>,
@@ -398,7 +408,7 @@ impl Directives {
     fn set(&mut self, name: &[u8], value: Vec<u8>) -> Result<(), Refusal> {
         let field = match name.to_ascii_lowercase().as_slice() {
             b"username" => &mut self.username,
-            // Only a server may offer several.
+            // `realm` may be repeated, because a server's challenge can offer several realms.
             b"realm" => {
                 self.realms.push(value);
                 return Ok(());
@@ -427,7 +437,7 @@ fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
 }
 
-/// Takes a value, quoted or not, and what ends it.
+/// Consumes a quoted or unquoted value from the front of `rest`, and the separator after it.
 fn take_value(rest: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
     let mut value = Vec::new();
     let mut bytes = rest.iter();
@@ -452,7 +462,7 @@ fn take_value(rest: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
         bytes = rest[end..].iter();
     }
 
-    // One comma or blank ends the value, and blanks may follow.
+    // Skip the comma or whitespace byte that ends the value, and any whitespace after it.
     *rest = bytes.as_slice().get(1..).unwrap_or_default().trim_ascii_start();
     Ok(value)
 }

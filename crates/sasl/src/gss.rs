@@ -6,7 +6,8 @@ use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict}
 
 /// The layer "no protection", the only one that we offer and choose.
 const NO_LAYER: u8 = 1;
-/// What Java's servers offer: no protection, and messages of up to 64 KB if there were any.
+/// The security layer offer, as Java's servers send it: a bit mask of layers, then the maximum
+/// message size in three bytes (64 KiB). The size is irrelevant without a security layer.
 const OFFER: [u8; 4] = [NO_LAYER, 1, 0, 0];
 
 /// A security context of a Kerberos library, on either side.
@@ -25,7 +26,7 @@ pub trait GssContext: Send {
     fn initiator(&mut self) -> Result<String, Refusal>;
 }
 
-/// What a context makes of a token.
+/// The result of [`GssContext::step`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GssStep {
     /// Token for the peer, if there is one.
@@ -36,14 +37,16 @@ pub struct GssStep {
 
 #[derive(Clone, Copy)]
 enum State {
+    /// Tokens are being exchanged to establish the Kerberos context.
     Context,
-    /// The context is established, and its last token has been sent to the peer.
+    /// The acceptor has sent its last context token, and waits for the client's empty answer.
     Opened,
+    /// The security layer is being negotiated: the peer's offer or selection comes next.
     Layers,
     Finished,
 }
 
-/// The server's side.
+/// The server side of a GSSAPI exchange.
 pub struct GssAcceptor {
     context: Box<dyn GssContext>,
     state: State,
@@ -114,7 +117,7 @@ impl Acceptor for GssAcceptor {
     }
 }
 
-/// The client's side.
+/// The client side of a GSSAPI exchange.
 pub struct GssInitiator {
     context: Box<dyn GssContext>,
     state: State,
@@ -130,7 +133,7 @@ impl GssInitiator {
 impl Initiator for GssInitiator {
     fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal> {
         match std::mem::replace(&mut self.state, State::Finished) {
-            // The challenge of a server that has ignored our token.
+            // A DIGEST-MD5 server ignores our first token, and answers with its challenge.
             State::Context if token.starts_with(b"realm=") => {
                 Err(Refusal::OtherMechanism { remote: DIGEST, local: KERBEROS })
             }
@@ -146,7 +149,8 @@ impl Initiator for GssInitiator {
                         "the server requires a SASL security layer, which is not supported",
                     ));
                 }
-                // An empty authorization id stands for the authentication id.
+                // Select "no protection" with a maximum message size of 0. No authorization id
+                // follows, so the server uses the authentication id.
                 self.context.wrap(&[NO_LAYER, 0, 0, 0]).map(InitiatorStep::SendLast)
             }
             State::Finished => Err(Refusal::Malformed("the SASL exchange has already finished")),

@@ -1,12 +1,16 @@
-//! Parses JAAS configuration files with the grammar of the JDK's `ConfigFile`. `section` interprets
-//! the login modules.
+//! Parses JAAS configuration files with the grammar of the JDK's `ConfigFile`. The module `section`
+//! interprets the login modules.
+//!
+//! Errors must not reveal passwords. If a password has missing or unescaped quotes, its pieces are
+//! parsed as option, class or section names. So a name that follows an option value on the same
+//! line counts as *secret*, and messages show its line number instead.
 
 use oxkeeper_java_text::encoding;
 use oxkeeper_proto::java_string;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The sections that ZooKeeper's options name unless they are set. Errors may always show these.
+/// ZooKeeper's default section names. Errors may show them even where a name counts as secret.
 const STANDARD_SECTIONS: [&str; 4] = ["Server", "Client", "QuorumServer", "QuorumLearner"];
 
 /// A file that was read: sections by name, each with its modules.
@@ -30,24 +34,23 @@ pub struct LoginModule {
 /// What a module's result means for its section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flag {
-    /// `required` or `requisite`: its failure is the section's.
+    /// `required` or `requisite`: if the module fails, the whole section fails.
     Required,
-    /// Its success ends the section.
+    /// `sufficient`: if the module succeeds, the later modules are not run.
     Sufficient,
     Optional,
 }
 
-/// Where a word stands.
+/// The position of a word in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub line: u32,
-    /// An option's value begins before it in its line. If quotes are missing there, the word is a
-    /// part of that value.
+    /// Whether an option value precedes the word on its line. If the quotes of that value are
+    /// wrong, the word is really a part of the value, which may be a password.
     pub is_secret: bool,
 }
 
-/// The part of the file that an error is about. It stands in place of words that may be a part of a
-/// password.
+/// The location of an error. Messages show it instead of words that may be a part of a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// Counted from 1.
@@ -158,9 +161,10 @@ impl fmt::Display for JaasError {
 impl JaasFile {
     /// Returns the path that `java.security.auth.login.config` stands for.
     ///
-    /// Java takes a `file:` URL, too, and `${name}` for a system property. A second `=` in front
-    /// says that no other file counts. `exists` lets a file win that has just the name that is
-    /// written.
+    /// Java also accepts a `file:` URL, and `${name}` for a system property. A leading `=` tells
+    /// Java to read no other JAAS file, and is removed here. The result is the first of these for
+    /// which `exists` is true: the path as written, with properties expanded, and decoded as a URL.
+    /// If none exists, it is the expanded path.
     pub fn locate(
         location: &str,
         property: &dyn Fn(&str) -> Option<String>,
@@ -264,18 +268,20 @@ impl Word {
     }
 }
 
+/// The tokenizer.
 struct Words<'a> {
     rest: std::iter::Peekable<std::str::Chars<'a>>,
     /// Line ends within comments and quotes since the parser has last counted them.
     inner_lines: u32,
-    /// No word has come yet in this line.
+    /// Whether the next word is the first of its line.
     is_line_start: bool,
-    /// The last word was `=`.
+    /// Whether the next word is an option value: the last word other than a line end was `=`.
     is_value: bool,
 }
 
-/// Whether a character looks like a blank or like nothing, and comes from an editor or a web page.
-/// For Java it is a letter, which spoils the name beside it.
+/// Whether a character is a non-ASCII space or is invisible, as pasted from editors or web pages.
+/// Java treats it as a letter, so that it corrupts the adjacent name. Here it is skipped, except in
+/// option values.
 fn is_invisible(c: char) -> bool {
     matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | encoding::BYTE_ORDER_MARK)
 }
@@ -315,7 +321,8 @@ impl<'a> Words<'a> {
                 '\n' => return Word::EndOfLine,
                 '\0'..=' ' => {}
                 _ if is_invisible(c) && !self.is_value => {}
-                // Java has no such comments. Further on in a line, `#` may belong to a password.
+                // `#` comments are an extension to Java's grammar. They must start their line,
+                // because a later `#` may belong to a password.
                 '#' if self.is_line_start => self.skip_line(),
                 '/' if self.rest.next_if_eq(&'*').is_some() => self.skip_block_comment(),
                 // As in Java, a single slash begins a comment.
@@ -392,7 +399,7 @@ impl<'a> Words<'a> {
         text
     }
 
-    /// Up to three digits, and no number above 255.
+    /// Reads the rest of an octal escape, which has up to three digits and is at most 255.
     fn octal(&mut self, first: char) -> char {
         let mut value = first as u32 - '0' as u32;
         for _ in 0..if first <= '3' { 2 } else { 1 } {
@@ -419,6 +426,8 @@ impl Parser<'_> {
         loop {
             self.next = self.words.next();
             let passed = std::mem::take(&mut self.words.inner_lines);
+            // A line break inside quotes or a comment does not end the value's line: the words
+            // after it still count as secret.
             if self.value_line == self.line {
                 self.value_line += passed;
             }

@@ -56,9 +56,9 @@ pub enum Refusal {
          {local}; use the same kind of login module on both sides"
     )]
     OtherMechanism {
-        /// The peer's.
+        /// The mechanism that the peer uses.
         remote: &'static str,
-        /// That of our JAAS section.
+        /// The mechanism that our JAAS section selects.
         local: &'static str,
     },
     /// There is no such user.
@@ -93,8 +93,8 @@ pub enum Refusal {
 pub(crate) const DIGEST: &str = "DIGEST-MD5";
 pub(crate) const KERBEROS: &str = "Kerberos";
 
-/// Whether a first token is one of GSSAPI (RFC 2743, section 3.1). Those of DIGEST-MD5 are text, or
-/// empty.
+/// Whether a first token is a GSSAPI token, which begins with the ASN.1 tag `[APPLICATION 0]` (RFC
+/// 2743, section 3.1). A DIGEST-MD5 token is text, or empty.
 pub(crate) fn is_gssapi_token(token: &[u8]) -> bool {
     token.first() == Some(&0x60)
 }

@@ -1,4 +1,5 @@
-//! Kerberos principals, and the rules (`security.auth_to_local`) that make ids of them.
+//! Parses Kerberos principals, and maps them to the ids that `sasl` ACLs use, by the rules in
+//! `security.auth_to_local`.
 
 use oxkeeper_java_text::pattern::{MatchError, Pattern, PatternError};
 use oxkeeper_java_text::properties::trim;
@@ -53,11 +54,11 @@ pub enum NameError {
 
 /// The id of a principal to which no rule applies.
 ///
-/// Java uses the authorization id, which the client chooses freely and can abuse. With Java's own
-/// clients that is the whole principal.
+/// Java falls back to the authorization id. Oxkeeper does not, because a client chooses that id
+/// freely and could impersonate others. Java's own clients send their whole principal as that id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnmappedPolicy {
-    /// None: authentication fails.
+    /// The principal gets no id, and authentication fails.
     Refused,
     /// The whole principal, `alice@OTHER`. This is also right for DIGEST-MD5, whose names are those
     /// that the operator has put into the JAAS file.
@@ -65,7 +66,8 @@ pub enum UnmappedPolicy {
 }
 
 impl UnmappedPolicy {
-    /// The strictest policy for these rules. Without any, principals are to stay as they are.
+    /// Returns the policy that fits these rules. If there are rules, a principal must match one. An
+    /// empty rule list means that principals are used unchanged.
     pub fn with_rules(rules: &str) -> Self {
         if rules.trim().is_empty() { Self::WholeName } else { Self::Refused }
     }
@@ -81,7 +83,7 @@ pub struct RulesError {
 
 impl fmt::Display for RulesError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Java's words.
+        // The message is the same as Java's.
         write!(f, "Invalid rule: {}", self.text)?;
         self.cause.as_ref().map_or(Ok(()), |cause| write!(f, ": {cause}"))
     }
@@ -89,7 +91,7 @@ impl fmt::Display for RulesError {
 
 #[derive(Debug)]
 enum Rule {
-    /// Principals of our own realm are their service.
+    /// `DEFAULT`: a principal of the default realm maps to its first component.
     Default,
     Rewrite(Box<Rewrite<Pattern>>),
 }
@@ -97,11 +99,15 @@ enum Rule {
 /// `RULE:[parts:format](condition)s/from/to/g`, with its expressions as text or compiled.
 #[derive(Debug)]
 struct Rewrite<P> {
+    /// The number of components that the principal must have: 1 for `user`, 2 for `service/host`.
     parts: usize,
+    /// Builds the text to rewrite: `$0` is the realm, `$1` the service and `$2` the host.
     format: String,
+    /// The rule applies only if this pattern matches the whole text.
     condition: Option<P>,
     from: Option<P>,
     to: String,
+    /// The flag `g`: replace every match of `from`, not only the first.
     is_repeated: bool,
 }
 
@@ -176,7 +182,8 @@ impl PrincipalRules {
         Ok(id)
     }
 
-    /// The first result of a rule. One with `/` or `@` ends the search without any.
+    /// Returns the result of the first rule that applies. Returns `None` if no rule applies, or if
+    /// that result contains `/` or `@`; later rules are not tried then.
     fn short_name(
         &self,
         principal: &Principal<'_>,
@@ -217,8 +224,9 @@ fn fill(format: &str, values: &[&str]) -> Option<String> {
 }
 
 impl<'a> Rewrite<&'a str> {
-    /// Takes a rule from the front. As in Java, the condition ends at its first `)` and the two
-    /// parts of the substitution at their first `/`, even behind a backslash.
+    /// Parses the first rule, and returns it with the remaining text. As in Java, the condition
+    /// ends at its first `)`, and `from` and `to` end at their first `/`, even if a backslash
+    /// precedes it.
     fn split(text: &'a str) -> Option<(Self, &'a str)> {
         let (parts, rest) = text.strip_prefix("RULE:[")?.split_once(':')?;
         let (format, rest) = rest.split_once(']')?;

@@ -10,11 +10,13 @@ use crate::{Acceptor, Authenticated, Initiator, InitiatorStep, Refusal, Verdict}
 pub const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_i64.to_be_bytes();
 /// The magic number, the status and the token's length.
 const HEADER_BYTES: usize = 16;
-/// Tickets of users in many groups of a Windows domain are the largest tokens.
+/// The maximum token length. The largest real tokens are Active Directory tickets of users who are
+/// in many groups.
 const MAX_TOKEN: usize = 64 * 1024;
-/// Java's limit.
+/// The maximum number of round trips in one exchange, as in Java.
 const MAX_ROUNDS: u8 = 5;
 
+// The values of a packet's status.
 const IN_PROGRESS: i32 = 0;
 const SUCCESS: i32 = 1;
 const ERROR: i32 = -1;
@@ -33,7 +35,8 @@ fn matches_magic(received: &[u8]) -> bool {
     received.iter().zip(&MAGIC).all(|(byte, expected)| byte == expected)
 }
 
-/// Takes a packet from the front, if it is complete. `null` is an empty token.
+/// Removes the first packet if it is complete, and returns its status and token. A null token
+/// (length -1) is returned as an empty one.
 fn read(received: &mut Vec<u8>) -> Result<Option<(i32, Vec<u8>)>, QuorumError> {
     if !matches_magic(received) {
         return Err(QuorumError::Malformed);
@@ -121,7 +124,7 @@ impl Members {
     }
 }
 
-/// The side that is dialled.
+/// The side that accepts a quorum or election connection, and authenticates the peer.
 pub struct QuorumAcceptor {
     acceptor: Box<dyn Acceptor>,
     members: Members,
@@ -186,6 +189,7 @@ impl QuorumAcceptor {
 pub struct QuorumInitiator {
     initiator: Box<dyn Initiator>,
     is_started: bool,
+    /// Whether the mechanism has authenticated the peer, so that only `SUCCESS` is outstanding.
     is_proven: bool,
     rounds: u8,
 }

@@ -58,8 +58,9 @@ pub struct X509Scheme {
 impl X509Scheme {
     /// The id of a trusted certificate, on every port.
     ///
-    /// A certificate without the alternative name has none. Falling back to its subject would let
-    /// in those whom the pattern is to keep out, and a subject could equal somebody else's id.
+    /// If ids come from an alternative name, a certificate without a matching name has no id.
+    /// Falling back to its subject would admit clients that the pattern is meant to exclude, and
+    /// the subject could equal another client's id.
     pub fn id(&self, certificate: &Certificate) -> Result<String, SanIdentityError> {
         match &self.alternative {
             Some(alternative) => alternative.of(certificate),

@@ -1,8 +1,10 @@
 //! Interprets the login modules of a JAAS section to select the SASL mechanism and its credentials.
 //!
-//! Java runs the modules and looks at the result. With a Kerberos principal it speaks GSSAPI, and
-//! otherwise DIGEST-MD5. The users that may log in come from the options of all modules, whatever
-//! their classes are.
+//! A *login* is one way to authenticate: DIGEST-MD5 with passwords, or Kerberos with a principal.
+//! Java runs the modules, and uses GSSAPI if they yield a Kerberos principal, and DIGEST-MD5
+//! otherwise. Java classes cannot run here, so this file derives the same result from the modules'
+//! class names, control flags and options. The DIGEST-MD5 users come from the options of all
+//! modules, whatever their classes are.
 
 use crate::jaas::{Flag, JaasFile, LoginModule, Place, Position};
 use std::collections::BTreeMap;
@@ -20,8 +22,8 @@ const PASSWORD_MODULES: [&str; 3] = [
 
 /// The options of those modules, beside `user_NAME`.
 const PASSWORD_OPTIONS: [&str; 3] = ["username", "password", "debug"];
-/// The options of the Kerberos modules, and those that Kafka and Hadoop read beside them. Only the
-/// first five change who logs in.
+/// The options of the Kerberos modules, and those that Kafka and Hadoop add to them. Only the first
+/// five have an effect here; the others are listed so that they cause no warning.
 const KERBEROS_OPTIONS: [&str; 19] = [
     "principal",
     "keyTab",
@@ -49,8 +51,9 @@ const IBM_OPTIONS: [&str; 4] = ["useKeytab", "useDefaultKeytab", "useCcache", "u
 /// The logins that a section offers.
 #[derive(Clone, Debug)]
 pub struct Section {
-    /// Modules whose failure Java skips, in their order.
+    /// The logins that are tried first, in order. If one of them fails, the next one is tried.
     optional: Vec<Login>,
+    /// The final login, whose failure is an error.
     last: Login,
     /// What has no effect, one line each, for the log. No secret is in it.
     pub remarks: Vec<String>,
@@ -82,7 +85,7 @@ impl Section {
 }
 
 impl JaasFile {
-    /// The first way to log in, or to let others log in, by a section.
+    /// Returns the first login of a section.
     pub fn login(&self, section: &str) -> Result<Login, SectionError> {
         let Section { optional, last, .. } = self.logins(section)?;
         Ok(optional.into_iter().next().unwrap_or(last))
@@ -114,6 +117,9 @@ impl JaasFile {
 
             if !is_known && !module.has_passwords() {
                 let error = SectionError::Class { class: shown.map(str::to_owned), place: at };
+                // A required module that we cannot run fails the section, unless an earlier
+                // sufficient module ends the section first. If that is a Kerberos module, it has to
+                // succeed, so the fallback to DIGEST-MD5 is ruled out.
                 if module.flag == Flag::Required && !is_decided {
                     if !may_be_decided {
                         return Err(error);
@@ -177,8 +183,8 @@ impl LoginModule {
             || self.options.contains_key("username") && self.options.contains_key("password")
     }
 
-    /// Returns the options that nothing reads, each without its name if that may be a part of a
-    /// password.
+    /// Returns the name and position of each unknown option. The name is `None` if it may be a part
+    /// of a password.
     fn unknown_options(
         &self,
         is_kerberos: bool,
@@ -200,8 +206,9 @@ impl LoginModule {
         )
     }
 
-    /// Returns an option of IBM's module. It also counts under Sun's class, except where
-    /// `useKeytab` is a misspelled `useKeyTab` or stands beside `keyTab`.
+    /// Returns an option of IBM's module. Such options are also accepted with Sun's class, with one
+    /// exception. IBM's `useKeytab` is a path, so it is ignored there if its value is a boolean (a
+    /// misspelled `useKeyTab`), or if `keyTab` is set too.
     fn ibm_option(&self, name: &str) -> Option<&str> {
         let value = self.options.get(name)?;
         let is_switch = ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word));
@@ -280,13 +287,16 @@ impl fmt::Display for SectionError {
 /// Users and passwords for DIGEST-MD5. The `Debug` form shows no password.
 #[derive(Clone, Default)]
 pub struct Users {
+    /// The passwords of the users that may authenticate to us, from the options `user_NAME`.
     passwords: BTreeMap<String, String>,
+    /// The option `username`, with which we authenticate to others.
     own_name: Option<String>,
     own_password: Option<String>,
 }
 
 impl Users {
-    /// Of two passwords for a user the last counts, and of two own names the first.
+    /// If several modules define the same user, the last password wins. For `username` and
+    /// `password`, the first module wins.
     fn read(modules: &[LoginModule]) -> Self {
         let options = modules.iter().flat_map(|module| &module.options);
         let passwords = options.filter_map(|(name, value)| {
@@ -345,7 +355,7 @@ pub struct KerberosLogin {
     pub uses_ticket_cache: bool,
     /// The file with that ticket, if it is not the default one.
     pub ticket_cache: Option<String>,
-    /// The module is to use a keytab and names none.
+    /// Whether the module asks for a keytab, but gives no path.
     pub uses_default_keytab: bool,
 }
 
