@@ -1,7 +1,8 @@
 //! Keeps the last valid `krb5.conf` active in a running server.
 //!
-//! The library parses its files again for each authentication, and fails if one is broken. It
-//! therefore gets copies in memory, with all includes resolved, which only valid changes replace.
+//! The system's GSSAPI library parses its files again for each authentication, and fails if one is
+//! broken. It is therefore given in-memory copies, with all includes resolved. A copy is replaced
+//! only after the changed files have been validated.
 
 use crate::context::c_string;
 use crate::library::Library;
@@ -10,13 +11,14 @@ use crate::{KerberosError, Profile, krb5};
 
 /// The files that the library reads. It must outlive all uses of the library.
 pub struct Configuration {
-    /// The path of the settings from system properties.
+    /// The path of the in-memory file with the realm and KDCs from system properties, if set.
     overrides: Option<String>,
+    /// The path of each original file, with its active copy.
     copies: Vec<(String, MemoryFile)>,
 }
 
-/// What a configuration provides. The library accepts a missing, empty or truncated file, so a
-/// change is also invalid if it loses any of this.
+/// The settings that a configuration must not lose. The library accepts a missing, empty or
+/// truncated file without an error, so a change is also checked against these.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Essentials {
     /// The files that have settings.
@@ -38,7 +40,7 @@ impl Configuration {
     /// Returns `None` if a file cannot be copied. The library must then read the originals, and
     /// report what is wrong with them.
     pub(crate) fn copy(overrides: Option<String>, files: Vec<String>) -> Option<Self> {
-        // Only the library expands `~`.
+        // The library expands `~` in a path, but this code does not, so it cannot copy that file.
         if files.iter().any(|file| file.starts_with("~/")) {
             return None;
         }
@@ -100,6 +102,8 @@ impl Configuration {
         Ok(has_changed)
     }
 
+    /// Returns why this configuration must not be activated: the library rejects it, or it lacks
+    /// something that is `required`.
     fn fault(&self, required: &Essentials) -> Result<Option<String>, KerberosError> {
         let calls = Library::get()?.open()?;
         let found = self.essentials();

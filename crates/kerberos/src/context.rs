@@ -1,5 +1,6 @@
 //! GSSAPI credentials from keytabs or ticket caches, and the security contexts that servers and
-//! clients establish with them.
+//! clients establish with them. "The library" is the system's GSSAPI library. An *acceptor* is the
+//! server side of an authentication, and an *initiator* is the client side.
 
 use crate::keytab::Keytab;
 use crate::krb5::MemoryCache;
@@ -118,7 +119,8 @@ pub(crate) fn c_string(text: &str) -> Result<CString, KerberosError> {
     CString::new(text).map_err(|_| KerberosError::Name(text.to_owned()))
 }
 
-/// A credential with its ticket cache, in the order in which they must be dropped.
+/// A credential with its ticket cache. The credential must be dropped before the cache, which the
+/// order of the fields ensures.
 pub(crate) struct Credential {
     pub owned: Owned,
     _cache: Option<Arc<MemoryCache>>,
@@ -129,7 +131,7 @@ impl Credential {
         Self { owned, _cache: cache }
     }
 
-    /// Finds the keys of a principal, or without one all keys.
+    /// Acquires an acceptor credential for a principal, or with `None` for all keys in the keytab.
     fn from_keytab(
         library: &'static Library,
         keytab: &Keytab,
@@ -198,7 +200,8 @@ impl Acceptor {
     }
 }
 
-/// Further names of a service with their types, in case the KDC does not know the first.
+/// Alternative names of a service, each with its name type. They are tried in order if the KDC does
+/// not know the first name.
 pub(crate) type Aliases = Box<dyn Iterator<Item = (String, &'static Oid)> + Send>;
 
 enum Side {
@@ -257,15 +260,16 @@ impl Context {
     }
 
     fn accept(&mut self, token: &[u8], keys: &Keys) -> Result<GssStep, Refusal> {
-        // After a failure, the previous keys stay active.
+        // Pick up a changed keytab. If it cannot be read, the previous keys stay active.
         let _ = keys.keytab.refresh();
 
         let parsed = InitialToken::parse(token);
         let step = match self.advance(token) {
             // Keytabs that are made from a password, as for Active Directory, often have the right
-            // key under another version number. Java then takes the newest key. Older libraries,
-            // such as that of Red Hat 7, have no wildcard version in keytabs, so the token is
-            // changed instead.
+            // key under another version number (kvno) than the ticket names. Java then uses the
+            // newest key. To do the same, retry with version 0 in the token, for which the library
+            // takes the newest key. Changing the keytab instead would need a wildcard version,
+            // which older libraries such as that of Red Hat 7 lack.
             Err(Refusal::Kerberos(text)) if text.contains(UNKNOWN_KEY_VERSION) => {
                 let Some(copy) = parsed.as_ref().and_then(InitialToken::without_key_version) else {
                     return Err(Refusal::Kerberos(text));
@@ -284,7 +288,8 @@ impl Context {
         let step = step.or_else(|refusal| self.accept_with_any_key(token, keys).ok_or(refusal))?;
 
         if step.is_established {
-            // Only validated tokens are recorded, so strangers cannot fill the cache.
+            // Only validated tokens are recorded, so unauthenticated peers cannot fill the replay
+            // cache.
             let parsed = parsed.ok_or(Refusal::Malformed("not a DER-encoded Kerberos AP-REQ"));
             parsed
                 .and_then(|it| {
@@ -295,8 +300,10 @@ impl Context {
         Ok(step)
     }
 
-    /// Of several keys with one version number, the library takes the first and Java the last.
-    /// `ktutil` leaves such a keytab after a password change.
+    /// Tries all keys of the keytab, and accepts the token only if it is for our principal.
+    ///
+    /// After a password change, `ktutil` can leave several keys with the same version number. Java
+    /// uses the last of them, but the library normally tries only the first.
     fn accept_with_any_key(&mut self, token: &[u8], keys: &Keys) -> Option<GssStep> {
         self.reset();
         let own = std::mem::replace(&mut self.credential, Arc::clone(&keys.any_key));
@@ -336,7 +343,8 @@ impl Context {
         target.display()
     }
 
-    /// If the KDC knows none of the names, the error is that of the first.
+    /// Runs an initiator's step. If the KDC does not know the service in the first step, its
+    /// aliases are tried. If they fail too, the error for the first name is returned.
     fn initiate(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
         let first = self.advance(token);
         if first.is_ok() || !token.is_empty() || self.minor_status != UNKNOWN_SERVICE {
@@ -371,6 +379,7 @@ impl Context {
         }
     }
 
+    /// Passes a token to `gss_init_sec_context` or `gss_accept_sec_context`.
     fn advance(&mut self, token: &[u8]) -> Result<GssStep, Refusal> {
         let library = self.calls()?;
         let mut minor = 0;

@@ -1,5 +1,13 @@
 //! Keeps threads out of the GSSAPI library while the process exits. The library's exit handlers
 //! destroy its locks, and a thread that uses them afterwards aborts the process.
+//!
+//! A *use* is a period in which a thread may run code of the library; an [`ExitGuard`] counts it.
+//! Our exit handler runs before those of the library. It refuses new uses, and waits for the
+//! current ones to end.
+//!
+//! The exit of a thread is a use too, because the library then frees its thread-specific data.
+//! pthreads runs such destructors in *rounds*: it calls the destructor of each key that has a
+//! value, in no defined order, and starts another round if a destructor has set a value again.
 
 use crate::KerberosError;
 use libc::{c_int, c_void, pthread_key_t};
@@ -8,7 +16,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// Number of uses under way, and [`EXITING`].
+/// The number of current uses. The bit [`EXITING`] is set in it once the process exits.
 static USES: AtomicU32 = AtomicU32::new(0);
 const EXITING: u32 = 1 << 31;
 
@@ -21,12 +29,15 @@ pub(crate) struct ExitGuard(());
 impl ExitGuard {
     /// Returns `None` if the process is exiting.
     pub(crate) fn begin() -> Option<Self> {
-        // Fails only while the thread ends, and then it is counted already.
+        // Initialise `THREAD`, so that its destructor runs when this thread exits. `try_with` fails
+        // only if that destructor has started, and then the exit already counts as a use.
         let _ = THREAD.try_with(|_| ());
         Self::count()
     }
 
     fn count() -> Option<Self> {
+        // The guard is created first, so that dropping it undoes the increment if the use is
+        // refused.
         let in_use = Self(());
         (USES.fetch_add(1, Ordering::SeqCst) & EXITING == 0).then_some(in_use)
     }
@@ -38,8 +49,8 @@ impl Drop for ExitGuard {
     }
 }
 
-/// Exists in each thread that has used the library. When such a thread ends, the library frees its
-/// data of the thread, which is a use, too.
+/// A marker in each thread that has used the library. Its destructor begins the use that covers the
+/// thread's exit, and `round_is_over` ends that use.
 struct Thread;
 
 thread_local! {
@@ -53,14 +64,15 @@ impl Drop for Thread {
                 std::mem::forget(in_use);
                 set_round(1);
             }
-            // The process ends first, unless an exit handler waits for this thread.
+            // The process is exiting, so the library's thread destructor must not run. Sleep until
+            // the process is gone. The sleep is finite in case an exit handler joins this thread.
             None => std::thread::sleep(Duration::from_secs(1)),
         }
     }
 }
 
-/// Thread-specific data of pthreads, which the library has, too. It is freed after all
-/// `thread_local!`, in rounds without an order.
+/// Our pthread key, whose value is the number of the destructor round. The library keeps its own
+/// thread data under such keys. Their destructors run after those of all `thread_local!` values.
 static KEY: OnceLock<pthread_key_t> = OnceLock::new();
 
 /// Schedules [`round_is_over`] for the next round of this thread's destructors.
@@ -72,9 +84,10 @@ fn set_round(round: usize) {
     }
 }
 
+/// The destructor of [`KEY`]. In the second round, it ends the use that `Thread::drop` has begun.
 extern "C" fn round_is_over(round: *mut c_void) {
     if round.addr() == 1 {
-        // The library's data may come later in this round.
+        // The library's destructor may run later in this round, so wait for the next round.
         set_round(2);
     } else {
         drop(ExitGuard(()));
@@ -103,17 +116,18 @@ unsafe extern "C" {
     fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
 }
 
-/// Other systems do not tell a handler the exit code. They do not have the library either: a
-/// static program cannot load it, and macOS has another one.
+/// Always fails. Only glibc has `on_exit`, which passes the exit code to the handler. The other
+/// targets cannot use the library anyway: a static binary cannot load it, and macOS has a different
+/// one.
 #[cfg(not(target_env = "gnu"))]
 unsafe fn on_exit(_: extern "C" fn(c_int, *mut c_void), _: *mut c_void) -> c_int {
     -1
 }
 
-/// The exit handler.
+/// The exit handler: refuses new uses, and waits until other threads have ended theirs.
 extern "C" fn wait_for_uses(status: c_int, _: *mut c_void) {
-    // The data of `thread_local!` is dropped on the thread that ends the process, but not that of
-    // pthreads.
+    // `exit` drops the `thread_local!` values of the calling thread, but runs no pthread
+    // destructors. So this thread may have begun a use that never ends, and must not wait for it.
     // SAFETY: the key exists.
     let own = KEY.get().is_some_and(|key| !unsafe { libc::pthread_getspecific(*key) }.is_null());
     let nobody_else = EXITING + u32::from(own);
@@ -122,8 +136,8 @@ extern "C" fn wait_for_uses(status: c_int, _: *mut c_void) {
     let begin = Instant::now();
     while USES.load(Ordering::SeqCst) != nobody_else {
         if begin.elapsed() >= EXIT_TIMEOUT {
-            // A thread waits for a KDC, and nothing can stop it. So the library's handlers must not
-            // run.
+            // A thread is waiting for a KDC inside the library, and cannot be interrupted. Exit
+            // immediately, so that the library's exit handlers do not run.
             // SAFETY: null stands for all streams of C. Rust's own are flushed before exit handlers
             // run.
             unsafe {

@@ -12,7 +12,7 @@ use std::ffi::CString;
 use std::ptr::null_mut;
 use std::sync::Arc;
 
-/// The names of a service. Each is tried only if the KDC knows none of the earlier ones.
+/// The candidate names of a service. Each is tried only if the KDC knows none of the earlier ones.
 pub struct ServiceName {
     first: String,
     kind: &'static Oid,
@@ -20,8 +20,9 @@ pub struct ServiceName {
 }
 
 impl ServiceName {
-    /// A service on a host. The library asks name servers for the host's own name, or appends the
-    /// local domain. Java's members take the host as it is written, so that name comes second.
+    /// A service on a host. For the first candidate, the library canonicalises the host through
+    /// DNS, or appends the local domain. ZooKeeper servers use the host as it is written, so that
+    /// form is the second candidate.
     pub fn on_host(service: &str, host: &str) -> Self {
         let aliases =
             Box::new(std::iter::once((format!("{service}/{host}"), &PRINCIPAL_NAME_TYPE)));
@@ -80,6 +81,7 @@ impl Initiator {
 
         match (&login.keytab, &login.principal) {
             (Some(file), Some(principal)) => {
+                // This only checks that the path has no NUL character.
                 c_string(file)?;
                 // An unusable name is reported by the first authentication.
                 let principal = full_name(library, principal).unwrap_or_else(|_| principal.clone());
@@ -121,8 +123,9 @@ impl Initiator {
         self.acquire(&Arc::new(MemoryCache::new(self.library)?), true)
     }
 
-    /// Uses the first source that has a valid ticket. Unless `needs_ticket`, the last source need
-    /// not have one, and its lifetime is 0.
+    /// Acquires a credential from the first source that has a valid ticket. If `needs_ticket` is
+    /// false, the last source is used without checking its ticket, and the lifetime is reported as
+    /// 0.
     fn acquire(
         &self,
         cache: &Arc<MemoryCache>,

@@ -8,13 +8,15 @@ use std::io;
 use std::ops::Range;
 use std::sync::Mutex;
 
+/// The first bytes of a keytab in format version 2.
 const MAGIC: [u8; 2] = [5, 2];
 
 /// The keytab of one principal.
 pub(crate) struct Keytab {
     pub file: String,
-    /// With its realm.
+    /// The principal, including its realm.
     pub principal: String,
+    /// The copy that the library reads; `None` until the file has been copied successfully.
     copy: Mutex<Option<MemoryFile>>,
 }
 
@@ -42,7 +44,8 @@ impl Keytab {
         if let Some(copy) = &mut *copy {
             let content = content?;
             let is_truncated = entries(&content).is_truncated;
-            // A process can start with a truncated keytab, whose complete entries work.
+            // A truncated file never replaces a complete copy. It does replace a truncated one,
+            // which exists if the process has started with such a file; the complete entries work.
             if content != copy.content() && (!is_truncated || entries(copy.content()).is_truncated)
             {
                 copy.replace(MemoryFile::new(&content)?)?;
@@ -53,7 +56,8 @@ impl Keytab {
                 ));
             }
         } else {
-            // The library knows more keytab types, and explains what is wrong with the others.
+            // If there is no copy, the library gets the original path. It supports more keytab
+            // types than this code does, and otherwise reports a better error.
             *copy = content.and_then(|content| MemoryFile::new(&content)).ok();
         }
 
@@ -96,7 +100,7 @@ fn respell(mut keytab: Vec<u8>, principal: &str) -> Option<Vec<u8>> {
 type Name = Vec<Range<usize>>;
 
 struct Entries {
-    /// Of all complete entries.
+    /// The principal of each complete entry.
     names: Vec<Name>,
     /// Whether the last entry is incomplete, which the library ignores silently.
     is_truncated: bool,
@@ -120,6 +124,7 @@ fn entries(keytab: &[u8]) -> Entries {
     Entries { names, is_truncated: false }
 }
 
+/// Returns the positions of an entry's principal in the keytab. The entry begins at `offset`.
 fn entry_name(entry: &[u8], offset: usize) -> Option<Name> {
     // An entry begins with the number of components. The realm and the components follow, each
     // after its length. All these numbers have two bytes.

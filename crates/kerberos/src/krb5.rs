@@ -8,8 +8,8 @@ use std::ffi::{CStr, CString};
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A ticket cache in memory. Older libraries do not count its users, so it must be dropped after
-/// the credentials that were acquired from it.
+/// A ticket cache in memory, which is destroyed on drop. Older libraries keep no reference count
+/// for it, so it must be dropped after the credentials that were acquired from it.
 pub(crate) struct MemoryCache {
     library: &'static Library,
     pub name: CString,

@@ -5,7 +5,7 @@
 //! results open contexts for `oxkeeper_sasl::GssAcceptor` and `GssInitiator`. The library reads
 //! `krb5.conf`, and [`Settings`] make it see what Java would. This crate needs `unsafe` to call it.
 //!
-//! A process may exit at any time: threads that still use the library do not disturb it.
+//! The process may exit while other threads still use the library; `exit_guard` makes that safe.
 
 mod canonical_host;
 mod configuration;
@@ -100,6 +100,8 @@ impl Kerberos {
 
     /// Returns the realm of names without one, as `krb5.conf` says.
     pub fn default_realm(self) -> Result<String, KerberosError> {
+        // The library appends the default realm to any name without one, so a dummy name reveals
+        // it.
         let name = context::full_name(self.0, "a")?;
         name.split_once('@')
             .map(|(_, realm)| realm.to_owned())
@@ -136,6 +138,8 @@ impl Kerberos {
             })
         };
 
+        // Creating an acceptor checks the keytab without contacting the KDC. If that fails, a
+        // cached ticket is enough; if there is none either, the keytab's error is reported.
         match login.keytab {
             Some(_) => self.acceptor(login).map(drop).or_else(|error| ticket().or(Err(error)))?,
             None => ticket()?,

@@ -8,13 +8,14 @@ use std::ops::Deref;
 use std::ptr::{null, null_mut};
 use std::sync::OnceLock;
 
-/// The library's file. Heimdal's has another name, and lacks what reads a keytab by its path.
+/// The file name of MIT's GSSAPI library. Heimdal's library has another name, and is not supported
+/// because it lacks the function that reads a keytab by its path.
 pub(crate) const LIBRARY_NAME: &str = "libgssapi_krb5.so.2";
 
 /// A name, a credential or a context of the library.
 pub(crate) type Handle = *mut c_void;
 type Status = u32;
-/// A credential store: the keytab and the caches, each by its kind and name.
+/// A credential store, as pairs of a key (such as `keytab` or `ccache`) and its value.
 pub(crate) type Store<'a> = [(&'a CStr, &'a CStr)];
 
 /// `GSS_C_INITIATE`: credentials for the client side.
@@ -217,7 +218,8 @@ impl Library {
         LIBRARY.get_or_init(load).as_ref().map_err(Clone::clone)
     }
 
-    /// Returns the functions for some calls.
+    /// Returns a guard through which the functions can be called. The exit of the process waits for
+    /// the guard, so hold it only briefly.
     ///
     /// # Errors
     /// The process is exiting, and the library may no longer be used.
@@ -401,7 +403,7 @@ const UNKNOWN_PRINCIPAL: &str = "not found in Kerberos database";
 /// A part of the library's message if the keytab lacks the key version of a ticket.
 pub(crate) const UNKNOWN_KEY_VERSION: &str = "Cannot find key for";
 
-/// What to do about the library's messages.
+/// Pairs of a substring of the library's error message, and the remedy that is appended to it.
 const REMEDIES: [(&str, &str); 6] = [
     ("Clock skew", "; synchronize the clocks of both machines"),
     ("Cannot contact any KDC", "; check krb5.conf and the KDC"),

@@ -15,7 +15,7 @@ impl MemoryFile {
     pub(crate) fn new(content: &[u8]) -> io::Result<Self> {
         let (mut file, path) = oxkeeper_kernel::files::in_memory("kerberos")?;
         file.write_all(content)?;
-        // The path does not work in a chroot without /proc.
+        // Check that the path can be opened. That fails in a chroot without /proc.
         File::open(&path)?;
         Ok(Self { file, path, content: content.to_vec() })
     }
@@ -30,6 +30,8 @@ impl MemoryFile {
 
     /// Replaces the content atomically: a concurrent reader gets all of the old or of the new one.
     pub(crate) fn replace(&mut self, other: Self) -> io::Result<()> {
+        // The path contains our descriptor's number, so `dup2` points that number to the new file.
+        // `dup2` clears the close-on-exec flag, which is therefore set again.
         let own = self.file.as_raw_fd();
         // SAFETY: both descriptors are open, and belong to these two values.
         let has_failed = unsafe {

@@ -1,20 +1,23 @@
 //! Rewrites a `krb5.conf` that Java accepts into one that MIT Kerberos reads the same way.
 //!
-//! Java's parser is more lenient than MIT's. It takes CR as a line end, an indented first section,
-//! titles in any case, single quotes, a relation behind a brace, and several KDCs in one line.
-//! MIT's library fails on these, or silently ignores settings. Other lines stay as they are, so
-//! whatever only the library knows keeps working.
+//! Java's parser is more lenient than MIT's. It accepts CR as a line end, an indented first
+//! section, section names in any case, single quotes, a relation after a brace, and several KDCs in
+//! one line. MIT's library fails on these, or silently ignores settings. Other lines stay as they
+//! are, so settings that only the library knows keep working.
+//!
+//! A *relation* is a line `key = value`, and a *group* is a subsection `name = { ... }`.
 
 use oxkeeper_java_text::encoding;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-/// Files may include each other this deep, which ends cycles.
+/// The maximum nesting of includes. It also stops include cycles.
 const MAX_INCLUDE_DEPTH: u8 = 16;
 
 /// A configuration of Kerberos, with the files that it includes.
 #[derive(Debug, Default)]
 pub struct Profile {
+    /// The normalised lines, without comments and indentation.
     lines: Vec<String>,
     /// Whether the library would understand the files differently.
     is_rewritten: bool,
@@ -60,7 +63,8 @@ impl Profile {
         let lookup = self.libdefaults_value("dns_lookup_kdc").unwrap_or_default().to_lowercase();
         let uses_dns = !["n", "no", "false", "nil", "0", "off"].contains(&lookup.as_str());
 
-        // `[logging]` has a `kdc`, too, but not in a group.
+        // Only a `kdc` inside a realm's group counts. `[logging]` has a `kdc` key too, but outside
+        // of any group.
         let mut groups = Vec::new();
         let lists_kdc = self.lines.iter().any(|line| {
             track_groups(&mut groups, line);
@@ -90,6 +94,7 @@ impl Profile {
         })
     }
 
+    /// Appends the normalised lines of one file, and follows includes up to `max_depth` levels.
     fn add(&mut self, bytes: &[u8], max_depth: u8) {
         let text = encoding::decode(bytes).replace("\r\n", "\n");
         self.is_rewritten |= encoding::declares_encoding(bytes) || text.contains('\r');
@@ -112,7 +117,9 @@ impl Profile {
                 self.is_rewritten |= is_indented;
                 match self.read_included(line, max_depth) {
                     Some(files) => {
-                        // Each file is parsed on its own, even if it is included between braces.
+                        // The library parses an included file on its own, even if the include is
+                        // inside a group. So close the open groups, add the files, and then reopen
+                        // the section and the groups.
                         self.close(&groups);
                         for file in files {
                             self.add(&file, max_depth - 1);
@@ -120,7 +127,7 @@ impl Profile {
                         self.lines.extend(section.clone());
                         self.lines.extend(groups.iter().map(|name| format!("{name} = {{")));
                     }
-                    // The library reports what is wrong with it.
+                    // Keep an include that cannot be followed, so that the library reports it.
                     None => self.lines.push(line.to_owned()),
                 }
             } else if section.is_some() || line.starts_with('[') || line.starts_with("module ") {
@@ -138,6 +145,7 @@ impl Profile {
 
     /// Closes the open groups, as the library does at the end of a file.
     fn close(&mut self, groups: &[String]) {
+        // A final `name =` has begun a group whose opening brace is still missing.
         let last_relation = self.lines.last().and_then(|line| line.split_once('='));
         if last_relation.is_some_and(|(_, value)| value.is_empty()) {
             self.lines.push("{".to_owned());
@@ -145,7 +153,8 @@ impl Profile {
         self.lines.extend(groups.iter().map(|_| "}".to_owned()));
     }
 
-    /// Follows no include after the first failure, so that a cycle takes linear time.
+    /// Returns the contents of the included files, or records the error and returns `None`. After
+    /// the first failure no further include is followed, so that a cycle takes only linear time.
     fn read_included(&mut self, line: &str, max_depth: u8) -> Option<Vec<Vec<u8>>> {
         if self.include_error.is_some() {
             return None;
@@ -157,6 +166,8 @@ impl Profile {
         files.map_err(|error| self.include_error = Some(error)).ok()
     }
 
+    /// Appends a relation in MIT's syntax: a leading brace and each KDC get their own line, and
+    /// single quotes are removed.
     fn add_relation(&mut self, line: &str) {
         let before = self.lines.len();
         let rest = line.trim_start_matches(['{', ' ', '\t']);

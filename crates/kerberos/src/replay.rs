@@ -8,13 +8,15 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// With the default clock skew, one principal can authenticate 1,600 times a second. The limit
-/// keeps a runaway client from locking out the others, such as the servers of the ensemble.
+/// The limit for one principal, so that a runaway client cannot fill the cache and lock out the
+/// others, such as the ensemble's servers. With the default clock skew an entry lives for 610 s, so
+/// this allows about 1,600 authentications per second.
 const MAX_ENTRIES_PER_CLIENT: usize = 1_000_000;
-/// An entry takes about 32 bytes.
+/// The limit for all principals together. At about 32 bytes per entry, it amounts to 64 MB.
 const MAX_ENTRIES: usize = 2 * MAX_ENTRIES_PER_CLIENT;
 
-/// One cache serves the process, since the client port and the quorum ports may share a principal.
+/// The whole process shares one cache. The client port and the quorum ports may use the same
+/// principal, so a token for one port could otherwise be replayed on another.
 static CACHE: Mutex<ReplayCache> =
     Mutex::new(ReplayCache::new(MAX_ENTRIES_PER_CLIENT, MAX_ENTRIES));
 
@@ -56,8 +58,9 @@ impl Entry {
     fn new(fingerprint: u64, client: &str, now_s: u32, clock_skew_s: u32) -> Self {
         let mut hasher = DefaultHasher::new();
         client.hash(&mut hasher);
-        // The token's timestamp may be one skew ahead, and stays valid for one skew after that. The
-        // margin covers the time between the library's check of a replay and ours.
+        // The entry must outlive the token. The token's timestamp may be one clock skew in the
+        // future, and is accepted for one more skew after that. The margin covers the delay between
+        // the library's check of a replayed token's age and our lookup in this cache.
         const MARGIN_S: u32 = 10;
         let lifetime_s = clock_skew_s.saturating_mul(2).saturating_add(MARGIN_S);
         let expires_s = now_s.saturating_add(lifetime_s);
@@ -101,7 +104,7 @@ impl ReplayCache {
             return Err("Request is a replay; a ticket was used a second time");
         }
 
-        // Evicting an entry early would allow its replay.
+        // A full cache refuses new tokens, because evicting an entry early would allow its replay.
         let count = self.client_counts.get(&entry.client).copied().unwrap_or(0);
         if count >= self.max_per_client || self.entries.len() >= self.max_total {
             return Err("the replay cache is full; make clients reuse their connections");
@@ -128,6 +131,7 @@ impl ReplayCache {
             }
         }
 
+        // Release memory after a burst, but leave room to grow.
         if self.entries.capacity() > 4 * self.entries.len() {
             self.entries.shrink_to(2 * self.entries.len());
         }

@@ -21,7 +21,8 @@ const DEFAULT_CLOCK_SKEW_S: u32 = 300;
 
 /// Returns how far a token's timestamp may be from this machine's clock, at most.
 pub(crate) fn clock_skew_s() -> u32 {
-    // `Settings::apply` has put the library's files into the environment.
+    // No properties are needed, because `Settings::apply` has put the library's files into
+    // `KRB5_CONFIG`.
     let value = Settings::of(&|_| None).libdefaults_value("clockskew");
     value.and_then(|value| value.parse().ok()).unwrap_or(0).max(DEFAULT_CLOCK_SKEW_S)
 }
@@ -49,7 +50,7 @@ impl Settings {
         }
     }
 
-    /// Returns what has no effect, for the log.
+    /// Returns a warning for the log if only one of the realm and KDC properties is set.
     pub fn remark(&self) -> Option<String> {
         (self.realm.is_some() != self.kdc.is_some())
             .then(|| format!("{REALM} and {KDC} have an effect only together; set both or neither"))
@@ -63,15 +64,16 @@ impl Settings {
     /// Makes the library follow these settings. As in Java, the file overrides `KRB5_CONFIG`, and
     /// realm and KDC override the file.
     ///
-    /// Returns false if it is too late for a property: the environment may only be changed while
-    /// the process has one thread.
+    /// Returns false if a property cannot be applied any more: the environment may only be changed
+    /// while the process has a single thread.
     #[must_use]
     pub fn apply(&self) -> bool {
         let files = self.files();
         let mut list: Vec<String> = self.overrides().and_then(in_memory).into_iter().collect();
         list.extend(files.iter().map(|file| {
             let rewritten = Profile::read(file.as_ref()).and_then(|profile| profile.rewritten());
-            // A colon would split the name in two.
+            // `KRB5_CONFIG` is separated by colons, so a file with a colon in its path is copied
+            // too.
             let copy = || std::fs::read_to_string(file).ok().filter(|_| file.contains(':'));
             rewritten.or_else(copy).and_then(in_memory).unwrap_or_else(|| file.clone())
         }));
@@ -87,6 +89,8 @@ impl Settings {
             unsafe { std::env::set_var(VARIABLE, list) };
         }
 
+        // If the variable could not be set, that is acceptable as long as no property depends on
+        // it: there is no realm override, and a configured file is already the one in use.
         let is_named = |file: &String| std::env::var(VARIABLE).is_ok_and(|named| named == *file);
         is_single_threaded || !self.has_realm_and_kdc() && self.file.as_ref().is_none_or(is_named)
     }
@@ -124,7 +128,8 @@ impl Settings {
             if paths.is_empty() {
                 paths.extend(self.home.as_ref().map(|home| format!("{home}/krb5.keytab")));
             }
-            // A keytab that is missing is worth an error only if no ticket can take its place.
+            // If no keytab exists, keep the last path so that it is reported as missing. That is
+            // not done if the ticket cache can provide the credentials instead.
             let missing = paths.last().filter(|_| !login.uses_ticket_cache);
             login.keytab = paths.iter().find(|path| Path::new(path).exists()).or(missing).cloned();
         }

@@ -51,6 +51,7 @@ impl GrantingTicket {
         context.fetch_ticket().map_err(|refusal| KerberosError::Library(refusal.to_string()))
     }
 
+    /// Copies the TGT into a new cache, so that the service ticket is stored there.
     fn copy(&self) -> Result<Credential, KerberosError> {
         let library = self.credential.owned.library;
         let calls = library.open()?;

@@ -1,5 +1,6 @@
-//! Finds two fields in a client's first token: an AP-REQ (RFC 4120, 5.5.1) in the framing of
-//! RFC 4121, 4.1. The library decrypts and validates the token.
+//! Extracts two values from a client's first token: the ticket's key version, and a fingerprint for
+//! the replay cache. The token is an AP-REQ (RFC 4120, 5.5.1) in the framing of RFC 4121, 4.1.
+//! Decrypting and validating it is left to the GSSAPI library.
 
 use std::ops::Range;
 
@@ -17,8 +18,9 @@ pub(crate) struct InitialToken<'a> {
     bytes: &'a [u8],
     /// Position of the ticket's key version number, which is optional.
     key_version: Option<Range<usize>>,
-    /// The end of the encrypted authenticator, which identifies the token. It is pseudorandom, and
-    /// cannot be changed without the session key. The token's plaintext fields can be changed.
+    /// The last 8 bytes of the encrypted authenticator, which identify the token. They are
+    /// pseudorandom, and cannot be changed without the session key. A hash of the whole token would
+    /// not do, because an attacker can change its plaintext fields before a replay.
     pub fingerprint: u64,
 }
 
@@ -54,7 +56,8 @@ impl<'a> InitialToken<'a> {
     }
 }
 
-/// Reads DER elements from `position` to the end of `bytes`, which begin where the token does.
+/// Reads DER elements from `position` to the end of `bytes`. `bytes` always begins at the start of
+/// the token, so that positions are offsets in the token.
 struct Reader<'a> {
     bytes: &'a [u8],
     position: usize,
