@@ -11,10 +11,13 @@ use std::ops::Range;
 #[derive(Debug, Default)]
 pub struct Batch {
     entries: Vec<Entry>,
+    /// The bodies and paths of all entries, which refer to them by ranges.
     bytes: Vec<u8>,
+    /// The watchers of all entries, which refer to them by ranges.
     watchers: Vec<WatcherId>,
 }
 
+/// A stored [`Delivery`], with ranges into the batch's buffers instead of slices.
 #[derive(Debug)]
 enum Entry {
     Completed { tag: u64, op: OpCode, xid: i32, error: ErrorCode, zxid: i64, body: Range<usize> },

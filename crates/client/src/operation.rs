@@ -366,6 +366,7 @@ pub(crate) enum WatchEffect {
 /// A request in flight.
 #[derive(Debug)]
 pub(crate) struct Pending {
+    /// The caller's identifier for the request, which its completion repeats.
     pub tag: u64,
     pub xid: i32,
     pub op: OpCode,
@@ -578,8 +579,8 @@ fn encode_body(
     Ok(None)
 }
 
-/// Length from which data, paths and raw bodies are refused. No server accepts them, and a frame's
-/// length has 31 bits.
+/// The maximum length of data, paths and raw bodies. No server accepts more, and a frame's length
+/// must fit its signed 32-bit prefix.
 const MAX_BODY_BYTES: usize = 1 << 30;
 
 fn register(rule: TableKind, path: Box<[u8]>, watcher: WatcherId) -> Box<WatchEffect> {
@@ -605,6 +606,8 @@ fn put_watched(
     Ok(watch.map(|watcher| register(rule, server_path(chroot, path), watcher)))
 }
 
+/// Validates a client path, and appends it with the chroot. With `is_sequential`, the last
+/// component may be empty, because the server appends a number.
 #[inline]
 pub(crate) fn put_path(
     out: &mut Vec<u8>,
@@ -670,6 +673,7 @@ fn put_multi_header(out: &mut Vec<u8>, kind: i32, is_last: bool) {
     out.int(-1);
 }
 
+/// Appends the header that ends a multi: type -1, with the `done` flag set.
 fn put_multi_end(out: &mut Vec<u8>) {
     put_multi_header(out, -1, true);
 }

@@ -32,7 +32,7 @@ pub struct Options {
     /// Minimum time between two lookups of the hosts' names while connected. 0 looks them up with
     /// each ping, a negative number never.
     pub resolution_delay_ms: i64,
-    /// Watcher of session events, besides all watchers that are registered for something.
+    /// A watcher that always receives session events. All registered watchers receive them too.
     pub default_watcher: WatcherId,
     /// Whether to use TLS. [`crate::Output::StartTls`] then comes before the handshake.
     pub tls: bool,

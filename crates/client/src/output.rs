@@ -176,7 +176,7 @@ pub struct NotedRequest {
 pub struct WatchEvent<'a> {
     /// Number of an [`oxkeeper_proto::EventType`], as the server has sent it.
     pub kind: i32,
-    /// State of the session as the server has sent it, which is 3.
+    /// The session state that the server has sent, which is always 3 (`SyncConnected`).
     pub state: i32,
     /// Path of the znode without the chroot.
     pub path: &'a [u8],

@@ -32,7 +32,8 @@ pub fn created(body: &[u8]) -> Result<(&[u8], Option<Stat>), JuteError> {
 /// The body has another format.
 #[inline(always)]
 pub fn stat(body: &[u8]) -> Result<Stat, JuteError> {
-    // Most replies have one. Unlike in `Stat::read`, the compiler checks the length only once.
+    // Most replies contain a Stat, so this is a hot path. Reading from a fixed-size array lets the
+    // compiler check the length once, whereas `Stat::read` checks it for each field.
     const STAT_BYTES: usize = 68;
 
     let mut r = reader(body.first_chunk::<STAT_BYTES>().ok_or(JuteError::EndOfInput)?);

@@ -1,4 +1,5 @@
-//! Chooses the server for each attempt, and rebalances clients when the list of servers changes.
+//! Chooses the server for each connection attempt, and rebalances clients when the server list
+//! changes. A *round* is one attempt for each address.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -47,15 +48,16 @@ struct Outage {
     silent: Vec<SocketAddr>,
     /// Servers that failed without a timeout, as they do during an election or a restart.
     refusing: VecDeque<SocketAddr>,
-    /// Those of them to try again before the round continues.
+    /// The refusing servers to try again before the round continues.
     retries: VecDeque<SocketAddr>,
 }
 
-/// A move to another server. Each server is tried once: those that were in the list before, and
-/// those that were not.
+/// The candidates for a move after the server list has changed. Each is tried once.
 #[derive(Debug)]
 struct Move {
+    /// The servers that were in the previous list too.
     old: VecDeque<SocketAddr>,
+    /// The servers that have been added.
     new: VecDeque<SocketAddr>,
     /// Probability of trying a new server first.
     new_share: f64,
@@ -147,7 +149,8 @@ impl Servers {
         let is_still_listed = self.current.is_some_and(|current| self.addresses.contains(&current));
 
         let new_share = if count > before_count {
-            // Just enough clients move to give the new servers their share.
+            // The list has grown. A client moves with the probability `1 - before_count / count`,
+            // which gives the new servers an equal share of the clients.
             if is_still_listed && self.random.unit() >= 1.0 - before_count / count {
                 return Update::Stay;
             }
@@ -155,6 +158,9 @@ impl Servers {
         } else if is_still_listed {
             return Update::Stay;
         } else if before_count > old_count {
+            // Our server was removed, and the list has not grown. Each remaining old server needs
+            // `1/count - 1/before_count` more of all clients, and the displaced ones make up
+            // `(before_count - old_count) / before_count`. The rest goes to the new servers.
             1.0 - old_count * (before_count - count) / (count * (before_count - old_count))
         } else {
             // No server was added or removed, which `update` has already ruled out.
@@ -239,7 +245,8 @@ impl Servers {
         self.moving = None;
         self.outage = Outage::default();
 
-        // The other family may be filtered, and its timeouts would delay the next failover.
+        // Prefer the address family that has just worked. A firewall may drop the other family, and
+        // its timeouts would delay the next failover.
         if self.first_family.is_some()
             && let Some(current) = self.current
         {
@@ -261,8 +268,9 @@ impl Servers {
 
         self.outage.silent.push(current);
         if self.has_round_failed() {
-            // Two full timeouts in a row would outlast the session, although a server that was
-            // electing a leader may be serving by now.
+            // After a failed round, each silent server gets the full read timeout, and two of those
+            // in a row would outlast the session. So first retry the servers that refused: they may
+            // have been electing a leader, and be serving by now.
             self.outage.retries.clone_from(&self.outage.refusing);
         }
     }
@@ -295,6 +303,7 @@ impl Random {
 
     /// Returns a number in [0, 1).
     fn unit(&mut self) -> f64 {
+        // An `f64` has 53 significant bits.
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }
 

@@ -172,8 +172,10 @@ impl Watches {
         } else {
             let mut seen = Seen::default();
             for group in [data, exist, child].into_iter().flatten() {
-                // Later groups are called first, and a watcher in several groups with the last of
-                // them: collect in reverse.
+                // The call order is child, exist, data. A watcher that is in several groups is
+                // called with the last of them. So visit the groups in reverse order, which keeps
+                // that occurrence, and reverse the whole list at the end. Each group is also
+                // reversed here, so that its own order is preserved.
                 let at = fired.len();
                 fired.extend(group.as_slice().iter().filter(|watcher| seen.insert(**watcher)));
                 fired[at..].reverse();
@@ -195,7 +197,8 @@ impl Watches {
         }
 
         let own = self.persistent.get(path).into_iter();
-        // Recursive watches get no events of children, since they get those of each child itself.
+        // Recursive watches get no `NodeChildrenChanged` events, because they get the `NodeCreated`
+        // and `NodeDeleted` events of the children.
         let above =
             if is_child || self.recursive.is_empty() { None } else { Some(with_ancestors(path)) };
         let above = above.into_iter().flatten().filter_map(|path| self.recursive.get(path));
@@ -269,7 +272,7 @@ fn push_set_watches_frame(lists: &[PathList; 5], last_zxid: i64, xid: i32, out: 
     finish_frame(out, at).expect("a path is shorter than 2 GiB");
 }
 
-/// Returns whether each of the tables child, data, exist, persistent and recursive is concerned.
+/// Returns which tables `which` selects, in the order child, data, exist, persistent, recursive.
 fn chosen(which: WatchesToRemove) -> [bool; 5] {
     match which {
         WatchesToRemove::Children => [true, false, false, false, false],

@@ -1,4 +1,8 @@
-//! The stages of a connection, from the attempt to its loss, and the timers of each.
+//! The life cycle of a connection, from the attempt to its loss, and the timers of each stage.
+//!
+//! An *attempt* lasts from the TCP connect until the server grants the session, and a *round* is
+//! one attempt for each server. A *probe* asks another server whether it is read-write, while the
+//! client is connected to a read-only one.
 
 use super::session::ConnectResponse;
 use super::{Client, NEVER_MS, PING_XID, Phase, QueuedOutput, SET_WATCHES_XID};
@@ -20,6 +24,7 @@ const ESTALE: (i32, &str) = (116, "Stale file handle");
 /// The search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
 pub(super) struct Probe {
+    /// When the last probe was started, or the connection was opened.
     last_ms: u64,
     interval_ms: u64,
     /// The server that has been asked and has not answered.
@@ -74,13 +79,16 @@ impl Client {
     pub(super) fn read_deadline_ms(&self) -> u64 {
         let mut limit_ms = self.session.read_timeout_ms();
         if self.is_attempting() {
-            // As in Java, silent servers must leave time for the others. Once all have failed they
-            // may just be slow, and the short limit would never let the client connect.
+            // As in Java, a server that has sent nothing gets only its share of the session
+            // timeout, so that there is time left to try the others. The exception is a server that
+            // has timed out in a round in which all servers failed. It may just be slow, and would
+            // never succeed within the short limit.
             if !self.link.has_answered && !self.servers.may_be_slow() {
                 limit_ms = limit_ms.min(self.session.connect_timeout_ms(self.servers.len()));
             }
 
-            // The name of this server no longer resolves, so its address may drop all packets.
+            // The name of this server no longer resolves, so the server may be gone and its address
+            // may drop all packets. Give it only a tenth of the session timeout.
             if self.servers.current().is_some_and(|server| self.lookup.stale.contains(&server)) {
                 limit_ms = limit_ms.min(self.session.timeout_ms.div_ceil(10));
             }
@@ -156,7 +164,7 @@ impl Client {
         self.outputs.release();
     }
 
-    /// Sends a ping, and frees unused memory: nothing else has been sent for a while.
+    /// Sends a ping. A ping is due only on an idle connection, so this also frees unused memory.
     fn ping(&mut self) {
         self.release_buffers();
         push_empty_request(self.link.unsent.tail(), PING_XID, OpCode::PING);
@@ -173,7 +181,8 @@ impl Client {
         );
         self.log_failure(ErrorCode::OPERATION_TIMEOUT, ETIMEDOUT, &text);
 
-        // If the attempt had less than the full read timeout, requests wait for the next server.
+        // If the attempt was cut short, the requests have not waited for the full read timeout yet.
+        // Keep them for the next server instead of failing them.
         let limit_ms = self.read_deadline_ms() - self.link.last_received_ms;
         if limit_ms < self.session.read_timeout_ms() {
             self.keep_unsent();
@@ -241,7 +250,9 @@ impl Client {
         self.deadlines.record_contact(self.now_ms);
 
         if self.options.sasl {
-            // The C library runs no timers while SASL waits for a KDC or a password.
+            // A SASL step may block on a KDC or a password prompt, and the C library runs no timers
+            // meanwhile. A pending report of a move to another server could then be late, so it is
+            // made now.
             self.report_rebalance();
             self.phase = Phase::Sasl { awaits: None, is_last: false };
             let address = self.current_server();
@@ -421,8 +432,9 @@ impl Client {
             self.outputs.push(QueuedOutput::Session(State::Connecting));
         }
 
-        // Kept requests also survive a refusal, since the abandoned server may just be slow. A TLS
-        // error needs the user's attention.
+        // Requests that were kept after a short attempt stay queued even if this server has refused
+        // the connection, because the server of that attempt may just be slow. A TLS error fails
+        // them anyway, because the user has to fix it.
         if !self.keeps_unsent() || error == SubmitError::TLS {
             self.fail_all(error);
         }
@@ -433,7 +445,7 @@ impl Client {
         }
     }
 
-    /// Waits before the next round, since all servers have failed.
+    /// Starts the back-off that follows a round in which all servers have failed.
     fn pause(&mut self) {
         self.release_buffers();
         self.lookup.is_due = true;
@@ -453,7 +465,7 @@ impl Client {
         self.phase = Phase::Waiting { until_ms: self.now_ms + self.session.retry_backoff_ms() };
     }
 
-    /// Ends a pause for a new request, so that it soon gets a server or an error (as in the C
+    /// Ends the back-off early, so that a new request soon gets a server or an error (as in the C
     /// client).
     pub(super) fn cancel_backoff(&mut self) {
         if let Phase::Waiting { until_ms } = &mut self.phase {
@@ -505,6 +517,7 @@ impl Client {
         self.end_auth(error);
     }
 
+    /// Completes every `addauth` that still waits for an answer, with this result.
     fn end_auth(&mut self, error: ErrorCode) {
         for credentials in &mut self.credentials {
             if let Some(tag) = credentials.waiting.take() {

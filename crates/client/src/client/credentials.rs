@@ -5,7 +5,8 @@ use crate::SubmitError;
 use crate::operation::{begin_frame, finish_frame};
 use oxkeeper_proto::{OpCode, Write};
 
-/// The longest scheme and secret together: no server takes more, and a frame's length has 31 bits.
+/// The maximum combined length of scheme and secret. No server accepts more, and the limit keeps
+/// the frame's length within its signed 32-bit prefix.
 const MAX_BYTES: usize = 1 << 30;
 
 /// One scheme with its secret.
@@ -13,7 +14,7 @@ const MAX_BYTES: usize = 1 << 30;
 pub(super) struct Credentials {
     scheme: Box<[u8]>,
     secret: Box<[u8]>,
-    /// Tag of the caller who still waits for the server's verdict.
+    /// The tag of the `addauth` request, until that request has completed.
     pub waiting: Option<u64>,
 }
 
@@ -30,7 +31,7 @@ impl Credentials {
         oxkeeper_proto::java_string::decode(&self.scheme).into_owned()
     }
 
-    /// Appends the request that presents them.
+    /// Appends the `auth` request for these credentials.
     pub(super) fn push_request(&self, out: &mut Vec<u8>) {
         let at = begin_frame(out);
         out.int(AUTH_XID);

@@ -1,6 +1,9 @@
-//! Timers that outlive a connection: the report of a slow move to another server, client-side
-//! session expiry, the request timeout, and the limit for unsent requests. `connection` has the
-//! timers of one connection.
+//! Timers that outlive a connection: the report of a slow rebalance, client-side session expiry,
+//! the request timeout, and the limit for unsent requests. `connection` has the timers of one
+//! connection.
+//!
+//! A *rebalance* is a move to another server after the server list has changed. The watchers get no
+//! `Connecting` event for it, unless the move fails or takes too long.
 
 use super::{Client, NEVER_MS, Phase, QueuedOutput};
 use crate::{Level, State};
@@ -10,9 +13,10 @@ use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
-    /// Set while the client has left its server and the watchers still believe it connected.
+    /// When to tell the watchers of a rebalance. It is set only while the client has left its
+    /// server and the watchers still believe that it is connected.
     report_rebalance_ms: Option<u64>,
-    /// When the requests fail that were kept after a short connection attempt.
+    /// The deadline of the unsent requests that were kept after a short connection attempt.
     fail_unsent_ms: Option<u64>,
     has_client_side_expiry: bool,
     request_timeout_ms: Option<NonZeroU32>,
@@ -62,8 +66,11 @@ impl Client {
         self.deadlines.fail_unsent_ms.is_some()
     }
 
-    /// Keeps the unsent requests for as long as Apache's C client would wait for the server whose
-    /// attempt is being abandoned. They fail together, so that none overtakes a failed one.
+    /// Keeps the unsent requests when an attempt is abandoned before the full read timeout.
+    ///
+    /// Apache's C client would wait that long for the server, so the requests fail only when the
+    /// oldest has waited for the read timeout. They all fail together, so that no later request is
+    /// executed after an earlier one has failed.
     pub(super) fn keep_unsent(&mut self) {
         let awaits_auth = self.credentials.iter().any(|credentials| credentials.waiting.is_some());
         let auth_since_ms = awaits_auth.then_some(self.link.last_received_ms);
@@ -140,7 +147,7 @@ impl Client {
         }
     }
 
-    /// Tells the watchers that the client has left its server, unless they know.
+    /// Sends the `Connecting` event for a rebalance, if the watchers have not been told of it yet.
     pub(super) fn report_rebalance(&mut self) {
         if self.deadlines.end_rebalance() {
             self.outputs.push(QueuedOutput::Session(State::Connecting));

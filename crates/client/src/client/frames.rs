@@ -30,7 +30,7 @@ pub(super) enum Frame {
         state: i32,
         zxid: i64,
     },
-    /// Consumed. It was not for the user, or has left something in the queue of outputs.
+    /// The frame has been consumed already. Any output that it has caused is in the output queue.
     Done,
 }
 
@@ -145,7 +145,7 @@ impl Client {
                 self.link.received.start += length;
                 Frame::Done
             }
-            // Requests have no negative xids, so this fails as a reply to nothing.
+            // No request has a negative xid, so `read_reply` treats this as an unexpected reply.
             _ => self.read_reply(length, xid, zxid, error),
         })
     }
@@ -165,7 +165,7 @@ impl Client {
 
         let expected = self.requests.expected_xid();
         if expected != Some(xid) {
-            // The received xid comes first, as in the C client's message.
+            // The two xids are swapped in this text on purpose, to match the C client's message.
             let expected = expected.unwrap_or(0);
             let text = format!(
                 "unexpected server response: expected {xid:#x}, but received {expected:#x}"

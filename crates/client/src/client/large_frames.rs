@@ -5,11 +5,12 @@ use super::frames::LENGTH_BYTES;
 use super::link::Buffer;
 use super::{Client, Phase};
 
-/// A frame of this length is large.
+/// The minimum length of a frame that is received into a buffer of its own.
 pub const MIN_LARGE_FRAME_BYTES: usize = 64 << 10;
 
-/// Bytes in front of a large frame. They put the data of a `getData` reply, which begins at byte
-/// 24, at a multiple of 16, so that it has the alignment of the allocation.
+/// The padding in front of a large frame. The data of a `getData` reply begins at byte 24 of the
+/// frame, after the length prefix (4), the reply header (16) and the data length (4). The padding
+/// moves it to offset 32, so that it keeps the 16-byte alignment of the allocation.
 const PADDING_BYTES: usize = 8;
 
 /// The buffer of a large frame that is still incomplete.

@@ -14,7 +14,7 @@ pub(super) struct Link {
     pub last_received_ms: u64,
     /// Whether the server has sent a byte, including those of the TLS handshake.
     pub has_answered: bool,
-    /// See [`super::Client::take_idle_hint`].
+    /// Whether the buffers were freed since the last [`super::Client::take_idle_hint`].
     pub is_released: bool,
 }
 
@@ -63,7 +63,7 @@ impl Link {
 #[derive(Debug, Default)]
 pub(super) struct Buffer {
     pub bytes: Vec<u8>,
-    /// Bytes consumed.
+    /// The offset of the first byte that has not been consumed.
     pub start: usize,
 }
 

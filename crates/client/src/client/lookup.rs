@@ -13,11 +13,11 @@ pub(super) struct HostLookup {
     /// Whether names are looked up before the next attempt.
     pub is_due: bool,
     last_lookup_ms: u64,
-    /// Lookups without an answer. Only the answer to the last one counts.
+    /// The number of pending lookups. Only the answer to the newest one is used.
     unanswered: u32,
-    /// How many of these concern hosts that have been replaced since.
+    /// How many of the pending lookups are for a host list that has been replaced since.
     outdated: u32,
-    /// The last addresses that each host had.
+    /// Each host with the addresses to which it last resolved.
     known: Vec<(HostPort, Vec<SocketAddr>)>,
     /// The last addresses of names that fail while others resolve. Such a server may be gone, as a
     /// deleted pod is, and its address may drop all packets.
@@ -56,7 +56,8 @@ impl HostLookup {
         for host in hosts {
             let last = || {
                 let (_, last) = before.iter().find(|(known, _)| known == host)?;
-                // An address that has passed to another host must be verified by that host's name.
+                // Drop an old address that now belongs to another host, so that TLS and Kerberos
+                // verify the server under that host's name.
                 Some(last.iter().copied().filter(|address| !fresh.contains(address)).collect())
             };
             let addresses = found.next().filter(|addresses| !addresses.is_empty()).or_else(last);
@@ -69,8 +70,8 @@ impl HostLookup {
         known.chain(found.flatten()).collect()
     }
 
-    /// Begins the interval after which names are looked up again, and has them looked up after the
-    /// next loss.
+    /// Records a new connection: restarts the interval of the periodic lookup, and requests a
+    /// lookup for when this connection is lost.
     pub(super) fn connected(&mut self, now_ms: u64) {
         self.last_lookup_ms = now_ms;
         self.is_due = true;
@@ -154,8 +155,10 @@ impl Client {
             self.look_up_hosts();
         }
 
-        // After a silent server only a third of the session timeout is left. With known addresses,
-        // a resolver that hangs gets a small part of that, and only once.
+        // Detecting a silent server takes two thirds of the session timeout, so only one third is
+        // left to reconnect. If addresses are known, wait for the resolver only for the short
+        // back-off time. That time counts from the start of the lookup, so a hanging resolver
+        // delays only one attempt.
         let until_ms = if self.servers.is_empty() {
             NEVER_MS
         } else {
@@ -206,6 +209,7 @@ impl Client {
         }
     }
 
+    /// Installs a new address list, and moves to another server if rebalancing requires it.
     fn take_addresses(&mut self, addresses: Vec<SocketAddr>) {
         self.lookup.is_due = false;
         let update = self.servers.update(addresses);
@@ -232,9 +236,12 @@ impl Client {
         }
     }
 
-    /// Leaves the current server for another one of the new list. As in C there is no session event
-    /// if that succeeds: the user sees the next CONNECTED. Otherwise the watchers hear of it no
-    /// later than they would of a silent server, which is before the session can expire.
+    /// Leaves the current server for another one of the new list.
+    ///
+    /// As in the C client, a successful move causes no `Connecting` event, only the next
+    /// `Connected`. If the move is slow, `Connecting` is sent at the old connection's read
+    /// deadline. The watchers would learn of a silent server at that time too, which is before the
+    /// session can expire.
     fn move_to_another_server(&mut self) {
         if self.phase == Phase::Open {
             self.deadlines.begin_rebalance(self.read_deadline_ms());

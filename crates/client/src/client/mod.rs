@@ -75,8 +75,9 @@ enum Phase {
     Tls,
     /// The connect request has been sent.
     Handshake,
-    /// `awaits` is the xid of our token if the server has to answer one. After `is_last` the
-    /// connection is open.
+    /// SASL authentication is under way. `awaits` is the xid of the token that the server has not
+    /// answered yet, or `None` while the caller computes the next token. If `is_last` is set, the
+    /// server's answer opens the connection.
     Sasl { awaits: Option<i32>, is_last: bool },
     /// Requests and replies flow.
     Open,
@@ -89,7 +90,9 @@ enum Phase {
 struct Closing {
     /// xid of the closeSession that was sent.
     xid: i32,
+    /// What happens to the requests that were in flight.
     pending: PendingRequests,
+    /// When the client stops waiting for the reply to closeSession.
     deadline_ms: u64,
 }
 
@@ -126,7 +129,9 @@ struct Closing {
 pub struct Client {
     options: Options,
     now_ms: u64,
+    /// The internal stage of the connection.
     phase: Phase,
+    /// The state that the user sees.
     state: State,
     closing: Option<Closing>,
     session: Session,
@@ -443,7 +448,8 @@ impl Client {
         self.options.default_watcher = watcher;
     }
 
-    /// Starts or stops noting each request as it gets its xid, for a log of all requests.
+    /// Starts or stops recording the xid, opcode and path of each request, so that the caller can
+    /// log them. [`Self::take_noted`] returns the records.
     pub fn note_requests(&mut self, is_wanted: bool) {
         self.requests.set_recording(is_wanted);
     }

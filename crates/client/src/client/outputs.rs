@@ -57,7 +57,7 @@ impl Outputs {
         self.queue.shrink_to_fit();
     }
 
-    /// Removes the first request that has failed, if failed requests are next.
+    /// If the next output is a group of failed requests, removes and returns the first of them.
     fn take_failed(&mut self) -> Option<(Pending, ErrorCode)> {
         let Some(QueuedOutput::Failed { requests, error }) = self.queue.front_mut() else {
             return None;

@@ -13,7 +13,8 @@ pub(super) struct Requests {
     next_xid: i32,
     /// In the order of their xids, which is that of the replies.
     in_flight: VecDeque<Pending>,
-    /// Frames that wait for a connection to open. None of the requests in flight is sent before.
+    /// The encoded requests that wait for a connection to open. While there are any, no request in
+    /// `in_flight` has been sent.
     held: Vec<u8>,
     /// Requests for [`crate::Client::take_noted`]; `None` while they are not noted.
     recorded: Option<Vec<NotedRequest>>,

@@ -17,10 +17,10 @@ const MIN_BACKOFF_MS: u64 = 10;
 pub(super) struct Session {
     pub id: SessionId,
     pub password: Password,
-    /// Asked for, and from the first handshake on as negotiated.
+    /// The session timeout: the requested one until the first handshake, then the negotiated one.
     pub timeout_ms: u64,
-    /// Whether a read-write server has confirmed the session. Read-only servers make up ids that no
-    /// other one knows.
+    /// Whether a read-write server has granted the session. Only such a session is resumed, because
+    /// the ids that a read-only server assigns are unknown to all other servers.
     is_confirmed: bool,
     /// Whether the current server is read-only.
     pub is_read_only: bool,
@@ -45,7 +45,7 @@ impl Session {
         if self.is_confirmed { self.id } else { SessionId::NONE }
     }
 
-    /// Takes over what the server has granted.
+    /// Stores the session id, password and timeout from the server's response.
     pub(super) fn establish(&mut self, response: ConnectResponse) {
         self.is_confirmed |= !response.is_read_only;
         self.id = response.session;
@@ -89,7 +89,7 @@ impl Session {
 
 /// What a server grants.
 pub(super) struct ConnectResponse {
-    /// 0 if the server named none.
+    /// The negotiated session timeout; 0 if the server has sent 0 or a negative value.
     pub timeout_ms: u64,
     pub session: SessionId,
     password: Password,
