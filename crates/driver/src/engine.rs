@@ -1,5 +1,8 @@
-//! Connects the state machine of a client to its sockets. All of this runs under the handle's lock,
-//! and never blocks.
+//! Connects the state machine of a client to its sockets. All of this runs under the handle's
+//! engine lock, and never blocks: DNS lookups and SASL steps run on temporary threads.
+//!
+//! The *link* is the connection that carries the session. The *probe* is a second connection that
+//! looks for a read-write server. A *turn* is one iteration of the event loop.
 
 mod probe;
 
@@ -33,8 +36,9 @@ const KDC_TIMEOUT_MESSAGE: &str =
 /// The state of the event loop's iterations: readiness of the sockets, and what to deliver.
 pub(crate) struct Turn {
     buffer: Box<[u8]>,
-    /// What TLS has decrypted.
+    /// The decrypted bytes of the current read.
     plain: Vec<u8>,
+    /// The replies and events to deliver at the end of the turn.
     pub batch: Batch,
     pub log: Vec<(Level, String)>,
     /// Stays true until a read would block, since the poll is edge-triggered.
@@ -83,9 +87,9 @@ pub(crate) struct Engine {
     sasl: SaslExchange,
     /// Whether the resolver is at work.
     is_resolving: bool,
-    /// Hosts to resolve afterwards.
+    /// The hosts of a lookup that was requested while the resolver was busy.
     next_hosts: Option<Vec<HostPort>>,
-    /// Swapped with the batch of the outbox.
+    /// An empty batch that is swapped with the outbox's full one, so that both keep their memory.
     spare: RequestBatch,
     is_closed: bool,
 }
@@ -108,7 +112,7 @@ struct SaslExchange {
     /// Changes with each step and each lost connection, so that a late result is ignored.
     step_number: u64,
     initiator: Option<Box<dyn Initiator>>,
-    /// Whether a step has begun on this connection and waits for a KDC, as far as we know.
+    /// Whether a Kerberos step is running for this connection. It is assumed to wait for the KDC.
     waits_for_kdc: bool,
 }
 
@@ -211,8 +215,9 @@ impl Engine {
                     self.link_closed_by_server(now_ms);
                 }
                 Ok(count) => {
-                    // After a short read the socket is empty, and the poll will report more. It
-                    // does not report the end again if it has done so together with these bytes.
+                    // A short read has emptied the socket, and the poll will report new bytes. But
+                    // if the poll has already reported that the peer has closed, it will not report
+                    // that again, so keep reading until the end of the stream.
                     turn.is_link_readable = count == turn.buffer.len() || turn.is_link_closed;
                     if link.tls.is_none() {
                         self.client.handle(now_ms, Input::Received(&turn.buffer[..count]));
@@ -241,8 +246,8 @@ impl Engine {
         let was_open = tls.is_open();
         let received = tls.receive(&mut turn.buffer[..count], &mut turn.plain);
 
-        // The rest of a handshake, or the alert that tells the server why it is refused. What does
-        // not fit is written later.
+        // Send what TLS has produced: the rest of the handshake, or after an error the alert for
+        // the server. Bytes that the socket does not take now are written later.
         let flushed = tls.flush(stream);
         let outcome = received.and(flushed.or_else(|error| {
             if error.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(error) }
@@ -344,7 +349,8 @@ impl Engine {
 
             let action = match output {
                 Output::Log(level, text) => {
-                    // The connection has failed because the server has waited for us.
+                    // An error during a Kerberos step means that the connection has failed while we
+                    // waited for the KDC. Log that cause instead of the connection's error.
                     let is_kdc_silent =
                         level == Level::Error && std::mem::take(&mut self.sasl.waits_for_kdc);
                     let text = if is_kdc_silent { KDC_TIMEOUT_MESSAGE.to_owned() } else { text };
@@ -496,7 +502,7 @@ impl Engine {
             if let Some(tls) = &mut link.tls {
                 tls.close(&mut link.stream);
             }
-            // The poll forgets a closed socket in any case.
+            // A failure is harmless, because closing the socket also removes it from the poll.
             let _ = self.registry.deregister(&mut link.stream);
         }
     }
@@ -517,7 +523,8 @@ impl Engine {
         );
     }
 
-    /// Handles an event of the poll: at first the end of the connect, later room for further bytes.
+    /// Handles a writable event. Before the link is up, it means that the TCP connect has finished;
+    /// afterwards, that the socket has room for more bytes.
     fn link_is_writable(&mut self, now_ms: u64, turn: &mut Turn) {
         let Some(link) = &mut self.link else { return };
         if link.is_up {

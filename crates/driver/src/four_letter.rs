@@ -17,7 +17,7 @@ pub struct Connection {
     tls: Option<TlsLayer>,
     /// The bytes of the last read from the socket, decrypted if there is TLS.
     received: Vec<u8>,
-    /// How many of them the caller has read.
+    /// How many bytes of `received` the caller has read.
     taken: usize,
     deadline: Instant,
 }
@@ -97,7 +97,8 @@ impl Connection {
             .map_err(normalize_timeout)
     }
 
-    /// Reads from the socket. Returns false at the end.
+    /// Reads from the socket once, and appends the plaintext to `received`. Returns false at the
+    /// end of the stream.
     fn fill(&mut self) -> io::Result<bool> {
         if self.tls.as_ref().is_some_and(TlsLayer::has_ended) {
             return Ok(false);
@@ -115,7 +116,7 @@ impl Connection {
             None => self.received.extend_from_slice(&chunk[..count]),
             Some(tls) => {
                 let outcome = tls.receive(&mut chunk[..count], &mut self.received);
-                // The alert that tells the server why it is refused.
+                // Send what TLS has produced. After an error, that is the alert for the server.
                 let _ = tls.flush(&mut self.socket);
                 outcome.map_err(|error| io::Error::other(tls::reason(&error)))?;
             }
@@ -224,7 +225,8 @@ fn try_addresses<T>(
         }
     }
 
-    // An address without a route or a listener must not hide, say, a rejected certificate.
+    // Report the most specific error, which has the lowest rank. An address without a route or a
+    // listener must not hide, for example, a certificate that another address has rejected.
     let error = errors.into_iter().min_by_key(|error| match error.kind() {
         ErrorKind::NetworkUnreachable | ErrorKind::AddrNotAvailable => 2,
         ErrorKind::ConnectionRefused => 1,

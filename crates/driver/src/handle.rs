@@ -96,7 +96,8 @@ impl StartOptions {
 #[derive(Clone)]
 pub struct Handle {
     shared: Arc<Shared>,
-    /// Counts the handles without the thread, and stops the client after the last one.
+    /// Shared by all clones of the handle, but not by the I/O thread, which also holds `shared`. So
+    /// the `Owner` is dropped with the last handle, and then stops the client.
     _owners: Arc<Owner>,
 }
 
@@ -116,8 +117,10 @@ pub(crate) struct Shared {
     engine: Mutex<Engine>,
     /// Results of DNS lookups and SASL steps.
     inbox: Arc<Inbox>,
-    /// Whether a caller has used the engine, so that the thread must not sleep.
+    /// Set after a caller has used the engine directly. The thread must then run another turn
+    /// before it sleeps, to handle the outputs and new timers.
     needs_poll: AtomicBool,
+    /// A copy of the session's [`State::code`], which can be read without the engine's lock.
     state: AtomicI32,
     /// The origin of the state machine's clock.
     started_at: Instant,
@@ -163,8 +166,8 @@ impl Shared {
         self.started_at.elapsed().as_millis() as u64
     }
 
-    /// Calls the state machine after all earlier requests, and wakes the thread for the
-    /// consequences.
+    /// Calls the state machine from a caller's thread. The outbox is submitted first, to keep the
+    /// order of requests. Afterwards the handle's thread is woken to process the outputs.
     fn with_client<T>(&self, work: impl FnOnce(&mut Client, u64) -> T) -> T {
         let now_ms = self.now_ms();
         let mut engine = lock(&self.engine);
@@ -517,7 +520,8 @@ fn drive_engine(shared: &Shared, engine: &mut Engine, now_ms: u64, turn: &mut Tu
 
     let is_closed = engine.is_closed();
     if is_closed {
-        // Later requests would never complete, so they are refused.
+        // Later requests would never complete, so they are refused. Requests that reached the
+        // outbox before the refusal are submitted once more, which fails them.
         lock(&shared.outbox).refusal = Some(SubmitError::Closing);
         shared.take_requests(engine, now_ms);
         engine.finish_turn(now_ms, turn);

@@ -25,7 +25,7 @@ struct ServerName {
     service: String,
     /// The host in `zookeeper.server.principal`.
     host: Option<String>,
-    /// Set if name servers must not be asked for another name of the host.
+    /// The servers' realm. If it is set, the principal is used literally, without DNS lookups.
     realm: Option<String>,
     /// Whether Java's client would use the canonical name of the server's address.
     canonicalizes: bool,
@@ -63,7 +63,8 @@ pub enum LoginError {
     Configuration(String),
 }
 
-/// A step's outcome, or the reason of a failure for the log.
+/// The result of a SASL step: the initiator for the next step and what to send, or the reason of a
+/// failure for the log.
 pub(crate) type Step = Result<(Box<dyn Initiator>, InitiatorStep), String>;
 
 impl Login {
@@ -73,8 +74,9 @@ impl Login {
     ) -> Result<Self, LoginError> {
         let mechanism = match login {
             oxkeeper_sasl::Login::Digest(users) => {
-                // The default is true in Java's client, too, and would forbid what this section
-                // asks for.
+                // In Java's client this property defaults to true, which would forbid the
+                // DIGEST-MD5 that the JAAS section asks for. So only an explicit `true` counts
+                // here.
                 if properties.is_true("zookeeper.fips-mode", false) {
                     return Err(LoginError::Fips);
                 }
@@ -132,8 +134,9 @@ impl Login {
     /// Continues with the server's token. May wait for a KDC.
     pub(crate) fn step(&self, initiator: Box<dyn Initiator>, token: &[u8]) -> Step {
         if token.is_empty() && matches!(self.mechanism, Mechanism::Digest { .. }) {
-            // This is the answer of a server without SASL, and of one that keeps the connection
-            // after a failed authentication.
+            // A DIGEST-MD5 server never sends an empty token in a successful exchange. One comes
+            // from a server without SASL, or from one that keeps the connection open after a failed
+            // authentication.
             return Err(
                 "the server has no SASL configuration, or rejected the credentials; check the \
                  Server section of its JAAS file"
@@ -168,8 +171,10 @@ impl ServerName {
             Mechanism::Digest { .. } => None,
         };
 
-        // Without a realm the library asks name servers for the host's own name, as `krb5.conf`
-        // allows, and finds the realm there.
+        // Setting a realm disables canonicalisation: only without one does the library resolve the
+        // host's canonical name, as `krb5.conf` allows, and derive the realm from it. So
+        // `zookeeper.server.realm` is used only if the host needs no canonicalisation, and our own
+        // realm only if canonicalisation is disabled.
         let is_literal = !properties.is_true("zookeeper.sasl.client.canonicalize.hostname", true);
         let given =
             properties.get("zookeeper.server.realm").filter(|_| is_literal || host.is_some());

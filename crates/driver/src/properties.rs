@@ -108,8 +108,10 @@ impl Properties {
         let bytes = std::fs::read(&file).map_err(|error| failed(PropertiesFileCause::Io(error)))?;
         let text = encoding::decode(&bytes);
 
-        // Lines in another encoding than the file's beginning would be lost silently. UTF-16
-        // read as bytes has zeros, and the name of a property shows bytes among UTF-16.
+        // Reject a file that mixes UTF-16 with single-byte text, because the lines in the second
+        // encoding would be lost silently. If the file begins in UTF-16, single-byte text shows as
+        // an odd length or as the ASCII bytes of `zookeeper.`. If it begins with single bytes,
+        // UTF-16 shows as NUL characters.
         let has_ascii_name = || bytes.windows(PREFIX.len()).any(|part| part == PREFIX);
         let is_mixed = properties::is_utf16(&bytes) && (bytes.len() % 2 == 1 || has_ascii_name());
         if is_mixed || text.contains('\0') {
@@ -125,7 +127,8 @@ impl Properties {
             entries.map_err(|error| failed(PropertiesFileCause::MalformedEscape(error.line)))?;
 
         for entry in &entries {
-            // Files that were joined have a byte order mark before a later name.
+            // In concatenated files, a byte order mark can precede a later name. Its form depends
+            // on whether the file was decoded as ISO-8859-1 or as Unicode.
             let name = entry.key.trim_start_matches(properties::BYTE_ORDER_MARK);
             let name = name.trim_start_matches(encoding::BYTE_ORDER_MARK);
             self.0.push((trim(name).to_owned(), trim(&entry.value).to_owned()));

@@ -41,8 +41,8 @@ static PROCESS_DEFAULT: OnceLock<Security> = OnceLock::new();
 #[derive(Clone)]
 struct Tls {
     context: Arc<Context>,
-    /// Does not compare hosts, as Java's tool for four-letter commands. They have no secrets, and a
-    /// server is often asked as `localhost`.
+    /// The context for four-letter commands. Like Java's tool, it skips hostname verification by
+    /// default: the commands contain no secrets, and a server is often addressed as `localhost`.
     command_context: Arc<Context>,
     /// Whether a certificate may name the server's address in place of its host, as in Java with
     /// `fips-mode=false`.
@@ -185,7 +185,8 @@ impl Security {
         let default = JaasFile::default_location(&|name| properties.system_property(name));
         match (default.filter(|path| Path::new(path).exists()), properties.get(JAAS_SECTION)) {
             (Some(path), Some(_)) => self.read_login(properties, &path),
-            // The file may be meant for other programs.
+            // The user has named neither the file nor a section, and the default file may be meant
+            // for other programs. So an error in it is only a warning.
             (Some(path), None) => {
                 if let Err(error) = self.read_login(properties, &path) {
                     self.remarks.push(format!("{error}; connections are made without SASL"));
@@ -310,8 +311,8 @@ impl Security {
     }
 }
 
-/// Prepares a login. If a further module can take its place, its keys or its ticket must be there
-/// now.
+/// Prepares a login. If another login follows as a fallback (`has_next`), the keytab or ticket is
+/// checked now, because the fallback can only be chosen at this point.
 fn open_login(
     login: &oxkeeper_sasl::Login,
     has_next: bool,

@@ -11,7 +11,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// TLS of one connection. The socket stays with the caller.
 pub(crate) struct TlsLayer {
     session: Session,
-    /// Encrypted, and not all written yet.
+    /// Encrypted bytes that have not been written to the socket yet.
     unsent: WriteBuffer,
 }
 
@@ -19,7 +19,8 @@ impl TlsLayer {
     /// Begins a handshake. Its first message is sent by [`Self::flush`].
     pub(crate) fn new(session: Session) -> Self {
         let mut layer = Self { session, unsent: WriteBuffer::default() };
-        // Nothing was received that could be refused.
+        // Receiving no bytes makes the session produce its ClientHello. That cannot fail, because
+        // there is no input to reject.
         let _ = layer.receive(&mut [], &mut Vec::new());
         layer
     }
@@ -37,16 +38,17 @@ impl TlsLayer {
     /// Decrypts bytes from the socket in place, and appends their plaintext to `plain`.
     ///
     /// # Errors
-    /// The server is refused, or has refused us. [`Self::flush`] then tells it why.
+    /// We have rejected the server, or the server has rejected us. Call [`Self::flush`] afterwards
+    /// to send any alert.
     pub(crate) fn receive(&mut self, received: &mut [u8], plain: &mut Vec<u8>) -> io::Result<()> {
         self.session.receive(received, plain, self.unsent.tail()).map(drop).map_err(failure)
     }
 
-    /// Writes data, and returns how many of its bytes are taken. They may still wait for
-    /// [`Self::flush`].
+    /// Encrypts and writes the start of `data`, and returns the number of bytes consumed. Their
+    /// records may still be buffered until [`Self::flush`].
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] if earlier bytes still wait, and none of these was taken.
+    /// [`ErrorKind::WouldBlock`] if earlier records are still buffered. No data is consumed then.
     pub(crate) fn write(&mut self, socket: &mut impl Write, data: &[u8]) -> io::Result<usize> {
         self.flush(socket)?;
         let chunk = &data[..data.len().min(CHUNK_BYTES)];
@@ -63,10 +65,10 @@ impl TlsLayer {
         let _ = self.flush(socket);
     }
 
-    /// Writes what is encrypted.
+    /// Writes the buffered records to the socket.
     ///
     /// # Errors
-    /// [`ErrorKind::WouldBlock`] if some of it still waits.
+    /// [`ErrorKind::WouldBlock`] if the socket has not taken all of them.
     pub(crate) fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
         match self.unsent.flush(socket)? {
             FlushOutcome::Done => Ok(()),

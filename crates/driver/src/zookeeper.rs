@@ -214,8 +214,9 @@ impl Builder {
     }
 }
 
-/// Watchers of the session and of all znodes. Both call the same callback.
+/// The watcher id for session events. Both ids lead to the same `on_event` callback.
 const SESSION_WATCHER: WatcherId = WatcherId(0);
+/// The watcher id for all znode watches.
 const NODE_WATCHER: WatcherId = WatcherId(1);
 
 /// The body of a request's reply, or its error.
@@ -225,6 +226,7 @@ struct Shared {
     /// Requests without a reply, by their tags.
     slots: Mutex<HashMap<u64, Arc<Slot>>>,
     state: Mutex<State>,
+    /// Notified when `state` changes.
     changed: Condvar,
 }
 
@@ -396,7 +398,8 @@ impl ZooKeeper {
         submit: impl FnOnce(u64) -> Result<(), SubmitError>,
     ) -> Answer<Vec<u8>> {
         if self.handle.is_own_thread() {
-            // This thread has to receive the reply.
+            // The call comes from a callback on the client's thread. Waiting would deadlock,
+            // because that thread has to receive the reply.
             return Err(Error::Code(ErrorCode::INVALID_CALLBACK));
         }
         self.start_request(submit)?.wait()
@@ -695,7 +698,7 @@ fn with_create<T>(
     })
 }
 
-/// The encoded fields of an ACL.
+/// The permissions, the encoded scheme and the encoded id of each ACL entry.
 type WireAcl<'a> = Vec<(i32, Cow<'a, [u8]>, Cow<'a, [u8]>)>;
 
 fn wire_acl(acl: &[Acl]) -> WireAcl<'_> {

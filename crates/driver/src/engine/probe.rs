@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 const COMMAND: &[u8] = b"isro";
 const READ_WRITE_ANSWER: &[u8] = b"rw";
-/// The bytes of a read beyond this are ignored. No valid answer is as long.
+/// At most this many bytes of each plaintext read are kept. Every valid answer is shorter.
 const MAX_ANSWER_BYTES: usize = 8;
 
 /// A second connection that asks whether a server is read-write.
