@@ -55,7 +55,7 @@ fn server(
     verifier: Option<Arc<Verifier>>,
 ) -> Result<Arc<[Arc<ServerConfig>]>, Error> {
     let key = Arc::new(SingleCertAndKey::from(key));
-    let verifier = verifier.filter(|_| options.client_auth != ClientAuth::None);
+    let verifier = if options.client_auth == ClientAuth::None { None } else { verifier };
 
     // Session tickets leave the state of a TLS session with the client, so that any number of
     // clients can resume after an outage. Each reload of a store or CRL calls this function and

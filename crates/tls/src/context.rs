@@ -52,9 +52,9 @@ pub(crate) struct Current {
     pub configurations: Configurations,
     pub validators: Validators,
     /// Which entry of its key store each role presents.
-    pub choice: KeyIndices,
+    pub key_indices: KeyIndices,
     /// The certificate chains of those entries.
-    pub own: Chains,
+    pub own_chains: Chains,
     /// Warnings about the stores, for the log.
     pub remarks: Vec<String>,
 }
@@ -67,7 +67,7 @@ pub struct Context {
     /// they never wait for it.
     stores: Mutex<Stores>,
     current: RwLock<Arc<Current>>,
-    /// The result of the last check of the stores, for [`Self::problems`].
+    /// The result of the last check of the stores, which `problems()` returns.
     problems: Mutex<Vec<Problem>>,
     /// One list for each address in this member's `server.N` line: the configured host, followed by
     /// the IP addresses to which that host resolves.
@@ -120,7 +120,7 @@ impl Context {
         let mut result = Reload::Unchanged;
         // A new configuration invalidates all session tickets, so build one only after a change.
         if outcomes.iter().any(|outcome| matches!(outcome, Reload::Done))
-            || stores.choice(now) != self.current().choice
+            || stores.key_indices(now) != self.current().key_indices
         {
             result = match stores.current(options, now) {
                 Ok(new) => {
@@ -130,12 +130,14 @@ impl Context {
                 Err(error) => Reload::Failed(error.into()),
             };
         }
-        outcomes.into_iter().find(|outcome| matches!(outcome, Reload::Failed(_))).unwrap_or(result)
+        // A file that has failed is reported even if other files were reloaded.
+        let failure = outcomes.into_iter().find(|outcome| matches!(outcome, Reload::Failed(_)));
+        failure.unwrap_or(result)
     }
 
     /// The chains that new connections present.
     pub fn chains(&self) -> Chains {
-        self.current().own.clone()
+        self.current().own_chains.clone()
     }
 
     /// Checks that this context can replace another one, whose [`chains`](Self::chains) are
@@ -150,7 +152,7 @@ impl Context {
     /// certificate, the earlier time counts. Returns `None` without a key store.
     pub fn not_after(&self) -> Option<i64> {
         self.current()
-            .own
+            .own_chains
             .iter()
             .filter_map(|chain| chain.first())
             .map(Certificate::not_after)
@@ -161,25 +163,25 @@ impl Context {
     /// no file.
     pub fn lifetimes(&self) -> Vec<ValidityPeriod> {
         let current = self.current();
-        let mut found = Vec::new();
+        let mut lifetimes = Vec::new();
 
         // The server and client roles usually share their stores, so `add` skips the periods that
         // an earlier call has added. It keeps equal periods within one call, because those belong
         // to different CRLs: CRLs with different scopes in one file.
         let mut add = |mut periods: Vec<ValidityPeriod>| {
-            periods.retain(|period| !found.contains(period));
-            found.extend(periods);
+            periods.retain(|period| !lifetimes.contains(period));
+            lifetimes.extend(periods);
         };
 
-        for (leaf, issuers) in current.own.iter().filter_map(|chain| chain.split_first()) {
+        for (leaf, issuers) in current.own_chains.iter().filter_map(|chain| chain.split_first()) {
             let mut periods = vec![ValidityPeriod::of(CredentialKind::Own, leaf)];
             periods.extend(ValidityPeriod::latest_per_subject(CredentialKind::Issuer, issuers));
             add(periods);
         }
         for validator in current.validators.iter().flatten() {
-            add(validator.lifetimes(&current.own));
+            add(validator.lifetimes(&current.own_chains));
         }
-        found
+        lifetimes
     }
 
     /// Why files could not be used at the last [`reload`](Self::reload), and why peers would reject
@@ -213,15 +215,22 @@ impl Context {
             return Vec::new();
         }
 
-        let mut found = self.peer_mismatches.outgoing();
+        let mut subjects_by_host = self.peer_mismatches.outgoing();
         let current = self.current();
         for names in unpoisoned(self.own_hosts.lock()).iter() {
             let roles = Role::ALL.into_iter().filter(|role| self.options.reports_hostname(*role));
-            let mut own = roles.filter_map(|role| current.own[role as usize].first());
-            let other = own.find(|own| !matches_any(own, names));
-            found.extend(names.first().cloned().zip(other.map(Certificate::subject)));
+            let mut own_leaves = roles.filter_map(|role| current.own_chains[role as usize].first());
+            let mismatching_leaf = own_leaves.find(|leaf| !matches_any(leaf, names));
+            if let Some(leaf) = mismatching_leaf
+                && let Some(host) = names.first()
+            {
+                subjects_by_host.insert(host.clone(), leaf.subject());
+            }
         }
-        found.into_iter().map(|(host, subject)| HostnameMismatch { host, subject }).collect()
+        subjects_by_host
+            .into_iter()
+            .map(|(host, subject)| HostnameMismatch { host, subject })
+            .collect()
     }
 
     /// Returns the open incoming quorum connections that hostname verification would have rejected.
@@ -313,7 +322,7 @@ mod tests {
             )
         };
         let context = open(year(2020, 6)).unwrap();
-        let presented = || context.current().own[0][0].subject();
+        let presented = || context.current().own_chains[0][0].subject();
         assert_eq!(presented(), "CN=first");
         for (now, expected) in [
             (year(2020, 7), None),
@@ -333,7 +342,7 @@ mod tests {
             (year(2102, 1), "CN=third", "expired on 210"),
         ] {
             let context = open(now).unwrap();
-            assert_eq!(context.current().own[0][0].subject(), subject);
+            assert_eq!(context.current().own_chains[0][0].subject(), subject);
             assert!(context.remarks().concat().contains(remark), "{:?}", context.remarks());
         }
     }

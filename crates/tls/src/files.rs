@@ -83,8 +83,9 @@ impl<T> WatchedFiles<T> {
             }
             Err(error) => {
                 // Report a failure again only if the files or the error message have changed.
-                let before = self.problem.replace(error.clone()).map(|known| known.to_string());
-                if has_changed || before != Some(error.to_string()) {
+                let previous_message =
+                    self.problem.replace(error.clone()).map(|known| known.to_string());
+                if has_changed || previous_message != Some(error.to_string()) {
                     Reload::Failed(error)
                 } else {
                     Reload::Unchanged
@@ -115,20 +116,20 @@ impl StoreFile {
         reader: impl Fn(&[u8], &str, Option<StoreType>) -> Result<Contents, StoreError>,
         remarks: &mut Vec<String>,
     ) -> Result<Contents, OptionError> {
-        let saved = self.password_file.as_ref().map(|path| {
+        let password_bytes = self.password_file.as_ref().map(|path| {
             std::fs::read(path).map_err(|error| OptionError {
                 option: self.option.replace(".location", ".passwordPath"),
                 file: Some(path.clone()),
                 cause: Cause::File(error.kind()),
             })
         });
-        let saved = saved.transpose()?;
+        let password_bytes = password_bytes.transpose()?;
 
         let bytes =
             std::fs::read(&self.path).map_err(|error| self.error(Cause::File(error.kind())))?;
 
         let open = |password: &str| reader(&bytes, password, self.kind);
-        let contents = match saved {
+        let contents = match password_bytes {
             Some(file) => oxkeeper_keystore::with_password_file(&file, open),
             None => open(&self.password.0),
         };

@@ -87,7 +87,7 @@ impl Keys {
                 };
                 (!entry.suits(role.purpose()), dates)
             };
-            (0..self.entries.len()).min_by_key(rank).filter(|_| side.has(role))
+            if side.has(role) { (0..self.entries.len()).min_by_key(rank) } else { None }
         })
     }
 
@@ -134,12 +134,13 @@ impl Keys {
             }
 
             if !chosen.suits(purpose) {
+                let (purpose_name, _) = purpose;
                 texts.push(format!(
                     "certificate {:?} has the wrong key usage, so peers may reject it; reissue it \
                      with extendedKeyUsage={} and keyUsage=digitalSignature, or without these \
                      extensions",
                     chosen.chain[0].subject(),
-                    purpose.0
+                    purpose_name
                 ));
             }
             texts.extend(chosen.weaknesses());

@@ -279,7 +279,7 @@ impl Options {
         }
 
         let client_auth = raw.client_auth()?;
-        let checks_names =
+        let verifies_hostnames =
             raw.is_true("hostnameVerification", !(family == Family::Quorum && fips_mode))?;
         // The same option is read again with the default true, so that mismatches are reported even
         // if verification is off only by default.
@@ -302,10 +302,10 @@ impl Options {
             suites: raw.suites(&versions, &mut remarks)?,
             versions,
             client_auth,
-            verifies_server_hostname: checks_names,
+            verifies_server_hostname: verifies_hostnames,
             verifies_client_hostname: raw
                 .is_true("clientHostnameVerification", family == Family::Quorum)?
-                && checks_names,
+                && verifies_hostnames,
             reports_hostnames: [reports_servers, reports_clients],
             has_outgoing_tls: true,
             detection_timeout_ms: detection_timeout_ms.unwrap_or(DEFAULT_DETECTION_TIMEOUT_MS),

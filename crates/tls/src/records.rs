@@ -96,28 +96,29 @@ struct Frames {
     /// The length prefix of the current frame.
     length: [u8; 4],
     /// How many bytes of an incomplete length prefix have been seen.
-    known: usize,
+    length_bytes_seen: usize,
     /// How many bytes of the current frame's body have not been seen yet.
-    left: usize,
+    body_bytes_left: usize,
 }
 
 impl Frames {
     /// Consumes the start of `data` up to the end of the current frame, and returns its length.
-    fn pass(&mut self, data: &[u8]) -> usize {
+    fn consume(&mut self, data: &[u8]) -> usize {
         let mut head = 0;
-        if self.left == 0 {
-            head = (self.length.len() - self.known).min(data.len());
-            self.length[self.known..self.known + head].copy_from_slice(&data[..head]);
-            self.known += head;
-            if self.known < self.length.len() {
+        if self.body_bytes_left == 0 {
+            head = (self.length.len() - self.length_bytes_seen).min(data.len());
+            self.length[self.length_bytes_seen..self.length_bytes_seen + head]
+                .copy_from_slice(&data[..head]);
+            self.length_bytes_seen += head;
+            if self.length_bytes_seen < self.length.len() {
                 return head;
             }
-            self.left = u32::from_be_bytes(self.length) as usize;
-            self.known = 0;
+            self.body_bytes_left = u32::from_be_bytes(self.length) as usize;
+            self.length_bytes_seen = 0;
         }
 
-        let body = self.left.min(data.len() - head);
-        self.left -= body;
+        let body = self.body_bytes_left.min(data.len() - head);
+        self.body_bytes_left -= body;
         head + body
     }
 }
@@ -209,7 +210,7 @@ impl Records {
             }
             (ContentType::Handshake, payload) if self.is_tls13() && !payload.is_empty() => {
                 let payload = payload.to_vec();
-                self.take_handshake(&payload).map(|()| Content::Nothing)
+                self.handle_handshake_messages(&payload).map(|()| Content::Nothing)
             }
             // Typically a client that attempts renegotiation.
             _ => Err(Error::InappropriateMessage {
@@ -221,7 +222,7 @@ impl Records {
 
     /// Handles the messages that TLS 1.3 allows after the handshake: `KeyUpdate`, and on a client
     /// `NewSessionTicket`.
-    fn take_handshake(&mut self, mut payload: &[u8]) -> Result<(), Error> {
+    fn handle_handshake_messages(&mut self, mut payload: &[u8]) -> Result<(), Error> {
         loop {
             let rest_of_ticket = self.ticket_bytes.min(payload.len());
             self.ticket_bytes -= rest_of_ticket;
@@ -231,17 +232,17 @@ impl Records {
                 [] => return Ok(()),
                 // A `KeyUpdate` has a body of one byte, which is 1 if we must update our key too.
                 // It must end its record, because the next record uses the new key.
-                &[KEY_UPDATE, 0, 0, 1, wants_ours @ 0..=1] => {
-                    let (first, secrets) = self.keys.next_for_receiving()?;
+                &[KEY_UPDATE, 0, 0, 1, update_requested @ 0..=1] => {
+                    let (first_sequence_number, secrets) = self.keys.next_for_receiving()?;
                     self.decrypter = decrypter(self.keys.suite(), secrets);
-                    self.received = first;
-                    self.owes_key_update |= wants_ours == 1;
+                    self.received = first_sequence_number;
+                    self.owes_key_update |= update_requested == 1;
                     return Ok(());
                 }
-                &[NEW_SESSION_TICKET, high, intermediate, low, ref rest @ ..]
+                &[NEW_SESSION_TICKET, high, middle, low, ref rest @ ..]
                     if matches!(self.keys, Keys::Client(_)) =>
                 {
-                    self.ticket_bytes = u32::from_be_bytes([0, high, intermediate, low]) as usize;
+                    self.ticket_bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
                     payload = rest;
                 }
                 _ => return Err(InvalidMessage::UnexpectedMessage("after the handshake").into()),
@@ -277,9 +278,9 @@ impl Records {
     /// Sends a `KeyUpdate` that does not request one from the peer, and switches to the new key.
     fn replace_key(&mut self, records: &mut Vec<u8>) -> Result<(), Error> {
         self.seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 0], records)?;
-        let (first, secrets) = self.keys.next_for_sending()?;
+        let (first_sequence_number, secrets) = self.keys.next_for_sending()?;
         self.encrypter = encrypter(self.keys.suite(), secrets);
-        self.sent = first;
+        self.sent = first_sequence_number;
         self.sealed_bytes = 0;
         self.owes_key_update = false;
         Ok(())
@@ -336,7 +337,7 @@ impl RecordLayer for Records {
 
         let mut rest = data;
         while !rest.is_empty() {
-            let length = self.frames.as_mut().map_or(rest.len(), |frames| frames.pass(rest));
+            let length = self.frames.as_mut().map_or(rest.len(), |frames| frames.consume(rest));
             let (data, after) = rest.split_at(length);
             rest = after;
             if !rest.is_empty() {
@@ -522,8 +523,9 @@ mod tests {
         client
             .seal_record(ContentType::Handshake, &[KEY_UPDATE, 0, 0, 1, 1], &mut records)
             .unwrap();
-        let (first, secrets) = client.keys.next_for_sending().unwrap();
-        (client.sent, client.encrypter) = (first, encrypter(client.keys.suite(), secrets));
+        let (first_sequence_number, secrets) = client.keys.next_for_sending().unwrap();
+        (client.sent, client.encrypter) =
+            (first_sequence_number, encrypter(client.keys.suite(), secrets));
         assert_eq!(server.open(&mut records).unwrap(), Decrypted::default());
         assert!(server.owes_key_update);
         transfer(&mut server, &mut client, b"answer");

@@ -40,8 +40,10 @@ struct List {
 
 impl List {
     fn is_signed_by_issuer(&self, issuer: &ParsedCertificate) -> bool {
-        let key = self.content.has_issuer(&issuer.x509).then(|| issuer.x509.key());
-        let Some(key) = key.flatten() else { return false };
+        if !self.content.has_issuer(&issuer.x509) {
+            return false;
+        }
+        let Some(key) = issuer.x509.key() else { return false };
         match self.signer.get() {
             Some(signer) => *signer == key,
             None if self.content.is_signed_by(&key) => {
@@ -129,15 +131,19 @@ impl Revocations {
     /// signed by a root, whose key is often kept offline.
     pub(crate) fn check(&self, path: &[&ParsedCertificate]) -> Result<(), Error> {
         for (index, pair) in path.windows(2).enumerate() {
+            let certificate = pair[0];
+            let issuer = pair[1];
+            let is_leaf = index == 0;
+
             let mut lists =
-                self.lists.iter().filter(|list| list.is_signed_by_issuer(pair[1])).peekable();
-            if index == 0 && lists.peek().is_none() {
-                return Err(Refusal::NoRevocationList(pair[1].fields.subject()).into());
+                self.lists.iter().filter(|list| list.is_signed_by_issuer(issuer)).peekable();
+            if is_leaf && lists.peek().is_none() {
+                return Err(Refusal::NoRevocationList(issuer.fields.subject()).into());
             }
-            match Status::of(&pair[0].x509, lists) {
+            match Status::of(&certificate.x509, lists) {
                 Status::Revoked => return Err(CertificateError::Revoked.into()),
-                Status::Undetermined if index == 0 => {
-                    return Err(Refusal::OutsideCrlScope(pair[1].fields.subject()).into());
+                Status::Undetermined if is_leaf => {
+                    return Err(Refusal::OutsideCrlScope(issuer.fields.subject()).into());
                 }
                 Status::Good | Status::Undetermined => {}
             }

@@ -74,16 +74,16 @@ pub(crate) struct LocalSigningKey {
 impl LocalSigningKey {
     /// Returns `None` if the key cannot sign a handshake.
     pub(crate) fn new(key: PrivateKey) -> Option<Self> {
-        let own = key.public().kind();
+        let key_kind = key.public().kind();
         // An RSA-PSS key may be restricted to one hash, and a short RSA key is too small for
         // SHA-512 with its salt. For such keys, a trial signature shows which schemes work.
         let is_limited =
-            own == KeyKind::RsaPss || own == KeyKind::Rsa && key.public().bits() < 2048;
+            key_kind == KeyKind::RsaPss || key_kind == KeyKind::Rsa && key.public().bits() < 2048;
 
         let schemes: Vec<_> = SCHEMES
             .iter()
             .filter(|(_, kind, method)| {
-                *kind == own && (!is_limited || key.sign(*method, b"").is_some())
+                *kind == key_kind && (!is_limited || key.sign(*method, b"").is_some())
             })
             .map(|&(scheme, _, method)| (scheme, method))
             .collect();

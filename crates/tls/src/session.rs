@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// earlier fragments of the same handshake message.
 const MAX_WAITING: usize = 96 * 1024;
 
-/// The maximum number of ClientHello bytes that are kept for a [`SecondTry`].
+/// The maximum number of ClientHello bytes that are kept for a [`CurveFallback`].
 const MAX_HELLO: usize = 32 * 1024;
 
 /// Which connections a port accepts.
@@ -150,7 +150,7 @@ impl Machine {
 
 /// The data for processing a ClientHello again. The server first offers only its preferred curve.
 /// If the client does not support it, the server starts over with the next list of curves.
-struct SecondTry {
+struct CurveFallback {
     /// One configuration for each list of
     /// [`server_preferences`](crate::groups::server_preferences). The session starts with the
     /// first.
@@ -182,7 +182,7 @@ pub struct Session {
     names: Option<Vec<String>>,
     on_mismatch: OnMismatch,
     /// Set until a server has answered the client's first message.
-    second_try: Option<SecondTry>,
+    curve_fallback: Option<CurveFallback>,
     /// On a server, the validator of client certificates. `check_peer` asks it whether the validity
     /// period of a certificate matters.
     trust: Option<Arc<ChainValidator>>,
@@ -196,7 +196,7 @@ impl Session {
     ) -> Self {
         Self {
             machine: Box::new(Machine::server(Arc::clone(&configs[0]))),
-            second_try: Some(SecondTry { configs, received: Vec::new() }),
+            curve_fallback: Some(CurveFallback { configs, received: Vec::new() }),
             trust,
             phase: Phase::Detecting,
             mode,
@@ -211,7 +211,7 @@ impl Session {
             .expect("a configuration without limits on sizes");
         Self {
             machine: Box::new(Machine::Client(client)),
-            second_try: None,
+            curve_fallback: None,
             trust: None,
             phase: Phase::Handshake,
             mode: PortMode::Tls,
@@ -251,7 +251,7 @@ impl Session {
         let plain_before = plain.len();
         let unsent_before = unsent.len();
 
-        let result = self.take(received, plain, unsent);
+        let result = self.process_input(received, plain, unsent);
         if let Err(error) = &result {
             // Discard all data of a refused peer, even what came in the same packet as its
             // handshake.
@@ -311,7 +311,8 @@ impl Session {
 
     /// Returns the memory that buffers incomplete input, in bytes. The peer controls this amount.
     pub fn waiting_bytes(&self) -> usize {
-        self.waiting.capacity() + self.second_try.as_ref().map_or(0, |it| it.received.capacity())
+        self.waiting.capacity()
+            + self.curve_fallback.as_ref().map_or(0, |it| it.received.capacity())
     }
 
     /// Tells the peer that nothing more will be sent.
@@ -322,7 +323,7 @@ impl Session {
         }
     }
 
-    fn take(
+    fn process_input(
         &mut self,
         received: &mut [u8],
         plain: &mut Vec<u8>,
@@ -349,24 +350,24 @@ impl Session {
         Ok(self.phase)
     }
 
-    /// Continues the handshake, and makes the [`SecondTry`] if the client needs it.
+    /// Continues the handshake, and retries with other curves if needed; see [`CurveFallback`].
     fn handshake(
         &mut self,
         received: &mut [u8],
         plain: &mut Vec<u8>,
         unsent: &mut Vec<u8>,
     ) -> Result<(), SessionError> {
-        let Some(mut second) = self.second_try.take() else {
+        let Some(mut fallback) = self.curve_fallback.take() else {
             return self.decrypt(received, plain, unsent);
         };
 
-        second.received.reserve_exact(received.len());
-        second.received.extend_from_slice(received);
+        fallback.received.reserve_exact(received.len());
+        fallback.received.extend_from_slice(received);
 
         let before = unsent.len();
         let no_curve = Err(SessionError::Protocol(PeerIncompatible::NoKxGroupsInCommon.into()));
         let mut result = self.decrypt(received, plain, unsent);
-        for config in &second.configs[1..] {
+        for config in &fallback.configs[1..] {
             if result != no_curve {
                 break;
             }
@@ -374,12 +375,12 @@ impl Session {
             unsent.truncate(before);
             *self.machine = Machine::server(Arc::clone(config));
             self.waiting = Vec::new();
-            result = self.decrypt(&mut second.received.clone(), plain, unsent);
+            result = self.decrypt(&mut fallback.received.clone(), plain, unsent);
         }
 
         // If rustls has not answered yet, the ClientHello is incomplete and may still need a retry.
-        let is_needed = unsent.len() == before && second.received.len() <= MAX_HELLO;
-        self.second_try = is_needed.then_some(second);
+        let is_needed = unsent.len() == before && fallback.received.len() <= MAX_HELLO;
+        self.curve_fallback = is_needed.then_some(fallback);
         result
     }
 
@@ -434,7 +435,7 @@ impl Session {
         let Some(peer) = self.presented() else { return Ok(()) };
         // A certificate that is itself in the trust store is accepted regardless of its dates.
         if !(peer.not_before()..=peer.not_after()).contains(&now())
-            && self.trust.as_ref().is_some_and(|trust| !trust.has(&peer))
+            && self.trust.as_ref().is_some_and(|trust| !trust.is_anchor(&peer))
         {
             return Err(SessionError::Dates { subject: peer.subject() });
         }

@@ -150,7 +150,7 @@ impl Stores {
     }
 
     /// Returns the index of the key that each role presents at `now`.
-    pub(crate) fn choice(&self, now: i64) -> KeyIndices {
+    pub(crate) fn key_indices(&self, now: i64) -> KeyIndices {
         Role::ALL.map(|role| self.chosen(role, now).map(|(_, index)| index))
     }
 
@@ -163,9 +163,10 @@ impl Stores {
 
         Ok(Current {
             configurations: Configurations::new(options, to_clients, to_servers, &validators)?,
-            own: chosen.map(|key| key.map(|(keys, index)| keys.chain(index)).unwrap_or_default()),
+            own_chains: chosen
+                .map(|key| key.map(|(keys, index)| keys.chain(index)).unwrap_or_default()),
             validators,
-            choice: self.choice(now),
+            key_indices: self.key_indices(now),
             remarks: self.remarks(options, now),
         })
     }

@@ -180,7 +180,7 @@ impl ChainValidator {
     }
 
     /// Whether the certificate itself is in the trust store, which makes its dates irrelevant.
-    pub(crate) fn has(&self, certificate: &Certificate) -> bool {
+    pub(crate) fn is_anchor(&self, certificate: &Certificate) -> bool {
         self.anchors.entry_of(certificate).is_some()
     }
 
@@ -225,9 +225,9 @@ impl<'a> Search<'a> {
         for anchor in self.trust.anchors.all.iter().filter(|it| is_issuer(&it.certificate)) {
             let ParsedCertificate { fields, x509 } = &anchor.certificate;
             // Java compares key identifiers and serial numbers only for anchors of version 3.
-            if fields.version() >= 3 && x509.conflicts_with_key_id_in(&last.x509)
-                || !self.take_step()
-            {
+            let has_other_key_id =
+                fields.version() >= 3 && x509.conflicts_with_key_id_in(&last.x509);
+            if has_other_key_id || !self.take_step() {
                 continue;
             }
 
@@ -262,13 +262,13 @@ impl<'a> Search<'a> {
     /// Keeps the first error, unless that is a signature mismatch. A mismatch may only mean that
     /// another CA with the same name was tried, so a later error is more informative.
     fn record_refusal(&mut self, error: Error) {
-        let is_namesake = |error: &Error| match error {
+        let is_signature_mismatch = |error: &Error| match error {
             Error::InvalidCertificate(CertificateError::Other(other)) => {
                 matches!(other.0.downcast_ref(), Some(Refusal::Signature(_)))
             }
             _ => false,
         };
-        if self.refusal.as_ref().is_none_or(is_namesake) {
+        if self.refusal.as_ref().is_none_or(is_signature_mismatch) {
             self.refusal = Some(error);
         }
     }
