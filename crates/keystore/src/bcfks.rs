@@ -45,17 +45,17 @@ fn open(bytes: &[u8], password: &str) -> Result<ParsedStore, Failure> {
     }
 
     let mut entries = data.enter(der::SEQUENCE)?;
-    let mut found = ParsedStore::default();
+    let mut parsed = ParsedStore::default();
     while !entries.is_empty() {
-        read_entry(entries.enter(der::SEQUENCE)?, password, &mut found)?;
+        read_entry(entries.enter(der::SEQUENCE)?, password, &mut parsed)?;
     }
-    Ok(found)
+    Ok(parsed)
 }
 
 fn read_entry(
     mut entry: Reader<'_>,
     password: &str,
-    found: &mut ParsedStore,
+    parsed: &mut ParsedStore,
 ) -> Result<(), Failure> {
     let kind = entry.number()?;
     let alias = java_string::decode(entry.expect(der::UTF8_STRING)?).into_owned();
@@ -68,7 +68,7 @@ fn read_entry(
     let certificate =
         |bytes| Certificate::from_der(bytes).map_err(|_| StoreError::Certificate(alias.clone()));
     match kind {
-        CERTIFICATE => found.contents.trusted.push(certificate(&value)?),
+        CERTIFICATE => parsed.contents.trusted.push(certificate(&value)?),
         PRIVATE_KEY => {
             let mut parts = Reader::new(&value).enter(der::SEQUENCE)?;
             let protected = parts.next()?;
@@ -82,7 +82,7 @@ fn read_entry(
             let key = pbe::decrypt_key(protected.whole, &password)
                 .and_then(|key| Ok(PrivateKey::from_pkcs8(&key, chain.first())?))
                 .map_err(|failure| failure.into_key_error(StoreType::Bcfks, &alias));
-            found.add_key(alias, key, chain);
+            parsed.add_key(alias, key, chain);
         }
         // Other entries, such as secret keys, are not needed for TLS.
         _ => {}

@@ -57,8 +57,9 @@ impl JavaLoader<'_> {
 
         let actual = format_of(bytes);
         // The JDK's JKS loader also reads PKCS12 files, and the reverse.
-        let is_native = |format| matches!(format, StoreType::Jks | StoreType::Pkcs12);
-        let fits = |declared| declared == actual || is_native(declared) && is_native(actual);
+        let is_jdk_format = |format| matches!(format, StoreType::Jks | StoreType::Pkcs12);
+        let fits =
+            |declared| declared == actual || is_jdk_format(declared) && is_jdk_format(actual);
         if !self.declared_type().is_some_and(fits) {
             return Some(JavaObstacle::Type(actual));
         }
@@ -75,7 +76,7 @@ impl JavaLoader<'_> {
         }
 
         let blocks = pem::blocks(bytes);
-        if bytes.contains(&0) || blocks.iter().any(|block| block.has_blanks) {
+        if bytes.contains(&0) || blocks.iter().any(|block| block.has_spaces) {
             return Some(JavaObstacle::Content("save it as ASCII, without spaces in its Base64"));
         }
         if !self.needs_key {
@@ -100,7 +101,8 @@ impl JavaLoader<'_> {
     fn declared_type(&self) -> Option<StoreType> {
         let extensions = [".jks", ".pem", ".p12", ".bcfks"];
         let is_known = extensions.iter().any(|extension| self.file_name.ends_with(extension));
-        self.store_type.or(StoreType::of_file_name(self.file_name).filter(|_| is_known))
+        let by_extension = if is_known { StoreType::of_file_name(self.file_name) } else { None };
+        self.store_type.or(by_extension)
     }
 }
 

@@ -111,7 +111,7 @@ fn decode_entries(
     password: &str,
     utf16_password: &[u8],
 ) -> Result<ParsedStore, StoreError> {
-    let mut found = ParsedStore::default();
+    let mut store = ParsedStore::default();
     let mut keys = Vec::new();
     for (index, Entry { alias, key, certificates }) in entries.iter().enumerate() {
         let chain = certificates.iter().map(|(kind, bytes)| {
@@ -120,7 +120,7 @@ fn decode_entries(
         let chain = chain.collect::<Result<Vec<_>, _>>()?;
         match key {
             Some(key) => keys.push((index, *key, chain)),
-            None => found.contents.trusted.extend(chain),
+            None => store.contents.trusted.extend(chain),
         }
     }
 
@@ -133,9 +133,9 @@ fn decode_entries(
             .and_then(|key| {
                 PrivateKey::from_pkcs8(&key, chain.first()).map_err(corrupt(StoreType::Jks))
             });
-        found.add_key(alias.clone(), key, chain);
+        store.add_key(alias.clone(), key, chain);
     }
-    Ok(found)
+    Ok(store)
 }
 
 /// Parses a certificate whose type name is `kind`. Java accepts both `X.509` and `X509`, and Go

@@ -123,7 +123,7 @@ struct ParsedStore {
     contents: Contents,
     /// One error for each key that could not be decrypted or parsed. These are not fatal by
     /// themselves, because Java decrypts a key only when it needs that key.
-    locked: Vec<StoreError>,
+    key_errors: Vec<StoreError>,
 }
 
 impl ParsedStore {
@@ -135,7 +135,7 @@ impl ParsedStore {
     ) {
         match key {
             Ok(key) => self.contents.keys.push(KeyEntry { alias, key, chain }),
-            Err(error) => self.locked.push(error),
+            Err(error) => self.key_errors.push(error),
         }
     }
 }
@@ -150,11 +150,11 @@ pub fn read(
     password: &str,
     expected: Option<StoreType>,
 ) -> Result<Contents, StoreError> {
-    let ParsedStore { mut contents, mut locked } = parse(bytes, password, expected)?;
-    if contents.keys.is_empty() && !locked.is_empty() {
-        return Err(locked.remove(0));
+    let ParsedStore { mut contents, mut key_errors } = parse(bytes, password, expected)?;
+    if contents.keys.is_empty() && !key_errors.is_empty() {
+        return Err(key_errors.remove(0));
     }
-    contents.remarks.extend(locked.iter().map(|error| format!("skipping a key: {error}")));
+    contents.remarks.extend(key_errors.iter().map(|error| format!("skipping a key: {error}")));
     Ok(contents)
 }
 

@@ -8,10 +8,13 @@
 use crate::der::{self, Element, Malformed, Reader};
 use oxkeeper_proto::java_string;
 
+/// The object identifier of the attribute type `CN`.
+const COMMON_NAME_OID: &str = "2.5.4.3";
+
 /// The object identifier and keyword of each attribute type that RFC 2253 names. All other types
 /// are written as object identifiers.
 const RFC2253_ATTRIBUTES: [(&str, &str); 9] = [
-    ("2.5.4.3", "CN"),
+    (COMMON_NAME_OID, "CN"),
     ("2.5.4.6", "C"),
     ("2.5.4.7", "L"),
     ("2.5.4.8", "ST"),
@@ -38,6 +41,13 @@ const PARSE_ONLY_ATTRIBUTES: [&str; 12] = [
     "SERIALNUMBER",
 ];
 
+/// The characters that may follow a backslash in a quoted value.
+const ESCAPABLE_IN_QUOTES: &str = ",=\n+<>#;\\\"";
+/// The characters that may follow a backslash in an unquoted value: the same, and the space.
+const ESCAPABLE_WITHOUT_QUOTES: &str = ",=\n+<>#;\\\" ";
+/// The characters that an unquoted value may contain only if they are escaped.
+const FORBIDDEN_WITHOUT_QUOTES: &str = ",+<>;\"";
+
 /// The types of values that Java writes as text. It writes all others in hexadecimal.
 const TEXT_TAGS: [u8; 6] = [
     der::UTF8_STRING,
@@ -50,25 +60,25 @@ const TEXT_TAGS: [u8; 6] = [
 
 /// Formats a DER-encoded name as `X500Principal.getName()` does.
 pub(crate) fn rfc2253(name: &[u8]) -> Result<String, Malformed> {
-    let mut parts = Reader::new(name).enter(der::SEQUENCE)?;
-    let mut written = Vec::new();
-    while !parts.is_empty() {
-        let mut attributes = parts.enter(der::SET)?;
-        let mut part = String::new();
+    let mut rdns = Reader::new(name).enter(der::SEQUENCE)?;
+    let mut formatted_rdns = Vec::new();
+    while !rdns.is_empty() {
+        let mut attributes = rdns.enter(der::SET)?;
+        let mut rdn = String::new();
         while !attributes.is_empty() {
-            if !part.is_empty() {
-                part.push('+');
+            if !rdn.is_empty() {
+                rdn.push('+');
             }
             let mut attribute = attributes.enter(der::SEQUENCE)?;
-            let kind = der::oid_text(attribute.expect(der::OID)?)?;
-            write_attribute(&mut part, &kind, attribute.next()?);
+            let attribute_type = der::oid_text(attribute.expect(der::OID)?)?;
+            write_attribute(&mut rdn, &attribute_type, attribute.next()?);
         }
-        written.push(part);
+        formatted_rdns.push(rdn);
     }
 
     // RFC 2253 lists the RDNs in the reverse order of their encoding.
-    written.reverse();
-    Ok(written.join(","))
+    formatted_rdns.reverse();
+    Ok(formatted_rdns.join(","))
 }
 
 /// Whether Java considers two DER-encoded names equal. It ignores letter case, repeated spaces and
@@ -83,27 +93,28 @@ pub(crate) fn is_same(one: &[u8], other: &[u8]) -> bool {
 
 /// Returns the last `CN` in a DER-encoded name, which is the most specific one.
 pub(crate) fn common_name(name: &[u8]) -> Result<Option<String>, Malformed> {
-    let mut parts = Reader::new(name).enter(der::SEQUENCE)?;
-    let mut found = None;
-    while !parts.is_empty() {
-        let mut attributes = parts.enter(der::SET)?;
+    let mut rdns = Reader::new(name).enter(der::SEQUENCE)?;
+    let mut last_common_name = None;
+    while !rdns.is_empty() {
+        let mut attributes = rdns.enter(der::SET)?;
         while !attributes.is_empty() {
             let mut attribute = attributes.enter(der::SEQUENCE)?;
-            let kind = der::oid_text(attribute.expect(der::OID)?)?;
+            let attribute_type = der::oid_text(attribute.expect(der::OID)?)?;
             let value = attribute.next()?;
-            if kind == RFC2253_ATTRIBUTES[0].0 {
-                found = Some(java_string::decode(value.body).into_owned());
+            if attribute_type == COMMON_NAME_OID {
+                last_common_name = Some(java_string::decode(value.body).into_owned());
             }
         }
     }
-    Ok(found)
+    Ok(last_common_name)
 }
 
 /// Appends `type=value`. If the type has no keyword or the value is not a string, the value is
 /// written as `#` and its DER encoding in hexadecimal.
-fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
-    let name = RFC2253_ATTRIBUTES.iter().find(|(oid, _)| *oid == kind).map(|(_, name)| *name);
-    text.push_str(name.unwrap_or(kind));
+fn write_attribute(text: &mut String, attribute_type: &str, value: Element<'_>) {
+    let name =
+        RFC2253_ATTRIBUTES.iter().find(|(oid, _)| *oid == attribute_type).map(|(_, name)| *name);
+    text.push_str(name.unwrap_or(attribute_type));
     text.push('=');
 
     if name.is_none() || !TEXT_TAGS.contains(&value.tag) {
@@ -117,10 +128,10 @@ fn write_attribute(text: &mut String, kind: &str, value: Element<'_>) {
     // Java decodes every string type as UTF-8 here, even `BMPString`, which is really UTF-16.
     let value = java_string::decode(value.body);
     // Leading and trailing spaces and carriage returns are escaped, like the special characters.
-    let is_blank = |c: char| c == ' ' || c == '\r';
-    let inner = value.trim_start_matches(is_blank);
+    let is_space_or_cr = |c: char| c == ' ' || c == '\r';
+    let inner = value.trim_start_matches(is_space_or_cr);
     let start = value.len() - inner.len();
-    let end = start + inner.trim_end_matches(is_blank).len();
+    let end = start + inner.trim_end_matches(is_space_or_cr).len();
 
     for (at, c) in value.char_indices() {
         match c {
@@ -138,7 +149,7 @@ pub fn is_distinguished_name(text: &str) -> bool {
     text.is_empty()
         || split(text, &[',', ';'])
             .into_iter()
-            .all(|part| split(part, &['+']).into_iter().all(is_attribute))
+            .all(|rdn| split(rdn, &['+']).into_iter().all(is_attribute))
 }
 
 /// Splits the text at each separator that is neither escaped by a backslash nor inside quotes.
@@ -167,31 +178,33 @@ fn split<'a>(text: &'a str, separators: &[char]) -> Vec<&'a str> {
 /// Whether the text is a valid `type=value`. The value may be hexadecimal (`#...`), quoted or
 /// plain.
 fn is_attribute(text: &str) -> bool {
-    let Some((kind, value)) = text.split_once('=') else { return false };
-    let kind = kind.trim_matches(|c| c <= ' ').to_uppercase();
-    if !RFC2253_ATTRIBUTES.iter().any(|(_, name)| *name == kind)
-        && !PARSE_ONLY_ATTRIBUTES.contains(&kind.as_str())
-        && !is_oid(kind.strip_prefix("OID.").unwrap_or(&kind))
-    {
+    let Some((attribute_type, value)) = text.split_once('=') else { return false };
+    let attribute_type = attribute_type.trim_matches(|c| c <= ' ').to_uppercase();
+    let is_known_type = RFC2253_ATTRIBUTES.iter().any(|(_, name)| *name == attribute_type)
+        || PARSE_ONLY_ATTRIBUTES.contains(&attribute_type.as_str())
+        || is_oid(attribute_type.strip_prefix("OID.").unwrap_or(&attribute_type));
+    if !is_known_type {
         return false;
     }
 
     let value = value.trim_start_matches([' ', '\n']);
     if let Some(digits) = value.strip_prefix('#') {
-        return is_encoded(digits);
+        return is_hex_der_element(digits);
     }
 
     match value.strip_prefix('"') {
-        Some(quoted) => unescaped(quoted, ",=\n+<>#;\\\"", "\"").is_some_and(|rest| {
+        // Only spaces and line feeds may follow the closing quote.
+        Some(quoted) => skip_value(quoted, ESCAPABLE_IN_QUOTES, "\"").is_some_and(|rest| {
             rest.strip_prefix('"').is_some_and(|rest| rest.chars().all(|c| matches!(c, ' ' | '\n')))
         }),
-        None => unescaped(value, ",=\n+<>#;\\\" ", ",+<>;\"") == Some(""),
+        None => skip_value(value, ESCAPABLE_WITHOUT_QUOTES, FORBIDDEN_WITHOUT_QUOTES) == Some(""),
     }
 }
 
-/// Skips to the first unescaped character of `ends`, and returns the text from there. `None` if a
-/// backslash is followed by neither two hexadecimal digits nor a character of `special`.
-fn unescaped<'a>(text: &'a str, special: &str, ends: &str) -> Option<&'a str> {
+/// Skips an attribute value, and returns the text from its first unescaped character of
+/// `terminators`. Returns `None` if a backslash is followed by neither two hexadecimal digits nor a
+/// character of `escapable`.
+fn skip_value<'a>(text: &'a str, escapable: &str, terminators: &str) -> Option<&'a str> {
     let mut rest = text.chars();
     loop {
         let here = rest.as_str();
@@ -201,11 +214,11 @@ fn unescaped<'a>(text: &'a str, special: &str, ends: &str) -> Option<&'a str> {
                 let next = rest.next()?;
                 if next.is_ascii_hexdigit() {
                     rest.next().filter(char::is_ascii_hexdigit)?;
-                } else if !special.contains(next) {
+                } else if !escapable.contains(next) {
                     return None;
                 }
             }
-            Some(c) if ends.contains(c) => return Some(here),
+            Some(c) if terminators.contains(c) => return Some(here),
             Some(_) => {}
         }
     }
@@ -214,7 +227,8 @@ fn unescaped<'a>(text: &'a str, special: &str, ends: &str) -> Option<&'a str> {
 /// Whether a text is an object identifier, such as `1.2.840`.
 fn is_oid(text: &str) -> bool {
     let mut arcs = text.split('.').map(|arc| {
-        arc.parse::<u128>().ok().filter(|_| arc.starts_with(|c: char| c.is_ascii_digit()))
+        // `parse` alone would accept a leading plus sign.
+        if arc.starts_with(|c: char| c.is_ascii_digit()) { arc.parse::<u128>().ok() } else { None }
     });
     let (Some(Some(first)), Some(Some(second))) = (arcs.next(), arcs.next()) else { return false };
     // The first arc is 0, 1 or 2. Under 0 and 1, the second arc must be below 40 (X.660).
@@ -222,7 +236,7 @@ fn is_oid(text: &str) -> bool {
 }
 
 /// Whether hexadecimal digits encode exactly one DER element.
-fn is_encoded(digits: &str) -> bool {
+fn is_hex_der_element(digits: &str) -> bool {
     if !digits.is_ascii() || !digits.len().is_multiple_of(2) {
         return false;
     }

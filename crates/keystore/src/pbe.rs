@@ -167,7 +167,7 @@ pub(crate) fn decrypt(
     let name = der::oid_text(algorithm.expect(der::OID)?)?;
     let mut parameters = algorithm.enter(der::SEQUENCE)?;
     if name == oid::PBES2 {
-        return plausible(pbes2(parameters, data, password)?);
+        return check_plaintext(pbes2(parameters, data, password)?);
     }
 
     let salt = parameters.octets()?;
@@ -176,12 +176,12 @@ pub(crate) fn decrypt(
         let mut tries = password.wide.iter().map(|wide| {
             let derive =
                 |purpose, length| pkcs12_key::<Sha1>(purpose, wide, &salt, iterations, length);
-            plausible(cipher(&derive(PURPOSE_KEY, length), &derive(PURPOSE_IV, 8), data)?)
+            check_plaintext(cipher(&derive(PURPOSE_KEY, length), &derive(PURPOSE_IV, 8), data)?)
         });
         tries.find(Result::is_ok).unwrap_or(Err(Failure::Password))
     };
 
-    plausible(match name.as_str() {
+    check_plaintext(match name.as_str() {
         oid::PBE_SHA1_RC4_128 => pkcs12(stream::<Rc4<U16>>, 16),
         oid::PBE_SHA1_RC4_40 => pkcs12(stream::<Rc4<U5>>, 5),
         oid::PBE_SHA1_DES_EDE3 => pkcs12(cbc::<des::TdesEde3>, 24),
@@ -200,7 +200,7 @@ pub(crate) fn decrypt(
 /// The padding check is not enough: a wrong password yields valid padding once in 256 times, and
 /// RC4 has no padding. So the plaintext must also be a `SEQUENCE` that is empty, or begins with a
 /// version number or another `SEQUENCE`.
-fn plausible(plain: Vec<u8>) -> Result<Vec<u8>, Failure> {
+fn check_plaintext(plain: Vec<u8>) -> Result<Vec<u8>, Failure> {
     match Reader::new(&plain).enter(der::SEQUENCE).map(|inner| inner.peek()) {
         Ok(Some(der::INTEGER | der::SEQUENCE)) => Ok(plain),
         // An empty `SEQUENCE` has 2 bytes, or 4 with an indefinite length.

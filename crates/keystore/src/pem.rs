@@ -29,7 +29,7 @@ pub(crate) struct Block {
     /// The decoded content; `None` if the `END` line is missing or the Base64 is invalid.
     pub bytes: Option<Vec<u8>>,
     /// Whether there are spaces or tabs within or after its Base64.
-    pub has_blanks: bool,
+    pub has_spaces: bool,
 }
 
 impl Block {
@@ -54,19 +54,19 @@ pub(crate) fn first_certificate(bytes: &[u8]) -> Option<Certificate> {
 }
 
 fn assemble(blocks: &[Block], password: &str) -> Result<ParsedStore, StoreError> {
-    let mut found = ParsedStore::default();
+    let mut store = ParsedStore::default();
     let mut certificates = Vec::new();
     for (number, block) in (1..).zip(blocks.iter().filter(|block| block.is_certificate())) {
         match block.bytes.as_deref().map(Certificate::from_der) {
             Some(Ok(certificate)) => certificates.push(certificate),
             Some(Err(_)) => return Err(StoreError::Certificate(format!("number {number}"))),
-            None => found
+            None => store
                 .contents
                 .remarks
                 .push(format!("skipping certificate number {number}: truncated or invalid Base64")),
         }
     }
-    if certificates.is_empty() && !found.contents.remarks.is_empty() {
+    if certificates.is_empty() && !store.contents.remarks.is_empty() {
         return Err(CORRUPT);
     }
 
@@ -83,13 +83,13 @@ fn assemble(blocks: &[Block], password: &str) -> Result<ParsedStore, StoreError>
             }
             read(chain.first()).ok_or(CORRUPT)
         });
-        found.contents.has_unused_password =
+        store.contents.has_unused_password =
             !password.is_empty() && block.label != "ENCRYPTED PRIVATE KEY";
-        found.add_key("key".to_owned(), key, chain);
+        store.add_key("key".to_owned(), key, chain);
     }
 
-    found.contents.trusted = certificates;
-    Ok(found)
+    store.contents.trusted = certificates;
+    Ok(store)
 }
 
 /// Decrypts a key, and returns a function that parses it. That function takes the leaf certificate,
@@ -147,12 +147,12 @@ fn parse_block(text: &str, upper: &str) -> Option<Block> {
         lines.flat_map(str::split_whitespace).collect::<String>()
     };
     let bytes = body.and_then(|body| BASE64.decode(digits(body)).ok());
-    let has_blanks = body.is_some_and(|body| body.trim_start().contains([' ', '\t']));
+    let has_spaces = body.is_some_and(|body| body.trim_start().contains([' ', '\t']));
 
     Some(Block {
         label: label.split_whitespace().collect::<Vec<_>>().join(" "),
         is_encrypted: body.is_some_and(|body| body.contains("4,ENCRYPTED")),
-        has_blanks: has_blanks && bytes.is_some(),
+        has_spaces: has_spaces && bytes.is_some(),
         bytes,
     })
 }

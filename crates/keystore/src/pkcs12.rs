@@ -18,6 +18,9 @@ const KEY_ID: &str = "1.2.840.113549.1.9.21";
 /// Oracle's attribute that makes a certificate a trusted one.
 const TRUSTED: &str = "2.16.840.1.113894.746875.1.1";
 
+/// The maximum nesting of a ciphertext that is encoded as a constructed string.
+const MAX_CIPHERTEXT_DEPTH: u8 = 4;
+
 /// The attributes of a key or certificate.
 #[derive(Default)]
 struct BagAttributes {
@@ -91,7 +94,7 @@ fn decrypt_part(body: &[u8], password: &Password) -> Result<Vec<u8>, Failure> {
     if encrypted.tag & !der::CONSTRUCTED != der::CONTEXT_SPECIFIC {
         return Err(Failure::Malformed);
     }
-    pbe::decrypt(algorithm, &der::join_constructed(encrypted, 4)?, password)
+    pbe::decrypt(algorithm, &der::join_constructed(encrypted, MAX_CIPHERTEXT_DEPTH)?, password)
 }
 
 fn read_bag(mut bag: Reader<'_>, password: &Password, bags: &mut Bags) -> Result<(), Failure> {
@@ -197,6 +200,6 @@ fn leaf<'a>(
     // Arrays compare lexicographically, so an earlier criterion outweighs all later ones.
     let best = ranked
         .filter(|(matches, ..)| matches.contains(&true))
-        .max_by_key(|&(matches, is_plain, _)| (matches, is_plain));
+        .max_by_key(|&(matches, is_untrusted, _)| (matches, is_untrusted));
     best.map(|(.., certificate)| certificate)
 }
