@@ -85,7 +85,7 @@ impl OptionTable {
     /// # Errors
     /// The options do not fit the table.
     pub fn parse(&self, tokens: &[String]) -> Result<Parsed, ParseError> {
-        let mut parser = Parser { table: self, parsed: Parsed::default(), waiting: None };
+        let mut parser = Parser { table: self, parsed: Parsed::default(), pending_option: None };
         let mut rest = tokens.iter();
         for token in rest.by_ref().take_while(|token| *token != "--") {
             parser.token(token)?;
@@ -162,7 +162,8 @@ impl Parsed {
 
     /// Returns the value of an option. The first one counts.
     pub fn value(&self, name: &str) -> Option<&str> {
-        self.options.iter().find(|(given, _)| *given == name)?.1.as_deref()
+        let (_, value) = self.options.iter().find(|(given, _)| *given == name)?;
+        value.as_deref()
     }
 }
 
@@ -216,13 +217,14 @@ struct Parser<'a> {
     table: &'a OptionTable,
     parsed: Parsed,
     /// The name of the option that still expects its value. It is the last option in `parsed`.
-    waiting: Option<&'static str>,
+    pending_option: Option<&'static str>,
 }
 
 impl Parser<'_> {
     /// Handles one token before `--`: the value of the previous option, an operand, or options.
     fn token(&mut self, token: &str) -> Result<(), ParseError> {
-        if self.waiting.is_some() && (!self.table.looks_like_option(token) || is_java_number(token))
+        if self.pending_option.is_some()
+            && (!self.table.looks_like_option(token) || is_java_number(token))
         {
             self.value(without_quotes(token));
             return Ok(());
@@ -286,19 +288,19 @@ impl Parser<'_> {
             return Err(ParseError::AlreadySelected { earlier, later: row.name });
         }
         self.parsed.options.push((row.name, None));
-        self.waiting = row.has_value().then_some(row.name);
+        self.pending_option = row.has_value().then_some(row.name);
         Ok(())
     }
 
     fn value(&mut self, value: &str) {
-        self.waiting = None;
-        self.parsed.options.last_mut().expect("an option waits for this value").1 =
-            Some(value.to_owned());
+        self.pending_option = None;
+        let (_, slot) = self.parsed.options.last_mut().expect("an option waits for this value");
+        *slot = Some(value.to_owned());
     }
 
     /// Fails if the previous option still expects its value.
     fn check_value(&self) -> Result<(), ParseError> {
-        self.waiting.map_or(Ok(()), |name| Err(ParseError::MissingArgument(name)))
+        self.pending_option.map_or(Ok(()), |name| Err(ParseError::MissingArgument(name)))
     }
 }
 

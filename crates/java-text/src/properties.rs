@@ -33,14 +33,14 @@ pub struct PropertiesError {
 /// A `\u` escape without four hexadecimal digits.
 pub fn parse(text: &[u8]) -> Result<Vec<Entry>, PropertiesError> {
     let mut lines = LogicalLines { text, position: 0, line: 1 };
-    let mut units = Vec::new();
+    let mut logical = Vec::new();
     let mut entries = Vec::new();
-    while let Some(line) = lines.next_into(&mut units) {
-        let (key_end, value_start) = split(&units);
-        let broken = || PropertiesError { line };
+    while let Some(line) = lines.next_into(&mut logical) {
+        let (key_end, value_start) = split(&logical);
+        let malformed = || PropertiesError { line };
         entries.push(Entry {
-            key: unescape(&units[..key_end]).ok_or_else(broken)?,
-            value: unescape(&units[value_start..]).ok_or_else(broken)?,
+            key: unescape(&logical[..key_end]).ok_or_else(malformed)?,
+            value: unescape(&logical[value_start..]).ok_or_else(malformed)?,
             line,
         });
     }
@@ -88,10 +88,10 @@ pub fn is_utf16(text: &[u8]) -> bool {
 /// Returns `None` if the bytes are not valid UTF-8, or if they are ASCII, so that nothing would
 /// change.
 #[must_use]
-pub fn as_utf8(read: &str) -> Option<String> {
+pub fn as_utf8(latin1: &str) -> Option<String> {
     let bytes: Option<Vec<u8>> =
-        read.chars().map(|character| u8::try_from(character).ok()).collect();
-    String::from_utf8(bytes?).ok().filter(|meant| !meant.is_ascii())
+        latin1.chars().map(|character| u8::try_from(character).ok()).collect();
+    String::from_utf8(bytes?).ok().filter(|utf8| !utf8.is_ascii())
 }
 
 /// Trims like `String.trim()` of Java: all characters up to U+0020, and no other white space.
@@ -126,15 +126,15 @@ impl LogicalLines<'_> {
     fn next_into(&mut self, logical: &mut Vec<u8>) -> Option<usize> {
         logical.clear();
         // True at the start of each line of the file, until its first byte that is not whitespace.
-        let mut skip_blanks = true;
+        let mut skips_whitespace = true;
         // True at the start of a continuation line, where an empty line ends the entry.
-        let mut continued = false;
+        let mut is_continuation = false;
         let mut after_backslash = false;
         let mut first_line = self.line;
 
         while let Some(&byte) = self.text.get(self.position) {
             self.position += 1;
-            let last_byte = self.position == self.text.len();
+            let is_last_byte = self.position == self.text.len();
             if byte == b'\n' || byte == b'\r' {
                 if byte == b'\r' && self.text.get(self.position) == Some(&b'\n') {
                     self.position += 1;
@@ -142,21 +142,21 @@ impl LogicalLines<'_> {
                 self.line += 1;
             }
 
-            if skip_blanks {
+            if skips_whitespace {
                 if matches!(byte, b' ' | b'\t' | b'\x0c') {
                     continue;
                 }
-                if !continued && matches!(byte, b'\r' | b'\n') {
+                if !is_continuation && matches!(byte, b'\r' | b'\n') {
                     continue;
                 }
-                skip_blanks = false;
-                continued = false;
+                skips_whitespace = false;
+                is_continuation = false;
             }
 
             if logical.is_empty() {
                 if matches!(byte, b'#' | b'!') {
                     self.skip_comment();
-                    skip_blanks = true;
+                    skips_whitespace = true;
                     continue;
                 }
                 first_line = self.line;
@@ -166,17 +166,18 @@ impl LogicalLines<'_> {
                 logical.push(byte);
                 after_backslash = byte == b'\\' && !after_backslash;
             } else if logical.is_empty() {
-                skip_blanks = true;
+                skips_whitespace = true;
             } else if after_backslash {
+                // The entry continues on the next line, without this backslash.
                 logical.pop();
-                if last_byte {
+                if is_last_byte {
                     // The file ends with a backslash and a single CR or LF. Java then returns the
                     // logical line even if it is empty, which yields an entry with an empty key. It
                     // does not do so for CR LF, and `is_last_byte` is false for that CR.
                     return Some(first_line);
                 }
-                skip_blanks = true;
-                continued = true;
+                skips_whitespace = true;
+                is_continuation = true;
                 after_backslash = false;
             } else {
                 return Some(first_line);
@@ -186,6 +187,7 @@ impl LogicalLines<'_> {
         if logical.is_empty() {
             return None;
         }
+        // A backslash at the very end of the file has nothing to escape.
         if after_backslash {
             logical.pop();
         }
@@ -221,11 +223,11 @@ fn split(logical: &[u8]) -> (usize, usize) {
     }
 
     let mut value_start = key_end;
-    let mut separated = false;
+    let mut has_separator = false;
     while let Some(&byte) = logical.get(value_start) {
         match byte {
             b' ' | b'\t' | b'\x0c' => {}
-            b'=' | b':' if !separated => separated = true,
+            b'=' | b':' if !has_separator => has_separator = true,
             _ => break,
         }
         value_start += 1;

@@ -82,7 +82,7 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn has(&self, flag: char) -> bool {
+    fn has_flag(&self, flag: char) -> bool {
         FLAGS.find(flag).is_some_and(|bit| self.flags >> bit & 1 == 1)
     }
 
@@ -93,7 +93,7 @@ impl Parser<'_> {
     /// Returns the next character without consuming it. With the flag `x`, this first consumes
     /// whitespace and comments.
     fn peek(&mut self) -> Option<char> {
-        while self.has('x') {
+        while self.has_flag('x') {
             match self.rest().chars().next()? {
                 ' ' | '\t'..='\r' => self.at += 1,
                 '#' => self.at += self.rest().find(['\n', '\r']).unwrap_or(self.rest().len()),
@@ -184,7 +184,7 @@ impl Parser<'_> {
                     let class = self.class(from)?;
                     self.folded(class)
                 }
-                '.' if self.has('s') => "(?s:.)".to_owned(),
+                '.' if self.has_flag('s') => "(?s:.)".to_owned(),
                 '.' => format!("[^{}]", self.line_ends()),
                 '\\' => self.escaped_atom(from)?,
                 _ => self.literal(c),
@@ -197,7 +197,7 @@ impl Parser<'_> {
     }
 
     fn line_ends(&self) -> &'static str {
-        if self.has('d') { r"\n" } else { LINE_TERMINATORS }
+        if self.has_flag('d') { r"\n" } else { LINE_TERMINATORS }
     }
 
     /// Translates an anchor or a word boundary. Returns `None` if `c` does not begin one.
@@ -206,13 +206,13 @@ impl Parser<'_> {
         // Unless the flag `d` is set, CR LF is one line terminator, and no anchor matches between
         // its two characters.
         let (pair, not_inside) =
-            if self.has('d') { ("", "") } else { (r"\r\n|", r"(?!(?<=\r)\n)") };
+            if self.has_flag('d') { ("", "") } else { (r"\r\n|", r"(?!(?<=\r)\n)") };
         // This matches at the end of the input, or before a final line terminator.
         let last = format!(r"(?=(?:{pair}[{ends}])?\z){not_inside}");
         Some(match c {
-            '^' if self.has('m') => format!(r"(?<![^{ends}])(?!\z){not_inside}"),
+            '^' if self.has_flag('m') => format!(r"(?<![^{ends}])(?!\z){not_inside}"),
             '^' => r"\A".to_owned(),
-            '$' if self.has('m') => format!("(?![^{ends}]){not_inside}"),
+            '$' if self.has_flag('m') => format!("(?![^{ends}]){not_inside}"),
             '$' => last,
             '\\' if self.rest().starts_with("b{g}") => return None,
             '\\' if self.skip("Z") => last,
@@ -308,18 +308,22 @@ impl Parser<'_> {
     }
 
     fn folds_unicode(&self) -> bool {
-        self.has('i') && (self.has('u') || self.has('U'))
+        self.has_flag('i') && (self.has_flag('u') || self.has_flag('U'))
     }
 
     fn literal(&self, c: char) -> String {
-        if self.has('i') { self.folded(format!("[{}]", self.range(c, c))) } else { hex_escape(c) }
+        if self.has_flag('i') {
+            self.folded(format!("[{}]", self.range(c, c)))
+        } else {
+            hex_escape(c)
+        }
     }
 
     /// Returns a character range for use inside `[...]`. With the flag `i`, the other case of each
     /// ASCII letter in the range is added.
     fn range(&self, first: char, last: char) -> String {
         let mut members = format!("{}-{}", hex_escape(first), hex_escape(last));
-        if self.has('i') {
+        if self.has_flag('i') {
             let letters = (first..=last.min('z')).filter(char::is_ascii_alphabetic);
             members.extend(letters.map(|letter| char::from(letter as u8 ^ 0x20)));
         }
@@ -419,7 +423,7 @@ impl Parser<'_> {
         if group > self.names.len() || self.folds_unicode() {
             return Err(self.unsupported(from));
         }
-        Ok(format!(r"(?{}:\{group})", if self.has('i') { "i" } else { "" }))
+        Ok(format!(r"(?{}:\{group})", if self.has_flag('i') { "i" } else { "" }))
     }
 
     /// Reads an escape that stands for a character or a class.
@@ -431,7 +435,8 @@ impl Parser<'_> {
             Ok(Escape::Class(format!("[{negation}{members}]")))
         };
 
-        if let Some(members) = classes::shorthand_class(letter.to_ascii_lowercase(), self.has('U'))
+        if let Some(members) =
+            classes::shorthand_class(letter.to_ascii_lowercase(), self.has_flag('U'))
         {
             return class(members);
         }
@@ -441,7 +446,8 @@ impl Parser<'_> {
                 let name =
                     if self.skip("{") { self.until('}') } else { self.take().map(Into::into) };
                 let name = name.ok_or_else(|| self.malformed(from, "is not closed"))?;
-                let members = classes::property_class(&name, self.has('U'), self.has('i'));
+                let members =
+                    classes::property_class(&name, self.has_flag('U'), self.has_flag('i'));
                 return class(&members.ok_or_else(|| self.unsupported(from))?);
             }
             'N' if self.skip("{") && self.until('}').is_some() => {
