@@ -45,11 +45,11 @@ pub struct DigestAcceptor {
     service: Service,
     users: Arc<Users>,
     nonce: String,
-    state: Turn,
+    state: AcceptorState,
 }
 
 /// The state of the exchange. A challenge is valid for one response only.
-enum Turn {
+enum AcceptorState {
     Challenge,
     Response,
     Finished,
@@ -58,7 +58,7 @@ enum Turn {
 impl DigestAcceptor {
     /// Starts an exchange. `random` must be fresh and unpredictable.
     pub fn new(service: Service, users: Arc<Users>, random: [u8; 30]) -> Self {
-        Self { service, users, nonce: STANDARD.encode(random), state: Turn::Challenge }
+        Self { service, users, nonce: STANDARD.encode(random), state: AcceptorState::Challenge }
     }
 
     fn check(&self, response: &[u8]) -> Result<Verdict, Refusal> {
@@ -96,8 +96,10 @@ impl DigestAcceptor {
 
         // The hash is computed for an unknown user too, so that timing does not reveal who exists.
         let password = self.users.password(&user);
+        // Our challenge always offers `charset=utf-8`.
+        let is_utf8 = true;
         let exchange = Exchange {
-            secret: &secret(&user, self.service.realm(), password.unwrap_or_default(), true),
+            secret: &secret(&user, self.service.realm(), password.unwrap_or_default(), is_utf8),
             nonce: self.nonce.as_bytes(),
             cnonce,
             authzid: directives.authzid.as_deref(),
@@ -124,15 +126,15 @@ impl DigestAcceptor {
 
 impl Acceptor for DigestAcceptor {
     fn step(&mut self, token: &[u8]) -> Result<Verdict, Refusal> {
-        match std::mem::replace(&mut self.state, Turn::Finished) {
-            Turn::Challenge if is_gssapi_token(token) => {
+        match std::mem::replace(&mut self.state, AcceptorState::Finished) {
+            AcceptorState::Challenge if is_gssapi_token(token) => {
                 return Err(Refusal::OtherMechanism { remote: KERBEROS, local: DIGEST });
             }
             // Any other first token is ignored. A client may send one to resume an earlier
             // authentication (RFC 2831, 2.2), and then gets a normal challenge.
-            Turn::Challenge => self.state = Turn::Response,
-            Turn::Response => return self.check(token),
-            Turn::Finished => {
+            AcceptorState::Challenge => self.state = AcceptorState::Response,
+            AcceptorState::Response => return self.check(token),
+            AcceptorState::Finished => {
                 return Err(Refusal::Malformed("the SASL exchange has already finished"));
             }
         }
@@ -153,10 +155,10 @@ pub struct DigestInitiator {
     password: String,
     authzid: Option<String>,
     cnonce: String,
-    state: State,
+    state: InitiatorState,
 }
 
-enum State {
+enum InitiatorState {
     /// Nothing has been sent yet.
     Start,
     /// The empty first token has been sent, and the server's challenge comes next.
@@ -182,7 +184,7 @@ impl DigestInitiator {
             password: password.to_owned(),
             authzid: authzid.map(str::to_owned),
             cnonce: STANDARD.encode(random),
-            state: State::Start,
+            state: InitiatorState::Start,
         }
     }
 
@@ -247,17 +249,17 @@ impl DigestInitiator {
 
 impl Initiator for DigestInitiator {
     fn step(&mut self, token: &[u8]) -> Result<InitiatorStep, Refusal> {
-        match std::mem::replace(&mut self.state, State::Finished) {
-            State::Start => {
-                self.state = State::Challenged;
+        match std::mem::replace(&mut self.state, InitiatorState::Finished) {
+            InitiatorState::Start => {
+                self.state = InitiatorState::Challenged;
                 Ok(InitiatorStep::Send(Vec::new()))
             }
-            State::Challenged => {
+            InitiatorState::Challenged => {
                 let (answer, expected) = self.answer(token)?;
-                self.state = State::Answered(expected);
+                self.state = InitiatorState::Answered(expected);
                 Ok(InitiatorStep::Send(answer))
             }
-            State::Answered(expected) => {
+            InitiatorState::Answered(expected) => {
                 let proof = Directives::parse(token)?.proof.unwrap_or_default();
                 if bool::from(proof.ct_eq(expected.as_bytes())) {
                     Ok(InitiatorStep::Done)
@@ -265,7 +267,9 @@ impl Initiator for DigestInitiator {
                     Err(Refusal::UnprovenServer)
                 }
             }
-            State::Finished => Err(Refusal::Malformed("the SASL exchange has already finished")),
+            InitiatorState::Finished => {
+                Err(Refusal::Malformed("the SASL exchange has already finished"))
+            }
         }
     }
 }
@@ -307,13 +311,13 @@ impl Exchange<'_> {
 }
 
 fn secret(user: &str, realm: &str, password: &str, is_utf8: bool) -> Vec<u8> {
-    let parts = [user, realm, password].map(|part| narrow(part, is_utf8));
+    let parts = [user, realm, password].map(|part| encoded_for_hash(part, is_utf8));
     Md5::digest(parts.join(&b':')).to_vec()
 }
 
 /// Encodes a text for hashing. RFC 2831 requires ISO-8859-1 if that can represent the text, even
 /// with `charset=utf-8`. Any other text is encoded as on the wire.
-fn narrow(text: &str, is_utf8: bool) -> Vec<u8> {
+fn encoded_for_hash(text: &str, is_utf8: bool) -> Vec<u8> {
     match text.chars().map(|c| u8::try_from(c).ok()).collect() {
         Some(bytes) => bytes,
         None => encoded(text, is_utf8),
@@ -382,7 +386,7 @@ impl Directives {
             }
 
             let Some(end) =
-                rest.iter().position(|byte| matches!(byte, b'=' | b',') || is_blank(*byte))
+                rest.iter().position(|byte| matches!(byte, b'=' | b',') || is_whitespace(*byte))
             else {
                 // Java treats a trailing name as a name with an empty value.
                 directives.set(rest, Vec::new())?;
@@ -433,7 +437,7 @@ impl Directives {
     }
 }
 
-fn is_blank(byte: u8) -> bool {
+fn is_whitespace(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
 }
 
@@ -452,12 +456,12 @@ fn take_value(rest: &mut &[u8]) -> Result<Vec<u8>, Refusal> {
                 None => return Err(Refusal::Malformed("unterminated quoted value")),
             }
         }
-        if bytes.as_slice().first().is_some_and(|&byte| byte != b',' && !is_blank(byte)) {
+        if bytes.as_slice().first().is_some_and(|&byte| byte != b',' && !is_whitespace(byte)) {
             return Err(Refusal::Malformed("unexpected text after a quoted value"));
         }
     } else {
         let end =
-            rest.iter().position(|&byte| byte == b',' || is_blank(byte)).unwrap_or(rest.len());
+            rest.iter().position(|&byte| byte == b',' || is_whitespace(byte)).unwrap_or(rest.len());
         value.extend_from_slice(&rest[..end]);
         bytes = rest[end..].iter();
     }

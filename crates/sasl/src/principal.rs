@@ -173,7 +173,9 @@ impl PrincipalRules {
             };
         };
 
-        if let Some(host) = principal.host.filter(|_| !self.removes_host) {
+        if let Some(host) = principal.host
+            && !self.removes_host
+        {
             id = format!("{id}/{host}");
         }
         if !self.removes_realm {

@@ -113,7 +113,8 @@ impl JaasFile {
             let at = place(module.class_position);
             let is_kerberos = [SUN_MODULE, IBM_MODULE].contains(&class);
             let is_known = is_kerberos || PASSWORD_MODULES.contains(&class);
-            let shown = Some(class).filter(|_| is_known || !module.class_position.is_secret);
+            let may_show_class = is_known || !module.class_position.is_secret;
+            let shown = may_show_class.then_some(class);
 
             if !is_known && !module.has_passwords() {
                 let error = SectionError::Class { class: shown.map(str::to_owned), place: at };
@@ -364,7 +365,8 @@ impl KerberosLogin {
         let option = |name: &str| module.options.get(name).map(String::as_str);
         let is_true = |name| option(name).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let uses_keytab = is_true("useKeyTab") || is_true("useDefaultKeytab");
-        let keytab = module.ibm_option("useKeytab").or(option("keyTab").filter(|_| uses_keytab));
+        let sun_keytab = if uses_keytab { option("keyTab") } else { None };
+        let keytab = module.ibm_option("useKeytab").or(sun_keytab);
         Self {
             principal: option("principal").map(str::to_owned),
             keytab: keytab.map(Self::path),
