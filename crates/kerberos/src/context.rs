@@ -306,13 +306,13 @@ impl Context {
     /// uses the last of them, but the library normally tries only the first.
     fn accept_with_any_key(&mut self, token: &[u8], keys: &Keys) -> Option<GssStep> {
         self.reset();
-        let own = std::mem::replace(&mut self.credential, Arc::clone(&keys.any_key));
+        let named_credential = std::mem::replace(&mut self.credential, Arc::clone(&keys.any_key));
         let step = self.advance(token).ok();
-        self.credential = own;
+        self.credential = named_credential;
 
         // The keytab may also have the keys of other services.
-        let is_own = |target: String| target.eq_ignore_ascii_case(&keys.keytab.principal);
-        let step = step.filter(|_| self.target().is_ok_and(is_own));
+        let is_own_principal = |target: String| target.eq_ignore_ascii_case(&keys.keytab.principal);
+        let step = step.filter(|_| self.target().is_ok_and(is_own_principal));
         if step.is_none() {
             self.reset();
         }

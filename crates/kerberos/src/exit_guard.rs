@@ -129,12 +129,13 @@ extern "C" fn wait_for_uses(status: c_int, _: *mut c_void) {
     // `exit` drops the `thread_local!` values of the calling thread, but runs no pthread
     // destructors. So this thread may have begun a use that never ends, and must not wait for it.
     // SAFETY: the key exists.
-    let own = KEY.get().is_some_and(|key| !unsafe { libc::pthread_getspecific(*key) }.is_null());
-    let nobody_else = EXITING + u32::from(own);
+    let has_own_use =
+        KEY.get().is_some_and(|key| !unsafe { libc::pthread_getspecific(*key) }.is_null());
+    let uses_when_idle = EXITING + u32::from(has_own_use);
     USES.fetch_or(EXITING, Ordering::SeqCst);
 
     let begin = Instant::now();
-    while USES.load(Ordering::SeqCst) != nobody_else {
+    while USES.load(Ordering::SeqCst) != uses_when_idle {
         if begin.elapsed() >= EXIT_TIMEOUT {
             // A thread is waiting for a KDC inside the library, and cannot be interrupted. Exit
             // immediately, so that the library's exit handlers do not run.

@@ -112,8 +112,11 @@ impl Settings {
 
     /// Returns the default realm as Java finds it, without the library.
     pub fn default_realm(&self) -> Option<String> {
-        let given = self.realm.clone().filter(|_| self.has_realm_and_kdc());
-        given.or_else(|| self.libdefaults_value("default_realm"))
+        if self.has_realm_and_kdc() {
+            self.realm.clone()
+        } else {
+            self.libdefaults_value("default_realm")
+        }
     }
 
     /// Returns a login with what Java adds to its module: the principal of
@@ -130,7 +133,7 @@ impl Settings {
             }
             // If no keytab exists, keep the last path so that it is reported as missing. That is
             // not done if the ticket cache can provide the credentials instead.
-            let missing = paths.last().filter(|_| !login.uses_ticket_cache);
+            let missing = if login.uses_ticket_cache { None } else { paths.last() };
             login.keytab = paths.iter().find(|path| Path::new(path).exists()).or(missing).cloned();
         }
         login
