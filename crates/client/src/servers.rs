@@ -32,7 +32,7 @@ pub(crate) struct Servers {
     /// Servers to try first after a change of the list.
     moving: Option<Move>,
     /// Failed attempts since the last pause or success.
-    failed: usize,
+    failures_in_round: usize,
     outage: Outage,
     shuffle: bool,
     /// The family with which a round begins.
@@ -80,7 +80,7 @@ impl Servers {
             current: None,
             preferred: None,
             moving: None,
-            failed: 0,
+            failures_in_round: 0,
             outage: Outage::default(),
             shuffle,
             first_family: None,
@@ -133,7 +133,7 @@ impl Servers {
         self.outage.silent.retain(|address| seen.contains(address));
         self.outage.refusing.clear();
         self.outage.retries.clear();
-        self.failed = 0;
+        self.failures_in_round = 0;
         self.moving = None;
 
         if before.is_empty() { Update::Stay } else { self.rebalance(&before) }
@@ -241,7 +241,7 @@ impl Servers {
 
     /// Notes that the client is connected.
     pub(crate) fn succeeded(&mut self) {
-        self.failed = 0;
+        self.failures_in_round = 0;
         self.moving = None;
         self.outage = Outage::default();
 
@@ -278,11 +278,11 @@ impl Servers {
     /// Notes a failed attempt or a lost connection. Returns true if a pause is due, since all
     /// servers have failed. (The C client pauses at the end of its list, and skips every other
     /// server after the first round.)
-    pub(crate) fn failed(&mut self) -> bool {
-        self.failed += 1;
-        let is_round_over = self.failed >= self.addresses.len();
+    pub(crate) fn record_failure(&mut self) -> bool {
+        self.failures_in_round += 1;
+        let is_round_over = self.failures_in_round >= self.addresses.len();
         if is_round_over {
-            self.failed = 0;
+            self.failures_in_round = 0;
         }
         is_round_over
     }
@@ -340,7 +340,7 @@ mod tests {
             for _ in 0..3 {
                 for (number, address) in addresses.iter().enumerate() {
                     assert_eq!(servers.advance(), Some(*address));
-                    assert_eq!(servers.failed(), number + 1 == addresses.len());
+                    assert_eq!(servers.record_failure(), number + 1 == addresses.len());
                 }
             }
         }
@@ -350,7 +350,7 @@ mod tests {
     fn an_empty_server_list_yields_no_server() {
         let mut servers = Servers::new(true, 1);
         assert_eq!(servers.advance(), None);
-        assert!(servers.failed());
+        assert!(servers.record_failure());
         servers.update(list(0..2));
         servers.advance();
         assert_eq!(servers.update(Vec::new()), Update::Move);

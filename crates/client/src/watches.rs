@@ -83,7 +83,9 @@ impl Watches {
 
         match table.get_mut(path) {
             Some(watchers) => watchers.add(watcher),
-            None => drop(table.insert(path.into(), Watchers::One(watcher))),
+            None => {
+                table.insert(path.into(), Watchers::One(watcher));
+            }
         }
     }
 
@@ -196,13 +198,13 @@ impl Watches {
             seen.insert(*watcher);
         }
 
-        let own = self.persistent.get(path).into_iter();
+        let on_path = self.persistent.get(path).into_iter();
         // Recursive watches get no `NodeChildrenChanged` events, because they get the `NodeCreated`
         // and `NodeDeleted` events of the children.
         let above =
             if is_child || self.recursive.is_empty() { None } else { Some(with_ancestors(path)) };
         let above = above.into_iter().flatten().filter_map(|path| self.recursive.get(path));
-        for watchers in own.chain(above) {
+        for watchers in on_path.chain(above) {
             fired.extend(watchers.as_slice().iter().filter(|watcher| seen.insert(**watcher)));
         }
     }

@@ -254,7 +254,7 @@ impl Client {
             // meanwhile. A pending report of a move to another server could then be late, so it is
             // made now.
             self.report_rebalance();
-            self.phase = Phase::Sasl { awaits: None, is_last: false };
+            self.phase = Phase::Sasl { pending_xid: None, is_last: false };
             let address = self.current_server();
             self.outputs.push(QueuedOutput::SaslStart(address));
         } else {
@@ -263,7 +263,7 @@ impl Client {
     }
 
     pub(super) fn sasl_step(&mut self, step: SaslStep<'_>) {
-        if !matches!(self.phase, Phase::Sasl { awaits: None, .. }) {
+        if !matches!(self.phase, Phase::Sasl { pending_xid: None, .. }) {
             return;
         }
         match step {
@@ -283,7 +283,7 @@ impl Client {
         out.buffer(Some(token));
         finish_frame(out, at).expect("a token is shorter than 2 GiB");
 
-        self.phase = Phase::Sasl { awaits: Some(xid), is_last };
+        self.phase = Phase::Sasl { pending_xid: Some(xid), is_last };
     }
 
     pub(super) fn on_sasl_response(&mut self, error: ErrorCode, token: Vec<u8>, is_last: bool) {
@@ -298,7 +298,7 @@ impl Client {
         } else if is_last {
             self.open();
         } else {
-            self.phase = Phase::Sasl { awaits: None, is_last: false };
+            self.phase = Phase::Sasl { pending_xid: None, is_last: false };
             self.outputs.push(QueuedOutput::SaslToken(token));
         }
     }
@@ -440,7 +440,8 @@ impl Client {
         }
 
         self.state = State::Lost;
-        if self.servers.failed() {
+        let is_round_over = self.servers.record_failure();
+        if is_round_over {
             self.pause();
         }
     }

@@ -219,7 +219,7 @@ impl Client {
                 Some(response) => self.on_connect_response(response),
                 None => self.protocol_error("a malformed connect response"),
             },
-            Phase::Sasl { awaits: Some(xid), is_last } => {
+            Phase::Sasl { pending_xid: Some(xid), is_last } => {
                 let mut r = Reader::with_max_length(&self.link.received.bytes[range], i32::MAX);
                 match read_xid_and_error(&mut r) {
                     Ok((answered, error)) if answered == xid => {

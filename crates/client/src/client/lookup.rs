@@ -104,7 +104,7 @@ impl Client {
                 self.lookup.outdate();
                 self.lookup.known.clear();
                 self.lookup.stale.clear();
-                self.take_addresses(addresses);
+                self.apply_addresses(addresses);
             }
             None if self.phase == Phase::Over => {}
             None => self.look_up_hosts(),
@@ -122,7 +122,7 @@ impl Client {
         self.options.hosts = hosts;
         self.lookup.outdate();
         let addresses = self.lookup.merge(&self.options.hosts, addresses);
-        self.take_addresses(addresses);
+        self.apply_addresses(addresses);
     }
 
     /// Tries all addresses of this family first, also if the servers are shuffled. After a
@@ -202,7 +202,7 @@ impl Client {
 
         let addresses = self.lookup.merge(&self.options.hosts, addresses);
         if !addresses.is_empty() || self.options.hosts.is_empty() {
-            self.take_addresses(addresses);
+            self.apply_addresses(addresses);
         } else if is_waiting {
             // The known addresses stay in use.
             self.connect_next();
@@ -210,7 +210,7 @@ impl Client {
     }
 
     /// Installs a new address list, and moves to another server if rebalancing requires it.
-    fn take_addresses(&mut self, addresses: Vec<SocketAddr>) {
+    fn apply_addresses(&mut self, addresses: Vec<SocketAddr>) {
         self.lookup.is_due = false;
         let update = self.servers.update(addresses);
         self.servers.postpone(&self.lookup.stale);

@@ -75,10 +75,10 @@ enum Phase {
     Tls,
     /// The connect request has been sent.
     Handshake,
-    /// SASL authentication is under way. `awaits` is the xid of the token that the server has not
-    /// answered yet, or `None` while the caller computes the next token. If `is_last` is set, the
-    /// server's answer opens the connection.
-    Sasl { awaits: Option<i32>, is_last: bool },
+    /// SASL authentication is under way. `pending_xid` is the xid of the token that the server has
+    /// not answered yet, or `None` while the caller computes the next token. If `is_last` is set,
+    /// the server's answer opens the connection.
+    Sasl { pending_xid: Option<i32>, is_last: bool },
     /// Requests and replies flow.
     Open,
     /// The session has ended, and nothing happens any more.
