@@ -249,9 +249,12 @@ impl Engine {
         // Send what TLS has produced: the rest of the handshake, or after an error the alert for
         // the server. Bytes that the socket does not take now are written later.
         let flushed = tls.flush(stream);
-        let outcome = received.and(flushed.or_else(|error| {
-            if error.kind() == ErrorKind::WouldBlock { Ok(()) } else { Err(error) }
-        }));
+        let flushed = match flushed {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
+            flushed => flushed,
+        };
+        // If both have failed, the TLS error is the one to report.
+        let outcome = received.and(flushed);
         let is_open = tls.is_open();
         let has_ended = tls.has_ended();
         if let Err(error) = outcome {
@@ -488,7 +491,8 @@ impl Engine {
 
     fn connect(&self, address: SocketAddr, token: Token) -> io::Result<Stream> {
         let mut stream = Stream::connect(address)?;
-        stream.set_client_options(false)?;
+        let keep_alive = false;
+        stream.set_client_options(keep_alive)?;
         self.registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
         Ok(stream)
     }

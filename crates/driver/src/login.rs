@@ -176,15 +176,17 @@ impl ServerName {
         // `zookeeper.server.realm` is used only if the host needs no canonicalisation, and our own
         // realm only if canonicalisation is disabled.
         let is_literal = !properties.is_true("zookeeper.sasl.client.canonicalize.hostname", true);
-        let given =
-            properties.get("zookeeper.server.realm").filter(|_| is_literal || host.is_some());
-        let realm = named_realm.or(given).or_else(|| own_realm().filter(|_| is_literal));
+        let canonicalizes = !is_literal && host.is_none();
+        let configured_realm =
+            if canonicalizes { None } else { properties.get("zookeeper.server.realm") };
+        let fallback_realm = || if is_literal { own_realm() } else { None };
+        let realm = named_realm.or(configured_realm).or_else(fallback_realm);
 
         Self {
             service: service.to_owned(),
             host: host.map(str::to_owned),
             realm: realm.map(str::to_owned),
-            canonicalizes: !is_literal && host.is_none(),
+            canonicalizes,
         }
     }
 

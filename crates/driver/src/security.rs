@@ -130,9 +130,8 @@ impl Security {
         let mut security = Self::default();
         if properties.is_true("zookeeper.client.secure", false) {
             security.load_tls(properties).map_err(SecurityError::Tls)?;
-        } else if let Some(name) = properties
-            .asks_for_tls()
-            .filter(|_| properties.get("zookeeper.client.secure").is_none())
+        } else if let Some(name) = properties.asks_for_tls()
+            && properties.get("zookeeper.client.secure").is_none()
         {
             let name = name.escape_debug();
             security.remarks.push(format!(
@@ -229,7 +228,9 @@ impl Security {
 
         self.remarks
             .extend(logins.remarks.iter().map(|remark| format!("{JAAS_FILE}={path}: {remark}")));
-        self.remarks.extend(settings.remark().filter(|_| login.is_kerberos()));
+        if login.is_kerberos() {
+            self.remarks.extend(settings.remark());
+        }
         self.login = Some(Arc::new(login));
         Ok(())
     }
