@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use oxkeeper_driver::client::CreateMode;
@@ -93,9 +94,25 @@ impl Ensemble {
         client
     }
 
+    /// Creates a znode through a server, and waits until it is in that server's log. The other
+    /// two servers are a quorum, so the response can come first.
     pub(crate) fn create(&self, id: usize, path: &str) {
         self.connect(id).create(path, None, &Acl::open(), CreateMode::PERSISTENT, -1).unwrap();
+
+        wait_for(format!("{path} in the log of server {id}"), || {
+            let files = fs::read_dir(self.home(id).join("version-2")).ok()?.flatten();
+            let mut logs =
+                files.filter(|it| it.file_name().as_encoded_bytes().starts_with(b"log."));
+            logs.any(|log| mentions(&log.path(), path)).then_some(())
+        });
     }
+}
+
+/// Searches only the start of a log, because the rest is preallocated space.
+fn mentions(log: &Path, text: &str) -> bool {
+    let mut start = Vec::new();
+    let read = fs::File::open(log).and_then(|file| file.take(64 << 10).read_to_end(&mut start));
+    read.is_ok() && start.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
 impl Drop for Ensemble {
