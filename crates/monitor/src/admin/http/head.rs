@@ -86,11 +86,11 @@ fn parse_head(bytes: &[u8], peer: SocketAddr) -> Result<Option<(Head, usize)>, u
         return Err(400);
     }
 
-    let has_token = |token: &str| {
-        values(&headers, "connection")
-            .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case(token)))
-    };
-    let keep_alive = if is_http_1_1 { !has_token("close") } else { has_token("keep-alive") };
+    let asks_to_close = values(&headers, "connection")
+        .any(|value| value.split(',').any(|part| part.trim().eq_ignore_ascii_case("close")));
+    // An HTTP/1.0 client waits for the end of the connection unless the response confirms
+    // `keep-alive`, which ours never do.
+    let keep_alive = is_http_1_1 && !asks_to_close;
     let expects_continue = is_http_1_1
         && values(&headers, "expect").any(|value| value.eq_ignore_ascii_case("100-continue"));
 
@@ -170,4 +170,25 @@ fn decode(text: &str, plus_is_space: bool) -> Option<String> {
         });
     }
     String::from_utf8(bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_http_1_1_connections_are_kept_open() {
+        for (version, connection, is_kept) in [
+            ("1.0", "keep-alive", false),
+            ("1.0", "close", false),
+            ("1.1", "keep-alive", true),
+            ("1.1", "TE, Close", false),
+        ] {
+            let text =
+                format!("GET / HTTP/{version}\r\nHost: h\r\nConnection: {connection}\r\n\r\n");
+            let peer = SocketAddr::from(([127, 0, 0, 1], 1));
+            let (head, _) = parse_head(text.as_bytes(), peer).unwrap().unwrap();
+            assert_eq!(head.keep_alive, is_kept, "{text}");
+        }
+    }
 }
