@@ -118,6 +118,27 @@ fn metric_names_are_extracted_from_promql() {
 }
 
 #[test]
+fn dashboard_variables_find_a_standalone_server() {
+    let port = free_port();
+    let options = Options::test_defaults()
+        .line("admin.enableServer", "true")
+        .line("admin.serverPort", &port.to_string());
+    let _server = Server::start(Subject::Oxkeeper, &options);
+
+    let dashboard = packaged("grafana/oxkeeper.json");
+    let mut needed = BTreeSet::new();
+    for query in dashboard.split("label_values(").skip(1) {
+        needed.extend(metrics(query.split([',', '{']).next().expect("a metric")));
+    }
+    assert!(!needed.is_empty());
+
+    POLL.until(format!("the metrics {needed:?}"), || {
+        let exported = values(&http::get(port, "/metrics").expect("an answer").text());
+        needed.iter().all(|name| exported.contains_key(name))
+    });
+}
+
+#[test]
 fn dashboard_and_alert_metrics_are_exported_under_load() {
     let (in_dashboard, in_alerts) = (dashboard_metrics(), alert_metrics());
     assert!(
