@@ -1,4 +1,4 @@
-//! `oxkeeper.admin.requireAuth`.
+//! `oxkeeper.admin.requireAuth`, and the headers that carry credentials.
 
 use oxkeeper_testkit::launcher::Server;
 use oxkeeper_testkit::ports::free_port;
@@ -25,8 +25,13 @@ const MODIFYING_REQUESTS: &[&str] = &[
 
 fn status(port: u16, request: &str, authorization: Option<&str>) -> u16 {
     let header = authorization.map_or(String::new(), |it| format!("Authorization: {it}\r\n"));
+    status_with_headers(port, request, &header)
+}
+
+/// Each line of `headers` ends with CRLF.
+fn status_with_headers(port: u16, request: &str, headers: &str) -> u16 {
     let text =
-        format!("{request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n{header}\r\n");
+        format!("{request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n{headers}\r\n");
     let mut stream = wait_for_ok("the AdminServer", || TcpStream::connect(("127.0.0.1", port)));
     stream.write_all(text.as_bytes()).unwrap();
 
@@ -70,4 +75,55 @@ fn every_modifying_request_needs_an_explicit_grant() {
     {
         assert_eq!(status(port, request, None), 200, "{request}");
     }
+}
+
+#[test]
+fn credentials_of_a_login_proxy_grant_and_deny_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let port = free_port().unwrap();
+    let options = format!(
+        "clientPortAddress=127.0.0.1\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}\n\
+         oxkeeper.console.edit=true\noxkeeper.endSession.enabled=true\n"
+    );
+    let server = Server::start(BINARY, directory.path(), &options).unwrap();
+    wait_until("readiness", || status(port, "GET /readyz", None) == 200);
+
+    // The default ACL of `/` admits any credentials that the server accepts.
+    for login in ["Basic b3BzOnNlY3JldA==", "basic b3BzOnNlY3JldA==", "BEARER a.b.c", "Bearer"] {
+        for request in ["GET /api/overview", "GET /api/log_level", "GET /api/beans", "GET /readyz"]
+        {
+            assert_eq!(status(port, request, Some(login)), 200, "{request} with {login}");
+        }
+        for request in MODIFYING_REQUESTS.iter().filter(|request| request.contains("/api/")) {
+            assert_eq!(status(port, request, Some(login)), 401, "{request} with {login}");
+        }
+    }
+    let log = std::fs::read_to_string(server.log_path()).unwrap();
+    assert!(!log.contains("authentication failed"), "{log}");
+
+    let basic = "Authorization: Basic b3BzOnNlY3JldA==\r\n";
+    let digest = "Authorization: digest ops:secret\r\n";
+    let logged_in = "X-Oxkeeper-Authorization: digest ops:secret\r\n";
+    let logged_out = "X-Oxkeeper-Authorization: none\r\n";
+    let as_proxy = "X-Oxkeeper-Authorization: x509\r\n";
+    let other_port = "Origin: http://localhost:81\r\n";
+    let edit = "POST /api/node?do=set&path=/a";
+    for (request, headers, expected) in [
+        ("POST /api/log_level?level=trace", [basic, logged_in], 200),
+        ("POST /api/node?do=create&path=/a", [basic, logged_in], 200),
+        (edit, [basic, logged_out], 403),
+        (edit, [digest, logged_out], 200),
+        (edit, [basic, as_proxy], 403),
+        (edit, [other_port, logged_in], 403),
+        ("GET /api/overview", [basic, as_proxy], 200),
+        ("GET /api/overview", ["Authorization: Basically wrong\r\n", ""], 401),
+        ("GET /commands/snapshot", [basic, logged_in], 401),
+        ("GET /commands/snapshot", [logged_in, ""], 401),
+        ("POST /commands/shed_connections", [basic, logged_in], 401),
+    ] {
+        let status = status_with_headers(port, request, &headers.concat());
+        assert_eq!(status, expected, "{request} with {headers:?}");
+    }
+    let log = std::fs::read_to_string(server.log_path()).unwrap();
+    assert!(!log.contains("ops:secret") && !log.contains("b3BzOnNlY3JldA"), "{log}");
 }

@@ -10,6 +10,7 @@ mod beans;
 mod commands;
 mod console;
 mod download;
+mod login_proxy;
 mod operations;
 mod probes;
 mod shedding;
@@ -274,39 +275,10 @@ impl AdminServer {
         }
         json(200, attached.render(command))
     }
-}
 
-impl Handler for AdminServer {
-    fn on_plaintext_connection(&self) {
-        if let Some(attached) = self.attached() {
-            attached
-                .services
-                .metrics
-                .record(|recorder| recorder.add(Counter::InsecureAdminCount, 1));
-        }
-    }
-
-    fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
-        let commands = self.config.command_url.as_str();
+    /// Answers the routes that ZooKeeper does not have.
+    fn route(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
         let path = request.path.as_str();
-        let under_commands =
-            path.strip_prefix(commands).filter(|rest| rest.is_empty() || rest.starts_with('/'));
-
-        match request.method.as_str() {
-            "GET" | "HEAD" | "POST" => {}
-            "OPTIONS" if under_commands.is_some() => {
-                return Response::empty(200).with_header("Allow", "GET, HEAD, POST, OPTIONS");
-            }
-            "TRACE" => return Response::empty(403),
-            _ => return Response::empty(405).with_header("Allow", "GET, HEAD, POST, OPTIONS"),
-        }
-
-        match under_commands {
-            Some("" | "/") => return command_index(commands),
-            Some(rest) => return self.command(&rest[1..], request, body),
-            None => {}
-        }
-
         let route = Route::find(path);
         if path.starts_with("/api/")
             && route != Some(Route::Health)
@@ -344,6 +316,39 @@ impl Handler for AdminServer {
                 body,
             ),
             _ => Response::error_page(404, "Not found."),
+        }
+    }
+}
+
+impl Handler for AdminServer {
+    fn on_plaintext_connection(&self) {
+        if let Some(attached) = self.attached() {
+            attached
+                .services
+                .metrics
+                .record(|recorder| recorder.add(Counter::InsecureAdminCount, 1));
+        }
+    }
+
+    fn handle(&self, request: &Request, body: &mut Body<'_, '_>) -> Response {
+        let commands = self.config.command_url.as_str();
+        let path = request.path.as_str();
+        let under_commands =
+            path.strip_prefix(commands).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+
+        match request.method.as_str() {
+            "GET" | "HEAD" | "POST" => {}
+            "OPTIONS" if under_commands.is_some() => {
+                return Response::empty(200).with_header("Allow", "GET, HEAD, POST, OPTIONS");
+            }
+            "TRACE" => return Response::empty(403),
+            _ => return Response::empty(405).with_header("Allow", "GET, HEAD, POST, OPTIONS"),
+        }
+
+        match under_commands {
+            Some("" | "/") => command_index(commands),
+            Some(rest) => self.command(&rest[1..], request, body),
+            None => login_proxy::handle(request, |request| self.route(request, body)),
         }
     }
 }

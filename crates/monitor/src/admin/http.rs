@@ -78,6 +78,18 @@ impl Request {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
+    /// Returns a copy in which this header has the given value, or is absent. `name` must be in
+    /// lower case.
+    #[must_use]
+    pub fn with_header(&self, name: &str, value: Option<&str>) -> Self {
+        let mut request = self.clone();
+        request.headers.retain(|(known, _)| known != name);
+        if let Some(value) = value {
+            request.headers.push((name.to_owned(), value.to_owned()));
+        }
+        request
+    }
+
     /// Returns the parameters of the query.
     #[must_use]
     pub fn parameters<Q: Query>(&self) -> Q {

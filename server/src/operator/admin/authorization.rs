@@ -24,6 +24,11 @@ const ALL_PERMISSIONS: [i32; 5] =
 const AUTH_MISSING: Refusal = (401, "Auth info is missing for the command");
 const AUTH_FAILED: Refusal = (401, "Not authenticated");
 const NOT_PERMITTED: Refusal = (403, "Not authorized");
+const CROSS_SITE: Refusal = (
+    403,
+    "Cross-site request rejected. Use curl, or a link on this server's own pages. A proxy must \
+     pass the browser's host and port in Host or X-Forwarded-Host",
+);
 
 /// Authenticates the header `Authorization: scheme data`. Returns `None` on failure.
 fn authenticate(
@@ -247,7 +252,7 @@ pub(super) enum Action {
     /// One of ZooKeeper's commands that changes nothing.
     Report,
     /// A route of our own, or a command that needs `Authorization`. A browser lets no other site
-    /// set that header or read the answer.
+    /// send credentials of our schemes or read the answer.
     Guarded,
     /// A command that changes something with a mere GET.
     Change,
@@ -293,11 +298,7 @@ pub(super) fn reject_cross_site(
         }
         (None, None) => is_browser && action == Action::Change,
     };
-    if is_foreign {
-        Err((403, "Cross-site request rejected. Use curl, or a link on this server's own pages"))
-    } else {
-        Ok(())
-    }
+    if is_foreign { Err(CROSS_SITE) } else { Ok(()) }
 }
 
 /// Returns whether a `Host` header is safe from DNS rebinding.
