@@ -20,6 +20,19 @@ class HttpError extends Error {
   }
 }
 
+/** A proxy has answered instead of the server, usually because the login there has expired. */
+export class ProxyError extends Error {
+  /** @param {Response} response */
+  constructor(response) {
+    super(
+      'A proxy did not forward the request to the server. If your login there has expired, ' +
+        'reload the page.',
+    );
+    /** Whether the browser asks for a password on each such response. */
+    this.opensDialog = /\bbasic\b/i.test(response.headers.get('WWW-Authenticate') ?? '');
+  }
+}
+
 /** @param {string} userAndPassword Empty to log out. */
 export function setCredentials(userAndPassword) {
   credentials = userAndPassword;
@@ -35,9 +48,8 @@ export function hasCredentials() {
  * @param {Query} query
  * @returns {Promise<Responses[Endpoint]>}
  */
-export async function get(endpoint, query = {}) {
-  const response = await request(endpoint, query, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) });
-  return response.json();
+export function get(endpoint, query = {}) {
+  return request(endpoint, query, { signal: AbortSignal.timeout(READ_TIMEOUT_MS) });
 }
 
 /**
@@ -46,9 +58,7 @@ export async function get(endpoint, query = {}) {
  * @param {Uint8Array} [body]
  */
 export async function post(endpoint, query, body) {
-  const response = await request(endpoint, query, { method: 'POST', body });
-  // A proxy's login page has status 200 too, but is not JSON.
-  await response.json();
+  await request(endpoint, query, { method: 'POST', body });
 }
 
 /**
@@ -61,7 +71,7 @@ export function hasStatus(error, ...statuses) {
 
 /** @param {unknown} error */
 export function isDenied(error) {
-  return hasStatus(error, 401, 403);
+  return hasStatus(error, 403);
 }
 
 /** @param {unknown} error */
@@ -81,15 +91,38 @@ async function request(endpoint, query, options) {
     if (value !== undefined) url.searchParams.set(name, String(value));
   }
 
-  const headers = credentials ? { Authorization: 'digest ' + credentials } : undefined;
   const response = await fetch(url, {
     ...options,
-    headers,
+    // The browser needs `Authorization` for a proxy's Basic authentication.
+    headers: { 'X-Oxkeeper-Authorization': authorization() },
     cache: 'no-store',
-    credentials: 'omit',
+    // A redirect leads to a login page, which must not receive the password.
+    redirect: 'manual',
   });
-  if (response.ok) return response;
+  const isJson = response.headers.get('Content-Type')?.startsWith('application/json') ?? false;
+  if (response.ok && isJson) return response.json();
+  if (isFromProxy(response, isJson)) throw new ProxyError(response);
 
-  const body = await response.json().catch(() => ({}));
-  throw new HttpError(response.status, body.error || `HTTP status ${response.status}`);
+  const body = await response.json().catch(() => null);
+  throw new HttpError(response.status, body?.error || `HTTP status ${response.status}`);
+}
+
+/** Returns a value even without a login, because the server recognises the console by it. */
+function authorization() {
+  if (!credentials) return 'none';
+
+  // A header value is a string of bytes, and other clients send their passwords as UTF-8.
+  return 'digest ' + String.fromCharCode(...new TextEncoder().encode(credentials));
+}
+
+/**
+ * The server sends the console neither a redirect nor 401, and its results and denials are JSON.
+ * @param {Response} response
+ * @param {boolean} isJson
+ */
+function isFromProxy(response, isJson) {
+  if (response.type === 'opaqueredirect' || response.status === 401) return true;
+
+  // A login page can have status 200 or 403. nginx answers an expired certificate with 400.
+  return !isJson && (response.ok || [400, 403].includes(response.status));
 }

@@ -6,7 +6,7 @@ import { byId, setAttributes, setText } from './dom.js';
 import { currentRoute, treeUrl } from './routes.js';
 import { initTheme } from './theme.js';
 import * as clients from './views/clients.js';
-import { showHealth, showUnreachable } from './views/health.js';
+import { showBlocked, showHealth, showUnreachable } from './views/health.js';
 import * as overview from './views/overview.js';
 import * as session from './views/session.js';
 import * as topZnodes from './views/top_znodes.js';
@@ -28,6 +28,11 @@ let route = null;
 let isPolling = false;
 /** Whether /api/overview has been read since the last navigation or error. */
 let hasSettings = false;
+/**
+ * Set if a proxy has blocked the last poll.
+ * @type {?api.ProxyError}
+ */
+let proxyError = null;
 
 initTheme();
 initLogin(navigate);
@@ -51,27 +56,44 @@ function navigate() {
   document.body.classList.toggle('tree', route.view === 'tree');
 
   hasSettings = false;
+  proxyError = null;
   VIEWS[route.view].open?.(route, previous);
   poll();
 }
 
 async function poll() {
   if (isPolling || document.hidden || !route) return;
+  // The user has cancelled the proxy's password dialog, and each poll would open it again.
+  if (proxyError?.opensDialog) return;
   const polled = route;
 
   isPolling = true;
   try {
     const health = await api.get('health');
-    showHealth(health);
+    // If a proxy forwards only this request without a login, the banner must not flicker.
+    if (!proxyError) showHealth(health);
     VIEWS[route.view].showHealth?.(health);
     await refreshView(route.view);
-  } catch {
+    proxyError = null;
+  } catch (error) {
     hasSettings = false;
-    showUnreachable();
+    showFailure(error);
   }
   isPolling = false;
 
   if (route !== polled) poll();
+}
+
+/** @param {unknown} error */
+function showFailure(error) {
+  proxyError = error instanceof api.ProxyError ? error : null;
+
+  // The server denies its health to nobody, so a denial also comes from a proxy.
+  if (proxyError || api.isDenied(error)) {
+    showBlocked(api.errorMessage(error));
+  } else {
+    showUnreachable();
+  }
 }
 
 /** @param {string} name */
@@ -87,6 +109,9 @@ async function refreshView(name) {
   // Without a leader some endpoints fail, which the health banner explains.
   const failures = results.filter(result => result.status === 'rejected');
   hasSettings = !failures.length;
+
+  const blocked = failures.find(failure => failure.reason instanceof api.ProxyError);
+  if (blocked) throw blocked.reason;
 
   const denial = failures.find(failure => api.isDenied(failure.reason));
   if (denial && byId('refused').hidden) showLogin();

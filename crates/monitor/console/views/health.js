@@ -40,6 +40,12 @@ export function showUnreachable() {
   setChildren('findings', []);
 }
 
+/** @param {string} reason */
+export function showBlocked(reason) {
+  showVerdict('warning', 'Blocked by a proxy', reason);
+  setChildren('findings', []);
+}
+
 /**
  * @param {Health['verdict']} verdict
  * @param {string} title
