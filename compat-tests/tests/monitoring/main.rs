@@ -7,6 +7,7 @@ mod console;
 mod dashboard;
 mod four_letter_commands;
 mod health;
+mod login_proxy;
 mod metrics;
 mod reactors;
 

@@ -157,6 +157,9 @@ pub(crate) static BROWSER: Prerequisite = Prerequisite {
     depends_on: &[&CONSOLE_TOOLS],
     ..Prerequisite::packages("browser", &["chromium"])
 };
+/// The login proxy in front of the console, and the tool that gives Chromium a client certificate.
+pub(crate) static LOGIN_PROXY: Prerequisite =
+    Prerequisite::packages("login-proxy", &["nginx", "libnss3-tools"]);
 pub(crate) static GO: Prerequisite =
     Prerequisite { fetch: clients::fetch_go, ..Prerequisite::packages("go", &["golang-go"]) };
 /// The linearizability checker.
@@ -291,6 +294,7 @@ pub(crate) static FOR_CI: &[&Prerequisite] = &[
     &NODE,
     &CONSOLE_TOOLS,
     &BROWSER,
+    &LOGIN_PROXY,
     &GO,
     &PORCUPINE,
     &RUST_CLIENT,

@@ -6,8 +6,8 @@ use super::step::{Lane, Step};
 use crate::clients::target;
 use crate::prerequisites::{
     BINDINGS, BROWSER, C_CLIENT, CHDB, COMPILERS, EXT4, GO, HELM, JAVA, JAVA_3_4, JAVA_CLIENTS,
-    KAZOO, KDC, KILL, NETWORK, NODE, PACKAGING, PORCUPINE, PROMETHEUS, Prerequisite, RUST_CLIENT,
-    SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND, ZOOKEEPER_39_SCRIPTS,
+    KAZOO, KDC, KILL, LOGIN_PROXY, NETWORK, NODE, PACKAGING, PORCUPINE, PROMETHEUS, Prerequisite,
+    RUST_CLIENT, SECURE_C_CLIENT, STRACE, TLS_TOOLS, VALGRIND, ZOOKEEPER_39_SCRIPTS,
 };
 
 pub(super) const PACKAGE: &str = "oxkeeper-compat-tests";
@@ -101,6 +101,11 @@ static MODULES: &[(&str, &[&Prerequisite], &[Property])] = &[
     ("monitoring::dashboard", &[], &[LoadGenerator]),
     ("monitoring::four_letter_commands", &[&JAVA], &[Background]),
     ("monitoring::health", &[&JAVA, &NETWORK, &STRACE, &TLS_TOOLS], &[Threads(10)]),
+    (
+        "monitoring::login_proxy",
+        &[&BROWSER, &LOGIN_PROXY, &NETWORK, &TLS_TOOLS],
+        &[Background, OwnNetwork],
+    ),
     ("monitoring::metrics", &[&JAVA, &PROMETHEUS, &STRACE], &[DebugServer]),
     ("monitoring::reactors", &[&JAVA], &[Alone]),
     ("protocol::batches", &[], &[]),

@@ -29,7 +29,8 @@ const GO_LINT: &str = r#"cd compat-tests/porcupine; gofmt -d .; test -z "$(gofmt
 const CONSOLE_LINT: &str = r#"PATH="$TOOLS:$PATH"
     oxlint --deny-warnings compat-tests/clients/console
     cd crates/monitor/console
-    prettier --config .prettierrc.json --check . ../../../compat-tests/clients/console/live.js
+    prettier --config .prettierrc.json --check . ../../../compat-tests/clients/console/live.js \
+        ../../../compat-tests/clients/console/login_proxy.js
     oxlint --deny-warnings
     tsc"#;
 
