@@ -7,6 +7,7 @@
 
 mod gate;
 mod interrupt;
+mod search;
 mod terminal;
 
 use std::collections::BTreeSet;
@@ -841,6 +842,18 @@ fn terminal_has_a_prompt_and_tab_completion() {
     terminal.expect("(CONNECTED) 4] ");
     terminal.send("\x04");
     assert_eq!(terminal.exit_code(), Some(1));
+}
+
+#[test]
+fn mistyped_command_gets_a_suggestion_only_on_a_terminal() {
+    let server = server(Subject::Oxkeeper);
+    let mut terminal = terminal::Terminal::start(server.address(), "craete /a");
+    let shown = terminal.expect("Command not found: craete. Did you mean `create`?");
+    assert!(!shown.contains("addauth"), "{shown}");
+    assert_eq!(terminal.exit_code(), Some(127));
+
+    let mut piped = terminal::Terminal::start(server.address(), "craete /a | cat");
+    assert!(piped.expect("Command not found: Command not found craete").contains("addauth"));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! in them. So a stream that leads to a terminal passes [`text::for_terminal`]. Files and pipes get
 //! the bytes unchanged, as from Java's client.
 
+use crate::failure::Failure;
 use crate::interrupt;
 use crate::text;
 use oxkeeper_base::unpoisoned;
@@ -55,6 +56,11 @@ impl Console {
     /// Returns whether to print JSON instead of text.
     pub(crate) fn is_json(&self) -> bool {
         self.is_json.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether both output streams are a terminal, so that no script depends on them.
+    pub(crate) fn is_read_by_a_person(&self) -> bool {
+        self.prints_to_terminal && std::io::stderr().is_terminal()
     }
 
     /// Chooses JSON or text.
@@ -126,6 +132,20 @@ impl Console {
             // Without standard error there is no way to report anything.
             let _ = writeln!(std::io::stderr(), "{text}");
         });
+    }
+
+    /// Prints a failure on standard error, as text or as JSON.
+    pub(crate) fn failure(&self, failure: &Failure) {
+        let message = failure.message();
+        let text = match failure {
+            _ if !self.is_json() => message,
+            Failure::Refused { error: Some((code, path)), .. } => {
+                json!({"error": code.name(), "code": code.0, "path": path, "message": message})
+                    .to_string()
+            }
+            _ => json!({"error": null, "message": message}).to_string(),
+        };
+        self.error(&text);
     }
 
     /// Writes buffered output.

@@ -60,12 +60,8 @@ impl Failure {
     }
 
     /// Creates the failure for an unknown command, with exit code 127 as in shells.
-    pub(crate) fn unknown_command(command: &str) -> Self {
-        Self::Refused {
-            message: format!("Command not found: Command not found {command}"),
-            exit_code: 127,
-            error: None,
-        }
+    pub(crate) fn unknown_command(message: String) -> Self {
+        Self::Refused { message, exit_code: 127, error: None }
     }
 
     /// Creates the failure for an uncaught exception of the package `java.lang`.
@@ -83,6 +79,18 @@ impl Failure {
                 ". This znode has {bytes} bytes; servers close the connection if a request \
                  exceeds jute.maxbuffer (default 1048575)"
             );
+        }
+        self
+    }
+
+    /// Adds where to find the reason for a rejected `reconfig`, which the reply does not contain.
+    pub(crate) fn with_reconfig_hint(mut self) -> Self {
+        if let Self::Refused { message, error: Some((ErrorCode::BAD_ARGUMENTS, _)), .. } = &mut self
+        {
+            *message += "the leader rejected the new configuration. Its log has the reason; \
+                         Oxkeeper's line contains \"Reconfiguration rejected\". Check that each \
+                         new server has the form server.N=host:port:port;clientPort and its own \
+                         address, and that enough participants remain.";
         }
         self
     }
@@ -255,8 +263,19 @@ mod tests {
     }
 
     #[test]
+    fn only_a_rejected_reconfig_points_to_the_leaders_log() {
+        let message = |code| {
+            let failure = Failure::from(CallError::Keeper(code, Some(String::new())));
+            failure.with_reconfig_hint().message()
+        };
+        let rejected = message(ErrorCode::BAD_ARGUMENTS);
+        assert!(rejected.starts_with("Arguments are not valid : the leader rejected"));
+        assert_eq!(message(ErrorCode::NO_AUTH), "Insufficient permission : ");
+    }
+
+    #[test]
     fn exit_codes_match_zkcli() {
-        assert_eq!(Failure::unknown_command("x").exit_code(), 127);
+        assert_eq!(Failure::unknown_command(String::new()).exit_code(), 127);
         let uncaught = Failure::uncaught("NumberFormatException", "For input string: \"x\"");
         assert_eq!(
             uncaught.message(),

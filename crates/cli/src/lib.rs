@@ -1,6 +1,6 @@
 //! The command line client. It has the commands, messages and exit codes of ZooKeeper's zkCli 3.9,
-//! and in addition JSON output, export and import of subtrees, continuous watching, and a live view
-//! of the ensemble (`top`).
+//! and in addition JSON output, `find` and `du`, export and import of subtrees, continuous
+//! watching, and a live view of the ensemble (`top`).
 //!
 //! Scripts parse the output, so it must equal Java's. docs/reference/compatibility.md lists the
 //! differences.
@@ -29,6 +29,7 @@ pub mod query;
 mod session;
 mod shell;
 pub mod srvr;
+mod suggestion;
 mod text;
 mod tokens;
 mod top;

@@ -9,11 +9,11 @@ use crate::failure::{EXIT_INTERRUPTED, Failure};
 use crate::interrupt;
 use crate::manual;
 use crate::session::{Session, Target};
+use crate::suggestion;
 use crate::text;
 use crate::tokens;
 use crate::top;
 use oxkeeper_java_text::Zone;
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::{BufRead, IsTerminal};
 use std::ops::ControlFlow;
@@ -218,17 +218,7 @@ impl Shell {
 
     fn report(&mut self, failure: &Failure) -> ControlFlow<()> {
         self.exit_code = failure.exit_code();
-
-        let message = failure.message();
-        let text = match failure {
-            _ if !self.console.is_json() => message,
-            Failure::Refused { error: Some((code, path)), .. } => {
-                json!({"error": code.name(), "code": code.0, "path": path, "message": message})
-                    .to_string()
-            }
-            _ => json!({"error": null, "message": message}).to_string(),
-        };
-        self.console.error(&text);
+        self.console.failure(failure);
 
         match failure {
             // Java's client exits with the exception. On a terminal the user can try again.
@@ -249,9 +239,10 @@ impl Shell {
                 )?;
                 return Ok(ControlFlow::Continue(()));
             }
-            _ if commands::find(name).is_none() => {
-                self.console.error(&commands::java_usage());
-                return Err(Failure::unknown_command(name));
+            _ if commands::find(name).is_none() => return Err(self.unknown_command(name)),
+            // The message below has exit code 0, which would pass for an empty result.
+            "find" | "du" if !self.session.is_alive() => {
+                return Err(Failure::refused("Not connected"));
             }
             "quit" | "exit" => {
                 self.session.close();
@@ -283,6 +274,16 @@ impl Shell {
             command.run(&context, tokens)?;
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    /// Returns the failure for an unknown command. Scripts get zkCli's usage text and message.
+    fn unknown_command(&self, name: &str) -> Failure {
+        if self.console.is_read_by_a_person() {
+            return Failure::unknown_command(suggestion::for_unknown_command(name));
+        }
+
+        self.console.error(&commands::java_usage());
+        Failure::unknown_command(format!("Command not found: Command not found {name}"))
     }
 
     /// Runs a built-in command. `None` if it is another one.

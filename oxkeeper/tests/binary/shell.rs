@@ -247,6 +247,37 @@ fn get_pretty_decodes_data_and_escapes_control_characters() {
 }
 
 #[test]
+fn find_and_du_fail_on_bad_arguments_missing_paths_and_closed_sessions() {
+    let fixture = Fixture::new();
+    fixture.write("stdin", b"sync /\nclose\nfind /\n");
+    fixture.expect(&[
+        ("create /a -- --json", 0, ""),
+        ("find -value --json", 0, "/a\n"),
+        ("find /a --json", 0, "\"dataLength\":6,\"ephemeralOwner\":\"0x0\""),
+        ("find /none /a", 1, "/a\nNode does not exist: /none\n"),
+        ("du /none --json", 1, "\"error\":\"NoNode\""),
+        ("du -h --max-depth=0 /a", 0, "6\t1\t/a\n"),
+        ("du /a a", 1, "Path must start with / character"),
+        ("du -d x", 1, "Invalid value for -d: `x`"),
+        ("du -s -d 1", 1, "cannot be combined"),
+        ("find / -size big", 1, "Invalid value for -size: `big`"),
+        ("", 1, "Not connected"),
+    ]);
+}
+
+#[test]
+fn tree_shows_an_unreadable_znode_without_its_children() {
+    Fixture::new().expect(&[
+        ("create -p /a/b/c", 0, ""),
+        ("create -p /a/d/e", 0, ""),
+        ("setAcl /a/b world:anyone:c", 0, ""),
+        ("tree /a", 0, "/a\n├── b\n└── d\n    └── e\n4 znodes\n"),
+        ("tree -s /a", 1, "Insufficient permission : /a/b"),
+        ("tree /a/b", 1, "Insufficient permission : /a/b"),
+    ]);
+}
+
+#[test]
 fn status_prints_json_for_serving_and_unreachable_servers() {
     let fixture = Fixture::new();
     let status = |line: String, code| fixture.run(&line, code).parse::<Value>().unwrap();

@@ -1,6 +1,7 @@
 //! A proxy that holds back requests, so that a server freezes at an exact point of a command.
 
 use oxkeeper_testkit::wait_until;
+use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
@@ -12,6 +13,8 @@ struct State {
     trigger: Option<(i32, usize)>,
     is_holding: bool,
     clients: Vec<TcpStream>,
+    /// The number of requests so far, by opcode.
+    counts: HashMap<i32, usize>,
 }
 
 #[derive(Clone)]
@@ -38,6 +41,9 @@ impl Gate {
 
     fn forward(&self, mut client: TcpStream, server: SocketAddr) -> io::Result<()> {
         let mut server = TcpStream::connect(server)?;
+        // Pipelined requests would otherwise wait for delayed acknowledgements.
+        server.set_nodelay(true)?;
+        client.set_nodelay(true)?;
         let (mut replies, mut receiver) = (server.try_clone()?, client.try_clone()?);
         thread::spawn(move || io::copy(&mut replies, &mut receiver));
         self.state.lock().unwrap().clients.push(client.try_clone()?);
@@ -46,9 +52,11 @@ impl Gate {
             client.read_exact(&mut length)?;
             let mut body = vec![0; u32::from_be_bytes(length) as usize];
             client.read_exact(&mut body)?;
+            let received = i32::from_be_bytes(body[4..8].try_into().unwrap());
             let mut state = self.state.lock().unwrap();
+            *state.counts.entry(received).or_default() += 1;
             if let Some((opcode, passing)) = state.trigger
-                && body[4..8] == opcode.to_be_bytes()
+                && received == opcode
             {
                 state.is_holding = passing == 0;
                 state.trigger = passing.checked_sub(1).map(|passing| (opcode, passing));
@@ -61,6 +69,11 @@ impl Gate {
     /// Lets `passing` requests with this opcode through, and holds everything from the next one on.
     pub(super) fn hold_after(&self, passing: usize, opcode: i32) {
         self.state.lock().unwrap().trigger = Some((opcode, passing));
+    }
+
+    /// Returns how many requests with this opcode have arrived.
+    pub(super) fn count(&self, opcode: i32) -> usize {
+        self.state.lock().unwrap().counts.get(&opcode).copied().unwrap_or(0)
     }
 
     pub(super) fn wait_until_holding(&self) {

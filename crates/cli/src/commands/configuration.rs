@@ -59,12 +59,16 @@ pub(super) fn reconfig(context: &Context<'_>, arguments: Arguments) -> Result<()
         Some(file) => Some(read_members(file)?),
         None => lower("members"),
     };
-    let (data, stat) = context.session.reconfig(
+    let result = context.session.reconfig(
         lower("add").as_deref(),
         lower("remove").as_deref(),
         members.as_deref(),
         from_config,
-    )?;
+    );
+    let (data, stat) = result.map_err(|error| {
+        let failure = Failure::from(error);
+        if context.console.is_read_by_a_person() { failure.with_reconfig_hint() } else { failure }
+    })?;
 
     let configuration = text::data(data.as_deref().unwrap_or_default());
     let stat = options.has("s").then_some(&stat);

@@ -5,16 +5,20 @@ mod admin_rpc;
 mod configuration;
 mod delete_all;
 mod disconnect;
+mod du;
 mod export_file;
+mod find;
 mod json_objects;
 mod quota;
 mod read;
+mod scan;
 mod sequences;
 mod subtree;
 mod table;
 mod walk;
 mod watch;
 mod who;
+mod window;
 mod write;
 
 use crate::console::Console;
@@ -144,7 +148,7 @@ impl Arguments {
 /// The number of operands that a command needs, including its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Arity {
-    /// All tokens and options are ignored.
+    /// Nothing is parsed: the command ignores its tokens, or has its own parser.
     Ignored,
     /// The command checks them itself.
     Any,
@@ -322,11 +326,12 @@ pub fn is_extension_option(token: &str, command: Option<&str>) -> bool {
     }
 }
 
-/// Returns whether the output of a command may go into a file that must contain nothing else.
+/// Returns whether the output of a command may go into a file or pipe that must get nothing else.
 pub(crate) fn has_raw_output(tokens: &[String]) -> bool {
     let command = tokens.first().map(String::as_str);
     let is_raw = |token: &String| token == "--value" || token == "--pretty";
-    command == Some("export") || (command == Some("get") && tokens.iter().any(is_raw))
+    matches!(command, Some("export" | "find" | "du"))
+        || (command == Some("get") && tokens.iter().any(is_raw))
 }
 
 /// Returns the sorted names of all commands.

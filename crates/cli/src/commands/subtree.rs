@@ -10,17 +10,18 @@ mod import;
 mod plan;
 mod report;
 mod target;
-mod window;
 
 pub(super) use exporter::export;
 pub(super) use import::import;
 
-use super::walk::{self, Branch};
+use super::walk::{DepthFirst, Znode};
 use super::{Arguments, Context};
 use crate::export::{Kind, Node};
-use crate::failure::Failure;
+use crate::failure::{CallError, Failure};
+use crate::interrupt;
 use crate::text;
 use oxkeeper_java_text::os_error_text;
+use oxkeeper_proto::ErrorCode;
 use oxkeeper_proto::records::Stat;
 use serde_json::json;
 use std::io;
@@ -33,25 +34,27 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
         .map_or(Ok(usize::MAX), |depth| text::java_number(depth, 10))
         .map_err(|_| Failure::refused("-d argument must be a number"))?;
 
+    // Only the root must be readable. Other znodes are then shown without their children.
+    context.session.call(root, |zk| zk.children(root, false))?;
+
     let mut count = 0u64;
-    walk::depth_first(context.session, root, depth, &mut |branch| {
-        count += 1;
-        let stat = if arguments.parsed.has("s") {
-            context.session.call(&branch.path, |zk| zk.exists(&branch.path, false))?
-        } else {
-            None
-        };
-        context.print_result(
-            || branch_line(branch, stat.as_ref()),
-            || {
-                context.object(
-                    json!({"path": branch.path, "depth": branch.is_last.len()}),
-                    stat.as_ref(),
-                )
-            },
-        );
-        Ok(())
-    })?;
+    let mut is_last = Vec::new();
+    let mut walk = DepthFirst::new(context.session, root, depth);
+    while let Some(batch) = walk.next_batch()? {
+        for znode in batch {
+            interrupt::check()?;
+            if let Some(code) = znode.error.filter(|code| *code != ErrorCode::NO_AUTH) {
+                return Err(CallError::Keeper(code, Some(znode.path)).into());
+            }
+
+            count += 1;
+            if znode.depth > 0 {
+                is_last.truncate(znode.depth - 1);
+                is_last.push(znode.is_last);
+            }
+            print_branch(context, &znode, &is_last, arguments.parsed.has("s"))?;
+        }
+    }
 
     if !context.console.is_json() {
         context.console.line(&format!("{count} znode{}", if count == 1 { "" } else { "s" }));
@@ -59,17 +62,36 @@ pub(super) fn tree(context: &Context<'_>, arguments: Arguments) -> Result<(), Fa
     Ok(())
 }
 
-/// Formats a znode as a line of `tree`.
-fn branch_line(branch: &Branch, stat: Option<&Stat>) -> String {
+/// Prints a znode of `tree`. For each level down to it, `is_last` says whether its ancestor there
+/// is the last sibling.
+fn print_branch(
+    context: &Context<'_>,
+    znode: &Znode,
+    is_last: &[bool],
+    with_stat: bool,
+) -> Result<(), Failure> {
+    let stat = znode.stat.as_ref().filter(|_| with_stat);
+    if with_stat && stat.is_none() {
+        return Err(CallError::Keeper(ErrorCode::NO_AUTH, Some(znode.path.clone())).into());
+    }
+
+    context.print_result(
+        || branch_line(znode, is_last, stat),
+        || context.object(json!({"path": znode.path, "depth": znode.depth}), stat),
+    );
+    Ok(())
+}
+
+fn branch_line(znode: &Znode, is_last: &[bool], stat: Option<&Stat>) -> String {
     let mut line = String::new();
-    if let Some((is_last, above)) = branch.is_last.split_last() {
+    if let Some((is_last, above)) = is_last.split_last() {
         for is_last in above {
             line += if *is_last { "    " } else { "│   " };
         }
         line += if *is_last { "└── " } else { "├── " };
     }
 
-    line += &text::escape_controls(&branch.name);
+    line += &text::escape_controls(if znode.depth == 0 { &znode.path } else { znode.name() });
     if let Some(stat) = stat {
         line += &format!(
             "  ({} bytes, version {}{})",

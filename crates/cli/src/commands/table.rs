@@ -2,8 +2,8 @@
 //! read it.
 
 use super::{
-    Arity, Command, Run, acl, configuration, delete_all, disconnect, quota, read, subtree, watch,
-    who, write,
+    Arity, Command, Run, acl, configuration, delete_all, disconnect, du, find, quota, read,
+    subtree, watch, who, write,
 };
 use crate::top;
 use oxkeeper_java_text::commons_cli::{CliOption, Exclusivity, OptionTable};
@@ -105,6 +105,12 @@ const DELETE_QUOTA: &[CliOption] = &[
     flag("b", "Remove only the soft limit on bytes"),
     flag("N", "Remove only the hard limit on znodes"),
     flag("B", "Remove only the hard limit on bytes"),
+];
+const DU: &[CliOption] = &[
+    value("d", "Print only subtrees at most this many levels below the path").long("max-depth"),
+    flag("s", "Print only the total of each path").long("summarize"),
+    flag("h", "Print sizes with units, such as 1.5K and 23M").long("human-readable"),
+    flag("a", "Include znodes without children, which is the default").long("all"),
 ];
 
 /// The commands of Java's zkCli 3.9.6.
@@ -407,6 +413,29 @@ pub(super) const EXTENSION_COMMANDS: &[Command] = &[
         &[],
         Arity::Exactly(2),
         disconnect::disconnect,
+    ),
+    Command {
+        switches: &[flag("inodes", "Sort by the number of znodes instead of bytes")],
+        ..command(
+            "du",
+            "Print the bytes of data and the number of znodes in each subtree, largest first",
+            "[-d depth] [-s] [-h] [--inodes] [path...]",
+            "du -h -d 2 /",
+            DU,
+            Arity::Any,
+            du::du,
+        )
+    },
+    command(
+        "find",
+        "Print the znodes that pass all tests of name, value, size, age or ephemeral owner",
+        "[path...] [-name glob] [-iname glob] [-path glob] [-value text] [-size n] [-mtime n] \
+         [-mmin n] [-ctime n] [-cmin n] [-ephemeral] [-owner session] [-not] [-maxdepth levels] \
+         [-mindepth levels]",
+        "find /app -name 'lock-*' -mmin +60",
+        find::OPTIONS,
+        Arity::Ignored,
+        find::find,
     ),
     Command {
         explains_options: true,

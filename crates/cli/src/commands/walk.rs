@@ -1,6 +1,11 @@
-//! Visits the znodes of subtrees in the orders of Java's client, with many requests in flight.
+//! Visits the znodes of subtrees, with many requests in flight. The two orders here are those of
+//! Java's client; `tree`, `find` and `du` use [`DepthFirst`].
 
-use crate::failure::{CallError, Failure};
+mod depth_first;
+
+pub(super) use depth_first::{DepthFirst, Znode};
+
+use crate::failure::Failure;
 use crate::interrupt;
 use crate::path;
 use crate::session::{CallResult, Session, sort};
@@ -101,75 +106,4 @@ pub(super) fn breadth_first(session: &Session, root: &str) -> CallResult<Vec<Str
         requests.waiting.extend(children);
     }
     Ok(found)
-}
-
-/// A znode in the output of `tree`.
-pub(super) struct Branch {
-    pub path: String,
-    /// Last component of the path.
-    pub name: String,
-    /// For each level down to the znode, whether its ancestor there is the last sibling.
-    pub is_last: Vec<bool>,
-}
-
-/// Visits a subtree depth first, down to `depth` levels below the root. Znodes that are deleted
-/// meanwhile are skipped.
-///
-/// # Errors
-/// A request or `visit` fails.
-pub(super) fn depth_first(
-    session: &Session,
-    root: &str,
-    depth: usize,
-    visit: &mut dyn FnMut(&Branch) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let top = Branch { path: root.to_owned(), name: root.to_owned(), is_last: Vec::new() };
-    let mut names = session.call(root, |zk| zk.children(root, false))?.0;
-    sort(&mut names);
-    visit(&top)?;
-
-    let mut levels = vec![Level::new(&top, names)];
-    while let Some(level) = levels.last_mut().filter(|level| level.is_last.len() < depth) {
-        let Some((path, reply)) = level.requests.next(session, false) else {
-            levels.pop();
-            continue;
-        };
-
-        level.seen += 1;
-        let mut is_last = level.is_last.clone();
-        is_last.push(level.seen == level.count);
-        let name = path.rsplit('/').next().unwrap_or_default().to_owned();
-        let branch = Branch { path, name, is_last };
-
-        match reply {
-            Err(CallError::Keeper(ErrorCode::NO_NODE, _)) => continue,
-            // The znode exists, but its children cannot be listed.
-            Err(CallError::Keeper(ErrorCode::NO_AUTH, _)) => visit(&branch)?,
-            Err(error) => return Err(error.into()),
-            Ok(mut names) => {
-                visit(&branch)?;
-                if branch.is_last.len() < depth {
-                    sort(&mut names);
-                    levels.push(Level::new(&branch, names));
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
-/// The children of one znode in [`depth_first`], and how many of them were visited.
-struct Level {
-    requests: ChildRequests,
-    is_last: Vec<bool>,
-    count: usize,
-    seen: usize,
-}
-
-impl Level {
-    fn new(parent: &Branch, names: Vec<String>) -> Self {
-        let count = names.len();
-        let requests = ChildRequests::new(names.iter().map(|name| path::child(&parent.path, name)));
-        Self { requests, is_last: parent.is_last.clone(), count, seen: 0 }
-    }
 }

@@ -26,7 +26,8 @@ const SHELL: &str = "\
 # Shell commands
 
 This is what `help COMMAND` and `COMMAND --help` print in `oxkeeper cli`. Type the examples at its prompt,
-or append them to `oxkeeper cli -server HOST:PORT`. [Tools](tools.md#cli) covers scripting and Ctrl-C.
+or append them to `oxkeeper cli -server HOST:PORT`. [Tools](tools.md#cli) covers scripting and Ctrl-C,
+and has the details of [`find` and `du`](tools.md#find-and-du).
 ";
 
 const METRICS: &str = "\

@@ -2,8 +2,8 @@
 
 use super::file_failure;
 use super::target::Target;
-use super::window::RequestWindow;
 use crate::commands::sequences::children_created;
+use crate::commands::window::RequestWindow;
 use crate::commands::{Arguments, Context, walk};
 use crate::export::{self, Kind, Node};
 use crate::failure::{CallError, Failure};

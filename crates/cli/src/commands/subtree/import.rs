@@ -5,9 +5,9 @@
 use super::clickhouse::KeeperFilter;
 use super::plan::{AclMatch, OnExisting, Plan, State};
 use super::report::{MAX_LISTED_ZNODES, Report};
-use super::window::RequestWindow;
 use super::{file_failure, target_path};
 use crate::commands::sequences::{self, LaggingCounter, SequenceCounters};
+use crate::commands::window::RequestWindow;
 use crate::commands::{Arguments, Context, export_file};
 use crate::export::{Kind, Node};
 use crate::failure::{CallError, Failure, LARGE_REQUEST_BYTES};
@@ -60,7 +60,7 @@ pub(crate) fn import(context: &Context<'_>, arguments: Arguments) -> Result<(), 
 
     let total = states.len() as u64;
     let report = Report::new(root, total, source.count - total);
-    let in_flight = RequestWindow::for_writes();
+    let in_flight = RequestWindow::for_known_sizes();
     let mut importer = Importer { context, root, on_existing, keeps_acls, in_flight, report };
     let result = importer.import_all(&source, &states);
 

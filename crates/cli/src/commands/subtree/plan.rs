@@ -3,9 +3,9 @@
 
 use super::report::MAX_LISTED_ZNODES;
 use super::target_path;
-use super::window::RequestWindow;
 use crate::commands::Context;
 use crate::commands::sequences::{SequenceCounters, children_created};
+use crate::commands::window::RequestWindow;
 use crate::export::{Kind, Node};
 use crate::failure::{CallError, Failure};
 use crate::text;

@@ -1,5 +1,5 @@
-//! The request window of `export` and `import`. It limits pipelined requests by count and by bytes,
-//! so that large znodes do not exhaust memory.
+//! The request window of `export`, `import` and `find -value`. It limits pipelined requests by count
+//! and by bytes, so that large znodes do not exhaust memory.
 
 use std::collections::VecDeque;
 
@@ -17,12 +17,13 @@ pub(super) struct RequestWindow<T> {
 }
 
 impl<T> RequestWindow<T> {
-    pub(super) fn for_writes() -> Self {
+    /// Creates a window for writes, or for reads of znodes whose Stat is known.
+    pub(super) fn for_known_sizes() -> Self {
         Self { entries: VecDeque::new(), bytes: 0, reply_bytes: 0 }
     }
 
     pub(super) fn for_reads() -> Self {
-        Self { reply_bytes: FIRST_REPLY_BYTES, ..Self::for_writes() }
+        Self { reply_bytes: FIRST_REPLY_BYTES, ..Self::for_known_sizes() }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -1,0 +1,121 @@
+//! Shell patterns as in fnmatch(3), for `find -name` and `-path`.
+
+use fancy_regex::Regex;
+
+/// The names that POSIX allows in `[[:name:]]`.
+const CLASSES: [&str; 12] = [
+    "alnum", "alpha", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
+    "upper", "xdigit",
+];
+
+/// A pattern with `*`, `?`, `[...]` and `\`. Wildcards also match slashes and leading dots.
+pub(super) struct Glob(Regex);
+
+impl Glob {
+    /// Returns `None` if the pattern is invalid.
+    pub(super) fn new(pattern: &str, ignores_case: bool) -> Option<Self> {
+        let mut regex = String::from(if ignores_case { r"(?is)\A" } else { r"(?s)\A" });
+        let mut rest = pattern.chars();
+        while let Some(character) = rest.next() {
+            match character {
+                '*' => regex += ".*",
+                '?' => regex += ".",
+                '\\' => regex += &literal(rest.next()?),
+                '[' => match bracket_expression(rest.as_str()) {
+                    Some((class, after)) => {
+                        regex += &class;
+                        rest = after.chars();
+                    }
+                    None => regex += &literal('['),
+                },
+                _ => regex += &literal(character),
+            }
+        }
+        Regex::new(&(regex + r"\z")).ok().map(Self)
+    }
+
+    /// Returns whether the whole text matches.
+    pub(super) fn matches(&self, text: &str) -> bool {
+        // Only backtracking can fail, and these expressions need none.
+        self.0.is_match(text).unwrap_or(false)
+    }
+}
+
+fn literal(character: char) -> String {
+    format!(r"\x{{{:x}}}", u32::from(character))
+}
+
+/// Translates the text after a `[`, and returns the class and the text after its `]`. Returns `None`
+/// if there is no `]`.
+fn bracket_expression(text: &str) -> Option<(String, &str)> {
+    let negated = text.strip_prefix(['!', '^']);
+    let mut rest = negated.unwrap_or(text);
+    let mut members = String::new();
+    loop {
+        if let Some((name, after)) = rest.strip_prefix("[:").and_then(|it| it.split_once(":]"))
+            && CLASSES.contains(&name)
+        {
+            members += &format!("[:{name}:]");
+            rest = after;
+            continue;
+        }
+
+        // `]` and `-` stand for themselves at the beginning, and `-` also at the end.
+        let mut characters = rest.chars();
+        match characters.next()? {
+            ']' if !members.is_empty() => {
+                let caret = if negated.is_some() { "^" } else { "" };
+                return Some((format!("[{caret}{members}]"), characters.as_str()));
+            }
+            '-' if members.ends_with('}') && !rest.starts_with("-]") => members.push('-'),
+            '\\' => members += &literal(characters.next()?),
+            character => members += &literal(character),
+        }
+        rest = characters.as_str();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_match_as_in_fnmatch() {
+        for (pattern, matching, other) in [
+            ("lock", "lock", "locks"),
+            ("lock-*", "lock-", "a-lock-1"),
+            ("*a*b", ".a/ab", "aba"),
+            ("?", "ü", "ab"),
+            ("a.(b)+$", "a.(b)+$", "ax(b)+$"),
+            ("[a-cx]", "b", "-"),
+            ("[!a-c]", "d", "b"),
+            ("[^a]", "^", "a"),
+            ("[]a]", "]", "b"),
+            ("[-a]", "-", "b"),
+            ("[a-]", "-", "b"),
+            ("[a&&b]", "&", "c"),
+            ("[[:digit:]_]x", "7x", "dx"),
+            ("[a", "[a", "a"),
+            (r"\*", "*", "a"),
+            ("", "", "a"),
+            ("A", "A", "a"),
+        ] {
+            let glob = Glob::new(pattern, false).expect(pattern);
+            assert!(glob.matches(matching) && !glob.matches(other), "{pattern}");
+        }
+        assert!(Glob::new("Ü[a-c]*", true).unwrap().matches("üBx"));
+    }
+
+    #[test]
+    fn many_stars_do_not_hide_a_match_in_a_long_name() {
+        let glob = Glob::new(&("*a".repeat(20) + "b*"), false).unwrap();
+        assert!(glob.matches(&("a".repeat(20) + "b" + &"a".repeat(100_000))));
+    }
+
+    #[test]
+    fn invalid_patterns_are_rejected() {
+        for pattern in ["[z-a]", "a\\"] {
+            assert!(Glob::new(pattern, false).is_none(), "{pattern}");
+        }
+    }
+}

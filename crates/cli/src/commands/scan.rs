@@ -1,0 +1,100 @@
+//! What `find` and `du` share: they walk several paths with progress, report each znode that they
+//! cannot read, and then fail.
+
+use super::Context;
+use super::walk::{DepthFirst, Znode};
+use crate::failure::{CallError, Failure};
+use crate::path;
+use crate::progress::Progress;
+use oxkeeper_proto::ErrorCode;
+use std::cell::Cell;
+
+/// A run of `find` or `du`.
+pub(super) struct Scan<'a> {
+    context: &'a Context<'a>,
+    progress: Progress,
+    unreadable: Cell<u64>,
+}
+
+impl<'a> Scan<'a> {
+    /// Starts to show progress with this label.
+    pub(super) fn start(context: &'a Context<'a>, label: &str) -> Self {
+        context.session.summarize_changes("The output is incomplete".to_owned());
+        Self { context, progress: Progress::znodes(label, None), unreadable: Cell::new(0) }
+    }
+
+    /// Passes the subtrees of the roots, or else the whole tree, to `visit` in batches.
+    ///
+    /// # Errors
+    /// A root is not a valid path, the walk cannot continue, or `visit` fails.
+    pub(super) fn walk(
+        &self,
+        roots: &[String],
+        max_depth: usize,
+        mut visit: impl FnMut(&[Znode]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let whole_tree = ["/".to_owned()];
+        let roots = if roots.is_empty() { &whole_tree } else { roots };
+        for root in roots {
+            path::validate(root, false).map_err(CallError::Path)?;
+        }
+
+        for root in roots {
+            let mut walk = DepthFirst::new(self.context.session, root, max_depth);
+            while let Some(batch) = walk.next_batch()? {
+                if batch.first().is_some_and(|znode| znode.error == Some(ErrorCode::NO_NODE)) {
+                    self.report(root, ErrorCode::NO_NODE);
+                    break;
+                }
+                self.progress.add(batch.len() as u64);
+                visit(&batch)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports a znode that cannot be read.
+    pub(super) fn report(&self, path: &str, code: ErrorCode) {
+        self.unreadable.set(self.unreadable.get() + 1);
+        let failure = Failure::from(CallError::Keeper(code, Some(path.to_owned())));
+        self.progress.suspend(|| self.context.console.failure(&failure));
+    }
+
+    /// Runs `print` above the progress line, and flushes its output.
+    pub(super) fn print<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.progress.suspend(|| {
+            let result = print();
+            self.context.console.flush();
+            result
+        })
+    }
+
+    /// Erases the progress line.
+    ///
+    /// # Errors
+    /// A znode could not be read.
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        let count = self.unreadable.get();
+        if count == 0 {
+            return Ok(());
+        }
+
+        let plural = if count == 1 { "" } else { "s" };
+        Err(Failure::refused(format!(
+            "The output is incomplete: {count} znode{plural} could not be read."
+        )))
+    }
+}
+
+/// Parses the value of an option that limits the depth.
+///
+/// # Errors
+/// It is not a number, or negative.
+pub(super) fn parse_depth(option: &str, value: &str) -> Result<usize, Failure> {
+    value.parse().map_err(|_| invalid_value(option, value, "a number of levels, such as 2"))
+}
+
+/// Returns the failure for an option's invalid value.
+pub(super) fn invalid_value(option: &str, value: &str, expected: &str) -> Failure {
+    Failure::refused(format!("Invalid value for {option}: `{value}`. Expected {expected}."))
+}
