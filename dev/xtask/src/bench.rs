@@ -14,6 +14,7 @@ const COUNTS: &str = "dev/bench/instructions.txt";
 const USAGE: &str = "\
 cargo xtask bench capi [SECONDS]       the C library beside ZooKeeper's
 cargo xtask bench zkcli [--rounds N]   the CLI beside ZooKeeper's
+cargo xtask bench zkcli --walk N       find and du beside ZooKeeper's ls -R, on N x N znodes
 
 builds, counts, elections, growth, release, shapes and slow-disk run the commands of oxkeeper-bench:
 ";
