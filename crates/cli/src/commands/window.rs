@@ -1,5 +1,5 @@
-//! The request window of `export`, `import` and `find -value`. It limits pipelined requests by count
-//! and by bytes, so that large znodes do not exhaust memory.
+//! The request window of `export`, `import` and `find -value`. It limits pipelined requests by
+//! count and by bytes, so that large znodes do not exhaust memory.
 
 use std::collections::VecDeque;
 

@@ -45,8 +45,8 @@ fn literal(character: char) -> String {
     format!(r"\x{{{:x}}}", u32::from(character))
 }
 
-/// Translates the text after a `[`, and returns the class and the text after its `]`. Returns `None`
-/// if there is no `]`.
+/// Translates the text after a `[`, and returns the class and the text after its `]`. Returns
+/// `None` if there is no `]`.
 fn bracket_expression(text: &str) -> Option<(String, &str)> {
     let negated = text.strip_prefix(['!', '^']);
     let mut rest = negated.unwrap_or(text);
